@@ -55,7 +55,7 @@ def replay(reference: str, verbose: bool, as_json: bool, **flags: Any) -> None:
         recorded_run, recorded_verdict = source.folder.run(), source.folder.verdict() or {}
         planner = partial(plan_replay, source.folder, scratch=Path(scratch))
         plan, notice = planner(overrides)
-        baselines = [] if plan.backend.simulated else baselines_of(recorded_run, recorded_verdict)
+        baselines = [] if plan.backend.simulated else baselines_of(source.folder)
         echo(f"replaying {source.path}\n{notice}".strip(), err=True)
         session = RunSession(plan, planner, overrides, baselines, as_json=as_json, verbose=verbose)
         verdicts = session.execute()

@@ -39,6 +39,7 @@ from raftstorm.results.analysis.failure_signature import (
     flatten_groups,
     restore_groups,
 )
+from raftstorm.results.analysis.fix_evidence import Witness
 from raftstorm.results.storage.store import create
 from raftstorm.results.storage.stored_verdict import StoredAnomaly
 
@@ -194,6 +195,8 @@ class Outcome(msgspec.Struct, frozen=True, kw_only=True):
     forms: FormCoverage | None = None
     reach: Reach | None = None
     """The figures of a run on real nodes."""
+    witness: Witness | None = None
+    """What a trial of a reduced schedule has done. Its directory is not kept if it passes."""
 
     @property
     def groups(self) -> list[FailureGroup]:

@@ -2,21 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from datetime import UTC, datetime
 from typing import Any, Final, NamedTuple
 
 import msgspec
 
 from raftstorm.checkers.coverage.fault_coverage import FaultCoverage
-from raftstorm.checkers.promises import DURABILITY, were_checked
+from raftstorm.checkers.promises import were_checked
 from raftstorm.checkers.servers import assertions
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.execution.batch.machine_load import CpuUse
+from raftstorm.harness.execution.replay.witnesses import needs_of, witness_of
 from raftstorm.harness.exploring import trial
 from raftstorm.harness.nightly.plan import PlannedRun
 from raftstorm.harness.run.config.experiment import run_command
-from raftstorm.old_names.promise_names import violated_promise
 from raftstorm.results.analysis.failure_signature import (
     Failure,
     FailureGroup,
@@ -25,11 +25,13 @@ from raftstorm.results.analysis.failure_signature import (
     flatten_groups,
     signatures,
 )
+from raftstorm.results.analysis.fix_evidence import Needs, Witness, missing_evidence
 from raftstorm.results.analysis.metrics import extract_metrics
 from raftstorm.results.analysis.same_failure import sightings_in
 from raftstorm.results.analysis.triggers import circumstances_of, narrowest
 from raftstorm.results.nightly.journal_entry import BUILD, JournalEntry, Outcome, ShortSchedule
 from raftstorm.results.nightly.reproductions import separate_expected
+from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.stored_verdict import AVAILABILITY, StoredVerdict, decode_verdict
 from raftstorm.results.storage.untrusted_values import plain
 
@@ -52,8 +54,17 @@ class RunResult(NamedTuple):
     """The entries of the other runs that a search has kept."""
 
 
-def verdict_entry(run: PlannedRun, verdict: Mapping[str, Any], *, lag_ms: float = 0.0, error: str = "") -> JournalEntry:
-    """Creates the entry for a checked run. `error` describes a harness error that occurred during it."""
+def verdict_entry(
+    run: PlannedRun,
+    verdict: Mapping[str, Any],
+    folder: RunFolder | None = None,
+    *,
+    lag_ms: float = 0.0,
+    error: str = "",
+) -> JournalEntry:
+    """Creates the entry for a checked run. Only one on real nodes has a `folder`. Raises StoreError.
+
+    `error` describes a harness error that occurred during it."""
     starved = lag_ms > STARVED_MS
     outcome = _classify(verdict, starved, error)
     reasons = [f"processes woke {lag_ms:.0f} ms late"] if outcome is Outcome.STARVED else []
@@ -70,6 +81,7 @@ def verdict_entry(run: PlannedRun, verdict: Mapping[str, Any], *, lag_ms: float 
         if circumstance and any(group.primary == symptom for group in groups):
             circumstances.append((symptom, circumstance))
     same = _same_failures(run.schedule, stored) if run.schedule else set()
+    witness = witness_of(stored, folder)
     entry = msgspec.structs.replace(
         _entry(run, outcome, *reasons),
         failures=flatten_groups(_merge_symptoms_of_bug(groups, run.schedule, same) if run.schedule else groups),
@@ -77,21 +89,28 @@ def verdict_entry(run: PlannedRun, verdict: Mapping[str, Any], *, lag_ms: float 
         missing_faults=_missing_faults(verdict),
         promises=were_checked(stored.promises),
         recurred=bool(same) if run.schedule else None,
-        may_hide_it=run.schedule is not None and not same and _may_hide(run.schedule, stored),
+        may_hide_it=run.schedule is not None and not same and _may_hide(run.schedule, stored, witness),
         circumstances=tuple(dict.fromkeys(circumstances)),
         figures={} if starved or run.schedule or run.search else extract_metrics(verdict),
         assertions=next((each["details"]["covered"] for each in verdict["checkers"] if _has_assertions(each)), {}),
     )
+    if folder:
+        entry = msgspec.structs.replace(entry, witness=witness, needs=tuple(_regular_needs(stored, witness)))
     return separate_expected(entry, run.expectation)
 
 
-def _may_hide(schedule: ShortSchedule, verdict: StoredVerdict) -> bool:
-    failure, checked = schedule.target.failure, were_checked(verdict.promises)
-    needed = [*schedule.promises] or [violated_promise(failure.workload or failure.checker, failure.kind, {})]
-    needed += [DURABILITY] if schedule.options.get("final-restart") else []
-    return False in map(checked.get, needed) or any(
-        map(schedule.target.is_indistinguishable_from, sightings_in(verdict))
-    )
+def _regular_needs(verdict: StoredVerdict, witness: Witness) -> Iterator[Needs]:
+    """Each run has other random faults, so one of each kind that is related to the failure is enough."""
+    for sighting, positions in sightings_in(verdict).items():
+        related = circumstances_of(verdict.anomalies[positions[0]])
+        kinds = {kind: 1 for kind in witness.faults if kind.partition("@")[0] in related}
+        yield msgspec.structs.replace(needs_of(sighting, verdict, witness), faults=kinds)
+
+
+def _may_hide(schedule: ShortSchedule, verdict: StoredVerdict, witness: Witness) -> bool:
+    needs = schedule.needs or Needs(schedule.target, {}, schedule.promises)
+    has_look_alike = any(map(schedule.target.is_indistinguishable_from, sightings_in(verdict)))
+    return has_look_alike or bool(missing_evidence(needs, witness))
 
 
 def _missing_faults(verdict: Mapping[str, Any]) -> tuple[str, ...]:

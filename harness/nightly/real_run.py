@@ -58,6 +58,7 @@ from raftstorm.harness.nightly.search_entries import FURTHER_RUNS, KeptRun, entr
 from raftstorm.harness.plugins.system_loader import is_location
 from raftstorm.harness.run.config.experiment import OPTIONS, option_flags, to_flags
 from raftstorm.python_child import python_argv
+from raftstorm.results.analysis.fix_evidence import Witness
 from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.masking import secret_parameters
@@ -215,12 +216,15 @@ def _start_failure_entry(run: PlannedRun, child: ChildResult) -> JournalEntry | 
     return None
 
 
-def stored_entry(run: PlannedRun, verdict: Mapping[str, Any], lag_ms: float = 0.0) -> JournalEntry:
-    """Creates the entry for a checked run in its directory. Raises StoreError."""
-    metadata = RunFolder(run.folder).run()
+def stored_entry(
+    run: PlannedRun, verdict: Mapping[str, Any], lag_ms: float = 0.0, path: Path | None = None
+) -> JournalEntry:
+    """Creates the entry for a checked run in its directory, or in `path`. Raises StoreError."""
+    folder = RunFolder(path or run.folder)
+    metadata = folder.run()
     # After a crash loop, `trouble` describes the system's failure, and not an error of the harness.
     error = "" if metadata.get("crash_loop") else plain(metadata.get("trouble") or "", 600)
-    return verdict_entry(_with_recorded_version(run, metadata), verdict, lag_ms=lag_ms, error=error)
+    return verdict_entry(_with_recorded_version(run, metadata), verdict, folder, lag_ms=lag_ms, error=error)
 
 
 def _with_recorded_version(run: PlannedRun, metadata: Mapping[str, Any]) -> PlannedRun:
@@ -309,15 +313,24 @@ def _search_entries(
         return [_entry_without_verdict(run, child)]
     summary = msgspec.json.decode(child.last_output, type=dict[str, Any])
     promises = checked_in_any([outcome.promises for outcome in outcomes])
-    if kept := kept_runs(open_search(_search_folder(run)), outcomes):
-        return [msgspec.structs.replace(each, promises=promises) for each in _store_kept_runs(run, kept, child.lag_ms)]
-    totals = SearchTotals()
+    totals, errors = SearchTotals(), list[str]()
     for outcome in outcomes:
         totals.add(outcome)
+    forms = sorted({name for outcome in outcomes if outcome.forms for name in outcome.forms.tested})
+    whole_search = {
+        "promises": promises,
+        "witness": Witness(dict(totals.faults), promises=promises, forms=tuple(forms)),
+    }
+    kept: list[KeptRun] = []
+    with contained("the failures of this search", errors.append):
+        kept = kept_runs(open_search(_search_folder(run)), outcomes)
+    if kept:
+        return [msgspec.structs.replace(each, **whole_search) for each in _store_kept_runs(run, kept, child.lag_ms)]
     checkers = [{"checker": "search", "reason": totals.inconclusive_reason}]
     verdict = {"verdict": totals.verdict.value, "checkers": checkers, "anomalies": []}  # as in a run's verdict.json
     entry = verdict_entry(_with_recorded_version(run, summary), verdict)
-    return [msgspec.structs.replace(entry, command=_search_command_for_user(run, search), promises=promises)]
+    command, reason = _search_command_for_user(run, search), "".join(errors) or entry.reason
+    return [msgspec.structs.replace(entry, command=command, reason=reason, **whole_search)]
 
 
 def _store_kept_runs(run: PlannedRun, kept: Sequence[KeptRun], lag_ms: float) -> list[JournalEntry]:
@@ -328,7 +341,7 @@ def _store_kept_runs(run: PlannedRun, kept: Sequence[KeptRun], lag_ms: float) ->
     for position, kept_run in enumerate(kept):
         destination = run.folder if position == 0 else run.folder / FURTHER_RUNS / str(position)
         shutil.copytree(kept_run.path, destination, copy_function=os.link)
-        stored = stored_entry(run, RunFolder(destination).verdict() or {}, lag_ms)
+        stored = stored_entry(run, RunFolder(destination).verdict() or {}, lag_ms, destination)
         entries.append(msgspec.structs.replace(entry_of(kept_run, stored), command=replay_command(run.folder)))
     return entries
 

@@ -19,14 +19,13 @@ from raftstorm.harness.execution.batch.local_executors import ProcessExecutor, T
 from raftstorm.harness.execution.batch.machine_load import affordable_jobs
 from raftstorm.harness.execution.batch.runner import BatchRunner, Executor, WorkerDied
 from raftstorm.harness.execution.in_memory_check import verdict_in_memory
-from raftstorm.harness.execution.replay.confirmation import violated_promises
 from raftstorm.harness.exploring.trial import store_simulation
 from raftstorm.harness.nightly.journal_entries import RunResult, build_failure_entry, error_entry, verdict_entry
 from raftstorm.harness.nightly.plan import PlannedRun
 from raftstorm.harness.nightly.real_run import execute_real_run
 from raftstorm.harness.nightly.search_entries import FURTHER_RUNS
 from raftstorm.harness.nightly.search_record import save_record
-from raftstorm.harness.nightly.shrinking import options_of, replay_of
+from raftstorm.harness.nightly.shrinking import options_of, replay_of, with_needs
 from raftstorm.harness.run.config.experiment import run_command
 from raftstorm.harness.run.config.plan import create_plan
 from raftstorm.results.nightly.journal_entry import JournalEntry
@@ -120,8 +119,7 @@ def _unpack_further_runs(
             (search.folder / FURTHER_RUNS / str(position)).rename(run.folder)
             if schedule := entry.schedule:
                 shrunk = RunFolder(run.folder)
-                promises = violated_promises(schedule.target, shrunk.verdict() or {})
-                schedule = msgspec.structs.replace(schedule, options=options_of(shrunk, search), promises=promises)
+                schedule = msgspec.structs.replace(with_needs(schedule, shrunk), options=options_of(shrunk, search))
                 run = replay_of(run, schedule)
                 entry = msgspec.structs.replace(entry, schedule=schedule)
         stored = {"number": run.number, "run": run.relative_folder, "command": replay_command(run.folder)}

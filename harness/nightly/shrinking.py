@@ -18,7 +18,7 @@ import msgspec
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.harness.execution.batch.journal import Journal
 from raftstorm.harness.execution.batch.progress import BatchProgress
-from raftstorm.harness.execution.replay.confirmation import violated_promises
+from raftstorm.harness.execution.replay.witnesses import needs_of, witness_of
 from raftstorm.harness.exploring.real_shrink.recording import main_failure
 from raftstorm.harness.exploring.scenario import ScenarioSize
 from raftstorm.harness.nightly.plan import PlannedRun
@@ -115,10 +115,13 @@ def find_short_schedule(
         runs=response["rate"]["runs"],
         sighting=main_failure(target),
     )
-    verdict = target.verdict() or {}
-    schedule = msgspec.structs.replace(schedule, promises=violated_promises(schedule.target, verdict))
-    entry = stored_entry(replay_of(run, schedule), verdict)
+    entry = stored_entry(replay_of(run, with_needs(schedule, target)), target.verdict() or {})
     return msgspec.structs.replace(entry, run=run.relative_folder)
+
+
+def with_needs(schedule: ShortSchedule, shrunk: RunFolder) -> ShortSchedule:
+    verdict = shrunk.verdict() or {}
+    return msgspec.structs.replace(schedule, needs=needs_of(schedule.target, verdict, witness_of(verdict, shrunk)))
 
 
 def _why_not_shrunk(child: ChildResult) -> str:

@@ -14,6 +14,7 @@ from math import exp, lgamma
 from typing import Final, NamedTuple
 
 from raftstorm.results.analysis.failure_signature import FailureGroup
+from raftstorm.results.analysis.fix_evidence import missing_evidence
 from raftstorm.results.nightly.journal_entry import BUILD, JournalEntry, ShortSchedule
 from raftstorm.results.nightly.versions import version_key, version_keys
 
@@ -104,13 +105,17 @@ class FailurePeriod:
         return runs_of_new_versions(failing, self.clean)
 
     def add_clean_night(self, runs: Sequence[JournalEntry]) -> None:
-        """Adds runs without the failure. A run of a version that has shown the failure is no evidence of a fix.
-
-        Nor is one whose cell has since left out a form that the failure may need."""
-        failing_versions = known_versions(self.failing)
-        sufficient = {self.schedule.forms} if self.schedule else {run.forms for run in self.failing}
+        """Adds runs without the failure. A run of a version that has shown the failure is no evidence of a fix."""
+        failing = self.failing
+        failing_versions = known_versions(failing)
+        needs = [each for run in failing for each in run.needs_of(self.group)]
+        allowed = {self.schedule.forms} if self.schedule else {run.forms for run in failing}
         for run in runs:
-            if not self.fails_every_run and not any(map(set(run.forms).issuperset, sufficient)):
+            if needs and run.witness:  # a replay has been compared with its schedule already (`may_hide_it`)
+                counts = run.replays(self.group) or not all(missing_evidence(each, run.witness) for each in needs)
+            else:  # earlier releases recorded only which forms a cell allowed
+                counts = self.fails_every_run or any(map(set(run.forms).issuperset, allowed))
+            if not counts:
                 continue
             if version_key(run.tested) in failing_versions and not self.fails_every_run:
                 self.unfixed_runs.append(run)

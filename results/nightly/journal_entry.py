@@ -15,6 +15,7 @@ from msgspec.structs import replace
 
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.results.analysis.failure_signature import Failure, FailureGroup, ObservedFailure, restore_groups
+from raftstorm.results.analysis.fix_evidence import Needs, Witness
 from raftstorm.results.analysis.same_failure import Sighting, classes_in
 from raftstorm.results.analysis.triggers import harshest_class
 from raftstorm.results.storage.recorded_cluster import bundled_backend
@@ -94,7 +95,9 @@ class ShortSchedule(msgspec.Struct, frozen=True, kw_only=True):
     sighting: Sighting | None = None
     """What a run must show to count as the same failure. Earlier releases did not store it."""
     promises: tuple[str, ...] = ()
-    """What the failure has violated, and a replay must check to count towards a fix. Earlier releases stored none."""
+    """What the failure has violated. Only releases without `needs` stored this."""
+    needs: Needs | None = None
+    """What a replay must do to count towards a fix."""
 
     @property
     def trigger(self) -> str:
@@ -191,7 +194,7 @@ class JournalEntry(msgspec.Struct, frozen=True, kw_only=True):
     recurred: bool | None = None
     """Whether it then showed the same failure. Earlier releases did not store that."""
     may_hide_it: bool = False
-    """True if it instead had a failure that may be the same bug, or did not check the violated promise."""
+    """True if it instead had a failure that may be the same bug, or did not do what the failure needs."""
     circumstances: tuple[tuple[Failure, str], ...] = ()
     """What the failures on real nodes came after (results/analysis/triggers.py). One may have several."""
     searched: dict[Outcome, int] | None = None
@@ -206,6 +209,10 @@ class JournalEntry(msgspec.Struct, frozen=True, kw_only=True):
     """The kinds of fault that took effect."""
     missing_faults: tuple[str, ...] = ()
     """The requested kinds that did not, if the run is inconclusive for no other reason."""
+    witness: Witness | None = None
+    """What a run on real nodes, or all runs of its search, have done."""
+    needs: tuple[Needs, ...] = ()
+    """What a regular run must do to show each of this run's symptoms again."""
 
     @property
     def simulated(self) -> bool:
@@ -239,6 +246,12 @@ class JournalEntry(msgspec.Struct, frozen=True, kw_only=True):
             return False
         stored_patterns = {stored.primary.pattern for stored in self.groups if group.matches(stored)}
         return group.primary.pattern in stored_patterns or "" in stored_patterns
+
+    def needs_of(self, group: FailureGroup) -> list[Needs]:
+        """A search's failure has a class of trigger, and its run may have the same symptom with other classes."""
+        symptoms = {each.symptom for each in group.symptoms}
+        alike = [each for each in self.needs if each.sighting.failure.symptom in symptoms]
+        return [each for each in alike if group.primary.trigger in each.sighting.classes] or alike
 
     def replays(self, group: FailureGroup) -> bool:
         """Returns True if this run replayed the short schedule of the given failure."""

@@ -5,7 +5,7 @@ from unittest.mock import Mock
 import pytest
 from msgspec.structs import replace
 
-from raftstorm.harness.execution.replay.confirmation import violated_promises
+from raftstorm.harness.execution.replay.witnesses import needs_of, witness_of
 from raftstorm.harness.exploring.bugs import occurrences_in, waiting_for_reduction
 from raftstorm.harness.nightly.journal_entries import verdict_entry
 from raftstorm.harness.run.config.experiment import Experiment
@@ -85,7 +85,7 @@ def test_a_night_replays_a_schedule_for_its_own_failure(shown, recurs):
     run = Mock(
         forms=(), schedule=schedule, tested=Revision(), experiment=Experiment(), expectation=None, retry_reason=""
     )
-    entry = verdict_entry(run, verdict_of(shown))
+    entry = verdict_entry(run, verdict_of(shown) | {"promises": [{"name": "set", "outcome": "held"}]})
     assert (entry.shows(schedule.group), len(entry.groups)) == (recurs, 1)
     assert entry.could_show(schedule.group) == (shown != "stale/power")
 
@@ -109,7 +109,7 @@ def test_a_replay_counts_towards_a_fix_only_if_it_checked_the_violated_promise(c
     failed = {"verdict": "invalid", "anomalies": [{"checker": checker, "kind": kind, "text": "x", "promise": promise}]}
     [[target]] = sightings_by_failure(failed)
     schedule = ShortSchedule(failure=target.failure, text="", options={}, size="", failed=5, runs=5).of_system("raft")
-    schedule = replace(schedule, promises=violated_promises(target, failed))
+    schedule = replace(schedule, needs=needs_of(target, failed, witness_of(failed, None)))
     run = Mock(
         forms=(), schedule=schedule, tested=Revision(), experiment=Experiment(), expectation=None, retry_reason=""
     )

@@ -1,6 +1,6 @@
 """Answers whether a failure on real nodes still occurs, is gone, or whether the runs have shown nothing.
 
-"Gone" needs a changed system, runs that checked the violated promise, and more of them than luck explains at the rate
+"Gone" needs a changed system, runs that did what the failure needs, and more of them than luck explains at the rate
 of the same test on the failing build. The run that found a failure is no part of that rate, because it was chosen
 for failing. Earlier replays are remembered, so that repeating a command until it passes confirms nothing.
 """
@@ -14,26 +14,21 @@ from pathlib import Path
 from typing import Annotated, Any, Final
 
 import msgspec
-from msgspec.structs import replace
+from msgspec.structs import asdict, replace
 
-from raftstorm.checkers.cluster.silences import NO_RECOVERY
 from raftstorm.checkers.formatting.plural import plural
-from raftstorm.checkers.promises import AWAY, were_checked
-from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.backends.source_digest import digest_of
 from raftstorm.harness.errors import BadInput, CannotRun
 from raftstorm.harness.execution.batch.journal import Journal
+from raftstorm.harness.execution.replay.witnesses import needs_of, witness_of
 from raftstorm.harness.run.config.loading import REPRODUCES
-from raftstorm.harness.run.driver import final_restart
 from raftstorm.harness.run.fingerprint import Fingerprint, fingerprint_of
 from raftstorm.harness.run.stored_code import IMAGES_SIGNATURE, trusted_images
-from raftstorm.old_names.promise_names import violated_promise
+from raftstorm.results.analysis.fix_evidence import Needs, Witness, missing_evidence
 from raftstorm.results.analysis.same_failure import Sighting, sightings_by_failure, sightings_in
-from raftstorm.results.analysis.triggers import FAILED_BY
 from raftstorm.results.nightly.fix_detection import RISK, clean_runs_needed
 from raftstorm.results.storage.store import RunFolder
-from raftstorm.results.storage.stored_verdict import AnyVerdict, StoredAnomaly, decode_verdict
-from raftstorm.results.storage.untrusted_values import listing, mapping, mappings, plain, whole
+from raftstorm.results.storage.stored_verdict import AnyVerdict, decode_verdict
 
 REPLAYS: Final = ".replays"
 MEASURED_RUNS: Final = 5
@@ -43,8 +38,6 @@ MAX_CONTROL_RUNS: Final = 15
 MAX_RUNS: Final = 40
 MAX_UNCOUNTED: Final = 3
 """A command gives up after this many runs in a row that do not count."""
-MIN_FAULT_SHARE: Final = 0.75
-"""A run is evidence of a fix only if, of each kind, this share of the failing run's faults took effect."""
 _Count = Annotated[int, msgspec.Meta(ge=0, le=1_000_000)]
 
 
@@ -64,69 +57,32 @@ class Tally(msgspec.Struct, frozen=True):
         return f"{self.failed} of {plural(self.runs, 'run')}"
 
 
-class Baseline(msgspec.Struct, frozen=True):
+class Baseline(Needs, frozen=True, kw_only=True):
     """A failure, and the run that showed it. A reproducer has this as its table `reproduces`."""
 
-    sighting: Sighting
     fingerprint: Fingerprint
-    faults: dict[str, int]
     rate: Tally = Tally()
     best_of: Annotated[int, msgspec.Meta(ge=1, le=100)] = 1
     """The number of schedules that were measured. The best of several may have been lucky, so they share the risk."""
-    promises: tuple[str, ...] = ()
-    """The violated promises. Release 0.10 recorded neither these nor the following fields."""
-    withdrawn: tuple[str, ...] = ()
-    needs_restart: bool = True
-    """False if it is known to have occurred before the final restart."""
-    build: dict[str, Any] = {}
+    build: dict[str, Any] = msgspec.field(default_factory=dict)
     """What `trusted_images` needs of run.json."""
 
-    def promises_among(self, made: Mapping[str, bool]) -> Sequence[str]:
-        """Without a record, it may have violated any promise to which its kind of anomaly can belong."""
-        failure = self.sighting.failure
-        details = [dict[str, str](), {AWAY if failure.kind == NO_RECOVERY else "node": ""}]
-        possible = [violated_promise(failure.workload or failure.checker, failure.kind, each) for each in details]
-        return self.promises or [name for name in possible if name in made] or possible
 
-
-class Attempt(msgspec.Struct, frozen=True):
+class Attempt(Witness, frozen=True, kw_only=True):
     """One run that tried to show the failures again."""
 
     fingerprint: Fingerprint
     sightings: list[Sighting]
-    faults: dict[str, int]
-    unknown: str = ""
-    """Why it was not fully checked."""
-    promises: dict[str, bool] | None = None
-    """Whether each promise that was made was checked. Release 0.10 did not record that."""
-    withdrawn: tuple[str, ...] = ()
-    skipped_restart: bool = False
-    forms: tuple[str, ...] = ()
-    """The client's forms that it tested."""
 
     def shows(self, baseline: Baseline) -> bool:
         return any(map(baseline.sighting.recurs_as, self.sightings))
 
     def obstacle(self, baseline: Baseline) -> str:
-        """Says why the absence of the failure from this run would mean nothing."""
-        for kind, count in baseline.faults.items():
-            if (effective := self.faults.get(kind, 0)) < MIN_FAULT_SHARE * count:
-                return f"only {effective} of {plural(count, f'{plain(kind, 60)} fault')} took effect"
-        return "an earlier release did not record its checks" if self.promises is None else self.omission(baseline)
+        return missing_evidence(baseline, self)
 
-    def omission(self, baseline: Baseline) -> str:
-        """Says why the failure may have occurred in this run without being noticed."""
-        if self.unknown or self.promises is None:
-            return self.unknown and f"a run was inconclusive ({self.unknown})"
-        if missing := [name for name in baseline.sighting.failure.forms if name not in self.forms]:
-            return f"the form {plain(missing[0], 60)} did not run"
-        if self.skipped_restart and baseline.needs_restart:
-            return "the final restart was skipped"
-        withdrawn = {entry.partition("@")[0] for entry in self.withdrawn if entry not in baseline.withdrawn}
-        for name in baseline.promises_among(self.promises):
-            if name in withdrawn or not self.promises.get(name):
-                return f'the promise "{plain(name, 60)}" was {"withdrawn" if name in withdrawn else "not checked"}'
-        return ""
+    def may_hide(self, baseline: Baseline) -> bool:
+        """Returns True if the run does not count for a reason that the bug itself may have caused."""
+        return self.promises is not None and bool(missing_evidence(replace(baseline, faults={}), self))
 
 
 class Conclusion(StrEnum):
@@ -158,10 +114,6 @@ class Answer(msgspec.Struct):
         return f"Reproduced: {title}\n  It has occurred in {self.before} so far."
 
 
-def effective_faults(verdict: AnyVerdict) -> dict[str, int]:
-    return {row.kind: row.effective for row in decode_verdict(verdict).faults or () if row.effective}
-
-
 def stored_baseline(content: Mapping[str, Any], name: str) -> Baseline | None:
     """Reads what a reproducer, or the run.json of a shrunk run, was made for. Raises BadInput."""
     try:
@@ -170,35 +122,19 @@ def stored_baseline(content: Mapping[str, Any], name: str) -> Baseline | None:
         raise BadInput(f"`{REPRODUCES}` in {name} is invalid ({error}): remove it, or shrink again.") from error
 
 
-def baselines_of(run: Mapping[str, Any], verdict: AnyVerdict) -> list[Baseline]:
+def baselines_of(folder: RunFolder) -> list[Baseline]:
     """Returns the failure for which a run was shrunk, or else each of its failures with each class of trigger."""
-    if stored := stored_baseline(run, "run.json"):
-        return [replace(stored, build=dict(run))]
-    return [baseline_of(each, run, verdict) for each in distinct_failures([verdict])]
+    if stored := stored_baseline(run := folder.run(), "run.json"):
+        return [replace(stored, build=run)]
+    return [baseline_of(each, folder) for each in distinct_failures([folder.verdict() or {}])]
 
 
-def _anomalies_of(sighting: Sighting, verdict: AnyVerdict) -> list[StoredAnomaly]:
-    stored, shown = decode_verdict(verdict), sightings_in(verdict)
-    positions = shown.get(sighting) or [at for each in filter(sighting.recurs_as, shown) for at in shown[each]]
-    return [stored.anomalies[position] for position in positions]
-
-
-def violated_promises(sighting: Sighting, verdict: AnyVerdict) -> tuple[str, ...]:
-    return tuple(sorted({each.promise for each in _anomalies_of(sighting, verdict) if each.promise}))
-
-
-def baseline_of(sighting: Sighting, run: Mapping[str, Any], verdict: AnyVerdict) -> Baseline:
-    stored = decode_verdict(verdict)
-    restart_ns = next((phase.begin for phase in stored.phases if phase.name == final_restart.PHASE), None)
-    failed_ns = [whole(each.details.get(FAILED_BY)) for each in _anomalies_of(sighting, stored)]
+def baseline_of(sighting: Sighting, folder: RunFolder) -> Baseline:
+    run, verdict = folder.run(), decode_verdict(folder.verdict())
     images = {name: {"id": image} for name, image in trusted_images(run).items()}
     return Baseline(
-        sighting,
-        fingerprint_of(run),
-        effective_faults(stored),
-        promises=violated_promises(sighting, stored),
-        withdrawn=tuple(entry for each in stored.promises for entry in each.withdrawn),
-        needs_restart=restart_ns is not None and not any(time and time < restart_ns for time in failed_ns),
+        **asdict(needs_of(sighting, verdict, witness_of(verdict, folder))),
+        fingerprint=fingerprint_of(run),
         build=images and {"images": images, "tested": {IMAGES_SIGNATURE: run["tested"][IMAGES_SIGNATURE]}},
     )
 
@@ -214,24 +150,9 @@ def distinct_failures(verdicts: Sequence[AnyVerdict], known: Sequence[Sighting] 
 
 
 def attempt_of(verdict: Mapping[str, Any]) -> Attempt:
-    run = {} if verdict.get("not_kept") else RunFolder(Path(verdict["run"])).run()
-    unknown = [
-        each.get("reason") or each["checker"] for each in verdict["checkers"] if each["verdict"] == Verdict.UNKNOWN
-    ]
-    if verdict.get("interrupted"):
-        unknown.append("it was interrupted")
-    reason = plain(unknown[0], 200).rstrip(".") if unknown else ""
-    promises, steps = decode_verdict(verdict).promises, mappings(run.get("steps"))
-    return Attempt(
-        fingerprint_of(run),
-        list(sightings_in(verdict)),
-        effective_faults(verdict),
-        reason,
-        promises=were_checked(promises),
-        withdrawn=tuple(entry for each in promises for entry in each.withdrawn),
-        skipped_restart=any(each.get("name") == final_restart.READS_PHASE and not each.get("done") for each in steps),
-        forms=tuple(listing(mapping(run.get("forms")).get("tested"))),
-    )
+    folder = None if verdict.get("not_kept") else RunFolder(Path(verdict["run"]))
+    fingerprint = fingerprint_of(folder.run() if folder else {})
+    return Attempt(**asdict(witness_of(verdict, folder)), fingerprint=fingerprint, sightings=[*sightings_in(verdict)])
 
 
 def remember(attempts: Sequence[Attempt], baselines: Sequence[Baseline], results: Path) -> list[Attempt]:
@@ -333,7 +254,7 @@ def _after_change(result: Answer, baseline: Baseline, runs: Sequence[Attempt], o
     before = result.before = _lowest(before, others)
     needed = before.passes_needed(baseline.best_of)
     # The bug itself may be what keeps a run from being checked, so passes must outweigh each such run.
-    needed += max(2, needed // 2) * sum(bool(each.omission(baseline)) for each in runs)
+    needed += max(2, needed // 2) * sum(each.may_hide(baseline) for each in runs)
     if passes >= needed:
         return replace(result, conclusion=Conclusion.GONE)
     luck = f"{plural(passes, 'run')} without it may be luck: it occurred in {before} before the change"

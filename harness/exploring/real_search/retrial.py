@@ -17,7 +17,7 @@ import msgspec
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.execution.batch.progress import BatchProgress
-from raftstorm.harness.execution.replay.confirmation import stored_baseline
+from raftstorm.harness.execution.replay.confirmation import baseline_of, stored_baseline
 from raftstorm.harness.execution.replay.planning import stored_schedule
 from raftstorm.harness.exploring.bug_entries import BugEntry, bug_entries
 from raftstorm.harness.exploring.bugs import Reduction
@@ -42,6 +42,7 @@ from raftstorm.harness.run.checking.stored_run import parse_options
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.schedules import Script
 from raftstorm.results.analysis.expected_patterns import matching_pattern
+from raftstorm.results.analysis.fix_evidence import Witness, missing_evidence
 from raftstorm.results.analysis.sent_requests import describe_forms
 from raftstorm.results.analysis.transcript import Standalone, standalone_of
 from raftstorm.results.nightly.journal_entry import ShortSchedule
@@ -124,13 +125,13 @@ class Retrial:
         return choices | {"time-limit": recorded.time_limit, "nodes": recorded.nodes}
 
     def _retry(self, short: ShortSchedule, folder: RunFolder) -> int:
-        """Runs a reproducer until it shows its failure. Returns the number of conclusive runs that did not."""
+        """Runs a reproducer until it shows its failure. Returns the number of runs that count towards a fix."""
         allowed = select_forms(self.space.plan.system, self.space.plan.experiment.forms).values()
         # Its recorded --forms would override `excluded_forms`, and a pass without the form would mean nothing.
         if left_out := {*(short.failure.forms or short.target.forms)}.difference(*allowed):
             raise BadInput(f"this search leaves out {describe_forms(sorted(left_out))}")
         target, template, passed = Target(short.target), self._template(folder), 0
-        baseline = stored_baseline(folder.run(), "run.json")
+        baseline = stored_baseline(folder.run(), "run.json") or baseline_of(short.target, folder)
         schedule = Schedule(
             template.script, template.choices["time-limit"], bool(template.choices.get("final-restart"))
         )
@@ -150,11 +151,13 @@ class Retrial:
                         journal.append(outcome)
                 if trial.reproductions:
                     short = msgspec.structs.replace(short, failed=short.failed + 1, runs=short.runs + passed + 1)
-                    self._keep(trial, short, baseline.best_of if baseline else 1, standalone_of(folder.run()))
+                    self._keep(trial, short, baseline.best_of, standalone_of(folder.run()))
                     return passed
                 if outcome.error:  # today's server may lack a form that it needs
                     return passed
-                passed += not outcome.reasons
+                if obstacle := missing_evidence(baseline, outcome.witness or Witness({})):
+                    self.progress.echo(f"  that run does not count, since {obstacle}")
+                passed += not obstacle
             rmtree(path, ignore_errors=True)
         return passed
 

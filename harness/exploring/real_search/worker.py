@@ -26,6 +26,7 @@ from raftstorm.harness.backends.search_cache import BUILDS_VARIABLE, shared_betw
 from raftstorm.harness.errors import BadInput, CannotRun, FixedClock, PluginError, RaftstormError, WrongGuess
 from raftstorm.harness.execution import dispatch
 from raftstorm.harness.execution.batch.machine_load import CpuMeter, CpuUse
+from raftstorm.harness.execution.replay.witnesses import witness_of
 from raftstorm.harness.exploring.bugs import DELETED_VALUE
 from raftstorm.harness.exploring.real_search.reach import Cell, Reach, faults_by_episode, measure
 from raftstorm.harness.exploring.real_search.schedule import Episode, compile_episodes
@@ -328,6 +329,7 @@ def _classify(trial: RealTrial, verdict: Mapping[str, Any], folder: RunFolder) -
         promises=were_checked(decode_verdict(verdict).promises),
         forms=msgspec.convert(folder.run().get("forms"), FormCoverage | None),
         reach=reach,
+        witness=witness_of(verdict, folder) if trial.is_for_shrinker else None,
     )
 
 

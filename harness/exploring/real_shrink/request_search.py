@@ -14,6 +14,7 @@ from typing import Final, TypeVar
 from msgspec.structs import replace
 
 from raftstorm.checkers.shrinking import minimize
+from raftstorm.harness.execution.replay.confirmation import MAX_RUNS, MEASURED_RUNS, Tally
 from raftstorm.harness.exploring.real_shrink.request_guesses import lay_out, with_steps
 from raftstorm.harness.plugins.client import Invocation, Part
 from raftstorm.harness.run.driver.turns import forms_in, turns_of
@@ -61,17 +62,21 @@ class RequestReducer:
             self._remove_interleaving()
 
     def needed_forms(self) -> tuple[str, ...]:
-        """Tries again without each remaining form, since one pass may be chance, or be due to another order."""
+        """A form is needed if more trials pass without it than luck explains, as for a fix. So the rate is measured.
+
+        Those trials have two orders, since a pass may also be due to the order."""
         needed = []
-        for name in forms_in(self.smallest):
+        for name in (names := forms_in(self.smallest)):
+            failed = sum(self._fails(self.smallest, max(BLOCKED_S)) for _ in range(MEASURED_RUNS))
+            passes = Tally(failed, MEASURED_RUNS).passes_needed(len(names))
             scripts = [
                 self._with(_without_form(each, name, is_late=is_late) for each in self.smallest.operations)
-                for is_late in (True, False)
+                for is_late in (True, False) * min(passes, MAX_RUNS)
             ]
             if failing := next((each for each in scripts if self._fails(each, max(BLOCKED_S))), None):
                 self._passed.clear()
                 self._accept(failing)
-            else:
+            elif passes <= MAX_RUNS:
                 needed.append(name)
         return tuple(needed)
 

@@ -5,14 +5,18 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Final
 
+from raftstorm.harness.run.driver.turns import BLOCKED_S
 from raftstorm.harness.schedules import Script
 from raftstorm.results.analysis.transcript import PROGRAM, Line, Standalone
 
 SHOWN: Final = 1
+PATIENCE_S: Final = 5
+"""How long the program waits for a response that came before the next request in the recording."""
 FAULT_PROMPT: Final = "Now inject"
 _TEMPLATE: Final = '''"""Usage: {variables}python {name} {usage}
 
-Exits with 1 if the bug shows, with 0 if the server responds differently, and with 2 after an error.
+Exits with 1 if the bug shows, with 0 if the server responds differently, and with 2 after an error,
+or if the requests did not overlap as recorded.
 """
 import os, sys, time, traceback
 from concurrent.futures import ThreadPoolExecutor, wait
@@ -26,6 +30,7 @@ SETUP = {setup}
 EACH_SESSION = {session}
 SERVER_OF = {servers}
 STEPS = {steps}  # the session, a pause in seconds, the request, and its response if the bug shows
+PENDING = {pending}  # for each step, the earlier ones (from 0) that are still without a response
 
 def open_session(server, requests):
     host, port = sys.argv[server].rsplit(":", 1)
@@ -40,18 +45,23 @@ def open_session(server, requests):
     return connection, ThreadPoolExecutor(1)
 
 open_session(1, SETUP)
-sessions, sent, waited = {{}}, [], []
-for name, pause, request, wrong in STEPS:{fault}
+sessions, sent, waited, in_order = {{}}, [], [], True
+for (name, pause, request, wrong), pending in zip(STEPS, PENDING):
+    wait([future for step, future in enumerate(sent) if step not in pending], timeout={patience_s})
+    in_order &= pending == [step for step, future in enumerate(sent) if not future.done()]{fault}
     sessions[name] = connection, thread = sessions.get(name) or open_session(SERVER_OF[name], EACH_SESSION)
     time.sleep(pause)
     sent.append(thread.submit(send, connection, request))
-    wait(sent, timeout=1)  # a request that waits for a lock stays pending
+    wait(sent[-1:], timeout={blocked_s})  # a request that waits for a lock stays pending
     waited.append("" if sent[-1].done() else " (after waiting)")
 shown = True
 for (name, _, request, wrong), future, note in zip(STEPS, sent, waited):
     response = future.result(timeout=60)
     print(f"{{name}}: {{request}}  -> {{response}}{{note}}")
     shown &= wrong == ("an error" if isinstance(response, Exception) else response)
+if not in_order:
+    print("The requests did not overlap as recorded." + (" These responses may therefore be correct." if shown else ""))
+    sys.exit(2 if shown else 0)
 print("The bug showed." if shown else "The bug did not show.")
 sys.exit(1 if shown else 0)
 '''
@@ -86,6 +96,16 @@ def write_program(given: Standalone, lines: Sequence[Line], script: Script, vari
             )
             for each in lines
         ),
+        pending=[
+            [
+                step
+                for step, earlier in enumerate(lines[:at])
+                if (earlier.request.response_time or 0) > line.request.time
+            ]
+            for at, line in enumerate(lines)
+        ],
+        patience_s=PATIENCE_S,
+        blocked_s=BLOCKED_S,
         fault=faults
         and _FAULT.format(
             position=sum(not line.is_final for line in lines), prompt=prompt, wait_s=script.faults[0].at_s

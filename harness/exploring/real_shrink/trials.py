@@ -113,7 +113,7 @@ def copy_as_run(trial: FinishedTrial, path: Path, kept_for: Sighting | None = No
     folder = RunFolder(path)
     run = {key: value for key, value in folder.run().items() if key != REPRODUCES}
     if kept_for:
-        run[REPRODUCES] = msgspec.to_builtins(baseline_of(kept_for, run, folder.verdict() or {}))
+        run[REPRODUCES] = msgspec.to_builtins(baseline_of(kept_for, folder))
     folder.save_run(run | {"command": replay_command(path), "name": folder.name})
     check_run(folder)  # the verdict and the report contain the run's path
 
@@ -133,7 +133,7 @@ def keep_as_test(
     run, schedule = folder.run(), trial.schedule
     sighting = target.narrowed_to(trial.reproductions[0].sighting, forms)
     tally = Tally(rate.failed, rate.runs)
-    unmeasured = baseline_of(sighting, run, folder.verdict() or {})
+    unmeasured = baseline_of(sighting, folder)
     baseline = msgspec.to_builtins(msgspec.structs.replace(unmeasured, rate=tally, best_of=best_of))
     head = [f"Reproduces: {sighting.title}. Trigger: {schedule.recipe}. It {rate}."]
     if caveat:

@@ -7,12 +7,12 @@ import pytest
 from msgspec.structs import replace
 
 from raftstorm.client import BadInput, Client, Forms
-from raftstorm.harness.execution.replay.confirmation import Attempt
 from raftstorm.harness.exploring.bugs import list_bugs, waiting_for_reduction
 from raftstorm.harness.exploring.real_search.retrial import Retrial
 from raftstorm.harness.exploring.real_search.strategy import avoided_by
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.results.analysis.expected_patterns import matching_pattern, narrowest_pattern
+from raftstorm.results.analysis.fix_evidence import Needs, Witness, missing_evidence
 from raftstorm.results.analysis.same_failure import Sighting
 from tests.harness.exploring.real_shrink.test_search import RUN, Cluster
 from tests.harness.exploring.test_bugs import AFTER, finding, outcome, reduced
@@ -98,8 +98,8 @@ def test_a_search_avoids_the_form_of_a_known_bug_and_not_its_workload():
 
 
 def test_a_run_without_the_needed_form_does_not_confirm_a_fix():
-    baseline = SimpleNamespace(sighting=Sighting(needing("a", "a").schedule.failure))
-    assert Attempt(None, [], {}, promises={}, forms=("b",)).omission(baseline) == "the form a did not run"
+    needs = Needs(Sighting(needing("a", "a").schedule.failure), {})
+    assert missing_evidence(needs, Witness({}, promises={}, forms=("b",))) == "the form a did not run"
 
 
 @pytest.mark.parametrize(("excluded", "option"), [(["a"], ()), ([], ("-a",)), ([], ("b",))])

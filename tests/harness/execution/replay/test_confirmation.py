@@ -22,7 +22,9 @@ OLD = Fingerprint(test="t", built="a", sources="a")
 FIXED = replace(OLD, built="b", sources="b")
 PARTLY_FIXED = replace(OLD, built="c", sources="c")
 UNCOMMITTED = Fingerprint(test="t")
-PASS = Attempt(FIXED, [], {"power": 1}, promises={"set": True, "durability": True, "no-crashes": True})
+PASS = Attempt(
+    {"power": 1}, fingerprint=FIXED, sightings=[], promises={"set": True, "durability": True, "no-crashes": True}
+)
 EXPECTED = replace(LOST, failure=replace(LOST.failure, pattern="lost"))
 FAIL = replace(PASS, sightings=[LOST])
 RARER = [replace(each, fingerprint=PARTLY_FIXED) for each in (PASS, FAIL)]
@@ -65,7 +67,7 @@ RARER = [replace(each, fingerprint=PARTLY_FIXED) for each in (PASS, FAIL)]
     ],
 )
 def test_the_answer(rate, attempts, earlier, text, needed):
-    result = answer(Baseline(LOST, OLD, {"power": 1}, Tally(*rate)), attempts, earlier)
+    result = answer(Baseline(LOST, {"power": 1}, fingerprint=OLD, rate=Tally(*rate)), attempts, earlier)
     assert text in " ".join(result.describe("it").split())
     assert result.runs_needed == needed
 
@@ -84,7 +86,7 @@ def test_the_answer(rate, attempts, earlier, text, needed):
     ],
 )
 def test_only_runs_that_checked_the_violated_promise_count(recorded, run, is_gone):
-    baseline = replace(Baseline(LOST, OLD, {}, Tally(5, 5)), **recorded)
+    baseline = replace(Baseline(LOST, {}, fingerprint=OLD, rate=Tally(5, 5)), **recorded)
     assert (answer(baseline, [replace(PASS, **run)] * 9).conclusion == "gone") is is_gone
 
 
@@ -96,7 +98,7 @@ def test_a_remaining_bug_is_called_gone_less_than_one_time_in_twenty(measured, h
 
     @cache
     def result(failed, runs):
-        return answer(Baseline(LOST, OLD, {}, Tally(failed, runs)), [PASS])
+        return answer(Baseline(LOST, {}, fingerprint=OLD, rate=Tally(failed, runs)), [PASS])
 
     @cache
     def risk(rate, failed=0, runs=0):
@@ -137,7 +139,7 @@ def crash_at(site):
 )
 def test_a_failure_that_only_looks_different_is_not_gone(before, after, conclusion):
     attempts = [replace(PASS, sightings=[after], promises=PASS.promises | {"recovery": True})] * 9
-    assert answer(Baseline(before, OLD, {}, Tally(5, 5)), attempts).conclusion == conclusion
+    assert answer(Baseline(before, {}, fingerprint=OLD, rate=Tally(5, 5)), attempts).conclusion == conclusion
 
 
 def test_a_pattern_for_a_silent_exit_covers_one_with_a_last_line():

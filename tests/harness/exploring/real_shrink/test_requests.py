@@ -6,6 +6,7 @@ import subprocess
 import sys
 import threading
 import time
+from random import Random
 
 import pytest
 
@@ -122,6 +123,18 @@ def test_one_pass_by_chance_does_not_make_a_form_needed():
     assert (reducer.needed_forms(), forms_in(reducer.smallest)) == ((), [])
 
 
+@pytest.mark.parametrize("rate", [0.3, 0.5, 0.8])
+def test_a_form_is_needed_only_if_luck_does_not_explain_the_passes_without_it(rate):
+    def needed(seed, matters):
+        rng = Random(seed)
+        reducer = RequestReducer(lambda script, _: rng.random() < rate and bool(forms_in(script) or not matters))
+        reducer.smallest = Script(operations=(txn((5, "r", "k1", "scan")),))
+        return bool(reducer.needed_forms())
+
+    assert sum(needed(seed, False) for seed in range(200)) <= 2
+    assert sum(needed(seed, True) for seed in range(50)) >= 50 * rate
+
+
 @pytest.mark.parametrize(("form", "threads", "message"), [("join", 2, "form 'scan'"), ("scan", 1, "--concurrency 2")])
 def test_a_script_is_refused_unless_it_can_be_played_as_written(form, threads, message):
     script = lay_out(Script(operations=(txn((1, "r", "k1", "scan"), (9, "r", "k1")), txn((5, "w", "k1")))), 1)
@@ -143,6 +156,29 @@ def test_a_script_passes_only_if_the_server_answered_it(refused, verdict):
 def test_the_program_exits_with_1_only_for_the_recorded_responses(response, code):
     driver = Standalone(program=f"connect = lambda *_: None\nsend = lambda *_: {response}")
     program = write_program(driver, [Line("A", "n1", Request(0, "get '''{x}\n\"\"\"", "none"))], Script())
+    assert subprocess.run([sys.executable, "-IS", "-c", program, "db:1"], check=False).returncode == code
+
+
+@pytest.mark.processes
+@pytest.mark.parametrize(
+    ("overlaps", "write", "read", "code"),
+    [
+        (False, "time.sleep(1.2); done.set()", "'7' if done.is_set() else 'none'", 0),
+        (False, "time.sleep(1.2)", "'none'", 1),
+        (False, "done.wait()", "done.set() or 'none'", 2),
+        (False, "done.wait()", "done.set() or '7'", 0),
+        (True, "done.wait()", "done.set() or 'none'", 1),
+        (True, "pass", "'none'", 2),
+    ],
+)
+def test_the_program_exits_with_1_only_if_its_requests_overlap_as_recorded(overlaps, write, read, code, monkeypatch):
+    monkeypatch.setattr("raftstorm.harness.exploring.real_shrink.standalone.PATIENCE_S", 0 if "wait" in write else 60)
+    driver = (
+        "import threading\ndone = threading.Event()\nconnect = lambda *_: None\ndef send(_, request):\n"
+        f"    if request == 'get':\n        return {read}\n    {write}\n    return 'ok'"
+    )
+    requests = Request(0, "set", "ok", 4 if overlaps else 1), Request(2, "get", "none", 3)
+    program = write_program(Standalone(program=driver), [*map(Line, "AB", ["n1"] * 2, requests)], Script())
     assert subprocess.run([sys.executable, "-IS", "-c", program, "db:1"], check=False).returncode == code
 
 

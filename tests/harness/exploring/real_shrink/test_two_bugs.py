@@ -89,11 +89,11 @@ def conclusions(seed):
     cluster = Cluster(lambda each: run([mine, other], each, rng), recording, budget_s=900, target=Target(target))
     if shrunk := cluster.shrinker.shrink():
         assert mine.fault in shrunk.schedule.script.kinds
-        baseline = Baseline(target, OLD, {}, Tally(*shrunk.rate[:2]), shrunk.best_of, promises=("it",))
+        baseline = Baseline(target, {}, ("it",), fingerprint=OLD, rate=Tally(*shrunk.rate[:2]), best_of=shrunk.best_of)
 
         def attempt(build, *bugs):
             seen = [each.sighting for each in occurrences_in([run(bugs, shrunk.schedule, rng)])]
-            return Attempt(build, seen, {}, promises={"it": True})
+            return Attempt({}, fingerprint=build, sightings=seen, promises={"it": True})
 
         yield "none", confirm(baseline, lambda: attempt(OLD, mine, other))
         yield "the other bug", confirm(baseline, lambda: attempt(NEW, mine))

@@ -1,0 +1,99 @@
+"""Reads from a run what it has done, and what its failures need (results/analysis/fix_evidence.py)."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from itertools import pairwise
+from typing import Final, NamedTuple
+
+from raftstorm.checkers.events import EventType, EventWithRequests
+from raftstorm.checkers.promises import were_checked
+from raftstorm.checkers.verdict import Verdict
+from raftstorm.harness.plugins.generator.base import NS
+from raftstorm.harness.run.driver import final_restart
+from raftstorm.harness.run.driver.turns import BLOCKED_S
+from raftstorm.results.analysis.failure_signature import Harm, harm_of
+from raftstorm.results.analysis.fix_evidence import Needs, Witness
+from raftstorm.results.analysis.same_failure import Sighting, sightings_in
+from raftstorm.results.analysis.sent_requests import read_completions
+from raftstorm.results.analysis.transcript import IN_TURN
+from raftstorm.results.analysis.triggers import FAILED_BY
+from raftstorm.results.storage.store import RunFolder
+from raftstorm.results.storage.stored_verdict import AnyVerdict, decode_verdict
+from raftstorm.results.storage.untrusted_values import listing, mapping, mappings, plain, whole
+
+AT_ONCE_NS: Final = NS // 20
+SILENCE_NS: Final = BLOCKED_S * NS - AT_ONCE_NS
+
+
+def witness_of(verdict: AnyVerdict, folder: RunFolder | None) -> Witness:
+    """`folder` is None for a run that was not kept. Raises StoreError."""
+    stored, run = decode_verdict(verdict), folder.run() if folder else {}
+    unknown = [each.reason or each.checker for each in stored.checkers if each.verdict == Verdict.UNKNOWN]
+    if stored.interrupted:
+        unknown.append("it was interrupted")
+    steps, overtaken = mappings(run.get("steps")), tuple[tuple[int, int], ...]()
+    if folder and (scripted := whole(run.get(IN_TURN))):
+        completions = read_completions(folder.history_path, folder.history().operations[:scripted])
+        overtaken = tuple(overtaken_requests([event for _, event in sorted(completions.items())]))
+    return Witness(
+        {row.kind: row.effective for row in stored.faults or () if row.effective},
+        plain(unknown[0], 200).rstrip(".") if unknown else "",
+        promises=were_checked(stored.promises),
+        withdrawn=tuple(entry for each in stored.promises for entry in each.withdrawn),
+        skipped_restart=any(each.get("name") == final_restart.READS_PHASE and not each.get("done") for each in steps),
+        forms=tuple(listing(mapping(run.get("forms")).get("tested"))),
+        overtaken=overtaken,
+    )
+
+
+def needs_of(sighting: Sighting, verdict: AnyVerdict, run: Witness) -> Needs:
+    """Takes the verdict and the witness of a run that has the failure."""
+    stored, shown = decode_verdict(verdict), sightings_in(verdict)
+    positions = shown.get(sighting) or [at for each in filter(sighting.recurs_as, shown) for at in shown[each]]
+    anomalies = [stored.anomalies[position] for position in positions]
+    restart_ns = next((phase.begin for phase in stored.phases if phase.name == final_restart.PHASE), None)
+    failed_ns = [whole(each.details.get(FAILED_BY)) for each in anomalies]
+    return Needs(
+        sighting,
+        run.faults,
+        promises=tuple(sorted({each.promise for each in anomalies if each.promise})),
+        withdrawn=run.withdrawn,
+        needs_restart=restart_ns is not None and not any(time and time < restart_ns for time in failed_ns),
+        forms=() if harm_of(sighting.failure) is Harm.WRONG_DATA else run.forms,
+        overtaken=run.overtaken,
+    )
+
+
+class _Sent(NamedTuple):
+    time: int
+    response_time: int
+    place: tuple[int, int]
+    completion: EventWithRequests
+
+
+def overtaken_requests(completions: Sequence[EventWithRequests]) -> Iterator[tuple[int, int]]:
+    """Yields the requests of a script that others have overtaken only because they were slow.
+
+    A script goes on when a session is silent, since that may wait for a lock (run/driver/turns.py). If it does, the
+    server itself rules out the recorded order, as many fixes do. So only the other silences count."""
+    sent = sorted(
+        _Sent(request.time, request.response_time or event.time, (position, number), event)
+        for position, event in enumerate(completions)
+        for number, request in enumerate(event.requests)
+    )
+    for own, following in pairwise(sent):
+        is_in_progress = own.completion is not following.completion and own.completion.time > following.time
+        was_awaited = 0 <= following.time - own.response_time < AT_ONCE_NS
+        is_overtaken = is_in_progress and following.time - own.time > SILENCE_NS and not was_awaited
+        if is_overtaken and not any(_releases(other, own) for other in sent):
+            yield own.place
+
+
+def _releases(other: _Sent, waiting: _Sent) -> bool:
+    """A lock is released when its holder ends, or when the server aborts either party to a deadlock."""
+    if other.completion is waiting.completion or abs(other.response_time - waiting.response_time) > AT_ONCE_NS:
+        return False
+    ended = [each for each in (other, waiting) if each.completion.time - each.response_time < AT_ONCE_NS]
+    is_prompt = other.response_time - other.time < SILENCE_NS  # a stalled server also answers two requests at once
+    return (other in ended and is_prompt) or any(each.completion.type is EventType.FAIL for each in ended)

@@ -1,0 +1,84 @@
+"""Decides whether a run on real nodes that lacks a failure is evidence of a fix.
+
+`Needs` is read from a run with the failure, and a `Witness` from the run without it (execution/replay/witnesses.py).
+Replays, reproducers, searches and nights all compare the two with `missing_evidence`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from typing import Final
+
+import msgspec
+
+from raftstorm.checkers.cluster.silences import NO_RECOVERY
+from raftstorm.checkers.formatting.plural import plural
+from raftstorm.checkers.promises import AWAY
+from raftstorm.old_names.promise_names import violated_promise
+from raftstorm.results.analysis.same_failure import Sighting
+from raftstorm.results.storage.untrusted_values import plain
+
+MIN_FAULT_SHARE: Final = 0.75
+"""A run is evidence of a fix only if, of each kind, this share of the failing run's faults took effect."""
+
+
+class Needs(msgspec.Struct, frozen=True):
+    """What a run must do in order to show a failure."""
+
+    sighting: Sighting
+    faults: dict[str, int]
+    promises: tuple[str, ...] = ()
+    """The violated promises. Release 0.10 recorded neither these nor the following fields."""
+    withdrawn: tuple[str, ...] = ()
+    needs_restart: bool = True
+    """False if it is known to have occurred before the final restart."""
+    forms: tuple[str, ...] = ()
+    """For a crash or an outage, which no operation shows: all forms of its run."""
+    overtaken: tuple[tuple[int, int], ...] = ()
+    """As in `Witness`. These requests were slow in the failing run too."""
+
+    def promises_among(self, made: Collection[str]) -> Sequence[str]:
+        """Without a record, it may have violated any promise to which its kind of anomaly can belong."""
+        failure = self.sighting.failure
+        details = [dict[str, str](), {AWAY if failure.kind == NO_RECOVERY else "node": ""}]
+        possible = [violated_promise(failure.workload or failure.checker, failure.kind, each) for each in details]
+        return self.promises or [name for name in possible if name in made] or possible
+
+
+class Witness(msgspec.Struct, frozen=True, omit_defaults=True):
+    """What a run has done."""
+
+    faults: dict[str, int]
+    unknown: str = ""
+    """Why it was not fully checked."""
+    promises: dict[str, bool] | None = msgspec.field(default=None, name="checked")
+    """Whether each promise that was made was checked. It is None in the incomplete records of releases before 0.13."""
+    withdrawn: tuple[str, ...] = ()
+    skipped_restart: bool = False
+    forms: tuple[str, ...] = ()
+    """The client's forms that it tested."""
+    overtaken: tuple[tuple[int, int], ...] = ()
+    """The requests of a script that were so slow that others went first, by their operation's and their own number."""
+
+
+def missing_evidence(needs: Needs, run: Witness) -> str:
+    """Says why the absence of a failure from a run means nothing, or returns "" if the run counts."""
+    for kind, count in needs.faults.items():
+        if (effective := run.faults.get(kind, 0)) < MIN_FAULT_SHARE * count:
+            return f"only {effective} of {plural(count, f'{plain(kind, 60)} fault')} took effect"
+    if run.unknown:
+        return f"a run was inconclusive ({run.unknown})"
+    if run.promises is None:
+        return "an earlier release did not record its checks"
+    for name in needs.sighting.failure.forms or (*needs.sighting.forms, *needs.forms):
+        if name not in run.forms:
+            return f"the form {plain(name, 60)} did not run"
+    if not {*run.overtaken} <= {*needs.overtaken}:
+        return "a slow response changed the order of the requests"
+    if run.skipped_restart and needs.needs_restart:
+        return "the final restart was skipped"
+    withdrawn = {entry.partition("@")[0] for entry in run.withdrawn if entry not in needs.withdrawn}
+    for name in needs.promises_among(run.promises):
+        if name in withdrawn or not run.promises.get(name):
+            return f'the promise "{plain(name, 60)}" was {"withdrawn" if name in withdrawn else "not checked"}'
+    return ""
