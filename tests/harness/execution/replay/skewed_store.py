@@ -24,7 +24,8 @@ class Store(Client):
             for f, key, value in self.each_step(steps):
                 forms.add(form := self.reads() if f == "r" else "append")
                 respond = self.record_request(f"{form} {key}")
-                time.sleep(0.8 * (form == "scan" and self.change == "delay"))
+                if form == "scan" and self.change == "delay" and key in ("append0", "append1"):
+                    time.sleep(0.8)  # only in the script, since a run is more patient if its first requests were slow
                 if f == "r":
                     value = seen.setdefault(key, data.get(key, [])) + added.get(key, [])
                 else:

@@ -4,18 +4,25 @@ import json
 import subprocess
 import sys
 from pathlib import Path
+from unittest.mock import Mock
 
 import msgspec
 import pytest
 from msgspec.structs import replace
 
 from raftstorm.checkers.events import EventType, EventWithRequests, Request
+from raftstorm.checkers.verdict import Verdict
+from raftstorm.client import Client, Forms
 from raftstorm.harness.execution.replay.confirmation import Attempt, Baseline, Tally, answer
 from raftstorm.harness.execution.replay.witnesses import needs_of, overtaken_requests, witness_of
+from raftstorm.harness.exploring.real_search.retrial import MAX_RUNS, Retrial
+from raftstorm.harness.exploring.real_search.worker import RealTrial
+from raftstorm.harness.exploring.trial import Outcome
 from raftstorm.harness.nightly.journal_entries import verdict_entry
 from raftstorm.harness.nightly.plan import PlannedRun
 from raftstorm.harness.nightly.shrinking import with_needs
 from raftstorm.harness.run.config.experiment import Experiment
+from raftstorm.harness.schedules import Script
 from raftstorm.results.analysis.fix_evidence import missing_evidence
 from raftstorm.results.analysis.same_failure import sightings_in
 from raftstorm.results.nightly.fix_detection import latest_period
@@ -79,6 +86,16 @@ def entry(folder, version, schedule=None):
     return verdict_entry(run, folder.verdict(), folder)
 
 
+def passes_in_next_search(schedule, failing, clean):
+    outcome = Outcome(seed=1, verdict=Verdict.VALID, witness=witness_of(clean.verdict(), clean))
+    client = type("Own", (Client,), {"writes": Forms(["plain", "a", "b"])})
+    space = Mock(plan=Mock(system=Mock(client=client), experiment=Experiment()))
+    progress = Mock(interrupted=lambda: False, now_s=lambda: 0, budget_s=60)
+    retrial = Retrial(space, Mock(folder=clean.path), Mock(run=lambda *_: [(None, outcome)]), progress)
+    retrial._template = lambda _: RealTrial(Experiment(), {}, 0, {"time-limit": 1}, Script())
+    return retrial._retry(schedule, failing)
+
+
 @pytest.mark.parametrize(
     ("failure", "change", "obstacle"),
     [
@@ -91,7 +108,7 @@ def entry(folder, version, schedule=None):
         ("lost/power", {"promise": "not checked"}, 'the promise "it" was not checked'),
     ],
 )
-def test_replays_and_nights_agree(failure, change, obstacle, tmp_path):
+def test_replays_searches_and_nights_agree(failure, change, obstacle, tmp_path):
     failing, clean = stored_run(tmp_path / "failing", failure), stored_run(tmp_path / "clean", **change)
     [sighting] = sightings_in(failing.verdict())
     needs = needs_of(sighting, failing.verdict(), witness_of(failing.verdict(), failing))
@@ -102,6 +119,7 @@ def test_replays_and_nights_agree(failure, change, obstacle, tmp_path):
     for schedule in (None, with_needs(short, failing)):
         nights = [[entry(failing, "1", schedule)] * 5, [entry(clean, "2", schedule)] * 5]
         assert (latest_period(group, nights).runs_missing == 0) == (not obstacle)
+    assert passes_in_next_search(short, failing, clean) == (0 if obstacle else MAX_RUNS)
 
 
 def test_the_passes_that_an_earlier_release_remembers_do_not_count():
