@@ -18,6 +18,7 @@ from typing import Any, Final
 import msgspec
 
 from raftstorm.checkers.events import Event, EventType
+from raftstorm.checkers.operations.transaction_conditions import NEVER_SET
 from raftstorm.harness.plugins import generator as gen
 from raftstorm.harness.plugins.client import Invocation
 from raftstorm.harness.plugins.generator import PENDING, Context, Generator, Rng, Source, Step, fill
@@ -80,7 +81,7 @@ class TransactionGenerator(msgspec.Struct, frozen=True):
 
     def _never(self) -> list[Any]:
         """Returns a condition that is always false."""
-        return ["at-least", f"{self.prefix}-never", 1]
+        return ["at-least", self.prefix + NEVER_SET, 1]
 
     def _step(self, rng: Rng) -> tuple[list[Any], TransactionGenerator]:
         slot = rng.below(len(self.keys))

@@ -9,6 +9,8 @@ from collections.abc import Sequence
 from typing import Any, Final
 
 CONDITIONS: Final = frozenset(("at-least", "is", "none"))
+NEVER_SET: Final = "-never"
+"""The suffix of the key on which a workload makes transactions abort. Any other key may have had a value all along."""
 
 
 def is_condition(step: Any) -> bool:

@@ -14,7 +14,7 @@ from typing import Any, Final, NamedTuple, TypeAlias
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.operations.canonical_json import canonical
-from raftstorm.checkers.operations.transaction_conditions import is_condition
+from raftstorm.checkers.operations.transaction_conditions import NEVER_SET, is_condition
 from raftstorm.checkers.transactions import transaction_text as fmt
 from raftstorm.checkers.transactions.transaction_table import Table
 from raftstorm.checkers.verdict import Anomaly
@@ -72,11 +72,12 @@ def nodes(operations: Sequence[Operation]) -> list[dict[str, Any]]:
 
 
 def ignored_conditions(table: Table) -> list[AnomalyCount]:
-    """Finds the transactions that committed although they required a positive value of a key that no step uses."""
+    """Finds the transactions that committed although they required a positive value of a key that is never set."""
     examples, used = [], {*map(canonical, table.keys)} if table.conditional else set()
     for txn, op in enumerate(table.operations if table.conditional else ()):
         for f, key, least in filter(is_condition, op.value) if op.outcome is EventType.OK else ():
-            if f == "at-least" and isinstance(least, int) and least > 0 and canonical(key) not in used:
+            is_unset = str(key).endswith(NEVER_SET) and canonical(key) not in used
+            if f == "at-least" and is_unset and isinstance(least, int) and least > 0:
                 text = (
                     f"T1 committed although it required {fmt.name(key)}, which was never written, to be at least "
                     f"{least}. If the client evaluates conditions, it must roll back and raise Refused"
