@@ -41,7 +41,7 @@ class GeneratorStuck(AssertionError):
     """The generator is waiting for an event that can never happen, which is a bug in the generator."""
 
 
-MAX_REPEATED_ERRORS: Final = 10
+MAX_REPEATED_ERRORS: Final = 100
 
 
 class Interpreter:
@@ -91,7 +91,9 @@ class Interpreter:
         self._stopping = False
         self._changed = False
         self._wake: Future[None] | None = None
-        self._raised: Counter[type[Exception]] = Counter()
+        self._raised: Counter[bool] = Counter()
+        self._succeeded: set[bool] = set()
+        """In both, True stands for reads and False for updates."""
         self._failure: BaseException | None = None
         self.close_error: Exception | None = None
 
@@ -306,6 +308,8 @@ class Interpreter:
             probe=invocation.process in self._interjected,
             call=call,
         )
+        if completion.type is EventType.OK:
+            self._succeeded.add(is_read_only(invocation.f, invocation.value, invocation.read))
         # A server that is fixed may have to abort the only transaction of a script that uses some form.
         if call is not None and (completion.type is EventType.OK or (completion.refused and invocation.parts)):
             call.chooser.tested.update(call.forms)
@@ -322,12 +326,15 @@ class Interpreter:
             self._processes = tuple(thread.process for thread in self._threads)
         self.changed()
 
-    def client_raised(self, error: Exception) -> None:
-        """Ends the run if a programming error recurs: it cannot be valid, and each later wait would be in vain."""
+    def client_raised(self, error: Exception, invocation: Invocation) -> None:
+        """Ends the run if programming errors keep all reads, or all updates, from ever working.
+
+        Any other run with such an error cannot be valid either, but it may still show a violation."""
         if self.backs_off_first or isinstance(error, OSError):  # a stored simulation must replay to the same end
             return
-        self._raised[type(error)] += 1
-        if self._raised[type(error)] == MAX_REPEATED_ERRORS:
+        is_read = is_read_only(invocation.f, invocation.value, invocation.read)
+        self._raised[is_read] += 1
+        if self._raised[is_read] == MAX_REPEATED_ERRORS and is_read not in self._succeeded:
             self.failed(PluginError(f"The run ended early, because the client kept raising {plugins.describe(error)}."))
 
     def failed(self, error: BaseException) -> None:
@@ -451,7 +458,7 @@ class _Thread:
         except Exception as error:
             self._log(f"process {self.process} raised in {invocation.f} of {invocation.key}", error)
             if self._invocation is invocation:  # otherwise, closing the client during its call may be the cause
-                self._interpreter.client_raised(error)
+                self._interpreter.client_raised(error, invocation)
             what = f"exception: {plugins.describe(error)}"
             return Completion(type=outcome_without_response(invocation), error=what), False
 
