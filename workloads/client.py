@@ -41,7 +41,8 @@ BACK_OFF_S: Final = 0.1
 Call = Callable[[Any, Invocation, int], Awaitable[Response]]
 """Performs an invocation on a session. The integer is the minimum log index for sequential reads."""
 
-LOCK_OPERATIONS: Final = ("acquire", "release", "renew", "use")
+OTHER_SESSION: Final = "acquired-in-another-session"
+"""Replaces "not-held" if the session's name has changed since the acquire, because it may identify the holder."""
 RECENT_NS: Final = 500_000_000
 """A node that served a request this recently keeps its clients despite an error, such as a transaction conflict."""
 HOME_EVERY: Final = 5
@@ -114,6 +115,8 @@ class SessionClient:
         """By node. Sessions have the client's name, unless `_session` gives them another."""
         self._updaters: dict[str, Session] = {}
         """The session that has sent updates under each name."""
+        self._holders: dict[str | None, str] = {}
+        """The name of the session that last acquired each lock."""
         self._reads = 0
         self._highest_index = 0
         self._search = search or LeaderSearch(nodes)
@@ -143,11 +146,15 @@ class SessionClient:
             response = await self._call(self._session(node, invocation, kind), invocation, min_index or 0)
         except (Definite, Indefinite) as error:
             self._search.tried(node, kind, invocation.f, self._world.now(), answered=isinstance(error, Refused))
-            failure = self._handle_error(error, node, kind)
+            name = self._session_names[node.name]
+            is_by_other = str(error) == "not-held" and self._holders.get(invocation.key, name) != name
+            failure = self._handle_error(Refused(OTHER_SESSION) if is_by_other else error, node, kind)
             return msgspec.structs.replace(failure, min_index=min_index, served_by=self._other_service(node))
         self._search.tried(node, kind, invocation.f, self._world.now(), answered=True)
         if response.matched:  # even a follower may see that a comparison fails
             self._search.served(node, kind, self._world.now())
+        if invocation.f == "acquire":
+            self._holders[invocation.key] = self._session_names[node.name]
         self._highest_index = max(self._highest_index, response.log_index or 0)
         return self._ok(invocation, response, node, min_index)
 
@@ -168,8 +175,7 @@ class SessionClient:
         """Returns the session for a request, and opens it if necessary.
 
         Each session numbers its updates from the start. If a second one sent updates under the same name, whether to
-        another node or after a reconnection, a server would mistake them for retries. Only the requests about a lock
-        keep the name as they follow the leader, because it may identify the holder."""
+        another node or after a reconnection, a server would mistake them for retries."""
         if node.name not in self._sessions:
             self._connect(
                 node, needs_own_name=invocation.node not in (None, self._nodes[0].name) and not kind.read_only
@@ -177,12 +183,7 @@ class SessionClient:
         session, name = self._sessions[node.name], self._session_names[node.name]
         # A request without a read mode, such as a transaction, may be numbered even if it only reads.
         is_query = kind.read_only and kind.read_mode is not None
-        is_shared = invocation.f in LOCK_OPERATIONS or getattr(self._system, "simulated", False)
-        if (
-            is_query
-            or (is_shared and self._search.follows_leader(kind))
-            or self._updaters.setdefault(name, session) is session
-        ):
+        if is_query or self._updaters.setdefault(name, session) is session:
             return session
         self._sessions.pop(node.name).close()
         self._connect(node, needs_own_name=True)

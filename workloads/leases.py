@@ -29,7 +29,7 @@ from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.session import Leases, RenewableLeases
 from raftstorm.harness.plugins.system import Response, System
 from raftstorm.harness.plugins.workload import WorkloadOptions
-from raftstorm.workloads.client import client_factory
+from raftstorm.workloads.client import OTHER_SESSION, client_factory
 from raftstorm.workloads.lock import LockGenerator
 from raftstorm.workloads.objects import MIN_SUCCESSES, KeyedWorkload
 from raftstorm.workloads.register_generator import key_name
@@ -60,7 +60,7 @@ class RenewingGenerator(LockGenerator, frozen=True):
         holder, rng = context.thread_of(event.process), context.rng
         assert isinstance(holder, int), "the nemesis takes no locks"
         if event.f == "renew" and event.type is not EventType.INVOKE:
-            after, renews = self, event.error != "not-held" and rng.fraction() < RENEWS_AGAIN
+            after, renews = self, event.error not in ("not-held", OTHER_SESSION) and rng.fraction() < RENEWS_AGAIN
         elif event.f == "acquire" and event.type is EventType.OK:
             after = cast(RenewingGenerator, super().update(context, event))
             renews = holder in after.held and rng.fraction() < RENEWING

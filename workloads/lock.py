@@ -22,6 +22,7 @@ from raftstorm.harness.plugins.generator.base import NS, bits
 from raftstorm.harness.plugins.session import Locks
 from raftstorm.harness.plugins.system import Response
 from raftstorm.harness.plugins.workload import WorkloadOptions
+from raftstorm.workloads.client import OTHER_SESSION
 from raftstorm.workloads.objects import MIN_SUCCESSES, KeyedWorkload
 
 AFTER_UNKNOWN: Final = 12
@@ -76,7 +77,7 @@ class LockGenerator(msgspec.Struct, frozen=True):
         holder = event.process if self.released_on_crash else context.thread_of(event.process)
         assert isinstance(holder, int), "the nemesis takes no locks"
         others = {other: token for other, token in self.held.items() if other != holder}
-        if event.type is EventType.INFO:
+        if event.type is EventType.INFO or event.error == OTHER_SESSION:
             return self._with(held=others, left=self.after_unknown if self.left is None else self.left)
         if event.f == "acquire" and event.type is EventType.OK:
             if self.abandoned and context.rng.fraction() < self.abandoned:

@@ -202,19 +202,6 @@ def test_updates_that_follow_the_leader_get_a_name_for_each_node() -> None:
     assert [(each.node, each.session) for each in completions] == [("n1", "c-0"), ("n2", "c-0-n2"), ("n3", "c-0-n3")]
 
 
-def test_requests_about_a_lock_keep_their_name_as_they_follow_the_leader() -> None:
-    async def reject(*_: Any) -> Response:
-        raise NotLeader("ask another")
-
-    world = VirtualWorld()
-    client = client_factory(Fixed(Response()), make_nodes(3), reject, timeout_s=2.0)(world, 0)
-
-    async def each() -> list[Completion]:
-        return [await client.invoke(Invocation(f="acquire", key="k")) for _ in range(3)]
-
-    assert [(done.node, done.session) for done in world.run(each())] == [("n1", "c-0"), ("n2", "c-0"), ("n3", "c-0")]
-
-
 def test_a_transaction_that_only_reads_is_numbered_like_an_update() -> None:
     system, world = Deduplicating(), VirtualWorld()
 
