@@ -33,11 +33,12 @@ from raftstorm.checkers.coverage.gaps import CoverageNote, list_names, unread_ga
 from raftstorm.checkers.coverage.recovery_gaps import assess_recovery, undecided_failover
 from raftstorm.checkers.coverage.run_outline import RunOutline
 from raftstorm.checkers.coverage.unread_writes import unread_writes
-from raftstorm.checkers.events import FINAL_RESTART, EventType
+from raftstorm.checkers.events import FINAL_RESTART, Event, EventType
 from raftstorm.checkers.history import History, Operation
 from raftstorm.checkers.invariants.failover_time import longest_vacancies
 from raftstorm.checkers.invariants.final_recovery import track_silences
 from raftstorm.checkers.invariants.outages import NS, longest_gap
+from raftstorm.checkers.invariants.recovery_time import load_pauses
 from raftstorm.checkers.operations.key_access import read_keys, written_keys
 from raftstorm.checkers.promises import CONVERGENCE, FAILOVER, NODE_RECOVERY, is_promised, withdrawal_line
 from raftstorm.checkers.replica_agreement import convergence_time_s
@@ -395,7 +396,12 @@ def _outage(history: History, run: RunOutline, is_overdue: bool) -> Iterator[Cov
     text = f"No write succeeded for {length_s:.1f} s of {round(main_s, 1):g} s, starting at {outage.begin / NS:.1f} s"
     follows_fault = any(event.fault is not None and event.time < outage.end for event in history.nemesis)
     unanswered_s = min(length_s, longest_gap(writes).length / NS)  # a full set may reject all additions by design
-    if run.simulated or is_overdue or unanswered_s < max(FATAL_OUTAGE_S, FATAL_OUTAGE_SHARE * main_s):
+    is_fatal = unanswered_s >= max(FATAL_OUTAGE_S, FATAL_OUTAGE_SHARE * main_s)
+    if not (is_fatal or injected_faults(history.nemesis)) and (
+        total := fault_free_outage(writes, history.nemesis, run.main)
+    ):
+        text, is_fatal = f"{text}, and for {total[0]:.1f} s in all", True
+    if run.simulated or is_overdue or not is_fatal:
         yield Gap("outage", f"{text}.")
     elif run.was_overloaded(*outage):
         yield Gap("outage", f"{text}, so the run tested little. Repeat it on an idle machine.", harmless=False)
@@ -407,3 +413,33 @@ def _outage(history: History, run: RunOutline, is_overdue: bool) -> Iterator[Cov
             failed = (op for op in history.operations if outage.begin <= op.invoke.time < outage.end and is_write(op))
             remedy = f"Without any fault, writes failed with {_commonest_error(failed)}."
         yield Gap("outage", f"{text}, so the run tested little. {remedy}", harmless=False)
+
+
+def fault_free_outage(
+    operations: Sequence[Operation], nemesis: Sequence[Event], main: tuple[int, int]
+) -> tuple[float, float] | None:
+    """Returns for how many of how many seconds without a fault no write was answered, if that is fatal.
+
+    Long outages add up, provided that one of them lasts FATAL_OUTAGE_S."""
+    begin, end = main
+    excused = [(fault.from_ns, fault.until_ns) for fault in injected_faults(nemesis) if fault.effective]
+    excused = sorted([*excused, *load_pauses(nemesis)])
+
+    def fault_free_s(since: int, until: int) -> float:
+        free_ns = 0
+        for first, last in excused:
+            free_ns, since = free_ns + max(0, min(first, until) - since), max(since, last)
+        return (free_ns + max(0, until - since)) / NS
+
+    writes = sorted(
+        (op for op in operations if begin <= op.invoke.time <= end and is_write(op)), key=lambda op: op.done_ns
+    )
+    outages_s, answered, waiting_since = [0.0], begin, end
+    for op in writes:
+        waiting_since = min(waiting_since, max(op.invoke.time, answered))
+        if is_served(op) or op is writes[-1]:
+            if op.done_ns - waiting_since >= LONG_OUTAGE_S * NS:
+                outages_s.append(fault_free_s(waiting_since, min(op.done_ns, end)))
+            answered, waiting_since = op.done_ns, end
+    is_fatal = max(outages_s) >= FATAL_OUTAGE_S and sum(outages_s) >= FATAL_OUTAGE_SHARE * fault_free_s(begin, end)
+    return (round(sum(outages_s), 1), round(fault_free_s(begin, end), 1)) if is_fatal else None

@@ -22,6 +22,7 @@ from raftstorm.checkers.cluster.fault_intervals import FORCED, injected_faults
 from raftstorm.checkers.cluster.node_timelines import NodeTimeline
 from raftstorm.checkers.cluster.responses import Stalls, is_write, served_writes
 from raftstorm.checkers.cluster.tolerance import LEADER_VARIANTS
+from raftstorm.checkers.coverage.evidence import fault_free_outage
 from raftstorm.checkers.coverage.fault_coverage import Impossible, impossible_faults
 from raftstorm.checkers.crash_points import crash_point_of
 from raftstorm.checkers.events import EventType
@@ -107,6 +108,8 @@ class Reach(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     seconds: float
     stalled_s: float = 0.0
     """The time in which no write was served."""
+    fault_free_outage: tuple[float, float] | None = None
+    """For how many of how many seconds without a fault no write was answered, if that makes the run unknown."""
     elections: int = 0
     """The changes of leader that status polls saw."""
     followers: int = 0
@@ -234,6 +237,7 @@ def measure(
     elections = [throughput.election_period(time_ns) for time_ns in _election_times_ns(run, main)]
     return Reach(
         seconds=_seconds(main.length),
+        fault_free_outage=fault_free_outage(run.operations, run.nemesis, main),
         elections=len(elections),
         followers=_followers(run),
         episodes=tuple(_played(script, episodes, run.faults, throughput)),

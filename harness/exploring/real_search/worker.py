@@ -309,6 +309,9 @@ def _classify(trial: RealTrial, verdict: Mapping[str, Any], folder: RunFolder) -
     if reach and reach.has_latency and reach.is_mostly_stalled and not findings:
         reasons = (f"with latency, no write was served for {reach.stalled_share:.0%} of the time", *reasons)
         missing_counts = {}
+    elif reach and (outage := reach.fault_free_outage) and not findings:
+        reasons = (f"no write succeeded for {outage[0]:g} s of the {outage[1]:g} s without a fault", *reasons)
+        missing_counts = {}
     if unexpected:
         search_verdict = Verdict.INVALID
     elif reasons:

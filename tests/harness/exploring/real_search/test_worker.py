@@ -106,6 +106,13 @@ def test_a_run_that_latency_kept_from_serving_is_inconclusive(execute, monkeypat
     assert execute(verdict_of(), has_latency=True)[0].verdict is verdict
 
 
+def test_a_run_that_mostly_served_no_write_without_a_fault_is_inconclusive(execute, monkeypatch):
+    monkeypatch.setattr(worker, "measure", lambda *_: Reach(seconds=40, fault_free_outage=(27.5, 30)))
+    outcome, _ = execute(verdict_of(checkers=[FEW_WRITES]))
+    assert (outcome.verdict, outcome.shortfalls) == (Verdict.UNKNOWN, {})
+    assert outcome.reasons[0] == "no write succeeded for 27.5 s of the 30 s without a fault"
+
+
 def test_faults_that_were_cut_off_do_not_bury_the_reason_for_an_unknown_run(execute):
     outcome, _ = execute(verdict_of(checkers=[NO_KILL, UNDECIDED], asked=0))
     assert outcome.reasons == ("set: linearizability: out of time",)
