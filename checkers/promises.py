@@ -30,6 +30,8 @@ AWAY: Final = "away"
 """The detail of an outage that names the one node that a fault had taken away."""
 IGNORED: Final = "not_promised"
 """The detail of a result that lists the withdrawn promises whose anomalies were left out."""
+UNCLEAR: Final = "unclear"
+"""The detail of a result that describes data which may or may not have survived the final restart."""
 RECOVERY_LIMIT: Final = "startup_timeout_s"
 
 

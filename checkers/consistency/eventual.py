@@ -45,7 +45,7 @@ class QuietPeriod:
     after: int
     settled: bool
     restart: float = inf
-    """The index of the final restart. Each process has a final read before it and one after it."""
+    """The index of the final restart. Each process has a final read before it, and each node one after it."""
 
 
 def find_quiet_period(history: History) -> QuietPeriod:
@@ -65,12 +65,13 @@ def _healed(event: Event) -> bool:
 def check_convergence(steps: Sequence[Step], quiet: QuietPeriod, initial: bytes) -> Convergence:
     """Checks the final reads. `steps` holds the writes and the reads of one mode."""
     steps = _without_late_probes(steps, quiet)
-    final: dict[tuple[str | None, int, bool], Step] = {}
+    final: dict[tuple[str | None, int | str | None], Step] = {}
     for step in steps:
         if not is_write(step) and step.operation.invoked > quiet.after:
-            final[step.key, step.operation.process, step.operation.invoked > quiet.restart] = step
+            op = step.operation
+            final[step.key, op.node if op.invoked > quiet.restart else op.process] = step
     by_key: dict[str | None, list[Step]] = {}
-    for (key, _, _), step in final.items():
+    for (key, _), step in final.items():
         by_key.setdefault(key, []).append(step)
     settled = {op.invoked for op in settled_reads(step.operation for step in steps)}
     marked: dict[str | None, list[Step]] = {}

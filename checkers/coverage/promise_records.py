@@ -72,6 +72,8 @@ class PromiseAssessment(CheckedRun):
             # A plug-in's result may be invalid without an example.
             for each in result.anomalies or [Anomaly(kind="", text="")] if result.verdict is Verdict.INVALID else ():
                 self._anomalies.setdefault(promise_of(each, result), []).append(each)
+                if each.promise == promises.DURABILITY and (own := judged_by(result)[0]) not in self._terms.withdrawn:
+                    self._anomalies.setdefault(own, []).append(each)  # the workload has lost that data too
 
     def records(self) -> list[PromiseRecord]:
         judged = (name for result in self.results for name in judged_by(result))

@@ -25,7 +25,7 @@ from raftstorm.checkers.invariants.final_recovery import track_silences
 from raftstorm.checkers.operations.key_access import Key, read_keys, written_keys
 from raftstorm.checkers.operations.operation import REMOVALS
 from raftstorm.checkers.operations.per_key import by_key
-from raftstorm.checkers.promises import IGNORED, Witness, is_promised
+from raftstorm.checkers.promises import IGNORED, UNCLEAR, Witness, is_promised
 from raftstorm.checkers.replica_agreement import settled_reads
 from raftstorm.checkers.verdict import NOT_PROVEN, Gap, Result, Verdict
 
@@ -84,13 +84,15 @@ def durability(checked: CheckedRun) -> Witness | str:
     results = [each for name in checked.workloads for each in checked.results_for(promises.own_promise(name))]
     if any(each.verdict is not Verdict.VALID for each in results) or any(_other_violations(results)):
         return "a workload did not pass"
+    if unclear := [each.details[UNCLEAR] for each in results if each.details.get(UNCLEAR)]:
+        return f"{unclear[0]}, but that need not be a loss"
     last_writes: dict[Key, Operation] = {}
     for op in checked.recording.history.operations:
         if op.outcome is EventType.OK and op.completion and op.returned < restart.index:
             last_writes |= dict.fromkeys(written_keys(op.completion), op)
     later = checked.operations_since(restart.time)
     rewritten = {key: op.invoked for op in reversed(later) for key in written_keys(op.invoke)}
-    for read in later:
+    for read in reversed(later):  # an earlier one may show an old snapshot
         for key in _keys_with_data(read):
             if key in last_writes and read.returned <= rewritten.get(key, read.returned):
                 text = (

@@ -271,6 +271,17 @@ def test_promises_without_witnesses_are_shown_and_corrected(stored: Path, capsys
     assert outcomes["register"] == "held" != outcomes["failover"]
 
 
+@pytest.mark.heavy
+@releases_with("runs/half-lost")
+def test_data_that_was_not_read_again_is_neither_lost_nor_durable(
+    stored: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    assert command("report", "half-lost", "--results", "runs") == 0
+    assert command("check", "half-lost", "--results", "runs", "--json") == 2
+    [durability] = (each for each in last_line(capsys)["promises"] if each["name"] == "durability")
+    assert (durability["outcome"], "old snapshot" in durability["reason"]) == ("not checked", True)
+
+
 @pytest.mark.processes
 @releases_with("runs/.replays")
 def test_a_reproducer_counts_its_rate_and_its_earlier_replays(stored: Path, capsys: pytest.CaptureFixture[str]) -> None:

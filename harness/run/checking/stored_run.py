@@ -25,6 +25,7 @@ from raftstorm.checkers.coverage.fault_coverage import FaultCoverage
 from raftstorm.checkers.coverage.promise_records import PromiseAssessment, without_withdrawn
 from raftstorm.checkers.coverage.run_outline import RunOutline
 from raftstorm.checkers.coverage.stats import waive_minimums
+from raftstorm.checkers.durability import Durability
 from raftstorm.checkers.errors import describe_validation_error
 from raftstorm.checkers.events import FINAL_RESTART
 from raftstorm.checkers.history import History, HistoryError, Operation
@@ -43,6 +44,7 @@ from raftstorm.checkers.servers.server_exits import ServerExit, check_exits, exi
 from raftstorm.checkers.verdict import Anomaly, Gap, Result, Verdict
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput
+from raftstorm.harness.plugins.client import keys_of
 from raftstorm.harness.plugins.system import traits
 from raftstorm.harness.plugins.workload import Workload, WorkloadOptions
 from raftstorm.harness.run.checking.accident import Accident, infer_accident
@@ -153,7 +155,7 @@ def _check(stored: _StoredRun, time_limit_s: float, jobs: int | None) -> tuple[l
         results.append(_check_exits(metadata.exits, trusted, accident, is_truncated=missing_files is not None))
     results += run_checkers(stored.experiment, without_premature_reads, simulation, time_limit_s, jobs)
     waive_minimums(results, trusted.history, metadata.operations_in_turn)
-    _mark_lost_in_restart(results, stored.experiment, without_premature_reads, time_limit_s, jobs)
+    results += [*_check_durability(results, stored, without_premature_reads, time_limit_s, jobs)]
     if metadata.states is not None:
         results.append(compare_states(metadata.states))
     if metadata.replica_reads is not None and not accident:
@@ -186,25 +188,37 @@ def _check_exits(
     return check_exits(exits, trusted.history.nemesis, trusted.logs)
 
 
-def _mark_lost_in_restart(
-    results: Sequence[Result], experiment: Experiment, recording: Recording, time_limit_s: float, jobs: int | None
-) -> None:
-    """Marks the anomalies in data that was right until the final restart. One may cite only the last of many reads."""
-    history = recording.history
+def _check_durability(
+    results: Sequence[Result], stored: _StoredRun, recording: Recording, time_limit_s: float, jobs: int | None
+) -> Iterator[Result]:
+    """Yields the doubts about data after the final restart, and marks the anomalies in `results` that it caused."""
+    experiment, terms, history = stored.experiment, stored.metadata.recovery, recording.history
     restart = next((event.index for event in history.nemesis if event.f == FINAL_RESTART), None)
     if restart is None:
         return
-    for name in experiment.workload:
-        found = [each for result in results if result.promises == (own_promise(name),) for each in result.anomalies]
-        if not found or any(max(each.operations, default=restart) < restart for each in found):
+    declared, is_required = traits(experiment.select_system()), not terms or DURABILITY not in terms.withdrawn
+    for workload in (plugins.load("workload", name) for name in experiment.workload):
+        check = Durability(workload.checkers(experiment.workload_options(declared)), declared.convergence_timeout_s)
+        for op in filter(workload.owns, history.operations):
+            check.observe(op, is_after_crash=op.invoked > restart)
+        promise, doubts = own_promise(workload.name), check.result()
+        if doubts is not None and is_required:
+            doubts.checker, doubts.promises = f"{workload.name}: {doubts.checker}", (promise, DURABILITY)
+            yield doubts
+        found = [each for result in results if result.promises == (promise,) for each in result.anomalies]
+        late = [each for each in found if max(each.operations, default=restart) >= restart]
+        if not late or (check.has_level and doubts is None):  # whatever was missing has come back
             continue
+        # An anomaly may cite only the last of many wrong reads, so the history before the restart is checked too.
         before = replace(recording, history=replace(history, events=[e for e in history.events if e.index < restart]))
         with budgets(time_limit_s, len(history.operations), jobs) as budget:
-            earlier = list(workload_results([plugins.load("workload", name)], experiment, before, budget))
-        keys = {None, *(op.key for op in before.history.operations)}
-        for anomaly in () if any(result.anomalies for result in earlier) else found:
-            if anomaly.key in keys:
-                anomaly.promise, anomaly.details = DURABILITY, anomaly.details | {"only_after_restart": True}
+            earlier = [*workload_results([workload], experiment, before, budget)]
+        broken = {each.key for result in earlier for each in result.anomalies}
+        keys = {None, *(key for op in before.history.operations for key in keys_of(op.f, op.key, op.invoke.value))}
+        if broken:  # a checker lists only a few keys, so the others must have changed in the restart
+            keys = check.doubts().keys() - broken if is_required else set()
+        for anomaly in (each for each in late if each.key in keys):
+            anomaly.promise, anomaly.details = DURABILITY, anomaly.details | {"only_after_restart": True}
 
 
 def _with_recovery(

@@ -580,6 +580,8 @@ class Coordinator:
                 await self.interpreter.run(self._workload_mix.final(FINAL_READS_S, self.interpreter.keys))
             else:
                 await self._real.final_reads(self._system, self._run_hook, FINAL_READS_S, waits=not self.interrupted)
+                if self._real.old_snapshots is not None and self.restarted:
+                    await self._real.old_snapshots.wait()
         self.steps[phase].done = True
 
     async def _update_keys(self, *, only_failing: bool) -> None:

@@ -9,12 +9,15 @@ from typing import Any, Final
 
 from raftstorm.checkers.cluster.replica_values import ReplicaReads
 from raftstorm.checkers.cluster.silences import RecoveryTerms
+from raftstorm.checkers.promises import DURABILITY
 from raftstorm.harness.nemesis.nemesis import Nemesis
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.system import PreparesFinalReads, System, traits
 from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.run.driver.convergence import Convergence, convergent_mode
+from raftstorm.harness.run.driver.final_restart import wants_final_restart
 from raftstorm.harness.run.driver.interpreter import Interpreter
+from raftstorm.harness.run.driver.old_snapshots import OldSnapshots
 from raftstorm.harness.run.driver.progress_wait import ProgressWait
 from raftstorm.harness.run.driver.queue_drain import QueueDrain
 from raftstorm.harness.run.driver.read_back import ReadBack
@@ -55,6 +58,8 @@ class RealSteps:
         """Repeats the final reads until the nodes agree. Linearizable reads need no repeating."""
         if (mode := convergent_mode(plan)) is not None:
             self.convergence = Convergence(plan, mode, world, recorder, interpreter, mix, self.progress)
+        checks_durability = wants_final_restart(plan) and DURABILITY not in terms.withdrawn
+        self.old_snapshots = OldSnapshots(plan, world, recorder, interpreter, mix) if checks_durability else None
 
     async def between_faults(self) -> bool:
         """Waits until the nodes serve and work advances. Returns False if either takes too long."""

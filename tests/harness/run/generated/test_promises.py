@@ -90,7 +90,8 @@ def test_a_withdrawal_hides_no_other_violation_and_nothing_skipped_is_held(seeds
     for case in map(draw, seeds):
         outcome = run_case(case)
         violated, held = named(outcome.verdict, "violated"), named(outcome.verdict, "held")
-        assert violated == {each["promise"] for each in outcome.verdict["anomalies"]}, case
+        found = [(each["promise"], each["checker"].partition(":")[0]) for each in outcome.verdict["anomalies"]]
+        assert violated == {name for name, _ in found} | {own for name, own in found if name == "durability"}, case
         done = {step["name"] for step in outcome.run["steps"] if step.get("done")}
         assert "durability" not in held or "reads after restart" in done, case
         assert not held or (case.interrupted_s is None and "final reads" in done), case
@@ -153,7 +154,7 @@ def test_a_failover_that_spared_the_leader_says_so():
 def test_a_loss_belongs_to_durability_only_if_the_restart_caused_it_and_gets_no_advice():
     case = replace(HEALTHY, workloads=("set",), final_restart=True)
     in_restart = run_case(case, InMemory).verdict
-    assert (named(in_restart, "violated"), "promised" in printed(in_restart)) == ({"durability"}, False)
+    assert (named(in_restart, "violated"), "promised" in printed(in_restart)) == ({"durability", "set"}, False)
     assert run_case(case, InMemory, not_promised=("durability",)).verdict["verdict"] == "valid"
     earlier = run_case(replace(case, misbehaviour=replace(READ_ONLY, how="no effect", methods=("set_add",)))).verdict
     assert (named(earlier, "violated"), "durability" in named(earlier, "not checked")) == ({"set"}, True)
@@ -177,7 +178,7 @@ def test_the_summary_gives_the_limit_and_its_source():
 def test_a_queue_keeps_messages_across_the_final_restart():
     case = replace(HEALTHY, workloads=("queue",), final_restart=True)
     assert "durability" in named(run_case(case).verdict, "held")
-    assert named(run_case(case, InMemory).verdict, "violated") == {"durability"}
+    assert named(run_case(case, InMemory).verdict, "violated") == {"durability", "queue"}
 
 
 @pytest.mark.heavy
