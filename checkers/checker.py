@@ -69,7 +69,7 @@ class Recording:
     requested_faults: Sequence[str] = ()
     """The kinds of fault that the experiment requested."""
     statuses: Sequence[Mapping[str, Any]] = ()
-    """The status polls from status.jsonl. They show an anomaly only if the cluster does not recover."""
+    """The status polls from status.jsonl."""
     exits: Sequence[Mapping[str, Any]] = ()
     """The ends of server processes, as in run.json."""
 

@@ -73,7 +73,9 @@ CATALOGUE: Final = {
     AVAILABILITY: Promise(
         "Enough requests are served, even during faults.", "with --min-availability or --max-outage", "--max-outage"
     ),
-    RAFT_INVARIANTS: Promise("The nodes keep Raft's invariants.", "for the bundled node and in the simulator"),
+    RAFT_INVARIANTS: Promise(
+        "The nodes keep Raft's invariants.", "with implements_raft, for the bundled node and in the simulator"
+    ),
 }
 
 
@@ -118,6 +120,8 @@ class Witness(msgspec.Struct, omit_defaults=True):
     seconds: float | None = None
     count: int | None = None
     caveat: str = ""
+    invariants: list[str] = []
+    """The ids of those that the run's polls have checked."""
 
 
 class PromiseRecord(msgspec.Struct):
@@ -153,9 +157,10 @@ def verdict_of(records: Collection[PromiseRecord]) -> Verdict:
 
 
 def were_checked(records: Iterable[PromiseRecord]) -> dict[str, bool]:
-    """Returns whether a run has checked each promise that was made."""
-    made = (record for record in records if record.outcome is not Outcome.NOT_PROMISED)
-    return {record.name: record.outcome is not Outcome.NOT_CHECKED for record in made}
+    """Returns whether a run has checked each promise that was made. Each invariant that it has checked is added."""
+    made = [record for record in records if record.outcome is not Outcome.NOT_PROMISED]
+    invariants = {rule: True for record in made if record.witness for rule in record.witness.invariants}
+    return {record.name: record.outcome is not Outcome.NOT_CHECKED for record in made} | invariants
 
 
 def checked_in_any(runs: Collection[Mapping[str, bool]]) -> dict[str, bool]:

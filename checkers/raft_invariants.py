@@ -189,7 +189,7 @@ INVARIANTS: Final[Mapping[str, Invariant]] = {
     ),
     "same-log-same-state": _invariant(
         "Replica state agreement",
-        "nodes that have applied the same entries have the same state",
+        "nodes that have applied the log up to the same index have the same state",
         "Raft paper, section 2",
     ),
     "every-entry-is-applied": _invariant(

@@ -27,6 +27,7 @@ from raftstorm.checkers.promises import (
     own_promise,
     promise_of,
 )
+from raftstorm.checkers.raft_invariants import INVARIANTS
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 
 _OF_REAL_NODES: Final = (promises.RECOVERY, promises.NODE_RECOVERY, promises.FAILOVER, promises.REPLICATION)
@@ -51,6 +52,11 @@ def without_withdrawn(result: Result, withdrawn: Collection[str]) -> Result:
         return result
     verdict = Verdict.INVALID if kept else Verdict.VALID
     return replace(result, verdict=verdict, anomalies=kept, details=result.details | details)
+
+
+def _promise_in(entry: str) -> str:
+    """Returns the promise that an entry withdraws, wholly or in part."""
+    return promises.RAFT_INVARIANTS if entry in INVARIANTS else entry.partition("@")[0]
 
 
 def _node_of(anomaly: Anomaly) -> str | None:
@@ -88,7 +94,7 @@ class PromiseAssessment(CheckedRun):
 
     def _record(self, name: str) -> PromiseRecord:
         own = self.results_for(name)
-        withdrawn = {entry: why for entry, why in self._terms.withdrawn.items() if entry.partition("@")[0] == name}
+        withdrawn = {entry: why for entry, why in self._terms.withdrawn.items() if _promise_in(entry) == name}
         record = PromiseRecord(name, Outcome.NOT_CHECKED, self._sentence(name, own), withdrawn=withdrawn)
         if name not in self._anomalies and (reason := self._why_not_promised(name, own, withdrawn)):
             return replace(record, outcome=Outcome.NOT_PROMISED, reason=reason)
@@ -110,7 +116,7 @@ class PromiseAssessment(CheckedRun):
         return next((str(each.details["promise"]) for each in own if each.details.get("promise")), "The check passes.")
 
     def _why_not_promised(self, name: str, own: Sequence[Result], withdrawn: Mapping[str, str]) -> str:
-        if name in withdrawn or (withdrawn and len(withdrawn) == len(self.run.roles)):
+        if name in withdrawn or (self.run.roles and all(f"{name}@{node}" in withdrawn for node in self.run.roles)):
             return f"withdrawn: {', '.join(dict.fromkeys(withdrawn.values()))}"
         if self.run.simulated and name in _OF_REAL_NODES:
             return f"the simulator checks progress as one of the {promises.RAFT_INVARIANTS}"

@@ -26,6 +26,7 @@ from raftstorm.checkers.operations.key_access import Key, read_keys, written_key
 from raftstorm.checkers.operations.operation import REMOVALS
 from raftstorm.checkers.operations.per_key import by_key
 from raftstorm.checkers.promises import IGNORED, UNCLEAR, Witness, is_promised
+from raftstorm.checkers.raft_invariants import invariant_title
 from raftstorm.checkers.replica_agreement import settled_reads
 from raftstorm.checkers.verdict import NOT_PROVEN, Gap, Result, Verdict
 
@@ -234,7 +235,22 @@ def availability(checked: CheckedRun) -> Witness | str:
     return Witness(text, count=count, seconds=seconds)
 
 
+def _polled_invariants(result: Result) -> Witness | str:
+    checked, missing = result.details["invariants"], result.details["missing"]
+    if not checked:
+        return "no two nodes reported a term in their status" if "term" in missing else NOTHING
+    text = (
+        f"{join_and([invariant_title(rule).lower() for rule in checked])} held in {plural(result.operations, 'poll')}"
+    )
+    advice = f", more with {join_and(missing)}" if missing else ""
+    caveat = f"{len(checked)} of {len(checked) + len(result.details['unchecked'])} checked{advice}"
+    caveat = caveat if result.details["unchecked"] else ""
+    return Witness(text, count=result.operations, caveat=caveat, invariants=[*checked])
+
+
 def raft_invariants(checked: CheckedRun) -> Witness | str:
+    if polled := [each for each in checked.results_for(promises.RAFT_INVARIANTS) if "invariants" in each.details]:
+        return _polled_invariants(polled[0])
     if not any(result.operations for result in checked.results_for(promises.RAFT_INVARIANTS)):
         return NOTHING
     fullest = max(checked.results_for(promises.RAFT_INVARIANTS), key=lambda result: result.operations)

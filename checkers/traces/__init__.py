@@ -7,6 +7,9 @@ The checks use only the records that each node writes about itself (docs/referen
     state_hashes.py     nodes at the same applied index have applied the same entries, and have equal snapshots
     membership.py       nodes with the same log use the same configuration
 
+A user's Raft server writes no traces, so polled_invariants.py applies these rules to records that polls.py makes from
+its status polls. Those also have log entries, which entries.py compares.
+
 A false alarm would be worse than a miss, so each rule explains why only a bug can violate it.
 """
 

@@ -2,35 +2,37 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
-from typing import Any
+from collections.abc import Iterator
+from itertools import pairwise
 
-from raftstorm.checkers.traces.records import START, Traces, records
+from raftstorm.checkers.traces.records import START, Record, Traces, cited, records
 from raftstorm.checkers.verdict import Anomaly
 
 
 def two_leaders(traces: Traces) -> Iterator[Anomaly]:
-    leaders: dict[int, str] = {}
+    """A leader has the votes of a majority, and two majorities share a node, which votes once in a term."""
+    leaders: dict[int, tuple[str, Record]] = {}
     reported: set[tuple[int, str]] = set()
     for node, record in records(traces):
         if record.get("role") != "leader":
             continue
         term = record["term"]
-        other = leaders.setdefault(term, node)
+        other, earlier = leaders.setdefault(term, (node, record))
         if other != node and (term, node) not in reported:
             reported.add((term, node))
             yield Anomaly(
                 kind="two-leaders",
                 text=f"{other} and {node} both led in term {term} (election safety, Raft paper, figure 3)",
-                details={"term": term, "nodes": [other, node]},
+                details={"term": term, "nodes": [other, node], **cited(earlier, record)},
             )
 
 
 def term_and_vote_violations(traces: Traces) -> Iterator[Anomaly]:
+    """Compares records of one process only, which needs no disk to remember its term and vote."""
     for node, trace in traces.items():
         term, pid = 0, None
-        votes: dict[int, str] = {}
-        for record in trace:
+        votes: dict[int, Record] = {}
+        for previous, record in pairwise([*trace[:1], *trace]):
             # A kill can tear the last line, which also destroys the next process's start record.
             if record.get("event") == START or record.get("pid") != pid:
                 term, votes, pid = 0, {}, record.get("pid")
@@ -38,25 +40,60 @@ def term_and_vote_violations(traces: Traces) -> Iterator[Anomaly]:
                 yield Anomaly(
                     kind="term-went-back",
                     text=f"{node} went back from term {term} to term {record['term']} (persistent state, figure 2)",
-                    details={"node": node, "from": term, "to": record["term"]},
+                    details={"node": node, "from": term, "to": record["term"], **cited(previous, record)},
                 )
             term = record["term"]
             vote = record.get("vote")
-            if vote is not None and votes.setdefault(term, vote) != vote:
-                yield Anomaly(
-                    kind="voted-twice",
-                    text=f"{node} voted for {votes[term]} and then for {vote} in term {term} (figure 2, votedFor)",
-                    details={"node": node, "term": term, "votes": [votes[term], vote]},
-                )
-                votes[term] = vote
+            if vote is not None and (first := votes.setdefault(term, record))["vote"] != vote:
+                earlier, votes[term] = first["vote"], record
+                if not _has_adopted_leader(record):
+                    yield Anomaly(
+                        kind="voted-twice",
+                        text=f"{node} voted for {earlier} and then for {vote} in term {term} (figure 2, votedFor)",
+                        details={"node": node, "term": term, "votes": [earlier, vote], **cited(first, record)},
+                    )
+
+
+def _has_adopted_leader(record: Record) -> bool:
+    """A user's server may store the term's elected leader as its vote. That grants nothing."""
+    return "polled" in record and record["role"] != "leader" and record["vote"] == (record["leader"] or "")
+
+
+def restarts(traces: Traces) -> Iterator[tuple[str, Record, Record]]:
+    """Yields the first poll after each possible restart of a member, with the last whose term and vote were synced."""
+    for node, trace in traces.items():
+        synced: Record | None = None
+        for previous, record in pairwise(trace):
+            if previous["synced"]:
+                synced = previous
+            elif synced is not None and synced["term"] == previous["term"]:  # it was no restart that changed the vote
+                synced = {**synced, "vote": None}
+            if synced is not None and synced["member"] == record["member"] and previous["pid"] != record["pid"]:
+                yield node, synced, record
+
+
+def lost_terms_and_votes(traces: Traces) -> Iterator[Anomaly]:
+    """A node must sync its term and vote before others rely on them. Until then, it may report them and lose them."""
+    source = "(persistent state, Raft paper, figure 2)"
+    for node, before, after in restarts(traces):
+        term, vote, details = before["term"], before["vote"], {"node": node, **cited(before, after)}
+        if after["term"] < term:
+            verb = "led" if before["role"] == "leader" else "committed entries in"
+            text = f"{node} had {verb} term {term}, and came back in term {after['term']} {source}"
+            yield Anomaly(kind="lost-term", text=text, details=details)
+        elif after["term"] == term and vote not in (None, after["vote"]) and not _has_adopted_leader(after):
+            now = "without a vote" if after["vote"] is None else f"with a vote for {after['vote']}"
+            text = f"{node} had voted for {vote} in term {term}, and came back in that term {now} {source}"
+            yield Anomaly(kind="lost-vote", text=text, details=details)
 
 
 # Checks leader append-only and leader completeness, using the lengths of logs.
 
 
 def shortened_logs(traces: Traces) -> Iterator[Anomaly]:
+    """Compaction removes only the beginning of a log, so a leader's last index never falls."""
     for node, trace in traces.items():
-        led: Mapping[str, Any] | None = None
+        led: Record | None = None
         for record in trace:
             if record.get("role") != "leader" or "last_index" not in record:
                 led = None
@@ -67,7 +104,7 @@ def shortened_logs(traces: Traces) -> Iterator[Anomaly]:
                     kind="leader-cut-its-log",
                     text=f"{node}, leading term {record['term']}, had a log up to index {led['last_index']}, and then "
                     f"up to {record['last_index']} (leader append-only, Raft paper, figure 3)",
-                    details={"node": node, "term": record["term"], "from": led["last_index"]},
+                    details={"node": node, "term": record["term"], "from": led["last_index"], **cited(led, record)},
                 )
             led = record
 
@@ -77,22 +114,24 @@ def incomplete_leaders(traces: Traces) -> Iterator[Anomaly]:
 
     Only terms are compared, so the nodes' clocks need not agree.
     """
-    known: dict[int, tuple[int, str]] = {}
-    leaders: dict[int, tuple[str, int]] = {}
+    known: dict[int, tuple[int, str, Record]] = {}
+    leaders: dict[int, tuple[str, int, Record]] = {}
     for node, record in records(traces):
         term = record["term"]
-        known[term] = max(known.get(term, (0, node)), (record.get("commit", 0), node))
+        if term not in known or (record.get("commit", 0), node) > known[term][:2]:
+            known[term] = record.get("commit", 0), node, record
         if record.get("role") == "leader" and "last_index" in record:
-            leaders.setdefault(term, (node, record["last_index"]))
+            leaders.setdefault(term, (node, record["last_index"], record))
     committed, by, when = 0, "", 0
     for term in sorted(known):
         if term in leaders and leaders[term][1] < committed:
-            leader, last_index = leaders[term]
+            leader, last_index, leading = leaders[term]
             yield Anomaly(
                 kind="incomplete-leader",
                 text=f"{leader} led term {term} with a log up to index {last_index}, though {by} knew in term {when} "
                 f"that index {committed} was committed (leader completeness, Raft paper, figure 3)",
-                details={"node": leader, "term": term, "last_index": last_index, "committed": committed},
+                details={"node": leader, "term": term, "last_index": last_index, "committed": committed}
+                | cited(known[when][2], leading),
             )
         if known[term][0] > committed:
-            (committed, by), when = known[term], term
+            (committed, by, _), when = known[term], term

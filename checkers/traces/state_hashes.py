@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator
 
 import msgspec
 
-from raftstorm.checkers.traces.records import Traces, records
+from raftstorm.checkers.traces.records import Record, Traces, cited, records
 from raftstorm.checkers.verdict import Anomaly
 
 
@@ -16,10 +16,13 @@ class Digest(msgspec.Struct, frozen=True, gc=False):
     node: str
     entry: int
     digest: str
+    record: Record = {}
+    term: int = 0
+    """If it is set, the digest is compared only with those of entries of this term."""
 
 
 def different_states(traces: Traces) -> Iterator[Anomaly]:
-    for one, other, who in _differences(checkpoints(traces)):
+    for one, other, who in differences(checkpoints(traces)):
         yield Anomaly(
             kind="different-states",
             text=f"{who} had applied different entries up to index {one.entry} "
@@ -28,8 +31,20 @@ def different_states(traces: Traces) -> Iterator[Anomaly]:
         )
 
 
+def different_hashes(traces: Traces) -> Iterator[Anomaly]:
+    """The same for a hash of the state itself. Each is paired with its own index, so the time of the poll is
+    irrelevant, and so is an applied index that falls in a restart."""
+    for one, other, who in differences(checkpoints(traces)):
+        yield Anomaly(
+            kind="different-states",
+            text=f"{who} had different states after applying the log up to index {one.entry}: the entries differed, "
+            "or their effects did (Raft paper, section 2)",
+            details={"index": one.entry, **cited(one.record, other.record)},
+        )
+
+
 def different_snapshots(traces: Traces) -> Iterator[Anomaly]:
-    for one, other, who in _differences(snapshots(traces)):
+    for one, other, who in differences(snapshots(traces)):
         yield Anomaly(
             kind="different-snapshots",
             text=f"{who} had different snapshots of entry {one.entry}, although equal logs must give equal states "
@@ -40,8 +55,8 @@ def different_snapshots(traces: Traces) -> Iterator[Anomaly]:
 
 def count_compared(digests: Iterable[Digest]) -> int:
     """Counts the indexes for which several nodes recorded a digest."""
-    first: dict[int, str] = {}
-    return len({each.entry for each in digests if first.setdefault(each.entry, each.node) != each.node})
+    first: dict[tuple[int, int], str] = {}
+    return len({each.entry for each in digests if first.setdefault((each.entry, each.term), each.node) != each.node})
 
 
 def checkpoints(traces: Traces) -> Iterator[Digest]:
@@ -49,7 +64,7 @@ def checkpoints(traces: Traces) -> Iterator[Digest]:
         for index, digest in record.get("checkpoints", ()):
             yield Digest(node, index, digest)
         if record.get("hash") is not None and record["applied"]:
-            yield Digest(node, record["applied"], record["hash"])
+            yield Digest(node, record["applied"], record["hash"], record)
 
 
 def snapshots(traces: Traces) -> Iterator[Digest]:
@@ -59,12 +74,12 @@ def snapshots(traces: Traces) -> Iterator[Digest]:
             yield Digest(node, snapshot["index"], snapshot["digest"])
 
 
-def _differences(digests: Iterable[Digest]) -> Iterator[tuple[Digest, Digest, str]]:
+def differences(digests: Iterable[Digest]) -> Iterator[tuple[Digest, Digest, str]]:
     """Yields each node's first mismatch: the earlier digest, its own, and a description of the two nodes."""
-    first: dict[int, Digest] = {}
+    first: dict[tuple[int, int], Digest] = {}
     reported: set[str] = set()
     for other in digests:
-        one = first.setdefault(other.entry, other)
+        one = first.setdefault((other.entry, other.term), other)
         if other.digest != one.digest and other.node not in reported:
             reported.add(other.node)
             same = one.node == other.node

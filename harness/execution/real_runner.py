@@ -4,7 +4,8 @@
 2. Wait until it serves. Up to here, an error is raised: the run was not possible.
 3. Record the history, while the `Coordinator` applies load and faults. A harness error is now stored as `trouble` in
    run.json; the run is still checked, but cannot be valid. A server's crash ends the main phase early. Its second crash
-   ends the run as `trouble`, with the node in `crash_loop` to show that the harness was not at fault.
+   ends the run as `trouble`, with the node in `crash_loop` to show that the harness was not at fault. So does a
+   violation of Raft's invariants, with its id in `violated`.
 4. Collect logs and traces, even after an error. The cluster is then torn down, unless the caller first wants the
    verdict, to keep the data of a failed run.
 
@@ -28,9 +29,11 @@ from raftstorm.checkers.coverage.run_outline import SchedulingDelay
 from raftstorm.checkers.events import Event
 from raftstorm.checkers.fault_effects import Effect
 from raftstorm.checkers.history import History
-from raftstorm.checkers.promises import NO_CRASHES, is_promised
+from raftstorm.checkers.promises import NO_CRASHES, RAFT_INVARIANTS, is_promised
+from raftstorm.checkers.raft_invariants import invariant_title
 from raftstorm.checkers.servers.node_logs import NodeLogs
 from raftstorm.checkers.servers.server_exits import ServerExit
+from raftstorm.checkers.traces.polled_invariants import PolledInvariants
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import CannotRun, ControlError, HealFailed, RaftstormError, ServerEnded, StartFailed
 from raftstorm.harness.execution.accidents import AccidentDetector
@@ -351,6 +354,8 @@ class Runner:
         monitor = self._create_monitor(world, cluster, status_file)
         if len(unawaited := unawaited_nodes(self._plan)) < len(cluster.nodes):  # the cluster must still form
             monitor.unawaited = unawaited
+        if not is_promised(withdrawals(self._plan), RAFT_INVARIANTS):
+            monitor.raft = None
         self._progress.leader = lambda: _describe_leader(monitor)
         servers = _Servers(
             self._plan, self._system, world, cluster, monitor, self._run_file, self._echo_detail, self._control
@@ -426,6 +431,7 @@ class Runner:
             recorder.subscribe(self._progress.observe)
             recorder.subscribe(servers.watcher.observe)
             recorder.subscribe(servers.monitor.leadership.observe)
+            recorder.subscribe(servers.monitor.observe)
             cluster_capabilities = cluster.capabilities(world, self._system).without(self._plan.limitations)
             async with client_paths(world, self._plan, cluster.nodes, cluster_capabilities) as (nodes, capabilities):
                 environment = Environment(world, self._system, nodes, capabilities, self._forms)
@@ -450,7 +456,7 @@ class Runner:
                 coordinator.end_main_phase()
 
         with self._recording_errors():
-            work = self._run_coordinator(coordinator, servers.world, servers.cluster)
+            work = self._run_coordinator(coordinator, servers)
             await servers.watcher.guard(work, partial(servers.on_crash, end_main_phase=end_main_phase))
         with self._recording_errors():
             await servers.watcher.inspect_all()
@@ -477,10 +483,11 @@ class Runner:
             self._display.echo(message)
             self._run_file.save(trouble=f"{self.run.get('trouble', '')} {message}".strip())
 
-    async def _run_coordinator(self, coordinator: Coordinator, world: RealWorld, cluster: Cluster) -> None:
+    async def _run_coordinator(self, coordinator: Coordinator, servers: _Servers) -> None:
         """Runs the clients and the faults, with measurements in the background."""
-        delay = SchedulingDelay()
+        world, cluster, delay = servers.world, servers.cluster, SchedulingDelay()
         background = [world.spawn(measure_delay(world, delay), name="delay")]
+        background.append(world.spawn(self._end_at_violation(servers), name="invariants"))
         if self._plan.backend.provides_servers and self._plan.topology.supporting_nodes:
             background.append(world.spawn(self._watch_connections(world, cluster), name="connections"))
         try:
@@ -497,6 +504,18 @@ class Runner:
                 task.cancel()
             self._run_file.save(scheduling_delay=msgspec.to_builtins(delay))
             self._save_results_of(coordinator)
+
+    async def _end_at_violation(self, servers: _Servers) -> None:
+        """A violation of Raft's invariants decides the run. One that a user watches, or wants to keep, goes on."""
+        if (poller := servers.monitor.raft) is None:
+            return
+        checker = PolledInvariants(withdrawals(self._plan))
+        found = await poller.wait_for_violation(checker, lambda: servers.watcher.exits)
+        event = {"event": "contradiction", "at_s": round(found.details["at_ns"] / 1e9, 3), "text": found.text}
+        self._announce(event | {"checker": checker.name, "kind": found.kind, "key": None})
+        if self._cutoff is not None and not (self._plan.experiment.steered or self._plan.experiment.keep):
+            self._run_file.save(violated=found.details["rule"])
+            self._cutoff.reschedule(asyncio.get_running_loop().time())
 
     def _announce(self, event: Mapping[str, Any]) -> None:
         """Reports what the online checker has found, or that it has given up."""
@@ -542,6 +561,8 @@ class Runner:
         except TimeoutError:
             if not cutoff.expired():
                 raise
+            if rule := self.run.get("violated"):
+                raise CannotRun(f'The run ended early, because "{invariant_title(rule)}" was violated.') from None
             phase = phase_label(self._phases[-1]["name"])
             raise CannotRun(f"The run was interrupted in the phase {phase!r}.") from None
         finally:

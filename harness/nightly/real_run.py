@@ -222,8 +222,8 @@ def stored_entry(
     """Creates the entry for a checked run in its directory, or in `path`. Raises StoreError."""
     folder = RunFolder(path or run.folder)
     metadata = folder.run()
-    # After a crash loop, `trouble` describes the system's failure, and not an error of the harness.
-    error = "" if metadata.get("crash_loop") else plain(metadata.get("trouble") or "", 600)
+    # After a crash loop or a violation, `trouble` describes the system's failure, and not an error of the harness.
+    error = "" if metadata.get("crash_loop") or metadata.get("violated") else plain(metadata.get("trouble") or "", 600)
     return verdict_entry(_with_recorded_version(run, metadata), verdict, folder, lag_ms=lag_ms, error=error)
 
 

@@ -66,6 +66,13 @@ class Status(msgspec.Struct, kw_only=True, frozen=True):
     """The server's CLOCK_MONOTONIC in nanoseconds, which verifies drift."""
     detail: str | None = None
     """Why the node does not serve requests, if that is known."""
+    vote: Any = None
+    """The node for which this one has voted in `term`, if any. This and the next three are for `implements_raft`."""
+    last_index: int | None = None
+    last_term: int | None = None
+    """The index and the term of the last entry of the log, or of the snapshot if that is later."""
+    hash: Any = None
+    """A hash of the state machine after it has applied exactly the entries up to `applied`."""
     groups: Mapping[str, Status] | None = None
     """In a sharded system, the node's status in each of its replication groups. `role` is "leader" if it leads any."""
 
@@ -247,6 +254,17 @@ class LocatesKeys(Protocol):
         """Returns the name of the group, or None if this node cannot tell in time."""
 
 
+@runtime_checkable
+class ReportsLog(Protocol):
+    """A system with `implements_raft` whose nodes can list a part of their logs."""
+
+    async def log_entries(
+        self, world: World, node: Node, first: int, last: int, *, group: str, timeout_s: float
+    ) -> Sequence[tuple[int, int, Any]] | None:
+        """Returns the index, the term and the content of each entry from `first` to `last` that no snapshot covers, or
+        None if the node does not respond in time. `group` is empty unless `Status.groups` is set."""
+
+
 class ReplicaSummary(msgspec.Struct, frozen=True, omit_defaults=True):
     """A summary of one node's replicated state after it has applied the log up to `applied`."""
 
@@ -353,6 +371,8 @@ class Traits:
     """If it is set, writes resume within this time while any one node of a replicated role is away."""
     needs_majority: bool = False
     """True if that does not hold for a role of two nodes."""
+    implements_raft: bool = False
+    """True if the nodes keep Raft's invariants, which are then checked on their `Status`, and with `ReportsLog`."""
     not_promised: Sequence[str] = ()
     """The promises that the system does not make, as NAME, NAME@NODE or NAME@ROLE."""
     default_backend: str | None = None

@@ -174,7 +174,7 @@ def _note_absent(data: RunData, path: Path, missing: list[str]) -> None:
     if data.model.run.get("start_failure"):  # which explains everything else that is missing
         missing[:] = [f"The system did not start. {plain(data.model.run.get('trouble'), 1200)}"]
         return
-    if error := plain(data.model.run.get("trouble") or "", 600):
+    if (error := plain(data.model.run.get("trouble") or "", 600)) and not data.model.run.get("violated"):
         unrecovered = data.verdict is not None and any(
             each.kind in (NO_RECOVERY, STUCK_NODE) for each in data.verdict.anomalies
         )

@@ -21,6 +21,7 @@ from raftstorm.harness.execution.client_paths import client_paths
 from raftstorm.harness.execution.deploy import Deployment, deploy_cluster
 from raftstorm.harness.execution.diagnosis import Check
 from raftstorm.harness.execution.diagnosis.operations import check_forms, check_operations, check_settings
+from raftstorm.harness.execution.diagnosis.raft import check_raft, leaders_terms
 from raftstorm.harness.execution.diagnosis.roles import check_roles
 from raftstorm.harness.execution.exit_watcher import ExitWatcher
 from raftstorm.harness.execution.log_collection import collect_logs, logs_notice
@@ -188,6 +189,7 @@ class _Diagnosis:
             yield check
 
         may_inject_faults = bool(self.plan.kinds) and not self.health_problem
+        terms = leaders_terms(self.monitor)
         if may_inject_faults and self.monitor.leader() is not None:
             capabilities = self.capabilities.without(self.plan.limitations)
             yield await check_failover(self.world, self._view(), capabilities, self.monitor)
@@ -196,6 +198,8 @@ class _Diagnosis:
                 removal = ("partition", "isolate-leader") if capabilities.network else ("kill", "leader")
                 hint = await self.keep_run(ScriptedFault(2, 20, *removal))
                 yield Check("recovery", False, f"after the failover, {self.health_problem}", hint)
+        for check in check_raft(self.monitor, terms):
+            yield check
         for kind, role, variant in _variants_to_try(self.plan.kinds.values()):
             yield await self._check_fault(kind, role, variant)
         for check in self._unavailable_faults():

@@ -63,6 +63,7 @@ class RecordedSystem(msgspec.Struct):
     ignored_log_patterns: tuple[str, ...] = ()
     strict_logs: bool = False
     broker_operations: tuple[str, ...] = ()
+    implements_raft: bool = False
 
     def checkers(self) -> Sequence[Checker]:
         failures, ignored = self.failure_log_patterns, self.ignored_log_patterns
@@ -79,6 +80,7 @@ def record_system(system: System) -> Any:
     own = [checker.name for checker in checkers if checker is not logs]
     recorded = RecordedSystem(system.name, declared.at_least_once, list(declared.omitted_operations), bool(logs), own)
     recorded.broker_operations = tuple(declared.broker_operations)
+    recorded.implements_raft = declared.implements_raft
     if logs is not None:
         recorded.failure_log_patterns = tuple(logs.failure_patterns)
         recorded.ignored_log_patterns = tuple(logs.ignored_patterns)

@@ -16,7 +16,7 @@ from typing import Any
 import msgspec
 
 from raftstorm.checkers import runner
-from raftstorm.checkers.checker import Checker, Recording
+from raftstorm.checkers.checker import Budget, Checker, Recording
 from raftstorm.checkers.cluster.progress import ReplicaLag
 from raftstorm.checkers.cluster.silences import NO_RECOVERY
 from raftstorm.checkers.cluster.version_changes import describe_changes, version_changes
@@ -41,6 +41,7 @@ from raftstorm.checkers.replica_agreement import ReplicaAgreement, check_replica
 from raftstorm.checkers.servers.assertions import check_assertions
 from raftstorm.checkers.servers.server_exits import NAME as EXITS
 from raftstorm.checkers.servers.server_exits import ServerExit, check_exits, exit_advice
+from raftstorm.checkers.traces.polled_invariants import PolledInvariants
 from raftstorm.checkers.verdict import Anomaly, Gap, Result, Verdict
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput
@@ -73,7 +74,7 @@ from raftstorm.results.storage.replay_command import check_elsewhere
 from raftstorm.results.storage.sanitize import encodable
 from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.stored_verdict import decode_verdict
-from raftstorm.results.storage.untrusted_values import mappings, plain
+from raftstorm.results.storage.untrusted_values import mapping, mappings, plain
 from raftstorm.results.views.formatting import interrupted_text
 from raftstorm.results.views.junit import write_junit
 from raftstorm.results.views.report import render
@@ -153,6 +154,9 @@ def _check(stored: _StoredRun, time_limit_s: float, jobs: int | None) -> tuple[l
     results = []
     if metadata.exits is not None:
         results.append(_check_exits(metadata.exits, trusted, accident, is_truncated=missing_files is not None))
+    if mapping(stored.run.get("system")).get("implements_raft") and metadata.recovery is not None:
+        invariants = PolledInvariants(metadata.recovery.withdrawn)
+        results.append(runner.run_checker(invariants, trusted, Budget(), time.monotonic))
     results += run_checkers(stored.experiment, without_premature_reads, simulation, time_limit_s, jobs)
     waive_minimums(results, trusted.history, metadata.operations_in_turn)
     results += [*_check_durability(results, stored, without_premature_reads, time_limit_s, jobs)]

@@ -17,6 +17,7 @@ from raftstorm.checkers.promises import (
     own_promise,
 )
 from raftstorm.checkers.servers import assertions
+from raftstorm.checkers.traces.polled_invariants import RULES
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.plugins.fault import IN_ROLE
@@ -32,6 +33,8 @@ def check_promises(plan: Plan) -> None:
         raise BadInput(f'not_promised must be a list of names, such as ["replication@n3"], not {entries!r}.')
     if seconds is not None and (type(seconds) not in (int, float) or not 0 < seconds < inf):
         raise BadInput(f"failover_timeout_s must be a positive number of seconds, not {seconds!r}.")
+    if not isinstance(declared.implements_raft, bool):
+        raise BadInput(f"implements_raft must be True or False, not {declared.implements_raft!r}.")
     if plan.backend.simulated and (plan.experiment.not_promised or plan.experiment.failover_timeout is not None):
         raise BadInput("--not-promised and --failover-timeout apply to real nodes: in the simulator, use --expected.")
     withdrawals(plan)
@@ -86,6 +89,7 @@ def _expand(entry: str, plan: Plan) -> Iterator[str]:
     names = [
         *CATALOGUE,
         *map(own_promise, [*plugins.names("workload"), *own, *plugins.names("checker"), assertions.NAME]),
+        *(RULES if traits(plan.system).implements_raft else ()),
     ]
     if name not in names:
         raise plugins.unknown("promise", name, list(dict.fromkeys(names)))

@@ -1,7 +1,8 @@
 """Polls every node's status during a run.
 
 Each response or timeout becomes a line of status.jsonl. The nemesis and the progress display use the latest samples to
-find the leader. The samples affect the verdict only if the cluster does not recover.
+find the leader. The samples affect the verdict only if the cluster does not recover, or if the system states that it
+implements Raft (raft_polls.py).
 """
 
 from __future__ import annotations
@@ -13,17 +14,26 @@ from typing import Any
 import msgspec
 
 from raftstorm.checkers.cluster.node_timelines import COLD_STANDBY
+from raftstorm.checkers.events import NEMESIS, Event, EventType
+from raftstorm.checkers.fault_effects import CRASHES, effects_of
+from raftstorm.checkers.traces.polls import RAFT
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import PluginError
 from raftstorm.harness.nemesis.leadership import Leadership
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.system import READY, SUPPORTING, UNAVAILABLE, LocatesKeys, Status, System, traits
 from raftstorm.harness.plugins.topology import Topology
+from raftstorm.harness.run.driver.raft_polls import RaftPoller, by_group
 from raftstorm.harness.shell.node_status import node_status
 from raftstorm.harness.world import Task, World
+from raftstorm.results.storage.untrusted_values import mapping
 
 INTERVAL_S = 0.5
 FAST_INTERVAL_S = 0.05
+ELECTION_S = 0.2
+"""Raft's nodes are polled faster for this long after a change of role."""
+RESTART_NS = 10_000_000_000
+"""So is one that is to start again after a crash, until it responds, but at most for this long."""
 SHORT_WAIT_NS = 3_000_000_000
 TIMEOUT_S = 1.0
 MAX_SAMPLE_AGE_NS = 2_000_000_000
@@ -76,6 +86,10 @@ class Monitor:
         self._discovery_until: int | None = None
         self._error: Exception | None = None
         self.leadership = Leadership(world, system, nodes, self.view)
+        self.raft = RaftPoller(world, system) if traits(system).implements_raft and not is_simulated else None
+        self._extended_polls: set[str] = set()
+        """The nodes with such a poll in progress. Two that overlap would not show which came first."""
+        self._restarting_until = 0
         self.has_one_leader = traits(system).simulated
         """The simulator runs one Raft group, in which a second leader is a bug."""
 
@@ -170,6 +184,20 @@ class Monitor:
                 self._fast_tasks[node.name] = self._world.spawn(self._watch_fast(node), name=f"closely-{node.name}")
                 self._tasks.append(self._fast_tasks[node.name])
 
+    def observe(self, event: Event) -> None:
+        """Polls Raft's nodes just before a crash, and after it, before a leader can tell them what they forgot."""
+        if self.raft is not None and event.process == NEMESIS:
+            self.raft.nemesis.append(event)
+            if event.type is EventType.INVOKE and effects_of(event) & CRASHES:
+                self.raft.polled_ns.clear()
+                is_injection = event.fault is not None and mapping(event.value).get("action") == "begin"
+                self._poll_faster_at_least(FAST_INTERVAL_S if is_injection else INTERVAL_S)
+                if not is_injection:
+                    self._restarting_until = event.time + RESTART_NS
+
+    def _poll_faster_at_least(self, seconds: float) -> None:
+        self.poll_faster(max(seconds, (self._fast_until - self._world.now()) / 1e9))
+
     async def _watch_fast(self, node: Node) -> None:
         while self._world.now() < self._fast_until:
             await self._poll(node)
@@ -178,7 +206,11 @@ class Monitor:
     async def _watch(self, node: Node) -> None:
         while True:
             await self._poll(node)
-            await self._world.sleep(INTERVAL_S)
+            is_starting = self._world.now() < self._restarting_until and node.name not in self._supporting
+            is_starting = is_starting and not ((status := self.view()[node.name]) and by_group(status))
+            # Raft's nodes are polled at the same instants, so that they are often at the same index.
+            interval_s = INTERVAL_S - (0 if self.raft is None else self._world.now() / 1e9 % INTERVAL_S)
+            await self._world.sleep(FAST_INTERVAL_S if is_starting else interval_s)
 
     async def _locate_keys(self) -> None:
         while self._error is None:
@@ -192,14 +224,33 @@ class Monitor:
     async def _poll(self, node: Node) -> None:
         sent = self._world.now()
         try:
-            self._record(node, sent, await node_status(self._world, self._system, node, timeout_s=TIMEOUT_S))
+            status = await node_status(self._world, self._system, node, timeout_s=TIMEOUT_S)
+            is_free = node.name not in self._extended_polls and node.name not in self._supporting
+            if self.raft is not None and status is not None and is_free and self.raft.is_due(node.name, status):
+                await self._extend_poll(self.raft, node, sent, status)
+            else:
+                self._record(node, sent, status)
         except Exception as error:
             if self._error is None:
                 logging.getLogger("raftstorm").exception("the status of %s could not be read", node.name)
             self._error = self._error or error
             self._record(node, sent, None)
 
-    def _record(self, node: Node, sent: int, status: Status | None) -> None:
+    async def _extend_poll(self, raft: RaftPoller, node: Node, began: int, first: Status) -> None:
+        self._extended_polls.add(node.name)
+        try:
+            logs = await raft.read_logs(node, first)
+            sent = self._world.now()
+            second = await node_status(self._world, self._system, node, timeout_s=TIMEOUT_S)
+        finally:
+            self._extended_polls.remove(node.name)
+        before = self.view()[node.name]
+        if before is not None and before.role != first.role:
+            self._poll_faster_at_least(ELECTION_S)
+        polls = second and raft.confirm(node.name, first, logs, second)
+        self._record(node, sent, second, {"sent": began, RAFT: polls} if polls else None)
+
+    def _record(self, node: Node, sent: int, status: Status | None, more: Mapping[str, Any] | None = None) -> None:
         if status is not None and node.name in self._supporting and status.role != UNAVAILABLE:
             status = Status(id=status.id, role=SUPPORTING, wall=status.wall, mono=status.mono)
         received = self._world.now()
@@ -228,6 +279,9 @@ class Monitor:
             self._discovery_until = received + DISCOVERY_NS
         if not self.has_one_leader:
             self.leadership.record(node.name, status, line)
+        if self.raft is not None:
+            line |= more or {}
+            self.raft.lines.append(line)
         self._write(msgspec.json.encode(line) + b"\n")
 
 

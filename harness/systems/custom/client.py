@@ -52,6 +52,8 @@ class Client:
     """How long accepted work may pause, and nodes may take to agree, if `read_modes` has no linearizable mode."""
     failover_timeout_s: float | None = None
     """If it is set, writes must resume within this time while any one node of a replicated role is away."""
+    implements_raft: bool = False
+    """True if the nodes keep Raft's invariants. They are checked on `status()` and `log_entries(first, last)`."""
     not_promised: Sequence[str] = ()
     """The promises that the system does not make, such as "replication@n3". See `raftstorm docs running`."""
     excluded_forms: Sequence[str] = ()

@@ -32,6 +32,7 @@ from raftstorm.harness.systems.custom.session import ON_HARNESS_LOOP
 F = TypeVar("F", bound=Callable[..., Any])
 
 STATUS: Final = "status"
+LOG_ENTRIES: Final = "log_entries"
 _ERRORS: Final = {"failed": Definite, "refused": Refused, "not-leader": NotLeader, "unsupported": Unsupported}
 _client_numbers: Final = count(1)
 
@@ -118,7 +119,7 @@ class ProgramClient(Client):
             raise TypeError(f"a request cannot have an argument named {min(reserved)!r}")
         if self._process.exited.is_set():  # Definite would keep this client, which the next process does not know
             raise Indefinite(EXITED)
-        forms = self._choose_forms(arguments.get("key")) if op not in ("connect", STATUS) else {}
+        forms = self._choose_forms(arguments.get("key")) if op not in ("connect", STATUS, LOG_ENTRIES) else {}
         request = {"op": op, "client": self._number, **({"forms": forms} if forms else {}), **arguments}
         response, line = await self._process.send(request)
         self._current_call.takes_turns = False  # these have been sent already
@@ -174,4 +175,16 @@ async def _delete(self: ProgramClient, key: str) -> None:
     await self._exchange("delete", {"key": key})
 
 
-_OTHER_METHODS: Final[Mapping[str, Callable[..., Any]]] = {STATUS: _status, "delete": _delete}
+@_on_harness_loop
+async def _log_entries(self: ProgramClient, first: int, last: int, group: str = "") -> Any:
+    response, _ = await self._exchange(
+        LOG_ENTRIES, {"first": first, "last": last, **({"group": group} if group else {})}
+    )
+    return None if response.value is msgspec.UNSET else response.value
+
+
+_OTHER_METHODS: Final[Mapping[str, Callable[..., Any]]] = {
+    STATUS: _status,
+    "delete": _delete,
+    LOG_ENTRIES: _log_entries,
+}

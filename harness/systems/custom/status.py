@@ -52,11 +52,14 @@ class StatusPoller:
         return result or await unavailable(self._world, self._node, self._failure)
 
     async def locate(self, key: str, timeout_s: float) -> str | None:
-        """Returns what the client's `group_of` says about a key, or None if the call fails."""
+        group = await self.ask("group_of", timeout_s, key)
+        return None if group is None else _group_name(self._errors.client.group_of, group)
+
+    async def ask(self, method: str, timeout_s: float, *arguments: Any) -> Any:
+        """Returns what a method of the client returns, or None if the call fails."""
         with suppress(Definite, Indefinite, TimeoutError):
             async with asyncio.timeout(timeout_s), self._in_use:
-                group = await self._session.call("group_of", key)
-            return None if group is None else _group_name(self._errors.client.group_of, group)
+                return await self._session.call(method, *arguments)
         return None
 
     async def _probe(self) -> Status | Exception | None:

@@ -22,7 +22,7 @@ from raftstorm.harness.plugins.declarations import (
 from raftstorm.harness.plugins.forms import FormChooser, select_forms
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.session import supported_workloads
-from raftstorm.harness.plugins.system import Definite, Indefinite, NotLeader, Response, Status, Traits
+from raftstorm.harness.plugins.system import Definite, Indefinite, NotLeader, Response, Status, Traits, traits
 from raftstorm.harness.shell.server import is_still_running
 from raftstorm.harness.systems.base_system import BaseSystem
 from raftstorm.harness.systems.custom import operations
@@ -79,6 +79,8 @@ class ClientSystem(BaseSystem):
             self.membership, self.fault_variants = self._membership, {"membership": VARIANTS}
         if hasattr(client, "group_of"):
             self.group_of = self._group_of
+        if hasattr(client, "log_entries") and traits(self).implements_raft:
+            self.log_entries = self._log_entries
         self.session_class = session_class(client)
         self.broker_operations = [name for name in BROKER_OPERATIONS if hasattr(self.session_class, name)]
         if "abandon" in self.broker_operations:
@@ -166,6 +168,11 @@ class ClientSystem(BaseSystem):
 
     async def _group_of(self, world: World, node: Node, key: str, *, timeout_s: float) -> str | None:
         return await self._poller(world, node).locate(key, timeout_s)
+
+    async def _log_entries(
+        self, world: World, node: Node, first: int, last: int, *, group: str, timeout_s: float
+    ) -> Any:
+        return await self._poller(world, node).ask("log_entries", timeout_s, first, last, *filter(None, [group]))
 
     def _poller(self, world: World, node: Node) -> StatusPoller:
         self._enter(world)

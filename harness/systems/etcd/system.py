@@ -46,6 +46,7 @@ class EtcdSystem(TunableSystem):
     name = "etcd"
     failover_timeout_s = 20.0
     needs_majority = True
+    implements_raft = True
     program: Final = Program("etcd", package="etcd-server")
     packages: Sequence[str] = (program.package,)
     read_modes: Sequence[str] = READ_MODES

@@ -1,0 +1,221 @@
+"""Checks Raft's invariants on the status polls of a system that states `implements_raft`.
+
+`RULES` lists them. The rules themselves are those for traces, and polls.py makes traces from the polls. Once a rule is
+broken, anything can follow, so only the first violation in each replication group is reported.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from dataclasses import dataclass
+from itertools import pairwise
+from math import inf
+from typing import Any, Final, NamedTuple
+
+from raftstorm.checkers.checker import Budget, Recording
+from raftstorm.checkers.fault_effects import Effect, declaration_advice
+from raftstorm.checkers.promises import DURABILITY, RAFT_INVARIANTS
+from raftstorm.checkers.servers.server_exits import Downtime
+from raftstorm.checkers.traces import elections, entries, state_hashes
+from raftstorm.checkers.traces.polls import first_loss, poll_traces
+from raftstorm.checkers.traces.records import POLLS, Record, Traces, records
+from raftstorm.checkers.traces.state_hashes import count_compared
+from raftstorm.checkers.verdict import Anomaly, Result, Verdict
+
+NAME: Final = "raft-polls"
+AT_ONCE_NS: Final = 2_000_000_000
+"""Polls do not show which of two violations came first if they are this close. The order of `RULES` then decides."""
+SHOWN_ENTRIES: Final = 4
+"""An anomaly keeps this many entries on either side of the one in question."""
+LOG: Final = "log_entries()"
+_SHOWN_FIELDS: Final = ("node", "polled", "role", "term", "vote", "commit", "applied", "hash", "last_index")
+
+
+class Rule(NamedTuple):
+    find: Callable[[Traces], Iterable[Anomaly]]
+    kind: str
+    """The kind of the anomalies of `find` that violate it."""
+    count: Callable[[Traces], int]
+    """Counts the occasions on which a violation would have shown."""
+    needs: str
+    """The field or method without which there are none."""
+    occasion: str
+    """What must happen for there to be one."""
+
+
+def _successive(has: Callable[[Record], object]) -> Callable[[Traces], int]:
+    def count(traces: Traces) -> int:
+        pairs = (pair for trace in traces.values() for pair in pairwise(trace))
+        return sum(earlier["pid"] == later["pid"] and bool(has(earlier)) for earlier, later in pairs)
+
+    return count
+
+
+def _restarts(traces: Traces) -> int:
+    return sum(new["restarted"] for _, _, new in elections.restarts(traces))
+
+
+def _restarts_with_vote(traces: Traces) -> int:
+    pairs = ((old, new) for _, old, new in elections.restarts(traces) if new["restarted"])
+    return sum(old["vote"] is not None and old["term"] == new["term"] for old, new in pairs)
+
+
+def _led_terms(traces: Traces) -> int:
+    return len({record["term"] for _, record in records(traces) if record["role"] == "leader"})
+
+
+def _later_leaders(traces: Traces) -> int:
+    first = min((record["term"] for _, record in records(traces) if record["commit"]), default=inf)
+    leading = (record for _, record in records(traces) if record["role"] == "leader" and record["term"] > first)
+    return len({record["term"] for record in leading if "last_index" in record or record["entries"]})
+
+
+def _incomplete_leaders(traces: Traces) -> Iterator[Anomaly]:
+    yield from entries.replaced_commits(traces)
+    yield from elections.incomplete_leaders(traces)
+
+
+_POLLED_TWICE: Final = "no node was polled twice"
+_COMPARED: Final = "no two nodes reported the same index"
+# fmt: off
+RULES: Final[Mapping[str, Rule]] = {
+    "terms-are-kept": Rule(
+        elections.lost_terms_and_votes, "lost-term", _restarts, "term", "no node restarted with a synced term"),
+    "votes-are-kept": Rule(
+        elections.lost_terms_and_votes, "lost-vote", _restarts_with_vote, "vote", "no voter restarted within its term"),
+    "terms-only-grow": Rule(
+        elections.term_and_vote_violations, "term-went-back", _successive(bool), "term", _POLLED_TWICE),
+    "one-vote-a-term": Rule(
+        elections.term_and_vote_violations, "voted-twice", _successive(lambda each: each["vote"]), "vote",
+        _POLLED_TWICE),
+    "one-leader-a-term": Rule(elections.two_leaders, "two-leaders", _led_terms, "term", "no node led"),
+    "leader-only-appends": Rule(
+        elections.shortened_logs, "leader-cut-its-log",
+        _successive(lambda each: each["role"] == "leader" and "last_index" in each), "last_index", _POLLED_TWICE),
+    "leaders-are-complete": Rule(
+        _incomplete_leaders, "incomplete-leader", _later_leaders, "last_index", "no leader was elected after a commit"),
+    "logs-match": Rule(
+        entries.mismatched_logs, "different-entries", lambda traces: count_compared(entries.contents(traces)), LOG,
+        _COMPARED),
+    "committed-for-good": Rule(
+        entries.different_commits, "different-commits", lambda traces: count_compared(entries.committed_terms(traces)),
+        LOG, _COMPARED),
+    "same-log-same-state": Rule(
+        state_hashes.different_hashes, "different-states",
+        lambda traces: count_compared(state_hashes.checkpoints(traces)), "hash", _COMPARED),
+}
+"""By invariant id. A violation of one may well cause a violation of a later one."""
+# fmt: on
+_NEED_ONE_LEADER: Final = ("one-vote-a-term", "votes-are-kept", "logs-match")
+"""A system that allows several leaders in a term lets nodes vote again, and fill an index twice."""
+
+
+@dataclass(frozen=True)
+class PolledInvariants:
+    withdrawn: Collection[str] = ()
+    name: str = NAME
+    judges = (RAFT_INVARIANTS,)
+
+    def check(self, recording: Recording, budget: Budget) -> Result:
+        """`details["invariants"]` maps each id to the number of occasions on which it was checked, and `unchecked` to
+        the reason if there was none. `missing` lists the fields and methods with which more would be."""
+        groups, loss = self._groups(recording)
+        counts = {name: sum(map(rule.count, groups.values())) for name, rule in self._rules().items()}
+        reported = reported_fields(groups)
+        unchecked = {name: self._why_unchecked(name, reported) for name in RULES if not counts.get(name)}
+        missing = [
+            rule.needs for name, rule in self._rules().items() if name in unchecked and rule.needs not in reported
+        ]
+        anomalies = self._violations(groups)
+        details: dict[str, Any] = {
+            "unit": "poll",
+            "invariants": {name: count for name, count in counts.items() if count},
+            "unchecked": unchecked,
+            "missing": [*dict.fromkeys(missing)],
+        }
+        if loss is not None:
+            details["warnings"] = [_describe_loss(loss)]
+        return Result(
+            checker=self.name,
+            verdict=Verdict.INVALID if anomalies else Verdict.VALID,
+            anomalies=anomalies,
+            operations=sum(len(trace) for traces in groups.values() for trace in traces.values()),
+            details=details,
+        )
+
+    def violations(self, recording: Recording) -> list[Anomaly]:
+        """Leaving out the earlier polls of a run may hide a violation, but never adds one."""
+        return self._violations(self._groups(recording)[0])
+
+    def _groups(self, recording: Recording) -> tuple[Mapping[str, Traces], Downtime | None]:
+        loss = first_loss(recording, is_durable=DURABILITY not in self.withdrawn)
+        return poll_traces(recording, inf if loss is None else loss.begin), loss
+
+    def _rules(self) -> dict[str, Rule]:
+        withdrawn = {*self.withdrawn, *(_NEED_ONE_LEADER if "one-leader-a-term" in self.withdrawn else ())}
+        return {name: rule for name, rule in RULES.items() if name not in withdrawn}
+
+    def _why_unchecked(self, name: str, reported: Collection[str]) -> str:
+        if name not in self._rules():
+            return "not promised" if name in self.withdrawn else "not promised, since a term may have several leaders"
+        return RULES[name].occasion if RULES[name].needs in reported else f"needs {RULES[name].needs}"
+
+    def _violations(self, groups: Mapping[str, Traces]) -> list[Anomaly]:
+        first = []
+        for group, traces in groups.items():
+            found = [
+                (name, anomaly)
+                for name, rule in self._rules().items()
+                for anomaly in rule.find(traces)
+                if anomaly.kind == rule.kind
+            ]
+            earliest_ns = min((_found_ns(anomaly) for _, anomaly in found), default=0)
+            at_once = (each for each in found if _found_ns(each[1]) <= earliest_ns + AT_ONCE_NS)
+            if violation := next(at_once, None):
+                first.append(_with_evidence(*violation, group, traces))
+        return first
+
+
+def reported_fields(groups: Mapping[str, Traces]) -> set[str]:
+    """Returns the fields and methods from which the polls have any data."""
+    reported: set[str] = set()
+    for _, record in (each for traces in groups.values() for each in records(traces)):
+        reported.update(name for name in ("term", "vote", "last_index", "hash") if record.get(name) is not None)
+        if any(entry.value for entry in record["entries"]):
+            reported.add(LOG)
+    return reported
+
+
+def _describe_loss(loss: Downtime) -> str:
+    why = "a fault may have damaged a node's files"
+    if Effect.DAMAGES_FILES not in loss.effects:
+        why = f"a node was stopped, and {DURABILITY} is not promised"
+    advice = f" {declaration_advice(loss.undeclared_kind)}" if loss.undeclared_kind else ""
+    return f"Raft's invariants were checked only until {loss.begin / 1e9:.1f} s, when {why}.{advice}"
+
+
+def _found_ns(anomaly: Anomaly) -> int:
+    time_ns: int = max(record["polled"] for record in anomaly.details[POLLS])
+    return time_ns
+
+
+def _with_evidence(rule: str, anomaly: Anomaly, group: str, traces: Traces) -> Anomaly:
+    """Dates a violation, and replaces its records with what the report shows: those, and one of each other node."""
+    found_ns, index = _found_ns(anomaly), anomaly.details.get("index", anomaly.details.get("committed"))
+    contradicting = sorted(anomaly.details[POLLS], key=lambda record: record["polled"])
+    polls = [_shown(record, index) | {"contradicts": True} for record in contradicting]
+    for node, trace in traces.items():
+        recent = [record for record in trace if record["polled"] <= found_ns + AT_ONCE_NS]
+        with_entry = [record for record in recent if any(entry.position == index for entry in record["entries"])]
+        if recent and all(record["node"] != node for record in contradicting):
+            polls.append(_shown(min(with_entry or recent, key=lambda each: abs(each["polled"] - found_ns)), index))
+    # It happened after the polls that precede these two, and by the later of them.
+    times = {"time": min(record["previous"] for record in contradicting), "until": found_ns, "at_ns": found_ns}
+    anomaly.details |= {"rule": rule, POLLS: polls, "index": index, "group": group, **times}
+    anomaly.text = f"In group {group}, {anomaly.text}" if group else anomaly.text
+    return anomaly
+
+
+def _shown(record: Record, index: int | None) -> dict[str, Any]:
+    near = [[*each] for each in record["entries"] if index is not None and abs(each.position - index) <= SHOWN_ENTRIES]
+    return {name: record.get(name) for name in _SHOWN_FIELDS} | {"entries": near}

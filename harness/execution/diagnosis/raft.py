@@ -1,0 +1,45 @@
+"""Tells a user of `raftstorm doctor` what Raft's invariants need of the client."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from raftstorm.checkers.checker import Recording
+from raftstorm.checkers.counterexample import join_and
+from raftstorm.checkers.history import History
+from raftstorm.checkers.traces.polled_invariants import RULES, reported_fields
+from raftstorm.checkers.traces.polls import poll_traces
+from raftstorm.harness.errors import PluginError
+from raftstorm.harness.execution.diagnosis import Check
+from raftstorm.harness.run.driver.raft_polls import by_group
+from raftstorm.harness.run.driver.status_monitor import Monitor
+
+
+def leaders_terms(monitor: Monitor) -> dict[str, int]:
+    """Returns the highest term in which a node leads each group."""
+    statuses = (each for status in filter(None, monitor.view().values()) for each in by_group(status).items())
+    return dict(sorted((group, own.term) for group, own in statuses if own.role == "leader"))
+
+
+def check_raft(monitor: Monitor, terms_before_failover: dict[str, int]) -> Iterator[Check]:
+    if monitor.raft is None:
+        terms = leaders_terms(monitor)
+        if any(terms.get(group, 0) > term for group, term in terms_before_failover.items()):
+            found = (
+                "the term rose with the election. If this is Raft, set implements_raft = True to check its invariants"
+            )
+            yield Check("raft", None, found)
+        return
+    try:
+        monitor.raise_error()
+    except PluginError as error:
+        yield Check("raft", False, str(error), "see `raftstorm docs invariants`")
+        return
+    reported = reported_fields(poll_traces(Recording(History([]), statuses=monitor.raft.lines)))
+    if not reported:
+        hint = "status() must return a Status with a term, on at least two nodes"
+        yield Check("raft", False, "no invariant can be checked", hint)
+        return
+    missing = [rule.needs for rule in RULES.values() if rule.needs not in reported]
+    advice = f"; the others need {join_and([*dict.fromkeys(missing)])}" if missing else ""
+    yield Check("raft", True, f"{len(RULES) - len(missing)} of {len(RULES)} invariants can be checked{advice}")

@@ -1,0 +1,153 @@
+"""Extends the status polls of a system that states `implements_raft`, and checks them while the run goes on.
+
+Such a poll reads the status, a range of the log, and the status again. checkers/traces/polls.py says what that proves.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Mapping, Sequence
+from hashlib import blake2b
+from time import process_time
+from typing import Any, Final
+
+import msgspec
+
+from raftstorm.checkers.checker import Recording
+from raftstorm.checkers.events import Event
+from raftstorm.checkers.history import History
+from raftstorm.checkers.traces.entries import Entry
+from raftstorm.checkers.traces.polled_invariants import PolledInvariants
+from raftstorm.checkers.traces.polls import RaftPoll
+from raftstorm.checkers.verdict import Anomaly
+from raftstorm.harness.plugins.node import Node
+from raftstorm.harness.plugins.system import ReportsLog, Status, System
+from raftstorm.harness.world import World
+
+MAX_ENTRIES: Final = 64
+OVERLAP: Final = 3
+"""A range begins this far before the node's previous commit index. Logs can differ only after that index."""
+INTERVAL_NS: Final = 400_000_000
+"""While nothing changes, more frequent polls read only the status, and only once."""
+TIMEOUT_S: Final = 1.0
+CHECK_INTERVAL_S: Final = 0.5
+CHECK_SHARE: Final = 0.02
+"""Checks during the run take at most this share of a core."""
+RECENT_LINES: Final = 3000
+"""They look only at these lines of status.jsonl, so that their cost does not grow with the run."""
+
+
+class RaftPoller:
+    def __init__(self, world: World, system: System) -> None:
+        self._world, self._system = world, system
+        self._latest: dict[tuple[str, str], RaftPoll] = {}
+        self._committed: dict[tuple[str, str], int] = {}
+        """The highest commit index of each node in each group. A restart may reset the one that it reports."""
+        self.polled_ns: dict[str, int] = {}
+        """When each node's log was last read. A node that is missing here is due."""
+        self.nemesis: list[Event] = []
+        self.lines: deque[Mapping[str, Any]] = deque(maxlen=RECENT_LINES)
+
+    def is_due(self, node: str, status: Status) -> bool:
+        """Returns True if a node's status has news, or if it can be compared with the hash of another node."""
+        is_overdue = self._world.now() >= self.polled_ns.get(node, 0) + INTERVAL_NS
+        for group, own in by_group(status).items():
+            last = self._latest.get((node, group))
+            if is_overdue or last is None or (last.term, last.role, last.vote) != (own.term, own.role, _vote(own)):
+                return True
+            hashed = (poll.applied for (_, name), poll in self._latest.items() if name == group and poll.hash)
+            if own.applied != last.applied and own.applied in hashed:
+                return True
+        return False
+
+    async def read_logs(self, node: Node, status: Status) -> dict[str, list[Entry]]:
+        """Raises ValueError if the system returns something other than entries."""
+        self.polled_ns[node.name], logs = self._world.now(), {}
+        for group, own in by_group(status).items() if isinstance(self._system, ReportsLog) else ():
+            committed = self._committed.get((node.name, group), own.commit)
+            end = committed if own.last_index is None else min(committed or own.last_index, own.last_index)
+            first = max(1, end - OVERLAP)
+            last = first + MAX_ENTRIES - 1
+            assert isinstance(self._system, ReportsLog)
+            rows = await self._system.log_entries(self._world, node, first, last, group=group, timeout_s=TIMEOUT_S)
+            entries = sorted(each for each in _to_entries(rows or ()) if first <= each.position <= last)
+            logs[group] = _without_leftovers(entries, min(last, own.applied))
+        return logs
+
+    def confirm(self, node: str, first: Status, logs: Mapping[str, list[Entry]], second: Status) -> dict[str, Any]:
+        """Returns the `RaftPoll` of each group in which both responses have the same term and vote."""
+        polls, later = {}, by_group(second)
+        for group, one in by_group(first).items():
+            other = later.get(group)
+            if other is not None and (one.term, _vote(one)) == (other.term, _vote(other)):
+                poll = polls[group] = self._latest[node, group] = _agreed(one, other, logs.get(group, []))
+                self._committed[node, group] = max(poll.commit, self._committed.get((node, group), 0))
+        builtins: dict[str, Any] = msgspec.to_builtins(polls)
+        return builtins
+
+    async def wait_for_violation(self, checker: PolledInvariants, exits: Callable[[], Sequence[Any]]) -> Anomaly:
+        cost_s, violations = 0.0, list[Anomaly]()
+        while True:
+            await self._world.sleep(max(CHECK_INTERVAL_S, 0 if violations else cost_s / CHECK_SHARE))
+            began_s = process_time()
+            recording = Recording(History(self.nemesis), statuses=self.lines, exits=msgspec.to_builtins(exits()))
+            # Looking twice gives the other nodes a poll for the report, and a fault the time to be recorded.
+            was_found, violations = bool(violations), checker.violations(recording)
+            if was_found and violations:
+                return violations[0]
+            cost_s = process_time() - began_s
+
+
+def by_group(status: Status) -> dict[str, Status]:
+    """Returns a node's status in each group in which it has a term."""
+    return {group: own for group, own in (status.groups or {"": status}).items() if own.term}
+
+
+def _vote(status: Status) -> str | None:
+    """Servers have many ways to say "nobody". Taking a node's id for one of them can only hide a violation."""
+    vote = "" if status.vote is None else str(status.vote)
+    return None if vote in ("", "0") or vote.startswith("-") else vote
+
+
+def _agreed(one: Status, other: Status, entries: list[Entry]) -> RaftPoll:
+    numbers = [one.term, one.commit, one.applied, one.last_index or 0, one.last_term or 0]
+    if not all(isinstance(number, int) for number in numbers):
+        raise ValueError(f"the terms and indexes of a Status must be integers, but they are {numbers!r:.80}")
+    poll = RaftPoll(
+        term=one.term,
+        role=one.role if one.role == other.role else "",
+        vote=_vote(one),
+        leader=None if other.leader is None else str(other.leader),
+        commit=max(0, min(one.commit, other.commit)),
+        applied=max(0, min(one.applied, other.applied)),
+        entries=entries,
+    )
+    if one.hash is not None and (one.applied, one.hash) == (other.applied, other.hash):
+        poll.hash = _digest(one.hash)
+    if one.last_index is not None and other.last_index is not None:
+        poll.last_index = max(one.last_index, other.last_index)
+        if (one.last_index, one.last_term) == (other.last_index, other.last_term):
+            poll.last_term = one.last_term
+    return poll
+
+
+def _digest(value: Any) -> str:
+    """Values may be large or secret. A collision can only hide a violation."""
+    try:
+        return blake2b(msgspec.json.encode(value, order="sorted"), digest_size=4).hexdigest()
+    except TypeError:
+        raise ValueError(f"a hash or an entry's value must be bytes or JSON data, not {value!r:.60}") from None
+
+
+def _to_entries(rows: Any) -> list[Entry]:
+    try:
+        triples = msgspec.convert(rows, list[tuple[int, int, Any]])
+    except msgspec.ValidationError:
+        raise ValueError(f"log_entries() must return a list of (index, term, value), not {rows!r:.60}") from None
+    return [Entry(index, term, _digest(value)) for index, term, value in triples]
+
+
+def _without_leftovers(entries: list[Entry], applied: int) -> list[Entry]:
+    """Drops the entries before a gap. They may be what was left of an earlier log when a snapshot was installed."""
+    gaps = [at for at in range(1, len(entries)) if entries[at].position != entries[at - 1].position + 1]
+    return entries[max(gaps, default=0) :] if entries and entries[-1].position >= applied else []

@@ -1,0 +1,232 @@
+"""Raft's invariants, checked on the polls of a model cluster, and on polls that are written out."""
+
+import pytest
+
+from raftstorm.checkers.checker import Budget, Recording
+from raftstorm.checkers.events import NEMESIS, Event, EventType
+from raftstorm.checkers.history import History
+from raftstorm.checkers.raft_invariants import INVARIANTS
+from raftstorm.checkers.traces.polled_invariants import RULES, PolledInvariants
+from raftstorm.harness.errors import PluginError
+from raftstorm.harness.plugins.system import Status
+from raftstorm.harness.run.driver.raft_polls import MAX_ENTRIES
+from raftstorm.harness.run.driver.status_monitor import Monitor
+from raftstorm.harness.world.virtual import VirtualWorld
+from tests.harness.run.model_raft import NODES, ModelRaft
+from tests.paths import manual_page
+from tests.sampling import sizes
+
+S = 1_000_000_000
+
+
+@pytest.mark.heavy
+@sizes("seeds", 5, slow=300)
+def test_a_correct_cluster_violates_nothing_although_everything_is_checked(seeds):
+    results = [ModelRaft(seed).run(15) for seed in range(seeds)]
+    assert [anomaly.text for result in results for anomaly in result.anomalies] == []
+    assert {rule for result in results for rule in result.details["invariants"]} == {*RULES}
+
+
+@pytest.mark.heavy
+@sizes("seeds", 0, slow=30)
+@pytest.mark.parametrize(
+    ("mistake", "rule"),
+    [
+        ("votes twice", "one-vote-a-term"),
+        ("ignores the log", "leaders-are-complete"),
+        ("needs no majority", "leaders-are-complete"),
+        ("keeps conflicts", "logs-match"),
+        ("commits alone", "leaders-are-complete"),
+        ("applies wrongly", "same-log-same-state"),
+        ("forgets its term", "terms-are-kept"),
+        ("forgets its vote", "votes-are-kept"),
+    ],
+)
+def test_a_mistake_is_named_and_only_by_rules_that_it_has_broken(mistake, rule, seeds):
+    named = set()
+    for seed in range(30):
+        model = ModelRaft(seed, mistake)
+        found = {anomaly.details["rule"] for anomaly in model.run(10).anomalies}
+        assert found <= model.broken, seed
+        named |= found
+        if rule in named and seed >= seeds:
+            break
+    assert rule in named
+
+
+def test_the_rules_are_in_the_catalogue_and_the_manual():
+    manual = manual_page("invariants.md").read_text()
+    assert all(f"| {INVARIANTS[rule].title} | `{rule}` |" in manual for rule in RULES)
+
+
+# Polls that are written out
+
+
+def poll(seconds, node, term, role="follower", group="", **fields):
+    time = round(seconds * S)
+    return {
+        "time": time,
+        "sent": time - 1,
+        "node": node,
+        "term": term,
+        "raft": {group: {"term": term, "role": role, **fields}},
+    }
+
+
+def fault(begin_s, end_s, node, *effects):
+    steps = [(begin_s, "begin", "invoke"), (begin_s, "begin", "ok"), (end_s, "end", "invoke"), (end_s, "end", "ok")]
+    return [
+        Event(
+            index=0, time=round(seconds * S), process=NEMESIS, type=EventType(type), f="fault", fault=f"{begin_s}",
+            value={"action": action, "targets": [node]}, effects=[*effects] or None,
+        )
+        for seconds, action, type in steps
+    ]  # fmt: skip
+
+
+def check(polls, faults=(), withdrawn=(), exits=()):
+    others = [poll(0, "n9", 1), poll(0, "n9", 1, group="a"), poll(0, "n9", 1, group="b")]
+    recording = Recording(History(faults), statuses=[*others, *polls], exits=exits)
+    return PolledInvariants(withdrawn).check(recording, Budget())
+
+
+KILL = fault(2.1, 2.2, "n1", "stops-process")
+LED = poll(2, "n1", 3, "leader", vote="n1")
+FOLLOWED = [poll(at / 2, "n1", 3, vote="n2", commit=at) for at in range(1, 5)]
+TWO_LEADERS = [LED, poll(3, "n2", 3, "leader")]
+COMMITTED = poll(1, "n1", 2, commit=7, entries=[[6, 1, "a"], [7, 2, "b"]])
+CASES = {
+    "a leader loses its term": ([LED, poll(2.5, "n1", 2)], KILL, "terms-are-kept"),
+    "a follower loses its term": ([*FOLLOWED, poll(2.5, "n1", 2)], KILL, "terms-are-kept"),
+    "a follower loses its vote": ([*FOLLOWED, poll(2.5, "n1", 3)], KILL, "votes-are-kept"),
+    "it had not synced the term": ([FOLLOWED[-1], poll(2.5, "n1", 2)], KILL, None),
+    "it had only been paused": ([poll(0.1, "n1", 3), poll(2, "n1", 3, commit=9), poll(2.5, "n1", 2)], KILL, None),
+    "its disk had stalled": ([*FOLLOWED, poll(2.5, "n1", 2)], fault(0, 2, "n1", "impairs-disk") + KILL, None),
+    "it has not read its term yet": ([LED, poll(2.5, "n1", 0), poll(3, "n1", 3, vote="n1")], KILL, None),
+    "it was replaced": ([LED, poll(2.5, "n1", 1)], fault(2.1, 2.2, "n1", "stops-process", "replaces-node"), None),
+    "it rejoined empty": ([LED, poll(2.5, "n1", 1)], fault(2.1, 2.2, "n1", "changes-membership"), None),
+    "its files were damaged": (
+        [LED, poll(2.5, "n1", 1)], fault(2.1, 2.2, "n1", "damages-files", "stops-process"), None),
+    "the fault declares nothing": ([LED, poll(2.5, "n1", 1)], fault(2.1, 2.2, "n1"), None),
+    "a term falls in one process": ([poll(2, "n1", 3), poll(2.5, "n1", 2)], (), "terms-only-grow"),
+    "it missed a poll": ([poll(2, "n1", 3), {"time": 2 * S + 9, "node": "n1"}, poll(2.5, "n1", 2)], (), None),
+    "its polls are far apart": ([poll(2, "n1", 3), poll(9, "n1", 2)], (), None),
+    "a second vote": ([*FOLLOWED, poll(2.5, "n1", 3, vote="n3")], (), "one-vote-a-term"),
+    "it stores the leader as its vote": ([*FOLLOWED, poll(2.5, "n1", 3, vote="n3", leader="n3")], (), None),
+    "it cleared its vote before the crash": ([LED, poll(2.05, "n1", 3), poll(2.5, "n1", 3)], KILL, None),
+    "two leaders": (TWO_LEADERS, (), "one-leader-a-term"),
+    "two leaders after another node's damage": (TWO_LEADERS, fault(2.1, 2.2, "n3", "damages-files"), None),
+    "leaders of two groups": ([poll(2, "n1", 3, "leader", "a"), poll(3, "n2", 3, "leader", "b")], (), None),
+    "two leaders of one group": (
+        [poll(2, "n1", 3, "leader", "a"), poll(3, "n2", 3, "leader", "a")], (), "one-leader-a-term"),
+    "a leader cuts its log": (
+        [poll(1, "n1", 3, "leader", last_index=9), poll(1.5, "n1", 3, "leader", last_index=8)], (),
+        "leader-only-appends"),
+    "a leader's log is short": ([COMMITTED, poll(2, "n2", 3, "leader", last_index=6)], (), "leaders-are-complete"),
+    "it is in a snapshot": ([COMMITTED, poll(2, "n2", 3, "leader", last_index=0, applied=7)], (), None),
+    "a deposed leader's log is short": ([COMMITTED, poll(2, "n2", 1, "leader", last_index=6)], (), None),
+    "a leader has another entry": (
+        [COMMITTED, poll(2, "n2", 3, "leader", last_index=7, last_term=3)], (), "leaders-are-complete"),
+    "a follower has another entry": ([COMMITTED, poll(2, "n2", 3, commit=6, entries=[[7, 1, "c"]])], (), None),
+    "it has committed that": ([COMMITTED, poll(2, "n2", 3, commit=7, entries=[[7, 1, "c"]])], (), "committed-for-good"),
+    "its storage is behind": ([COMMITTED, poll(2, "n2", 3, commit=7, applied=6, entries=[[7, 1, "c"]])], (), None),
+    "an entry has two contents": ([COMMITTED, poll(2, "n2", 3, entries=[[7, 2, "c"]])], (), "logs-match"),
+    "an entry follows another": (
+        [COMMITTED, poll(2, "n2", 3, commit=7, entries=[[6, 2, "c"], [7, 2, "b"]])], (), "logs-match"),
+    "the log changed while it was read": ([COMMITTED, poll(2, "n2", 3, entries=[[6, 2, "c"], [7, 2, "b"]])], (), None),
+    "states differ": (
+        [poll(1, "n1", 1, applied=5, hash="a"), poll(2, "n2", 1, applied=5, hash="b")], (), "same-log-same-state"),
+    "indexes fall in a restart": (
+        [poll(2, "n1", 1, commit=5, applied=5, hash="a"), poll(3, "n1", 1, commit=2, applied=2, hash="b")], KILL, None),
+}  # fmt: skip
+
+
+@pytest.mark.parametrize(("polls", "faults", "rule"), CASES.values(), ids=CASES)
+def test_polls_show_a_violation_only_if_nothing_else_explains_them(polls, faults, rule):
+    assert [anomaly.details["rule"] for anomaly in check(polls, faults).anomalies] == ([rule] if rule else [])
+
+
+def test_an_exit_may_explain_a_lower_term():
+    exits = [{"node": "n1", "earliest": 2 * S, "time": 3 * S}]
+    assert not check([poll(2, "n1", 3), poll(2.5, "n1", 2)], exits=exits).anomalies
+
+
+def test_a_system_with_several_leaders_in_a_term_keeps_the_other_invariants():
+    withdrawn = ["one-leader-a-term"]
+    polls = [*TWO_LEADERS, poll(3, "n1", 3, vote="n2", entries=[[7, 3, "a"]]), poll(4, "n2", 3, entries=[[7, 3, "b"]])]
+    result = check(polls, withdrawn=withdrawn)
+    assert not result.anomalies
+    assert result.details["unchecked"]["one-leader-a-term"] == "not promised"
+    both = [poll(5, node, 3, commit=7, entries=[[7, 3, node]]) for node in ("n1", "n2")]
+    assert [each.details["rule"] for each in check(polls + both, withdrawn=withdrawn).anomalies] == [
+        "committed-for-good"
+    ]
+
+
+def test_without_durability_the_check_ends_at_the_first_crash():
+    result = check([LED, poll(2.5, "n1", 2)], KILL, ["durability"])
+    assert not result.anomalies
+    assert "only until 2.1 s" in result.details["warnings"][0]
+
+
+def test_only_a_restart_is_a_test_of_persistence():
+    polls = [LED, {"time": 2 * S + 9, "node": "n1"}, poll(2.5, "n1", 3, vote="n1")]
+    assert {"terms-are-kept", "votes-are-kept"} <= check(polls, KILL).details["invariants"].keys()
+    assert {"terms-are-kept", "votes-are-kept"} <= check(polls).details["unchecked"].keys()
+
+
+def test_the_result_says_what_would_add_more():
+    details = check([LED, poll(2.5, "n1", 3, "leader", vote="n1")]).details
+    assert [*details["invariants"]] == ["terms-only-grow", "one-vote-a-term", "one-leader-a-term"]
+    assert details["missing"] == ["last_index", "log_entries()", "hash"]
+    assert details["unchecked"]["terms-are-kept"] == "no node restarted with a synced term"
+
+
+# What the monitor asks of a system
+
+
+class Growing:
+    """A leader that commits 10,000 entries between two polls."""
+
+    name, implements_raft = "growing", True
+
+    def __init__(self, entries):
+        self.ranges, self._entries = [], entries
+
+    async def status(self, world, node, *, timeout_s):
+        index = world.now() // 50_000
+        return Status(role="leader", term=1, commit=index, applied=index, last_index=index)
+
+    async def log_entries(self, world, node, first, last, *, group, timeout_s):
+        self.ranges.append(last - first + 1)
+        return self._entries(first, last)
+
+
+def watch(system):
+    world = VirtualWorld()
+    monitor = Monitor(world, system, NODES[:1], lambda line: None, wall_base_ns=0)
+
+    async def main():
+        monitor.start()
+        await world.sleep(2.1)
+        monitor.stop()
+
+    world.run(main())
+    monitor.raise_error()
+    return [line["raft"][""].get("entries", []) for line in monitor.raft.lines]
+
+
+def test_the_cost_of_a_poll_does_not_grow_with_the_log():
+    system = Growing(lambda first, last: [(index, 1, b"\xff" * 1000) for index in range(1, last + 99)])
+    assert [len(entries) for entries in watch(system)] == system.ranges == [MAX_ENTRIES] * 5
+
+
+def test_entries_before_a_gap_are_left_out():
+    system = Growing(lambda first, last: [(index, 1, "") for index in (first, last - 1, last)])
+    assert {len(entries) for entries in watch(system)} == {2}
+
+
+@pytest.mark.parametrize("entries", [[(1, 1)], [("1", 1, "")], {"entries": []}, [(1, 1, object())]])
+def test_a_wrong_result_of_log_entries_is_the_plug_ins_error(entries):
+    with pytest.raises(PluginError, match="must"):
+        watch(Growing(lambda first, last: entries))
