@@ -36,6 +36,7 @@ from raftstorm.checkers.cluster.progress import STALLED
 from raftstorm.checkers.cluster.silences import NO_RECOVERY, STUCK_NODE
 from raftstorm.checkers.raft_invariants import invariant_title
 from raftstorm.checkers.servers.stack_traces import innermost, short_error
+from raftstorm.checkers.traces.polled_invariants import NAME as RAFT_POLLS
 from raftstorm.results.analysis.cause.direct_violations import (
     CANNOT_RESTART,
     CRASH,
@@ -542,7 +543,8 @@ def merge_groups(groups: Iterable[FailureGroup]) -> list[FailureGroup]:
 
 
 def _makes_redundant(kept: FailureGroup, dropped: FailureGroup) -> bool:
-    if dropped.cause and not kept.cause:
+    # A violation that polls have shown already has the anomalies that followed it. Any other may be a second bug.
+    if (dropped.cause and not kept.cause) or kept.primary.checker == RAFT_POLLS:
         return False
     # Sharing some symptoms is not enough: stale reads and lost writes both make log indexes go back.
     return kept.is_same(dropped) and all(kept.includes(symptom) for symptom in dropped.symptoms)

@@ -14,6 +14,8 @@ import msgspec
 from raftstorm.checkers.cluster.silences import NO_RECOVERY
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.promises import AWAY
+from raftstorm.checkers.raft_invariants import invariant_title
+from raftstorm.checkers.traces.polled_invariants import NAME as RAFT_POLLS
 from raftstorm.old_names.promise_names import violated_promise
 from raftstorm.results.analysis.same_failure import Sighting
 from raftstorm.results.storage.untrusted_values import plain
@@ -81,4 +83,6 @@ def missing_evidence(needs: Needs, run: Witness) -> str:
     for name in needs.promises_among(run.promises):
         if name in withdrawn or not run.promises.get(name):
             return f'the promise "{plain(name, 60)}" was {"withdrawn" if name in withdrawn else "not checked"}'
+    if (failure := needs.sighting.failure).checker == RAFT_POLLS and failure.rule not in run.promises:
+        return f'the invariant "{plain(invariant_title(failure.rule), 60)}" was not checked'
     return ""

@@ -41,6 +41,7 @@ GUARANTEES: Final = {
     "faults": "Every requested kind of fault took effect.",
     "evidence": "All files that the run should have recorded are present.",
     "coverage": "The run reached every node, made progress, and read every acknowledged write back.",
+    "raft-polls": "The nodes' status polls keep Raft's invariants.",
     "run": "The harness completed the run without errors.",
 }
 """What the built-in checkers verify, by their exact names."""

@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from raftstorm.checkers.servers.stack_traces import short_error
+from raftstorm.checkers.traces.polled_invariants import NAME as RAFT_POLLS
 from raftstorm.results.analysis.cause.direct_violations import (
     CANNOT_RESTART,
     NODE_FAILED,
@@ -140,7 +141,7 @@ def _crash_headline(anomaly: StoredAnomaly, cause: Cause | None) -> tuple[str, s
 def _headline_title(anomaly: StoredAnomaly, title: str, key: str) -> str:
     """Begins with the title that the failure has everywhere. The symptom follows if it says more."""
     title, symptom = title[:1].upper() + title[1:], anomaly_title(anomaly)
-    if symptom == title or anomaly.checker == SIMULATION:
+    if symptom == title or anomaly.checker in (SIMULATION, RAFT_POLLS):
         return title + key
     return f"{title} ({symptom if anomaly.kind[:1].isupper() else symptom.lower()}{key})"
 

@@ -339,6 +339,23 @@ def nothing_more(claim, run):
     return ()
 
 
+POLLED = {
+    r"^was (\S+) in term": "role",
+    r"in term (\d+)": "term",
+    r"commit index (\d+)": "commit",
+    r"voted for (.*)": "vote",
+    r"the state (\w+)": "hash",
+}
+
+
+def check_polled(claim, run):
+    lines = [poll for poll in run.polls if (poll["node"], poll["time"]) == (claim["node"], claim["time"])]
+    stated = {field: found[1] for pattern, field in POLLED.items() if (found := re.search(pattern, claim["text"]))}
+    groups = [group for line in lines for group in line.get("raft", {}).values()]
+    if not any(all(str(group.get(field, 0)) == value for field, value in stated.items()) for group in groups):
+        yield f"the poll of that time has {groups}"
+
+
 FACTS = {
     **dict.fromkeys(("", "operation", "returned", "missed", "last-seen", "logged"), nothing_more),
     **dict.fromkeys(("applied-twice", "refused-but-applied", "never-applied"), check_hypothesis),
@@ -353,6 +370,7 @@ FACTS = {
     "last-response": check_last_response,
     "failure": check_failure,
     "reduced": check_reduced,
+    "polled": check_polled,
 }
 """The times, the durations, the operation and the log line of every claim are checked as well."""
 

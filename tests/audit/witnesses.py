@@ -190,6 +190,9 @@ def availability(witness, requests, promise, run):
 
 
 def raft_invariants(witness, requests, promise, run):
+    if counted(witness, "poll"):
+        polls = sum(len(poll.get("raft", ())) for poll in run.polls)
+        return {"so many polls were recorded": 0 < witness["count"] <= polls}
     steps = counted(witness, "simulated step")
     recorded = run.run["simulation"]["steps"] if steps else lines_in(run, "nodes/*/trace.jsonl")
     return {"so much was recorded": 0 < witness["count"] <= recorded}

@@ -20,6 +20,7 @@ import msgspec
 from raftstorm.checkers.coverage.form_coverage import FormCoverage
 from raftstorm.checkers.fault_outcomes import Obstacle
 from raftstorm.checkers.promises import were_checked
+from raftstorm.checkers.traces.polled_invariants import NAME as RAFT_POLLS
 from raftstorm.checkers.verdict import Result, Verdict
 from raftstorm.harness import plugins
 from raftstorm.harness.backends.search_cache import BUILDS_VARIABLE, shared_between_runs
@@ -428,8 +429,9 @@ def _suspects(anomalies: Sequence[StoredAnomaly], script: Script) -> Iterator[Su
 
 
 def _has_lasting_effect(failure: Failure, anomaly_positions: Sequence[int], verdict: StoredVerdict) -> bool:
-    """Returns True for a crash or an outage, and for wrong data that a node kept serving."""
-    if harm_of(failure) is not Harm.WRONG_DATA:
+    """Returns True for a crash, an outage or a violation that ends the run, and for wrong data that a node kept
+    serving."""
+    if harm_of(failure) is not Harm.WRONG_DATA or failure.checker == RAFT_POLLS:
         return True
     causes = [cause for cause in verdict.causes if set(cause.anomalies).intersection(anomaly_positions)]
     return any((claim.count or 0) >= MANY_WRONG_READS for cause in causes for claim in cause.claims)

@@ -6,7 +6,8 @@ Each step explains some anomalies, and passes the rest on. It has one section of
 2. A circumstance, such as a failover, or the hypothesis that one write was misreported. Each gets one cause.
 3. Related events, or else the statement that the cause is not known. All remaining anomalies share this cause.
 
-Outages and stalled work skip these steps, and get one cause each.
+Outages and stalled work skip these steps, and get one cause each. Before all that, an invariant that status polls have
+shown to be violated takes every anomaly that followed it.
 
 A `Cause` is a text made of `claims`. Its `rule` is the id of the violated invariant, and so is UNKNOWN in steps 2
 and 3. Only a cause that has nothing at all to say has a claim with the fact NOT_KNOWN. A cause lists its anomalies by
@@ -80,6 +81,7 @@ from raftstorm.results.analysis.cause.misapplied_commands import (
 )
 from raftstorm.results.analysis.cause.missed_writes import DUPLICATES, Miss, find_miss, lost_additions, missed_delete
 from raftstorm.results.analysis.cause.node_failures import crash_cause, outage_cause
+from raftstorm.results.analysis.cause.polled_violations import consequences_of, poll_events
 from raftstorm.results.analysis.cause.related_faults import (
     Related,
     members_differ,
@@ -159,7 +161,10 @@ def causes(anomalies: Sequence[StoredAnomaly], evidence: Evidence, stale: Set[in
 
     `stale` has the event indexes of the run's stale reads."""
     unexplained, outages, has_diverged = [], [], members_differ(anomalies)
+    polled = _causes_from_polls(anomalies, evidence)
     for position, anomaly in enumerate(anomalies):
+        if any(position in each.anomalies for each in polled):
+            continue
         if anomaly.kind in OUTAGE_CAUSES:
             outages.append(OUTAGE_CAUSES[anomaly.kind](position, anomaly, evidence))
         else:
@@ -167,7 +172,7 @@ def causes(anomalies: Sequence[StoredAnomaly], evidence: Evidence, stale: Set[in
             unexplained.append(_Case(position, anomaly, operations, evidence.about(operations), has_diverged))
 
     violations = _find_violations(unexplained, evidence)
-    result = _causes_from_violations(violations, anomalies, evidence)
+    result = polled + _causes_from_violations(violations, anomalies, evidence)
     unexplained = [case for case in unexplained if case not in violations]
 
     circumstances = _find_circumstances(unexplained, evidence)
@@ -217,6 +222,19 @@ def _merge_into_clearest(explained: Mapping[_Case, Cause]) -> tuple[_Case, Cause
 
 
 # 1. Violated invariants
+
+
+def _causes_from_polls(anomalies: Sequence[StoredAnomaly], evidence: Evidence) -> list[Cause]:
+    result: list[Cause] = []
+    for position, anomaly in enumerate(anomalies):
+        if (events := poll_events(anomaly)) and (found := from_simulator(anomaly)):
+            taken = {each for earlier in result for each in earlier.anomalies}
+            later = [each for each in consequences_of(anomaly, anomalies, evidence) if each not in taken]
+            nodes = [*dict.fromkeys(event.subject for event in events)]
+            related = related_faults(anomaly, evidence)._replace(nodes=nodes)
+            suspects = Suspects(dict.fromkeys(nodes, (related.begin_ns, related.end_ns)), events, related.begin_ns)
+            result.append(_with_context(replace(found, anomalies=(position, *later)), suspects, related, evidence))
+    return result
 
 
 def _find_violations(cases: Sequence[_Case], evidence: Evidence) -> dict[_Case, Cause]:

@@ -12,6 +12,7 @@ from raftstorm.checkers.cluster.node_timelines import RolePeriod
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.raft_invariants import INVARIANTS
 from raftstorm.results.analysis.cause.evidence import Evidence
+from raftstorm.results.analysis.cause.polled_violations import Poll, polls_of
 from raftstorm.results.analysis.cause.verdict_json import find_causes
 from raftstorm.results.analysis.sent_requests import REQUESTS, forms_of, request_lines
 from raftstorm.results.model.fault_intervals import Fault
@@ -58,6 +59,7 @@ class AnomalyView:
     leaders: Sequence[RolePeriod] = ()
     forms: Sequence[str] = ()
     requests: Sequence[str] = ()
+    polls: Sequence[Poll] = ()
 
     @property
     def jump(self) -> str:
@@ -158,6 +160,7 @@ def _describe(
         operations=operations,
         forms=forms_of(anomaly),
         requests=request_lines(anomaly),
+        polls=sorted(polls_of(anomaly), key=lambda poll: (poll.node, poll.polled)),
         unknown_operations=sum(1 for index in anomaly.operations if not model.operations_at([index])),
         cycle=draw_cycle(anomaly.details) if drawn else None,
     )

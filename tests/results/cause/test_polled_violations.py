@@ -1,0 +1,76 @@
+"""A violation that polls have shown is the cause of what follows it, and of nothing else."""
+
+import msgspec
+
+from raftstorm.checkers.promises import Outcome, PromiseRecord, Witness, were_checked
+from raftstorm.results.analysis import fix_evidence
+from raftstorm.results.analysis.cause.verdict_json import with_causes
+from raftstorm.results.analysis.same_failure import sightings_in
+from raftstorm.results.views.summary import summary
+from tests.harness.run.test_raft_polls import S, check, poll
+from tests.results.cause.story import done, isolated, story
+
+POLLS = [
+    poll(5, "n1", 2, commit=5),
+    poll(5, "n2", 2, commit=5),
+    poll(5.5, "n1", 2, "leader", commit=7, entries=[[7, 2, "b"]]),
+    poll(6, "n2", 3, commit=7, entries=[[7, 1, "c"]]),
+]
+
+
+def explained(*others, polls=POLLS):
+    (violation,) = check(polls).anomalies
+    early = [done(100, 120, "write", 7, index=None), done(200, 210, "read", 6, index=None, process=1)]
+    late = [done(7000, 7020, "write", 8, index=None), done(7100, 7110, "read", 7, index=None, process=1)]
+    anomalies = [*others, msgspec.to_builtins(violation) | {"checker": "raft-polls"}]
+    return with_causes(
+        {"verdict": "invalid", "anomalies": anomalies}, story([*early, *late, isolated("n2", 5100, 5900)])
+    )
+
+
+def stale_read(*operations):
+    return {"kind": "stale-read", "text": f"{operations}", "operations": [*operations], "key": "r1", "checker": "w: c"}
+
+
+def test_later_wrong_reads_and_outages_are_its_consequences():
+    outage = {
+        "kind": "no-recovery",
+        "text": "no write",
+        "checker": "recovery",
+        "details": {"time": 8 * S, "until": 9 * S},
+    }
+    verdict = explained(stale_read(8, 10), outage)
+    assert [(each["id"], each["anomalies"]) for each in verdict["failures"]] == [("committed-for-good", [0, 1, 2])]
+    assert summary(verdict, width=200).splitlines()[2:6] == [
+        'Anomaly       "State machine safety" violated: n1 and n2 had committed different entries '
+        "at index 7, of terms 2 and 1 (state machine safety, Raft paper, figure 3)",
+        "Events        5.12 s n2 was cut off from n1, n3, n4 and n5 until 5.9 s",
+        "              5.50 s n1 was leader in term 2, with commit index 7 and entry 7 of term 2 (content b)",
+        "              6.00 s n2 was follower in term 3, with commit index 7 and entry 7 of term 1 (content c)",
+    ]
+
+
+def test_an_earlier_wrong_read_is_another_failure():
+    verdict = explained(stale_read(0, 2), stale_read(8, 10))
+    assert [(each["id"], each["anomalies"]) for each in verdict["failures"]] == [
+        ("committed-for-good", [1, 2]),
+        ("w:stale-read", [0]),
+    ]
+
+
+def test_so_is_one_that_may_be_in_another_group():
+    in_group = [line | {"raft": {"a": line["raft"][""]}} for line in POLLS]
+    verdict = explained(stale_read(8, 10), polls=in_group)
+    assert [each["id"] for each in verdict["failures"]] == ["committed-for-good", "w:stale-read"]
+
+
+def test_a_run_confirms_a_fix_only_if_it_checked_the_same_invariant():
+    (sighting,) = sightings_in(explained())
+
+    def obstacle(*checked):
+        record = PromiseRecord("raft-invariants", Outcome.HELD, witness=Witness("", invariants=[*checked]))
+        run = fix_evidence.Witness({}, promises=were_checked([record]))
+        return fix_evidence.missing_evidence(fix_evidence.Needs(sighting, {}, ("raft-invariants",)), run)
+
+    assert obstacle("one-leader-a-term") == 'the invariant "State machine safety" was not checked'
+    assert obstacle("one-leader-a-term", "committed-for-good") == ""
