@@ -154,9 +154,7 @@ def _check(stored: _StoredRun, time_limit_s: float, jobs: int | None) -> tuple[l
     results = []
     if metadata.exits is not None:
         results.append(_check_exits(metadata.exits, trusted, accident, is_truncated=missing_files is not None))
-    if mapping(stored.run.get("system")).get("implements_raft") and metadata.recovery is not None:
-        invariants = PolledInvariants(metadata.recovery.withdrawn)
-        results.append(runner.run_checker(invariants, trusted, Budget(), time.monotonic))
+    results += _check_polls(stored, trusted)
     results += run_checkers(stored.experiment, without_premature_reads, simulation, time_limit_s, jobs)
     waive_minimums(results, trusted.history, metadata.operations_in_turn)
     results += [*_check_durability(results, stored, without_premature_reads, time_limit_s, jobs)]
@@ -179,6 +177,12 @@ def _check(stored: _StoredRun, time_limit_s: float, jobs: int | None) -> tuple[l
     # An accident comes first, because it explains the other unknown results, and a search prints only one reason.
     results = [*ended_early, *results] if accident else [*results, *ended_early]
     return (results if missing_files is None else [*results, missing_files]), progress
+
+
+def _check_polls(stored: _StoredRun, trusted: Recording) -> Iterator[Result]:
+    """What the system stated when the run was made decides, since only then were its polls extended."""
+    if mapping(stored.run.get("system")).get("implements_raft") and (terms := stored.metadata.recovery):
+        yield runner.run_checker(PolledInvariants(terms.withdrawn), trusted, Budget(), time.monotonic)
 
 
 def _check_exits(

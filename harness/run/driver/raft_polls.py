@@ -8,7 +8,6 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from hashlib import blake2b
-from time import process_time
 from typing import Any, Final
 
 import msgspec
@@ -89,13 +88,13 @@ class RaftPoller:
         cost_s, violations = 0.0, list[Anomaly]()
         while True:
             await self._world.sleep(max(CHECK_INTERVAL_S, 0 if violations else cost_s / CHECK_SHARE))
-            began_s = process_time()
+            began_ns = self._world.now()
             recording = Recording(History(self.nemesis), statuses=self.lines, exits=msgspec.to_builtins(exits()))
             # Looking twice gives the other nodes a poll for the report, and a fault the time to be recorded.
             was_found, violations = bool(violations), checker.violations(recording)
             if was_found and violations:
                 return violations[0]
-            cost_s = process_time() - began_s
+            cost_s = (self._world.now() - began_ns) / 1e9
 
 
 def by_group(status: Status) -> dict[str, Status]:

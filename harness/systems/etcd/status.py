@@ -37,7 +37,7 @@ async def query_status(requester: Requester, name: str) -> Status:
         leader=(await _names(requester)).get(wire.text(raft, "lead")),
         commit=wire.integer(raft, "commit"),
         applied=wire.integer(raft, "applied"),
-        vote=wire.text(raft, "vote"),
+        vote=raft.get("vote"),
     )
 
 
