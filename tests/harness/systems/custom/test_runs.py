@@ -130,4 +130,4 @@ def test_a_recurring_programming_error_ends_the_run(tmp_path: Path) -> None:
     code, out, err = run(tmp_path, *RUN, "--time-limit=1h")
     assert code == 2, out + err
     assert "the client kept raising TypeError" in err
-    assert f"system.py:{line}" in out
+    assert f"system.py:{line}" in "".join(out.split())  # the path may be wrapped
