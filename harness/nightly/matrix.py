@@ -39,6 +39,8 @@ UNSUPPORTED_OPTIONS: Final[Mapping[str, str]] = {
     **dict.fromkeys(("steered", "unattended", "opens"), "it only applies to interactive runs"),
 }
 MIN_SIMULATION_S: Final = 1.0
+RATE_PER_WORKLOAD: Final = 20.0
+"""The default rate suits the three workloads that a swarm picks at most. Without one, all share each run."""
 
 
 class Build(NamedTuple):
@@ -180,6 +182,10 @@ def _create_cell(name: str, table: Mapping[str, Any], folder: Path, canary: bool
         return Cell(name, experiment, plan.script, runs, seed, canary, source_error)
     if not canary and (own := _node_in_checkout(plan, folder)):
         return _create_cell(name, {**table, "node-source": os.path.relpath(own, folder.resolve())}, folder, canary)
+    rate = RATE_PER_WORKLOAD * len(plan.workloads)
+    has_default_load = plan.backend.simulated and table.keys().isdisjoint(("rate", "time-limit", "schedule"))
+    if has_default_load and not plan.experiment.swarm and rate > plan.experiment.rate:
+        return _create_cell(name, {**table, "rate": rate}, folder, canary)
     forms = frozenset[str]().union(*select_forms(plan.system, plan.experiment.forms).values())
     return Cell(
         name, plan.experiment, plan.script, runs, seed, canary, inputs=tuple(plan.backend.inputs()), forms=forms

@@ -167,3 +167,17 @@ def test_a_checkout_tests_its_own_node(tmp_path: Path) -> None:
     assert read_config(str(file)).cells[0].experiment.node_source is None
     own = shutil.copytree(shipped_source(), tmp_path / "node_image")
     assert [cell.experiment.node_source for cell in read_config(str(file)).cells] == [str(own), str(shipped_source())]
+
+
+@pytest.mark.parametrize(
+    ("settings", "rate"),
+    [
+        ('nemesis = "clock"', 260),
+        ('nemesis = "clock"\nrate = 60', 60),
+        ('nemesis = "clock"\nworkload = "set"', 60),
+        ("", 60),
+    ],
+)
+def test_workloads_that_share_a_default_simulation_each_get_their_load(folder: Path, settings: str, rate: int) -> None:
+    [cell] = read_config(write_config(f'[[cell]]\nname = "faults"\ncluster = "sim"\n{settings}\n')).cells
+    assert cell.experiment.rate == rate
