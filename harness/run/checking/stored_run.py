@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import json
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass, replace
 from typing import Any
 
@@ -221,12 +221,16 @@ def _check_durability(
         before = replace(recording, history=replace(history, events=[e for e in history.events if e.index < restart]))
         with budgets(time_limit_s, len(history.operations), jobs) as budget:
             earlier = [*workload_results([workload], experiment, before, budget)]
-        broken = {each.key for result in earlier for each in result.anomalies}
-        keys = {None, *(key for op in before.history.operations for key in keys_of(op.f, op.key, op.invoke.value))}
-        if broken:  # a checker lists only a few keys, so the others must have changed in the restart
-            keys = check.doubts().keys() - broken if is_required else set()
+        keys = _keys_right_before(before.history, earlier, check.doubts().keys() if is_required else set())
         for anomaly in (each for each in late if each.key in keys):
             anomaly.promise, anomaly.details = DURABILITY, anomaly.details | {"only_after_restart": True}
+
+
+def _keys_right_before(history: History, results: Sequence[Result], changed: Set[str | None]) -> Set[str | None]:
+    """Takes the history before the final restart with its results, and the keys that have changed in the restart."""
+    if broken := {each.key for result in results for each in result.anomalies}:
+        return changed - broken  # a checker lists only a few keys, so being unlisted proves nothing
+    return {None, *(key for op in history.operations for key in keys_of(op.f, op.key, op.invoke.value))}
 
 
 def _with_recovery(
