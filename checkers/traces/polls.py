@@ -83,6 +83,8 @@ class _Replica:
     faults: _Faults
     trace: list[Record] = field(default_factory=list)
     has_missed_poll: bool = False
+    has_left_group: bool = False
+    """A sharded system may move a replica away and back by itself."""
     _followed_ns: int = 0
 
     def add(self, poll: RaftPoll, sent_ns: int, time_ns: int) -> None:
@@ -91,7 +93,8 @@ class _Replica:
         record = _fields(poll) | {"node": self.node, "polled": time_ns, "sent": sent_ns}
         last: Record = self.trace[-1] if self.trace else record | {"pid": 0, "member": 0, "synced": False}
         period = last["sent"], time_ns
-        is_new, had_crash = (self.faults.had(self.node, effects, *period) for effects in (_MAY_EMPTY, CRASHES))
+        is_new = self.has_left_group or self.faults.had(self.node, _MAY_EMPTY, *period)
+        had_crash = self.faults.had(self.node, CRASHES, *period)
         has_exited = self.faults.has_exited(self.node, *period)
         was_away = self.has_missed_poll or time_ns - last["sent"] > MAX_GAP_NS
         may_have_restarted = is_new or had_crash or has_exited or was_away
@@ -107,7 +110,7 @@ class _Replica:
         if self.faults.had(self.node, frozenset({Effect.IMPAIRS_DISK}), *period):
             has_acted, self._followed_ns = False, 0
         self.trace.append(record | {"synced": has_acted or (is_unchanged and last["synced"])})
-        self.has_missed_poll = False
+        self.has_missed_poll = self.has_left_group = False
 
 
 def _fields(poll: RaftPoll) -> dict[str, Any]:
@@ -118,7 +121,7 @@ def _fields(poll: RaftPoll) -> dict[str, Any]:
         del record["last_index"]
     elif poll.last_index < max(poll.commit, poll.applied):  # it does not count a snapshot
         record["last_index"] = max(poll.commit, poll.applied)
-    elif poll.last_term and all(entry.position < poll.last_index for entry in poll.entries):
+    elif poll.last_index > 0 and poll.last_term and all(entry.position < poll.last_index for entry in poll.entries):
         record["entries"] = [*poll.entries, Entry(poll.last_index, poll.last_term, None)]
     return record
 
@@ -142,9 +145,10 @@ def poll_traces(recording: Recording, until_ns: float = inf) -> dict[str, dict[s
             poll.hash = poll.hash if line["time"] < upgraded_ns else None
             replicas = groups.setdefault(group, {})
             replicas.setdefault(node, _Replica(node, faults)).add(poll, line["sent"], line["time"])
-        if not line.get("term") and not line.get("groups"):
-            for replica in filter(None, (replicas.get(node) for replicas in groups.values())):
-                replica.has_missed_poll = True
+        for group, replicas in groups.items():
+            if replica := replicas.get(node):
+                replica.has_missed_poll |= not line.get("groups", {}).get(group, line).get("term")
+                replica.has_left_group |= "groups" in line and group not in line["groups"]
     # A node that is alone leads before it has synced anything, and no other node can contradict it.
     return {
         group: {node: replica.trace for node, replica in sorted(replicas.items())}

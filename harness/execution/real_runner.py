@@ -354,8 +354,6 @@ class Runner:
         monitor = self._create_monitor(world, cluster, status_file)
         if len(unawaited := unawaited_nodes(self._plan)) < len(cluster.nodes):  # the cluster must still form
             monitor.unawaited = unawaited
-        if not is_promised(withdrawals(self._plan), RAFT_INVARIANTS):
-            monitor.raft = None
         self._progress.leader = lambda: _describe_leader(monitor)
         servers = _Servers(
             self._plan, self._system, world, cluster, monitor, self._run_file, self._echo_detail, self._control
@@ -364,6 +362,8 @@ class Runner:
         monitor.start()
         try:
             await self._start_up(world, cluster, monitor, servers.watcher)
+            if is_promised(withdrawals(self._plan), RAFT_INVARIANTS):
+                monitor.watch_raft()
             await self._record_version(world, cluster)
             await self._find_forms(world, cluster)
             self._run_file.save(setup=await describe_setup(self._plan, cluster, self._folder))

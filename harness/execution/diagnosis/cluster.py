@@ -120,6 +120,7 @@ async def _check_cluster(plan: Plan, cluster: Cluster, folder: RunFolder, report
     try:
         watcher = ExitWatcher(world, system, cluster.nodes, monitor)
         health_problem = await complete_startup(world, system, cluster, monitor, watcher)
+        monitor.watch_raft()
         async with client_paths(world, plan, cluster.nodes, cluster_capabilities) as (_, capabilities):
             diagnosis = _Diagnosis(plan, world, system, nodes, capabilities, monitor, health_problem, keep_run)
             async for check in diagnosis.run(read_logs):
@@ -198,7 +199,7 @@ class _Diagnosis:
                 removal = ("partition", "isolate-leader") if capabilities.network else ("kill", "leader")
                 hint = await self.keep_run(ScriptedFault(2, 20, *removal))
                 yield Check("recovery", False, f"after the failover, {self.health_problem}", hint)
-        for check in check_raft(self.monitor, terms):
+        async for check in check_raft(self.world, self.monitor, terms):
             yield check
         for kind, role, variant in _variants_to_try(self.plan.kinds.values()):
             yield await self._check_fault(kind, role, variant)

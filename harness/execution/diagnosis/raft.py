@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import AsyncIterator
 
 from raftstorm.checkers.checker import Recording
 from raftstorm.checkers.counterexample import join_and
@@ -12,7 +12,8 @@ from raftstorm.checkers.traces.polls import poll_traces
 from raftstorm.harness.errors import PluginError
 from raftstorm.harness.execution.diagnosis import Check
 from raftstorm.harness.run.driver.raft_polls import by_group
-from raftstorm.harness.run.driver.status_monitor import Monitor
+from raftstorm.harness.run.driver.status_monitor import INTERVAL_S, Monitor
+from raftstorm.harness.world import World
 
 
 def leaders_terms(monitor: Monitor) -> dict[str, int]:
@@ -21,7 +22,7 @@ def leaders_terms(monitor: Monitor) -> dict[str, int]:
     return dict(sorted((group, own.term) for group, own in statuses if own.role == "leader"))
 
 
-def check_raft(monitor: Monitor, terms_before_failover: dict[str, int]) -> Iterator[Check]:
+async def check_raft(world: World, monitor: Monitor, terms_before_failover: dict[str, int]) -> AsyncIterator[Check]:
     if monitor.raft is None:
         terms = leaders_terms(monitor)
         if any(terms.get(group, 0) > term for group, term in terms_before_failover.items()):
@@ -30,6 +31,7 @@ def check_raft(monitor: Monitor, terms_before_failover: dict[str, int]) -> Itera
             )
             yield Check("raft", None, found)
         return
+    await world.sleep(2 * INTERVAL_S)  # without a failover, no node may have been polled since the first write
     try:
         monitor.raise_error()
     except PluginError as error:

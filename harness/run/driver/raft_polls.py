@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from hashlib import blake2b
+from itertools import product
 from typing import Any, Final
 
 import msgspec
@@ -19,6 +20,7 @@ from raftstorm.checkers.traces.entries import Entry
 from raftstorm.checkers.traces.polled_invariants import PolledInvariants
 from raftstorm.checkers.traces.polls import RaftPoll
 from raftstorm.checkers.verdict import Anomaly
+from raftstorm.harness.errors import PluginError
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.system import ReportsLog, Status, System
 from raftstorm.harness.world import World
@@ -36,6 +38,10 @@ RECENT_LINES: Final = 3000
 """They look only at these lines of status.jsonl, so that their cost does not grow with the run."""
 
 
+class UnusableResult(PluginError):
+    """Its message is a whole sentence. The place at which it was raised would not help the user."""
+
+
 class RaftPoller:
     def __init__(self, world: World, system: System) -> None:
         self._world, self._system = world, system
@@ -50,7 +56,7 @@ class RaftPoller:
     def is_due(self, node: str, status: Status) -> bool:
         """Returns True if a node's status has news, or if it can be compared with the hash of another node."""
         is_overdue = self._world.now() >= self.polled_ns.get(node, 0) + INTERVAL_NS
-        for group, own in by_group(status).items():
+        for group, own in _checked(status).items():
             last = self._latest.get((node, group))
             if is_overdue or last is None or (last.term, last.role, last.vote) != (own.term, own.role, _vote(own)):
                 return True
@@ -60,7 +66,7 @@ class RaftPoller:
         return False
 
     async def read_logs(self, node: Node, status: Status) -> dict[str, list[Entry]]:
-        """Raises ValueError if the system returns something other than entries."""
+        """Raises UnusableResult if the system returns something other than entries."""
         self.polled_ns[node.name], logs = self._world.now(), {}
         for group, own in by_group(status).items() if isinstance(self._system, ReportsLog) else ():
             committed = self._committed.get((node.name, group), own.commit)
@@ -75,7 +81,7 @@ class RaftPoller:
 
     def confirm(self, node: str, first: Status, logs: Mapping[str, list[Entry]], second: Status) -> dict[str, Any]:
         """Returns the `RaftPoll` of each group in which both responses have the same term and vote."""
-        polls, later = {}, by_group(second)
+        polls, later = {}, _checked(second)
         for group, one in by_group(first).items():
             other = later.get(group)
             if other is not None and (one.term, _vote(one)) == (other.term, _vote(other)):
@@ -102,16 +108,22 @@ def by_group(status: Status) -> dict[str, Status]:
     return {group: own for group, own in (status.groups or {"": status}).items() if own.term}
 
 
+def _checked(status: Status) -> dict[str, Status]:
+    groups = by_group(status)
+    for own, name in product(groups.values(), ("term", "commit", "applied", "last_index", "last_term")):
+        number = getattr(own, name)
+        if type(number) is not int and not (number is None and name.startswith("last")):
+            raise UnusableResult(f"The `{name}` of a Status must be an integer, not {number!r:.60}.")
+    return groups
+
+
 def _vote(status: Status) -> str | None:
     """Servers have many ways to say "nobody". Taking a node's id for one of them can only hide a violation."""
-    vote = "" if status.vote is None else str(status.vote)
+    vote = str(status.vote or "")
     return None if vote in ("", "0") or vote.startswith("-") else vote
 
 
 def _agreed(one: Status, other: Status, entries: list[Entry]) -> RaftPoll:
-    numbers = [one.term, one.commit, one.applied, one.last_index or 0, one.last_term or 0]
-    if not all(isinstance(number, int) for number in numbers):
-        raise ValueError(f"the terms and indexes of a Status must be integers, but they are {numbers!r:.80}")
     poll = RaftPoll(
         term=one.term,
         role=one.role if one.role == other.role else "",
@@ -133,16 +145,18 @@ def _agreed(one: Status, other: Status, entries: list[Entry]) -> RaftPoll:
 def _digest(value: Any) -> str:
     """Values may be large or secret. A collision can only hide a violation."""
     try:
-        return blake2b(msgspec.json.encode(value, order="sorted"), digest_size=4).hexdigest()
+        data = msgspec.json.encode(msgspec.to_builtins(value, str_keys=True, order="sorted"))
     except TypeError:
-        raise ValueError(f"a hash or an entry's value must be bytes or JSON data, not {value!r:.60}") from None
+        raise UnusableResult(f"A hash or an entry's value must be bytes or JSON data, not {value!r:.60}.") from None
+    return blake2b(data, digest_size=4).hexdigest()
 
 
 def _to_entries(rows: Any) -> list[Entry]:
     try:
         triples = msgspec.convert(rows, list[tuple[int, int, Any]])
     except msgspec.ValidationError:
-        raise ValueError(f"log_entries() must return a list of (index, term, value), not {rows!r:.60}") from None
+        expected = "a list of (index, term, value) with integer indexes and terms"
+        raise UnusableResult(f"log_entries() must return {expected}, not {rows!r:.60}.") from None
     return [Entry(index, term, _digest(value)) for index, term, value in triples]
 
 

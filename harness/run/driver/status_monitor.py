@@ -23,7 +23,7 @@ from raftstorm.harness.nemesis.leadership import Leadership
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.system import READY, SUPPORTING, UNAVAILABLE, LocatesKeys, Status, System, traits
 from raftstorm.harness.plugins.topology import Topology
-from raftstorm.harness.run.driver.raft_polls import RaftPoller, by_group
+from raftstorm.harness.run.driver.raft_polls import RaftPoller, UnusableResult, by_group
 from raftstorm.harness.shell.node_status import node_status
 from raftstorm.harness.world import Task, World
 from raftstorm.results.storage.untrusted_values import mapping
@@ -86,7 +86,7 @@ class Monitor:
         self._discovery_until: int | None = None
         self._error: Exception | None = None
         self.leadership = Leadership(world, system, nodes, self.view)
-        self.raft = RaftPoller(world, system) if traits(system).implements_raft and not is_simulated else None
+        self.raft: RaftPoller | None = None
         self._extended_polls: set[str] = set()
         """The nodes with such a poll in progress. Two that overlap would not show which came first."""
         self._restarting_until = 0
@@ -97,6 +97,11 @@ class Monitor:
         self._tasks = [self._world.spawn(self._watch(node), name=f"monitor-{node.name}") for node in self._nodes]
         if isinstance(self._system, LocatesKeys):
             self._tasks.append(self._world.spawn(self._locate_keys(), name="monitor-keys"))
+
+    def watch_raft(self) -> None:
+        """Call it once the cluster has formed. Until then, each server may lead a cluster of its own."""
+        if traits(self._system).implements_raft:
+            self.raft = RaftPoller(self._world, self._system)
 
     def stop(self) -> None:
         for task in self._tasks:
@@ -130,6 +135,8 @@ class Monitor:
 
     def raise_error(self) -> None:
         """Raises PluginError if the system's `status` has raised an exception or returned something unusable."""
+        if isinstance(self._error, UnusableResult):
+            raise self._error
         if self._error is not None:
             message = f"Polling the status of {self._system.name} raised {plugins.describe(self._error)}."
             raise PluginError(message) from self._error

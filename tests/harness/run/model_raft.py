@@ -201,6 +201,7 @@ class ModelRaft:
         """Returns the checker's result. Only a model with a mistake asks its oracle, which is slow."""
 
         async def main():
+            self.monitor.watch_raft()
             self.monitor.start()
             faults = self.world.spawn(self._inject_faults(), name="faults")
             while self.world.now() < seconds * 1e9:

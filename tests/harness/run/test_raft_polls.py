@@ -64,13 +64,8 @@ def test_the_rules_are_in_the_catalogue_and_the_manual():
 
 def poll(seconds, node, term, role="follower", group="", **fields):
     time = round(seconds * S)
-    return {
-        "time": time,
-        "sent": time - 1,
-        "node": node,
-        "term": term,
-        "raft": {group: {"term": term, "role": role, **fields}},
-    }
+    line = {"time": time, "sent": time - 1, "node": node, "term": term}
+    return line | {"raft": {group: {"term": term, "role": role, **fields}}}
 
 
 def fault(begin_s, end_s, node, *effects):
@@ -114,6 +109,11 @@ CASES = {
     "a second vote": ([*FOLLOWED, poll(2.5, "n1", 3, vote="n3")], (), "one-vote-a-term"),
     "it stores the leader as its vote": ([*FOLLOWED, poll(2.5, "n1", 3, vote="n3", leader="n3")], (), None),
     "it cleared its vote before the crash": ([LED, poll(2.05, "n1", 3), poll(2.5, "n1", 3)], KILL, None),
+    "its replica moved away and back": (
+        [poll(2, "n1", 3, "leader", "a"), {"time": 2 * S + 9, "node": "n1", "groups": {}}, poll(9, "n1", 1, group="a")],
+        (), None),
+    "its log counts from 0": (
+        [poll(1, "n1", 1, last_index=0, last_term=1), poll(2, "n2", 2, "leader", last_index=0, last_term=2)], (), None),
     "two leaders": (TWO_LEADERS, (), "one-leader-a-term"),
     "two leaders after another node's damage": (TWO_LEADERS, fault(2.1, 2.2, "n3", "damages-files"), None),
     "leaders of two groups": ([poll(2, "n1", 3, "leader", "a"), poll(3, "n2", 3, "leader", "b")], (), None),
@@ -190,12 +190,14 @@ class Growing:
 
     name, implements_raft = "growing", True
 
-    def __init__(self, entries):
-        self.ranges, self._entries = [], entries
+    def __init__(self, entries=lambda first, last: [], **fields):
+        self.ranges, self._entries, self._fields = [], entries, fields
 
     async def status(self, world, node, *, timeout_s):
         index = world.now() // 50_000
-        return Status(role="leader", term=1, commit=index, applied=index, last_index=index)
+        return Status(
+            role="leader", **{"term": 1, "commit": index, "applied": index, "last_index": index} | self._fields
+        )
 
     async def log_entries(self, world, node, first, last, *, group, timeout_s):
         self.ranges.append(last - first + 1)
@@ -207,6 +209,7 @@ def watch(system):
     monitor = Monitor(world, system, NODES[:1], lambda line: None, wall_base_ns=0)
 
     async def main():
+        monitor.watch_raft()
         monitor.start()
         await world.sleep(2.1)
         monitor.stop()
@@ -230,3 +233,15 @@ def test_entries_before_a_gap_are_left_out():
 def test_a_wrong_result_of_log_entries_is_the_plug_ins_error(entries):
     with pytest.raises(PluginError, match="must"):
         watch(Growing(lambda first, last: entries))
+
+
+@pytest.mark.parametrize(("name", "value"), [("term", True), ("commit", None), ("applied", "7"), ("last_index", "7")])
+def test_so_is_a_field_of_the_wrong_type(name, value):
+    with pytest.raises(PluginError, match=f"^The `{name}` of a Status must be an integer, not {value!r}.$"):
+        watch(Growing(**{name: value}))
+
+
+def test_the_order_of_a_values_keys_does_not_matter():
+    values = [{1: b"a", 2: {"x": 1, "y": 2}}, {2: {"y": 2, "x": 1}, 1: b"a"}, {1: b"b", 2: {"x": 1, "y": 2}}]
+    entries = watch(Growing(lambda first, last: [(last - at, 1, value) for at, value in enumerate(values)]))[-1]
+    assert entries[0][2] != entries[1][2] == entries[2][2]
