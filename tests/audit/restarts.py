@@ -7,6 +7,7 @@ import sys
 from collections import Counter
 from dataclasses import dataclass
 from itertools import pairwise, product
+from math import inf
 from random import Random
 
 from msgspec.structs import replace
@@ -60,12 +61,10 @@ def draw(seed):
         Restart(seed, workload, level, mode).allows_old_reads,
         rng.random() < 0.5 or mode == "eventual",
     )
-    # If it has linearizable reads too, a store's stale registers must have caught up by the first final reads.
-    may_lag = is_stale and (only_mode or workload not in OTHERS[:2])
     return Restart(
         *(seed, workload, level, mode, rng.choice(LOSSES)),
         old_for_s=rng.choice([0, 1, WORK_LIMIT_S - 2]) * is_stale,
-        lag_s=rng.choice([0, 0, 0.3]) * may_lag,
+        lag_s=rng.choice([0, 0, 0.3]) * is_stale,
         indeterminate=rng.choice([0, 0.04]),
         shape=rng.choice(["one node", "symmetric"]),
         only_mode=only_mode,
@@ -178,7 +177,7 @@ class Store(System):
         super().__init__(case, world)
         self.restart_case, self.rng, self.isolation = restart_case, Random(case.seed), restart_case.level
         self.read_modes = (restart_case.mode,) if restart_case.only_mode else MODES
-        self.versions, self.lost, self.old, self.old_until_s = [Version({}, -9)], None, None, 0
+        self.versions, self.lost, self.old, self.old_until_s = [Version({}, -inf)], None, None, 0
 
     def connect(self, world, node, *, timeout_s, session) -> StoreSession:
         return self.session_class(self, node.name, timeout_s, session)

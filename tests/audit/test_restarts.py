@@ -71,3 +71,9 @@ def test_an_earlier_anomaly_does_not_hide_a_loss():
     restart = Restart(1, "set", None, "linearizable")
     assert judged(restart, Forgets) == ("invalid", "not checked", "violated")
     assert judged(replace(restart, loses="everything"), Forgets) == LOST
+
+
+@pytest.mark.parametrize("lag_s", [2, 100])
+def test_stale_registers_beside_linearizable_reads_get_the_time_to_converge(lag_s):
+    verdict = run(Restart(1, "register", None, "stale", lag_s=lag_s, shape="symmetric"), keys=1).verdict
+    assert verdict["verdict"] == ("valid" if lag_s == 2 else "invalid")

@@ -10,12 +10,13 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Collection, Hashable, Mapping, Sequence
+from math import inf
 from typing import Final
 
 import msgspec
 
 from raftstorm.checkers.cluster.responses import READS_IN_A_ROW, is_redirected
-from raftstorm.checkers.events import NEMESIS, Event, EventType
+from raftstorm.checkers.events import FINAL_RESTART, NEMESIS, Event, EventType
 from raftstorm.checkers.operations.canonical_json import comparable
 from raftstorm.checkers.operations.key_access import Key
 from raftstorm.checkers.operations.operation import Operation, operation
@@ -45,13 +46,26 @@ def convergent_mode(plan: Plan) -> str | None:
     return None if mode == "lease" else mode  # the default is None for a system with linearizable reads
 
 
+def weak_registers(plan: Plan) -> list[int]:
+    """Returns the indexes of the workloads whose final reads are weak even if the system has linearizable ones."""
+    from raftstorm.checkers.consistency import ReadConsistency  # numpy is slow to import
+
+    options = plan.experiment.workload_options(traits(plan.system))
+    return [
+        index
+        for index, workload in enumerate(plan.workloads)
+        if (options.read_mode or getattr(workload, "reads", None)) in ("sequential", "stale")
+        and any(isinstance(checker, ReadConsistency) for checker in workload.checkers(options))
+    ]
+
+
 class Convergence:
-    """Repeats final reads through each node that clients use."""
+    """Repeats final reads through each node that clients use, in `mode`, or else in their own."""
 
     def __init__(
         self,
         plan: Plan,
-        mode: str,
+        mode: str | None,
         world: World,
         recorder: Recorder,
         interpreter: Interpreter,
@@ -72,6 +86,9 @@ class Convergence:
         self._responses: dict[Key, dict[str | None, Operation]] = defaultdict(dict)
         """The latest response to a final read, by key and node."""
         self._right_results: dict[Key, Hashable] = {}
+        self._healed = inf
+        self._quiet_reads: dict[Key, list[Operation]] = defaultdict(list)
+        """The reads not marked as final since the index `_healed`, at which the healing or the final restart ended."""
         recorder.subscribe(self._observe)
 
     @property
@@ -95,6 +112,18 @@ class Convergence:
         if waiting and not self._has_stalled():
             return "accepted work was missing"
         return None
+
+    def lagging(self, reads: Sequence[Invocation]) -> list[Invocation]:
+        """Returns the reads of those keys that have had a wrong result since healing, and before any new update."""
+        from raftstorm.harness.run.driver.converged_values import has_converged  # numpy is slow to import
+
+        def was_wrong(key: Key) -> bool:
+            probed = min((op.invoked for op in self._updates[key] if op.invoked > self._healed), default=inf)
+            results = [op for op in self._quiet_reads.pop(key, ()) if op.invoked < probed]
+            updates = [op for op in self._updates[key] if op.invoked < probed]
+            return bool(results) and not has_converged(updates, results)
+
+        return [read for read in reads if was_wrong(read.key)]
 
     async def run(self, reads: Mapping[int, Sequence[Invocation]]) -> None:
         """Repeats the reads until all keys have settled or the time is up. `reads` is keyed by workload index."""
@@ -146,13 +175,15 @@ class Convergence:
 
     def _through_every_node(self, reads: Sequence[Invocation]) -> list[Invocation]:
         return [
-            msgspec.structs.replace(read, read=self._mode, node=node, final=True)
+            msgspec.structs.replace(read, read=self._mode or read.read, node=node, final=True)
             for read in reads
             for node in self._nodes
         ]
 
     def _observe(self, event: Event) -> None:
         if event.process == NEMESIS:
+            self._healed = event.index if event.f in ("heal", FINAL_RESTART) else inf
+            self._quiet_reads.clear()
             return
         if event.type is EventType.INVOKE:
             self._invocations[event.process] = event
@@ -162,6 +193,8 @@ class Convergence:
             self._responses[event.key][event.node] = op
         elif event.read is None and event.type is not EventType.FAIL:
             self._updates[event.key].append(op)
+        elif self._mode is None and event.type is EventType.OK and op.invoked > self._healed:
+            self._quiet_reads[event.key].append(op)
 
     def _results(self, key: Key) -> list[Operation]:
         return [read for read in self._responses[key].values() if read.outcome is EventType.OK]

@@ -14,7 +14,7 @@ from raftstorm.harness.nemesis.nemesis import Nemesis
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.system import PreparesFinalReads, System, traits
 from raftstorm.harness.run.config.plan import Plan
-from raftstorm.harness.run.driver.convergence import Convergence, convergent_mode
+from raftstorm.harness.run.driver.convergence import Convergence, convergent_mode, weak_registers
 from raftstorm.harness.run.driver.final_restart import wants_final_restart
 from raftstorm.harness.run.driver.interpreter import Interpreter
 from raftstorm.harness.run.driver.old_snapshots import OldSnapshots
@@ -55,8 +55,10 @@ class RealSteps:
         self._client_nodes = client_nodes
         self.replica_reads: ReplicaReads | None = None
         self.convergence: Convergence | None = None
-        """Repeats the final reads until the nodes agree. Linearizable reads need no repeating."""
-        if (mode := convergent_mode(plan)) is not None:
+        """Repeats the final reads until the nodes agree. Beside linearizable reads, only old weak ones need that."""
+        mode = convergent_mode(plan)
+        self._weak_registers = [] if mode else weak_registers(plan)
+        if mode or self._weak_registers:
             self.convergence = Convergence(plan, mode, world, recorder, interpreter, mix, self.progress)
         checks_durability = wants_final_restart(plan) and DURABILITY not in terms.withdrawn
         self.old_snapshots = OldSnapshots(plan, world, recorder, interpreter, mix) if checks_durability else None
@@ -150,4 +152,8 @@ class RealSteps:
             seconds = FINAL_CALL_TIMEOUT_S
         await self._queue_drain.run(self._plan.topology.client_nodes, traits(system), checked)
         keys = [key for key in self._interpreter.keys if key not in checked]
-        await self._read_back.run(self._mix.final(seconds, keys), seconds, self.convergence, checked)
+        final_reads, convergence = self._mix.final(seconds, keys), self.convergence
+        await self._read_back.run(final_reads, seconds, None if self._weak_registers else convergence, checked)
+        if convergence is not None and self._weak_registers:
+            reads = self._read_back.reads_of_all_keys()
+            await convergence.run({index: convergence.lagging(reads.get(index, ())) for index in self._weak_registers})
