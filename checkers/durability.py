@@ -164,7 +164,7 @@ class Durability:
         seen = [each for each in record.reads if each.value == read.value or canonical(each.value) in newer]
         if seen and seen[-1].value != read.value:
             return _lacks(newer[canonical(seen[-1].value)], seen[-1], is_loss=True)
-        readers = {each.op.invoked for each in seen}
+        readers = {each.op.invoked for each in seen if each.value == read.value}
         successors = [write for write in newer.values() if write.op.invoked in readers]
         return _lacks((successors or [*newer.values()])[-1], is_loss=is_ordered or bool(successors) or written < 0)
 

@@ -69,6 +69,8 @@ def test_blind_writes_are_ordered_by_reads_or_by_the_level():
     assert judge(RwRegister("serializable"), [*before, step("r", 2)], after) == "lost"
     replaces = "txn", [["r", "k", 1], ["w", "k", 2]], OK
     assert judge(RwRegister("serializable"), [step("w", 1), replaces, step("r", 1)], after) == "lost"
+    replaces_other = "txn", [["r", "k", 2], ["w", "k", 3]], OK  # both may be ordered before the write of 1
+    assert judge(RwRegister("serializable"), [*before, replaces_other, step("r", 1)], after) == "unclear"
 
 
 def test_a_key_of_unknown_type_is_kept_only_if_it_reads_as_before():
