@@ -271,9 +271,6 @@ class LeaderSearch:
         self._sent_away: Counter[Hashable] = Counter()
         self._due_ns: dict[Hashable, float] = {}
 
-    def follows_leader(self, kind: Hashable) -> bool:
-        return kind in self._leader_only
-
     def node_for(self, home: Node, kind: Hashable, f: str, now_ns: int, timeout_s: float) -> Node:
         route = home.name, kind, f
         if kind not in self._leader_only or self._answers.get(route):

@@ -223,7 +223,7 @@ class System(Protocol):
     def connect(self, world: World, node: Node, *, timeout_s: float, session: str) -> Session:
         """Returns a session that connects on first use and limits each call to `timeout_s`.
 
-        `session` is a name under which no other session sends updates, except about a lock after `NotLeader`.
+        `session` is a name under which no other session sends updates.
 
         Annotate the return type: that class determines which workloads the system supports.
         """
