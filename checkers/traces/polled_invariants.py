@@ -6,7 +6,7 @@ broken, anything can follow, so only the first violation in each replication gro
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import pairwise
 from math import inf
@@ -209,11 +209,22 @@ def _with_evidence(rule: str, anomaly: Anomaly, group: str, traces: Traces) -> A
         with_entry = [record for record in recent if any(entry.position == index for entry in record["entries"])]
         if recent and all(record["node"] != node for record in contradicting):
             polls.append(_shown(min(with_entry or recent, key=lambda each: abs(each["polled"] - found_ns)), index))
-    # It happened after the polls that precede these two, and by the later of them.
-    times = {"time": min(record["previous"] for record in contradicting), "until": found_ns, "at_ns": found_ns}
+    since_ns = min(record["previous"] for record in contradicting)
+    if anomaly.kind == "different-states":  # under load, states can seldom be compared
+        since_ns = min(
+            since_ns, _last_equal_states_ns(*(traces[record["node"]] for record in contradicting), index=index)
+        )
+    times = {"time": since_ns, "until": found_ns, "at_ns": found_ns}
     anomaly.details |= {"rule": rule, POLLS: polls, "index": index, "group": group, **times}
     anomaly.text = f"In group {group}, {anomaly.text}" if group else anomaly.text
     return anomaly
+
+
+def _last_equal_states_ns(*traces: Sequence[Record], index: int) -> int:
+    one, other = (
+        {(each["applied"], each["hash"]): each["polled"] for each in trace if each["hash"]} for trace in traces
+    )
+    return max((min(one[state], other[state]) for state in one.keys() & other if 0 < state[0] < index), default=0)
 
 
 def _shown(record: Record, index: int | None) -> dict[str, Any]:

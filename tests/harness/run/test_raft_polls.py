@@ -169,6 +169,19 @@ def test_without_durability_the_check_ends_at_the_first_crash():
     assert "only until 2.1 s" in result.details["warnings"][0]
 
 
+def test_states_may_have_differed_since_they_were_last_equal():
+    states = [
+        (1, "n1", 5, "a"),
+        (2, "n2", 5, "a"),
+        (8, "n1", 7, "b"),
+        (8, "n2", 8, "c"),
+        (9, "n1", 9, "d"),
+        (9, "n2", 9, "e"),
+    ]
+    (anomaly,) = check([poll(at, node, 1, applied=index, hash=state) for at, node, index, state in states]).anomalies
+    assert (anomaly.details["time"], anomaly.details["until"]) == (1 * S, 9 * S)
+
+
 def test_only_a_restart_is_a_test_of_persistence():
     polls = [LED, {"time": 2 * S + 9, "node": "n1"}, poll(2.5, "n1", 3, vote="n1")]
     assert {"terms-are-kept", "votes-are-kept"} <= check(polls, KILL).details["invariants"].keys()
