@@ -204,12 +204,13 @@ def _with_evidence(rule: str, anomaly: Anomaly, group: str, traces: Traces) -> A
     found_ns, index = _found_ns(anomaly), anomaly.details.get("index", anomaly.details.get("committed"))
     contradicting = sorted(anomaly.details[POLLS], key=lambda record: record["polled"])
     polls = [_shown(record, index) | {"contradicts": True} for record in contradicting]
+    since_ns = min(record["previous"] for record in contradicting)
     for node, trace in traces.items():
         recent = [record for record in trace if record["polled"] <= found_ns + AT_ONCE_NS]
-        with_entry = [record for record in recent if any(entry.position == index for entry in record["entries"])]
+        since = (record for record in recent if record["polled"] >= since_ns)
+        with_entry = [record for record in since if any(entry.position == index for entry in record["entries"])]
         if recent and all(record["node"] != node for record in contradicting):
             polls.append(_shown(min(with_entry or recent, key=lambda each: abs(each["polled"] - found_ns)), index))
-    since_ns = min(record["previous"] for record in contradicting)
     if anomaly.kind == "different-states":  # under load, states can seldom be compared
         since_ns = min(
             since_ns, _last_equal_states_ns(*(traces[record["node"]] for record in contradicting), index=index)

@@ -32,7 +32,7 @@ class Poll(msgspec.Struct):
     last_index: int | None = None
     entries: list[tuple[int, int, str | None]] = []
     contradicts: bool = False
-    """True for the two polls that cannot both be right."""
+    """True for the two polls that together violate the invariant."""
 
     def entry(self, index: int | None) -> tuple[int, str | None] | None:
         """Returns the term and the digest of an entry, if the poll has read it."""
