@@ -30,6 +30,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
+from raftstorm.checkers.traces.polled_invariants import NAME as RAFT_POLLS
 from raftstorm.harness.exploring.trial import Finding, Outcome
 from raftstorm.results.analysis import triggers
 from raftstorm.results.analysis.failure_signature import DELETED_VALUE as DELETED_VALUE
@@ -115,8 +116,10 @@ def occurrences_in(outcomes: Iterable[Outcome], *, expected: bool = False) -> It
         groups = outcome.expected_groups if expected else outcome.groups
         for group in groups:
             finding = next(finding for finding in findings if finding.failure == group.primary)
+            # The other symptoms of a violation that polls have shown are its consequences, and must not name it.
+            symptoms = group.symptoms[:1] if group.primary.checker == RAFT_POLLS else group.symptoms
             for after in finding.after or [()]:  # a simulated failure has no circumstances
-                alike = [each for each in findings if each.failure in group.symptoms and after in each.after]
+                alike = [each for each in findings if each.failure in symptoms and after in each.after]
                 yield from _by_forms(Occurrence(outcome, group, finding, after, finding), alike)
 
 

@@ -14,6 +14,7 @@ import msgspec
 from msgspec.structs import replace
 
 from raftstorm.checkers.cluster.silences import HAS_LEADER
+from raftstorm.checkers.traces.polled_invariants import NAME as RAFT_POLLS
 from raftstorm.results.analysis import triggers
 from raftstorm.results.analysis.failure_signature import (
     DELETED_VALUE,
@@ -165,7 +166,8 @@ def sightings_by_failure(verdict: AnyVerdict) -> list[list[Sighting]]:
     def obscurity(sighting: Sighting) -> tuple[object, ...]:
         related = (listing(stored.anomalies[each].details.get(triggers.CANDIDATES)) for each in sightings[sighting])
         rarities = [triggers.RARITY[each] for each in sighting.classes]
-        return not sighting.failure.rule, sighting.obscurity, len(rarities), min(map(len, related)), rarities
+        is_indirect = not sighting.failure.rule, sighting.failure.checker != RAFT_POLLS
+        return is_indirect, sighting.obscurity, len(rarities), min(map(len, related)), rarities
 
     def of_group(group: FailureGroup) -> list[Sighting]:
         """Other forms than those that the summary shows may have another bug, so they come last."""

@@ -400,3 +400,11 @@ def test_a_reproducer_is_remembered_until_a_search_has_tried_it(tmp_path, passed
     with tuesday.earlier_bugs as earlier:
         earlier.append(EarlierBug("monday", bug_entries(monday, [failed])[0].sightings, passed))
     assert [search.folder.name for search, _ in _bugs_to_try(tuesday)] == searches
+
+
+def test_a_polled_violation_is_listed_as_itself_and_not_as_its_consequence():
+    shared = {"rule": "logs-match", "after": (AFTER["cut"],), "group": 1}
+    violation = Finding(text="violation", checker="raft-polls", kind="different-entries", **shared)
+    loss = Finding(text="loss", **SYMPTOMS["lost"], **shared)
+    (occurrence,) = occurrences_in([msgspec.structs.replace(outcome(0, ()), findings=(violation, loss))])
+    assert occurrence.failure == violation.failure

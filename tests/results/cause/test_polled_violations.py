@@ -5,7 +5,7 @@ import msgspec
 from raftstorm.checkers.promises import Outcome, PromiseRecord, Witness, were_checked
 from raftstorm.results.analysis import fix_evidence
 from raftstorm.results.analysis.cause.verdict_json import with_causes
-from raftstorm.results.analysis.same_failure import sightings_in
+from raftstorm.results.analysis.same_failure import sightings_by_failure, sightings_in
 from raftstorm.results.views.summary import summary
 from tests.harness.run.test_raft_polls import S, check, poll
 from tests.results.cause.story import done, isolated, story
@@ -74,3 +74,9 @@ def test_a_run_confirms_a_fix_only_if_it_checked_the_same_invariant():
 
     assert obstacle("one-leader-a-term") == 'the invariant "State machine safety" was not checked'
     assert obstacle("one-leader-a-term", "committed-for-good") == ""
+
+
+def test_the_violation_and_no_consequence_is_what_a_fix_must_end():
+    lost = stale_read(8, 10) | {"kind": "lost-write"}
+    ((first, consequence),) = sightings_by_failure(explained(lost))
+    assert (first.failure.checker, consequence.failure.kind) == ("raft-polls", "lost-write")
