@@ -235,14 +235,14 @@ def availability(checked: CheckedRun) -> Witness | str:
     return Witness(text, count=count, seconds=seconds)
 
 
-def _polled_invariants(result: Result) -> Witness | str:
+def _polled_invariants(result: Result, *, has_class: bool) -> Witness | str:
     checked, missing = result.details["invariants"], result.details["missing"]
     if not checked:
         return "no two nodes reported a term in their status" if "term" in missing else NOTHING
     text = (
         f"{join_and([invariant_title(rule).lower() for rule in checked])} held in {plural(result.operations, 'poll')}"
     )
-    advice = f", more with {join_and(missing)}" if missing else ""
+    advice = f", more with {join_and(missing)}" if missing and has_class else ""
     caveat = f"{len(checked)} of {len(checked) + len(result.details['unchecked'])} checked{advice}"
     caveat = caveat if result.details["unchecked"] else ""
     return Witness(text, count=result.operations, caveat=caveat, invariants=[*checked])
@@ -250,7 +250,7 @@ def _polled_invariants(result: Result) -> Witness | str:
 
 def raft_invariants(checked: CheckedRun) -> Witness | str:
     if polled := [each for each in checked.results_for(promises.RAFT_INVARIANTS) if "invariants" in each.details]:
-        return _polled_invariants(polled[0])
+        return _polled_invariants(polled[0], has_class=checked.run.recovery is None or checked.run.recovery.has_class)
     if not any(result.operations for result in checked.results_for(promises.RAFT_INVARIANTS)):
         return NOTHING
     fullest = max(checked.results_for(promises.RAFT_INVARIANTS), key=lambda result: result.operations)
