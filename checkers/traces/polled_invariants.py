@@ -213,7 +213,10 @@ def _with_evidence(rule: str, anomaly: Anomaly, group: str, traces: Traces) -> A
             polls.append(_shown(min(with_entry or recent, key=lambda each: abs(each["polled"] - found_ns)), index))
     if anomaly.kind == "different-states":  # under load, states can seldom be compared
         since_ns = min(
-            since_ns, _last_equal_states_ns(*(traces[record["node"]] for record in contradicting), index=index)
+            since_ns,
+            _last_equal_states_ns(
+                *(traces[record["node"]] for record in contradicting), index=anomaly.details["index"]
+            ),
         )
     times = {"time": since_ns, "until": found_ns, "at_ns": found_ns}
     anomaly.details |= {"rule": rule, POLLS: polls, "index": index, "group": group, **times}
