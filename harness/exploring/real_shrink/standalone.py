@@ -10,7 +10,7 @@ from raftstorm.harness.schedules import Script
 from raftstorm.results.analysis.transcript import PROGRAM, Line, Standalone
 
 SHOWN: Final = 1
-PATIENCE_S: Final = 5
+RESPONSE_TIMEOUT_S: Final = 5
 """How long the program waits for a response that came before the next request in the recording."""
 FAULT_PROMPT: Final = "Now inject"
 _TEMPLATE: Final = '''"""Usage: {variables}python {name} {usage}
@@ -47,7 +47,7 @@ def open_session(server, requests):
 open_session(1, SETUP)
 sessions, sent, waited, in_order = {{}}, [], [], True
 for (name, pause, request, wrong), pending in zip(STEPS, PENDING):
-    wait([future for step, future in enumerate(sent) if step not in pending], timeout={patience_s})
+    wait([future for step, future in enumerate(sent) if step not in pending], timeout={response_timeout_s})
     in_order &= pending == [step for step, future in enumerate(sent) if not future.done()]{fault}
     sessions[name] = connection, thread = sessions.get(name) or open_session(SERVER_OF[name], EACH_SESSION)
     time.sleep(pause)
@@ -104,7 +104,7 @@ def write_program(given: Standalone, lines: Sequence[Line], script: Script, vari
             ]
             for at, line in enumerate(lines)
         ],
-        patience_s=PATIENCE_S,
+        response_timeout_s=RESPONSE_TIMEOUT_S,
         blocked_s=BLOCKED_S,
         fault=faults
         and _FAULT.format(

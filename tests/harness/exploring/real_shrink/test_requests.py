@@ -172,7 +172,9 @@ def test_the_program_exits_with_1_only_for_the_recorded_responses(response, code
     ],
 )
 def test_the_program_exits_with_1_only_if_its_requests_overlap_as_recorded(overlaps, write, read, code, monkeypatch):
-    monkeypatch.setattr("raftstorm.harness.exploring.real_shrink.standalone.PATIENCE_S", 0 if "wait" in write else 60)
+    monkeypatch.setattr(
+        "raftstorm.harness.exploring.real_shrink.standalone.RESPONSE_TIMEOUT_S", 0 if "wait" in write else 60
+    )
     driver = (
         "import threading\ndone = threading.Event()\nconnect = lambda *_: None\ndef send(_, request):\n"
         f"    if request == 'get':\n        return {read}\n    {write}\n    return 'ok'"
