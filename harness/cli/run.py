@@ -31,7 +31,7 @@ from raftstorm.harness.execution.replay.recorded_build import MAX_MINUTES, Confi
 from raftstorm.harness.run.config.experiment import OPTIONS, option_flags
 from raftstorm.harness.run.config.loading import normalize, override, read_experiment
 from raftstorm.harness.run.config.plan import Plan
-from raftstorm.results.analysis.same_failure import Sighting
+from raftstorm.results.analysis.failure_signature import ObservedFailure
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.store import RunFolder
 
@@ -151,7 +151,7 @@ class RunSession:
 
     def _print_distinct_results(self) -> None:
         """Summarizes the first run with each failure, or else the worst run. Passes need nothing but their answer."""
-        known: list[Sighting] = []
+        known: list[ObservedFailure] = []
         for verdict in self._verdicts:
             if new := distinct_failures([verdict], known):
                 known += new

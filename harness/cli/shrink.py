@@ -42,8 +42,8 @@ from raftstorm.harness.run.config.loading import read_schedule
 from raftstorm.harness.run.config.plan import Plan, create_plan
 from raftstorm.harness.schedules import Script, write_script
 from raftstorm.harness.schedules.writing import toml
-from raftstorm.results.analysis.failure_signature import failure_title
-from raftstorm.results.analysis.same_failure import Sighting, sightings_in
+from raftstorm.results.analysis.failure_signature import ObservedFailure, failure_title
+from raftstorm.results.analysis.same_failure import sightings_in
 from raftstorm.results.analysis.sent_requests import describe_forms
 from raftstorm.results.analysis.transcript import PROGRAM
 from raftstorm.results.nightly.artifacts import REPRODUCER, portable_path
@@ -232,7 +232,7 @@ def shrink_real(
         show_progress("reproducing", minutes * 60) as progress,
         open_trials(store=None, progress=progress, executor=ProcessExecutor(jobs), jobs=jobs) as trials,
     ):
-        progress.echo(f"shrinking {source.path} ({before}), keeping the failure: {failure.title}")
+        progress.echo(f"shrinking {source.path} ({before}), keeping the failure: {failure.description}")
         progress.status = trials.status
         shrinker = RealShrinker(trials, template, folder.path / TRIALS, recording, Target(failure), progress)
         shrunk = shrinker.shrink()
@@ -246,8 +246,8 @@ def shrink_real(
 
     for other, path in others.items():
         command = replay_command(path, command="shrink") + (f" --jobs {jobs}" if jobs else "")
-        doubt = ". It may be the same bug" if failure.may_pass_for(other) else ""
-        echo(f"Another failure, which was not shrunk: {other.title}{doubt}\n  {command}", err=as_json)
+        doubt = ". It may be the same bug" if failure.may_recur_as(other) else ""
+        echo(f"Another failure, which was not shrunk: {other.description}{doubt}\n  {command}", err=as_json)
     if shrunk is None:
         if shrinker.errors and len(shrinker.errors) == len(shrinker.trials):  # no trial could run
             has_logs = any((folder.path / TRIALS).glob("*/nodes/*"))
@@ -260,7 +260,9 @@ def shrink_real(
     _mention_other_forms(source, shrunk, as_json)
     echo("\n".join(_real_summary(before, shrunk, shrinker, folder, replay)), err=as_json)
     if as_json:
-        kept = [{"id": other.failure.id, "failure": other.title, "run": str(path)} for other, path in others.items()]
+        kept = [
+            {"id": other.failure.id, "failure": other.description, "run": str(path)} for other, path in others.items()
+        ]
         echo_json(
             _real_json(source, before, shrunk, shrinker, folder=folder, verdict=verdict) | {"other_failures": kept}
         )
@@ -273,9 +275,9 @@ def _mention_other_forms(source: RunFolder, shrunk: Shrunk, as_json: bool) -> No
         echo(f"An anomaly with {describe_forms(other)} may be another bug:\n  {command}", err=as_json)
 
 
-def _keep_other_failures(shrinker: RealShrinker, folder: RunFolder) -> dict[Sighting, Path]:
+def _keep_other_failures(shrinker: RealShrinker, folder: RunFolder) -> dict[ObservedFailure, Path]:
     """Stores a trial of each failure other than the target beside `folder`, if possible one without the target."""
-    kept: dict[Sighting, Path] = {}
+    kept: dict[ObservedFailure, Path] = {}
     paths = (folder.path.with_name(f"{folder.name}-other-{number}") for number in count(1))
     for trial in sorted(shrinker.trials, key=lambda trial: bool(trial.reproductions)):
         for other in (occurrence.sighting for occurrence in trial.other_failures):
@@ -318,7 +320,7 @@ def _real_summary(
     if shrinker.caveat:
         yield f"  may not be minimal: {shrinker.caveat}"
     failure = shrunk.example.reproductions[0]
-    yield f"{failure.sighting.title}: {failure.listed.text}"
+    yield f"{failure.sighting.description}: {failure.listed.text}"
     yield f"  {portable_path(folder.path / BUG_REPORT)}"
     if shrunk.standalone and shrunk.standalone.program:
         yield f"  {portable_path(folder.path / PROGRAM)}"

@@ -30,15 +30,8 @@ from raftstorm.harness.exploring.search_store import SearchStore
 from raftstorm.harness.exploring.trial import Outcome
 from raftstorm.results.analysis import triggers
 from raftstorm.results.analysis.expected_patterns import matching_pattern, narrowest_pattern
-from raftstorm.results.analysis.failure_signature import (
-    Failure,
-    FailureGroup,
-    ObservedFailure,
-    examples_of,
-    failure_groups,
-    failure_title,
-)
-from raftstorm.results.analysis.same_failure import Sighting
+from raftstorm.results.analysis.failure_signature import Failure, FailureGroup, ObservedFailure, failure_title
+from raftstorm.results.analysis.same_failure import examples_of, failure_groups
 from raftstorm.results.analysis.sent_requests import describe_forms, forms_by_use
 from raftstorm.results.nightly.artifacts import REPRODUCER, repeat_command
 from raftstorm.results.nightly.bug_report import encode, explained_alone, read_evidence, report_blocks
@@ -91,9 +84,11 @@ class BugEntry(msgspec.Struct, frozen=True, kw_only=True):
     """Says which part of the entry is missing because of an error in raftstorm."""
 
     @property
-    def sightings(self) -> list[Sighting]:
+    def sightings(self) -> list[ObservedFailure]:
         classes = tuple({self.group.primary.trigger}.intersection(triggers.CLASSES))
-        sightings = [Sighting(each.failure, classes, each.returned, forms=self.used_forms) for each in self.evidence]
+        sightings = [
+            replace(each.sighting, classes=classes, has_leader=None, forms=self.used_forms) for each in self.evidence
+        ]
         return [self.schedule.target, *sightings] if self.schedule else sightings
 
     @property
@@ -317,7 +312,7 @@ def _obscured_by(entry: BugEntry, entries: Sequence[BugEntry]) -> int | None:
     return next((each.number for each in others if entry.sightings[0].is_obscured_by(each.sightings[0])), None)
 
 
-def _status(entry: BugEntry, earlier: Sequence[Sighting]) -> str:
+def _status(entry: BugEntry, earlier: Sequence[ObservedFailure]) -> str:
     return "still failing" if any(each.recurs_as(entry.sightings[0]) for each in earlier) else "new"
 
 
@@ -329,7 +324,7 @@ def not_seen_again(store: SearchStore, outcomes: Sequence[Outcome]) -> list[str]
             tried = (
                 f"nor in {plural(bug.passed, 'run')} of its reproducer" if bug.passed else "no reproducer was checked"
             )
-            texts.append(f"{bug.sightings[0].title} (from search {plain(bug.search, 80)}; {tried})")
+            texts.append(f"{bug.sightings[0].description} (from search {plain(bug.search, 80)}; {tried})")
     return list(dict.fromkeys(texts))
 
 
@@ -355,7 +350,7 @@ def _was_seen(bug: Bug) -> bool:
 
 def _examples_first(bug: Bug) -> list[Occurrence]:
     """Runs with the symptom that names the bug are the best examples."""
-    return sorted(bug.occurrences, key=lambda each: each.failure.has_name_of(bug.failure), reverse=True)
+    return sorted(bug.occurrences, key=lambda each: each.failure.is_listed_with(bug.failure), reverse=True)
 
 
 def _bare_entry(number: int, bug: Bug, store: SearchStore, runs: int) -> BugEntry:
@@ -412,7 +407,7 @@ def _example(bug: Bug, runs: Sequence[Path | None]) -> ObservedFailure:
                 return failure_groups({}, alone)[0].evidence[0]
             if example:
                 return example
-    in_journal = (each.group.evidence[0] for each in bug.occurrences if each.failure.has_name_of(bug.failure))
+    in_journal = (each.group.evidence[0] for each in bug.occurrences if each.failure.is_listed_with(bug.failure))
     return next(in_journal, ObservedFailure(bug.failure, text=""))
 
 
@@ -445,7 +440,7 @@ def _patterns(bug: Bug) -> list[str]:
     seen += [(_matched_symptom(each, forms), each.after) for each in bug.occurrences]
     patterns = []
     for failure in dict.fromkeys(failure for failure, _ in seen):
-        circumstances = [set(after) for other, after in seen if other.has_name_of(failure)]
+        circumstances = [set(after) for other, after in seen if other.is_listed_with(failure)]
         patterns.append(narrowest_pattern(failure, _common_circumstance(bug, circumstances)))
     return list(dict.fromkeys(patterns))
 

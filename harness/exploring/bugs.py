@@ -17,8 +17,8 @@ The classes are: no fault, a network or process fault, a power failure, and a di
 Forms of the client that a reduction has not been able to remove become part of its key. Occurrences that did
 not use them are then another bug.
 
-A bug that is listed twice costs its reader a minute, but merging two bugs hides one. So add no rule that shortens the
-list. If a run had several kinds of fault, the class may be unknown. Only a reduction of that same run can establish it.
+Add no rule that shortens the list (results/analysis/failure_signature.py says why). If a run had several kinds of
+fault, the class may be unknown. Only a reduction of that same run can establish it.
 """
 
 from __future__ import annotations
@@ -31,11 +31,10 @@ from typing import Final, NamedTuple
 import msgspec
 
 from raftstorm.checkers.traces.polled_invariants import NAME as RAFT_POLLS
-from raftstorm.harness.exploring.trial import Finding, Outcome
+from raftstorm.harness.exploring.trial import Outcome, groups_of
 from raftstorm.results.analysis import triggers
 from raftstorm.results.analysis.failure_signature import DELETED_VALUE as DELETED_VALUE
-from raftstorm.results.analysis.failure_signature import Failure, FailureGroup, severity
-from raftstorm.results.analysis.same_failure import LOST, Sighting, classes_in
+from raftstorm.results.analysis.failure_signature import LOST, Failure, FailureGroup, ObservedFailure, severity
 from raftstorm.results.nightly.journal_entry import ShortSchedule
 from raftstorm.results.views.headings import HeadingKey, heading_key
 
@@ -64,22 +63,29 @@ class Occurrence(NamedTuple):
     outcome: Outcome
     group: FailureGroup
     """The failure as the run reports it, with all its symptoms."""
-    finding: Finding
-    """What the search has recorded about the group's primary symptom, such as the episode that it followed."""
-    after: tuple[str, ...]
-    """The circumstances, such as "failover" and "partition" (results/analysis/triggers.py)."""
-    listed: Finding
+    listed: ObservedFailure
     """The symptom under which it is listed."""
-    forms: tuple[str, ...] = ()
-    """The client's forms that its operations used."""
 
     @property
     def failure(self) -> Failure:
         return self.listed.failure
 
     @property
-    def sighting(self) -> Sighting:
-        return Sighting(self.failure, classes_in(self.after), self.listed.returned, self.listed.has_leader, self.forms)
+    def primary(self) -> ObservedFailure:
+        """The group's first symptom under the same circumstances. Its episode is what the search suspects."""
+        return next(each for each in self.group.evidence if each.after == self.after)
+
+    @property
+    def after(self) -> tuple[str, ...]:
+        return self.listed.after
+
+    @property
+    def forms(self) -> tuple[str, ...]:
+        return self.listed.forms
+
+    @property
+    def sighting(self) -> ObservedFailure:
+        return self.listed.sighting
 
     @property
     def key(self) -> Key:
@@ -93,7 +99,7 @@ class Occurrence(NamedTuple):
     @property
     def origin(self) -> EpisodeOfRun:
         """The episode that most likely caused it. Failures with the same origin share one reduction."""
-        return EpisodeOfRun(self.outcome.number, self.finding.episode, self.key.trigger)
+        return EpisodeOfRun(self.outcome.number, self.primary.episode, self.key.trigger)
 
     @property
     def heading(self) -> HeadingKey:
@@ -103,7 +109,7 @@ class Occurrence(NamedTuple):
     def suspect(self) -> Mapping[str, int]:
         """The labels by which a search can avoid that episode (real_search/avoidance.py)."""
         episodes = self.outcome.reach.episodes if self.outcome.reach else ()
-        position = self.finding.episode
+        position = self.primary.episode
         if position is None or position >= len(episodes):
             return {}
         return episodes[position].labels
@@ -112,32 +118,21 @@ class Occurrence(NamedTuple):
 def occurrences_in(outcomes: Iterable[Outcome], *, expected: bool = False) -> Iterator[Occurrence]:
     """Yields the unexpected failures of some runs, or with `expected`, those that `--expected` covers."""
     for outcome in outcomes:
-        findings = outcome.expected if expected else outcome.findings
-        groups = outcome.expected_groups if expected else outcome.groups
-        for group in groups:
-            finding = next(finding for finding in findings if finding.failure == group.primary)
+        for group in groups_of(outcome.expected if expected else outcome.findings):
             # The other symptoms of a violation that polls have shown are its consequences, and must not name it.
-            symptoms = group.symptoms[:1] if group.primary.checker == RAFT_POLLS else group.symptoms
-            for after in finding.after or [()]:  # a simulated failure has no circumstances
-                alike = [each for each in findings if each.failure in symptoms and after in each.after]
-                yield from _by_forms(Occurrence(outcome, group, finding, after, finding), alike)
+            own = [each for each in group.evidence if each.failure == group.primary]
+            for after in dict.fromkeys(each.after for each in own):
+                symptoms = own if group.primary.checker == RAFT_POLLS or not after else group.evidence
+                alike = [each for each in symptoms if each.after == after]
+                # Each set of forms that its anomalies used may be another bug.
+                for forms in dict.fromkeys(each.forms for each in alike if each in own or each.names_forms):
+                    yield Occurrence(outcome, group, _clearest([each for each in alike if each.forms == forms]))
 
 
-def _by_forms(occurrence: Occurrence, symptoms: Sequence[Finding]) -> Iterator[Occurrence]:
-    """Yields an occurrence for each set of forms that its anomalies used, since each may be another bug."""
-    with_forms = [occurrence.finding, *(each for each in symptoms if each.forms)]
-    for forms in dict.fromkeys(used for each in with_forms for used in each.forms_after(occurrence.after)):
-        first, *others = (
-            each for each in (occurrence.finding, *symptoms) if forms in each.forms_after(occurrence.after)
-        )
-        yield occurrence._replace(listed=_clearest(first, others), forms=forms)
-
-
-def _clearest(primary: Finding, symptoms: Sequence[Finding]) -> Finding:
-    """Lost or deleted data names a failure even if it is not the primary symptom, as does anything but a vague one."""
-    sightings = {each: Sighting(each.failure, returned=each.returned) for each in (primary, *symptoms)}
-    clearest = min(sightings, key=lambda each: sightings[each].obscurity)
-    return clearest if sightings[primary].is_vague or sightings[clearest].harm in (LOST, DELETED_VALUE) else primary
+def _clearest(symptoms: Sequence[ObservedFailure]) -> ObservedFailure:
+    """Lost or deleted data names a failure even if it is not the first symptom, as does anything but a vague one."""
+    clearest = min(symptoms, key=lambda each: each.obscurity)
+    return clearest if symptoms[0].is_vague or clearest.harm in (LOST, DELETED_VALUE) else symptoms[0]
 
 
 class Reduction(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -317,8 +312,7 @@ def _urgency(occurrence: Occurrence, reductions: Sequence[Reduction]) -> tuple[o
     sighting, is_unknown = occurrence.sighting, occurrence.key.trigger == triggers.UNKNOWN
     was_tried = any(reduction.failure.symptom == occurrence.failure.symptom for reduction in reductions)
     was_tried |= any(each.schedule and each.schedule.target.recurs_as(sighting) for each in reductions)
-    has_one_suspect = any(each.is_alone and each.after == occurrence.after for each in occurrence.listed.suspects)
     turn = reductions_under(occurrence.heading, reductions)
     has_known_forms = any(each.kept_forms and {*each.kept_forms} <= {*occurrence.forms} for each in reductions)
-    obscurity = sighting.is_vague, is_unknown, was_tried, sighting.obscurity, not has_one_suspect
+    obscurity = sighting.is_vague, is_unknown, was_tried, sighting.obscurity, not occurrence.listed.has_one_suspect
     return has_known_forms, turn, not occurrence.may_fail_any_run, obscurity

@@ -15,7 +15,8 @@ from raftstorm.harness import plugins
 from raftstorm.harness.execution.in_memory_check import CHECKER_LIMIT_S, check_simulated, traces_of
 from raftstorm.harness.run.checking.stored_run import simulation_result, workload_results
 from raftstorm.harness.run.checking.time_budgets import budgets
-from raftstorm.results.analysis.failure_signature import Failure, failure
+from raftstorm.results.analysis.failure_signature import Failure
+from raftstorm.results.analysis.same_failure import failure
 from raftstorm.results.storage.stored_verdict import StoredAnomaly, decode_verdict
 
 if TYPE_CHECKING:

@@ -22,7 +22,7 @@ from raftstorm.harness.exploring.bugs import Reduction
 from raftstorm.harness.exploring.trial import Outcome
 from raftstorm.harness.run.config.loading import normalize
 from raftstorm.harness.run.stored_code import Origin, sign
-from raftstorm.results.analysis.same_failure import Sighting
+from raftstorm.results.analysis.failure_signature import ObservedFailure
 from raftstorm.results.storage.store import RunFolder, write_atomically
 
 ROOT: Final = Path("results/explore")
@@ -52,7 +52,7 @@ class SearchSettings(msgspec.Struct, kw_only=True, frozen=True):
 
 class EarlierBug(msgspec.Struct, frozen=True):
     search: str
-    sightings: list[Sighting]
+    sightings: list[ObservedFailure]
     """Its symptoms. The first names it."""
     passed: int
     """The number of runs of its reproducer that did not show it."""

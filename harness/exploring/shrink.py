@@ -311,7 +311,7 @@ class Shrinker:
         """Returns True if a finding is one of the symptoms of the original run.
 
         An unexpected crash must not turn into an expected one, although both have the same name."""
-        return any(finding.failure.may_be(each) and finding.expected == each.pattern for each in self.failures)
+        return any(finding.failure.is_listed_with(each) and finding.expected == each.pattern for each in self.failures)
 
 
 def _fingerprint(experiment: Experiment, script: Script | None) -> bytes:

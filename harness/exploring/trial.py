@@ -30,16 +30,10 @@ from raftstorm.harness.run.checking.verdict_json import serialize_anomalies
 from raftstorm.harness.run.config.experiment import Experiment, run_command
 from raftstorm.harness.run.config.plan import Plan, create_plan
 from raftstorm.harness.schedules import Script
-from raftstorm.results.analysis.failure_signature import (
-    Failure,
-    FailureGroup,
-    ObservedFailure,
-    failure,
-    failure_groups,
-    flatten_groups,
-    restore_groups,
-)
+from raftstorm.results.analysis.failure_signature import Failure, FailureGroup, ObservedFailure
 from raftstorm.results.analysis.fix_evidence import Witness
+from raftstorm.results.analysis.same_failure import failure, failure_groups, flatten_groups, restore_groups
+from raftstorm.results.analysis.triggers import classes_in
 from raftstorm.results.storage.store import create
 from raftstorm.results.storage.stored_verdict import StoredAnomaly
 
@@ -75,7 +69,7 @@ class Suspect(NamedTuple):
 
 
 class Finding(msgspec.Struct, frozen=True, omit_defaults=True):
-    """One symptom of a failure, with the text of its clearest anomaly."""
+    """How a journal and `--json` store a run's `ObservedFailure`s with one signature, and the clearest one's text."""
 
     checker: str
     kind: str
@@ -104,8 +98,25 @@ class Finding(msgspec.Struct, frozen=True, omit_defaults=True):
     forms: tuple[tuple[tuple[str, ...], tuple[str, ...]], ...] = ()
     """If the client has forms: the different pairs of an anomaly's circumstances and the forms that it used."""
 
-    def forms_after(self, after: tuple[str, ...]) -> list[tuple[str, ...]]:
-        return [used for circumstances, used in self.forms if circumstances == after] or [()]
+    def observed(self) -> Iterator[ObservedFailure]:
+        """Yields a record for each of its circumstances and sets of forms. A simulated failure has neither."""
+        for after in self.after or [()]:
+            suspect = next((each for each in self.suspects if each.after == after), None)
+            for forms in [used for circumstances, used in self.forms if circumstances == after] or [()]:
+                yield ObservedFailure(
+                    self.failure,
+                    self.text,
+                    self.group,
+                    returned=self.returned,
+                    after=after,
+                    classes=classes_in(after),
+                    has_leader=self.has_leader,
+                    forms=forms,
+                    names_forms=bool(self.forms),
+                    episode=suspect.episode if suspect else None if self.suspects else self.episode,
+                    has_one_suspect=bool(suspect and suspect.is_alone),
+                    hides_others=self.hides_others,
+                )
 
     def __post_init__(self) -> None:
         msgspec.structs.force_setattr(self, "id", self.failure.id)
@@ -200,17 +211,15 @@ class Outcome(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def groups(self) -> list[FailureGroup]:
-        return _groups_of(self.findings)
-
-    @property
-    def expected_groups(self) -> list[FailureGroup]:
-        return _groups_of(self.expected)
+        return groups_of(self.findings)
 
 
-def _groups_of(findings: Iterable[Finding]) -> list[FailureGroup]:
-    return restore_groups(
-        ObservedFailure(each.failure, each.text, each.group, returned=each.returned) for each in findings
-    )
+def groups_of(findings: Iterable[Finding]) -> list[FailureGroup]:
+    records = {(each.group, each.failure): [*each.observed()] for each in findings}
+    return [
+        FailureGroup(tuple(each for first in group.evidence for each in records[first.group, first.failure]))
+        for group in restore_groups(own[0] for own in records.values())
+    ]
 
 
 TrialRunner = BatchRunner[Trial, Outcome]

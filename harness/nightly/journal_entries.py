@@ -17,17 +17,10 @@ from raftstorm.harness.execution.replay.witnesses import needs_of, witness_of
 from raftstorm.harness.exploring import trial
 from raftstorm.harness.nightly.plan import PlannedRun
 from raftstorm.harness.run.config.experiment import run_command
-from raftstorm.results.analysis.failure_signature import (
-    Failure,
-    FailureGroup,
-    ObservedFailure,
-    failure_groups,
-    flatten_groups,
-    signatures,
-)
+from raftstorm.results.analysis.failure_signature import Failure, FailureGroup, ObservedFailure
 from raftstorm.results.analysis.fix_evidence import Needs, Witness, missing_evidence
 from raftstorm.results.analysis.metrics import extract_metrics
-from raftstorm.results.analysis.same_failure import sightings_in
+from raftstorm.results.analysis.same_failure import failure_groups, flatten_groups, sightings_in, signatures
 from raftstorm.results.analysis.triggers import circumstances_of, narrowest
 from raftstorm.results.nightly.journal_entry import BUILD, JournalEntry, Outcome, ShortSchedule
 from raftstorm.results.nightly.reproductions import separate_expected
@@ -109,7 +102,7 @@ def _regular_needs(verdict: StoredVerdict, witness: Witness) -> Iterator[Needs]:
 
 def _may_hide(schedule: ShortSchedule, verdict: StoredVerdict, witness: Witness) -> bool:
     needs = schedule.needs or Needs(schedule.target, {}, schedule.promises)
-    has_look_alike = any(map(schedule.target.is_indistinguishable_from, sightings_in(verdict)))
+    has_look_alike = any(map(schedule.target.may_recur_as, sightings_in(verdict)))
     return has_look_alike or bool(missing_evidence(needs, witness))
 
 
@@ -156,7 +149,7 @@ def _merge_symptoms_of_bug(
     has_its_name = not bug.trigger and any(map(schedule.group.matches, groups))
     if not bug_groups or has_its_name:
         return groups
-    example = next((group for group in bug_groups if group.primary.has_name_of(bug)), bug_groups[0])
+    example = next((group for group in bug_groups if group.primary.is_listed_with(bug)), bug_groups[0])
     merged = FailureGroup((msgspec.structs.replace(example.evidence[0], failure=bug),))
     return [merged] + [group for group in groups if group not in bug_groups]
 

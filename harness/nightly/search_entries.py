@@ -20,7 +20,8 @@ from msgspec.structs import replace
 from raftstorm.harness.exploring.bug_entries import BugEntry, bug_entries
 from raftstorm.harness.exploring.search_store import SearchStore
 from raftstorm.harness.exploring.trial import Outcome
-from raftstorm.results.analysis.failure_signature import FailureGroup, flatten_groups
+from raftstorm.results.analysis.failure_signature import FailureGroup
+from raftstorm.results.analysis.same_failure import flatten_groups
 from raftstorm.results.analysis.triggers import narrowest
 from raftstorm.results.nightly.journal_entry import JournalEntry, SearchFinding, ShortSchedule
 

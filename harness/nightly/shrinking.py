@@ -24,7 +24,8 @@ from raftstorm.harness.exploring.scenario import ScenarioSize
 from raftstorm.harness.nightly.plan import PlannedRun
 from raftstorm.harness.nightly.real_run import ChildResult, run_child, secret_flags, stored_entry
 from raftstorm.harness.run.config.experiment import OPTIONS, Experiment
-from raftstorm.results.analysis.failure_signature import DELETED_VALUE, FailureGroup, failure_groups
+from raftstorm.results.analysis.failure_signature import DELETED_VALUE, FailureGroup
+from raftstorm.results.analysis.same_failure import failure_groups
 from raftstorm.results.nightly.journal_entry import JournalEntry, ShortSchedule, run_id
 from raftstorm.results.nightly.reader import SHRUNK, NightlyResult
 from raftstorm.results.storage.masking import secret_parameters

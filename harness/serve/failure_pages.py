@@ -20,13 +20,8 @@ from raftstorm.harness.exploring.search_store import list_searches, open_search
 from raftstorm.harness.serve.rendering import render
 from raftstorm.harness.serve.run_list import rows
 from raftstorm.harness.serve.run_store import NotFound, RunStore, read_file
-from raftstorm.results.analysis.failure_signature import (
-    Failure,
-    FailureGroup,
-    failure_title,
-    merge_groups,
-    restore_groups,
-)
+from raftstorm.results.analysis.failure_signature import Failure, FailureGroup, failure_title
+from raftstorm.results.analysis.same_failure import merge_groups, restore_groups
 from raftstorm.results.index import Entry, FailureStats, Filters
 from raftstorm.results.nightly import text_summary
 from raftstorm.results.nightly.comparison import CurrentFailure, compare_results

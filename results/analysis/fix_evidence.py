@@ -17,7 +17,7 @@ from raftstorm.checkers.promises import AWAY
 from raftstorm.checkers.raft_invariants import invariant_title
 from raftstorm.checkers.traces.polled_invariants import NAME as RAFT_POLLS
 from raftstorm.old_names.promise_names import violated_promise
-from raftstorm.results.analysis.same_failure import Sighting
+from raftstorm.results.analysis.failure_signature import ObservedFailure
 from raftstorm.results.storage.untrusted_values import plain
 
 MIN_FAULT_SHARE: Final = 0.75
@@ -27,7 +27,7 @@ MIN_FAULT_SHARE: Final = 0.75
 class Needs(msgspec.Struct, frozen=True):
     """What a run must do in order to show a failure."""
 
-    sighting: Sighting
+    sighting: ObservedFailure
     faults: dict[str, int]
     promises: tuple[str, ...] = ()
     """The violated promises. Release 0.10 recorded neither these nor the following fields."""

@@ -1,178 +1,363 @@
-"""Decides whether two runs on real nodes show the same failure, for shrinking, replays, reproducers and nights.
+"""Reads the records of a run's failures from its verdict, and groups those that belong to the same bug.
 
-They do if the *harm* is the same, and the second has a related fault of a class that the first had (triggers.py). The
-workload may differ. Real code has several bugs at once, so anything else is another failure: a reproducer that has
-changed its bug passes while the original is still there.
+failure_signature.py defines the record. A `run` argument is the content of run.json, of which only the system's name is
+used.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection
-from typing import Final
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import Any, Final, NamedTuple
 
-import msgspec
 from msgspec.structs import replace
 
 from raftstorm.checkers.cluster.silences import HAS_LEADER
 from raftstorm.checkers.traces.polled_invariants import NAME as RAFT_POLLS
-from raftstorm.results.analysis import triggers
-from raftstorm.results.analysis.failure_signature import (
-    DELETED_VALUE,
-    FAILED_WRITES,
-    Failure,
-    FailureGroup,
-    Harm,
-    ObservedFailure,
-    failure_groups,
-    harm_of,
-    signatures,
+from raftstorm.results.analysis.cause.direct_violations import (
+    CANNOT_RESTART,
+    CRASH,
+    INDEX_CHECKERS,
+    NODE_FAILED,
+    OLD_INDEX_KINDS,
+    SIMULATION,
+    crash_error,
+    first_words,
 )
-from raftstorm.results.analysis.sent_requests import forms_of
-from raftstorm.results.storage.stored_verdict import AnyVerdict, StoredAnomaly, decode_verdict
-from raftstorm.results.storage.untrusted_values import listing, plain
+from raftstorm.results.analysis.failure_signature import DELETED_VALUE, Failure, FailureGroup, ObservedFailure
+from raftstorm.results.analysis.sent_requests import FORMS, forms_of
+from raftstorm.results.analysis.triggers import (
+    CANDIDATES,
+    MISSED_DELETE,
+    RARITY,
+    UNACKNOWLEDGED,
+    circumstances_of,
+    class_of,
+    classes_in,
+)
+from raftstorm.results.storage.claims import Cause
+from raftstorm.results.storage.stored_verdict import (
+    AnyVerdict,
+    StoredAnomaly,
+    StoredVerdict,
+    decode_verdict,
+)
+from raftstorm.results.storage.untrusted_values import listing, mapping, plain, whole
 
-LOST: Final = "lost"
-STALE: Final = "stale"
-OUTAGE: Final = "outage"
-KINDS_BY_HARM: Final[dict[str, Collection[str]]] = {
-    DELETED_VALUE: (DELETED_VALUE,),
-    LOST: ("lost", "lost-element", "lost-write", "lost-message"),
-    "refused": (*FAILED_WRITES, "failed-send-read"),
-    "duplicated": ("duplicated", "duplicate-elements", "duplicate-message", "took-effect-twice", "seen-twice"),
-    STALE: ("stale", "stale-read", "stale-cas"),
-}
-"""The harms that several workloads can show, the clearest first. Any other kind of anomaly matches only itself."""
-_VAGUE_KINDS: Final = ("counter-too-high", "counter-too-low", "members-differ", "not-linearizable")
-"""These do not say which request went wrong, so almost any bug can cause them."""
-
-
-class Sighting(msgspec.Struct, frozen=True, omit_defaults=True):
-    """A symptom in one run, with the classes of its related faults. Earlier releases recorded no classes."""
-
-    failure: Failure
-    classes: tuple[str, ...] = ()
-    returned: bool = False
-    """True if the value that the anomaly calls lost was read again."""
-    has_leader: bool | None = None
-    """Whether a node claimed to lead during an outage, if that is known."""
-    forms: tuple[str, ...] = ()
-    """The client's forms that its operations used. It need not depend on them."""
-
-    @property
-    def harm(self) -> str:
-        """Empty for a crash, which its site identifies, and for an anomaly that belongs to one workload."""
-        if harm_of(self.failure) is Harm.UNAVAILABILITY:
-            return OUTAGE
-        harms = (harm for harm, kinds in KINDS_BY_HARM.items() if self.failure.kind in kinds)
-        return STALE if self.returned and self.failure.kind != DELETED_VALUE else next(harms, "")
-
-    def recurs_as(self, other: Sighting) -> bool:
-        """Returns whether `other`, from a later run, is the same failure."""
-        first, second = (
-            replace(each, system="", trigger="", site=each.certain_site) for each in (self.failure, other.failure)
-        )
-        if second.pattern and not first.pattern:  # an expected failure cannot stand in for an unexpected one
-            return False
-        if self.classes and other.classes and set(self.classes).isdisjoint(other.classes):
-            return False
-        if first.forms and second.forms and first.forms != second.forms:
-            return False
-        if first.rule and second.rule:  # a violated invariant, or the site of a crash, says more than the harm
-            return first.has_name_of(second)
-        if self.harm or other.harm:
-            return self.harm == other.harm and {self.has_leader, other.has_leader} != {True, False}
-        return first.symptom == second.symptom or first.may_be(second)
-
-    def may_pass_for(self, other: Sighting) -> bool:
-        """Returns whether one bug may cause both. A lost value that is soon overwritten shows only as a stale read."""
-        is_less_clear = other.is_vague and other.failure.workload == self.failure.workload
-        is_alike = is_less_clear or {self.harm, other.harm} == {LOST, STALE}
-        return is_alike and not set(self.classes).isdisjoint(other.classes)
-
-    def is_indistinguishable_from(self, other: Sighting) -> bool:
-        """Returns True if a run with `other` may show this bug in another form."""
-        mine, theirs = self.failure, other.failure
-        is_clearer = self.is_vague and harm_of(theirs) is Harm.WRONG_DATA
-        alike = replace(self, has_leader=None)
-        if mine.site and theirs.site and not mine.is_other_crash_than(theirs):
-            alike = replace(alike, failure=theirs)
-        return is_clearer or self.may_pass_for(other) or alike.recurs_as(other) or alike.is_obscured_by(other)
-
-    def is_obscured_by(self, other: Sighting) -> bool:
-        """Returns True if `other` has this harm without any fault. No run can then show that this one needs a fault."""
-        if not {*other.forms, *other.failure.forms} <= {*self.forms}:  # a run can do without those
-            return False
-        return other.classes == (triggers.NO_FAULT,) != self.classes and replace(self, classes=()).recurs_as(other)
-
-    @property
-    def is_vague(self) -> bool:
-        return self.failure.kind in _VAGUE_KINDS and not self.failure.rule
-
-    @property
-    def obscurity(self) -> tuple[bool, int]:
-        """A sort key that puts first what is easiest to understand, and to tell from other bugs."""
-        harms = [*KINDS_BY_HARM]
-        return self.is_vague, harms.index(self.harm) if self.harm in harms else len(harms)
-
-    @property
-    def title(self) -> str:
-        """Words such as "lost after a power failure"."""
-        observed = ObservedFailure(replace(self.failure, trigger=""), "", returned=self.returned)
-        when = " or ".join(
-            "without any fault" if each == triggers.NO_FAULT else triggers.describe(each) for each in self.classes
-        )
-        expected = " (expected)" if self.failure.pattern else ""
-        leader = " without a leader" if self.has_leader is False else ""
-        return FailureGroup((observed,)).title + leader + (f", {plain(when, 200)}" if when else "") + expected
+QUEUE_CHECKER: Final = "total-queue"
+_NO_CAUSE: Final = Cause(rule="", text="", claims=())
 
 
-def classes_in(circumstances: Collection[str]) -> tuple[str, ...]:
-    """Returns the classes of the faults that are related to an anomaly with these circumstances."""
-    may_be_mild = triggers.class_of(circumstances) in (triggers.UNKNOWN, triggers.NETWORK_OR_PROCESS)
-    named = {*circumstances, triggers.NETWORK_OR_PROCESS} if may_be_mild else circumstances
-    return tuple(each for each in triggers.CLASSES if each in named)
+# Reading the symptoms from a verdict
 
 
-def has_leader(anomalies: Collection[StoredAnomaly]) -> bool | None:
-    return next((bool(each.details[HAS_LEADER]) for each in anomalies if HAS_LEADER in each.details), None)
+def failure(system: str, anomaly: StoredAnomaly, rule: str = "") -> Failure:
+    """Returns the signature of an anomaly from verdict.json, where checkers are named "workload: checker"."""
+    workload, _, name = plain(anomaly.checker, 200).rpartition(": ")
+    rule = plain(anomaly.details.get("rule") or rule, 80)
+    if not rule and anomaly.checker == SIMULATION:
+        rule = first_words(plain(anomaly.text, 400))
+    return Failure(system, workload, name, plain(anomaly.kind or "invalid", 80), rule, anomaly.expected)
 
 
-def sightings_in(verdict: AnyVerdict) -> dict[Sighting, list[int]]:
+def crash_sites(anomalies: Sequence[StoredAnomaly]) -> dict[int, str]:
+    """Maps the positions of crashes to their sites."""
+    exits = [anomaly.details for anomaly in anomalies if len(listing(anomaly.details.get("log_range"))) == 2]
+
+    def site_of(crash: Mapping[str, Any]) -> object:
+        """An error that a process logged takes the site of the exit that ended the process."""
+        for exited in exits:
+            first_line, last_line = (whole(number) or 0 for number in exited["log_range"])
+            if exited.get("node") == crash.get("node") and first_line <= (whole(crash.get("line")) or 0) <= last_line:
+                return exited.get("site")
+        return crash["site"]
+
+    return {
+        position: plain(site_of(anomaly.details), 400)
+        for position, anomaly in enumerate(anomalies)
+        if anomaly.kind == NODE_FAILED and anomaly.details.get("site")
+    }
+
+
+class _Anomaly(NamedTuple):
+    observed: ObservedFailure
+    operations: list[int]
+    circumstance: str
+    position: int
+
+
+def _anomalies(run: Mapping[str, Any], verdict: StoredVerdict) -> Iterator[_Anomaly]:
+    """Yields every anomaly, starting with the clearest example of each cause."""
+    system = plain(mapping(run.get("options")).get("system") or "raft", 80)
+    causes = {position: cause for cause in verdict.causes for position in cause.anomalies}
+    sites = crash_sites(verdict.anomalies)
+    positions = range(len(verdict.anomalies))
+    clearest = [position for cause in verdict.causes for position in cause.anomalies[:1] if position in positions]
+    for position in dict.fromkeys([*clearest, *positions]):
+        anomaly, cause = verdict.anomalies[position], causes.get(position, _NO_CAUSE)
+        signature = failure(system, anomaly, cause.rule)
+        if cause.rule == CRASH and position in sites:
+            cannot_restart = cause.circumstance == CANNOT_RESTART
+            signature = replace(signature, site=sites[position], cannot_restart=cannot_restart)
+        observed = _with_texts(signature, position, verdict, cause)
+        yield _Anomaly(observed, anomaly.operations, cause.circumstance, position)
+
+
+def _with_texts(signature: Failure, position: int, verdict: StoredVerdict, cause: Cause) -> ObservedFailure:
+    anomaly = verdict.anomalies[position]
+    text = plain(anomaly.text, 1200)
+    brief = brief_text(anomaly) + amount_of(anomaly, verdict, cause)
+    explanation = _explanation(cause, position)
+    return ObservedFailure(
+        signature,
+        text,
+        cause="" if cause.is_missing else explanation,
+        returned="returned_ns" in anomaly.details and not signature.rule,
+        deleted=bool(anomaly.details.get(MISSED_DELETE)),
+        unacknowledged=UNACKNOWLEDGED in anomaly.details,
+        events=cause.events if explanation else (),
+        brief="" if brief == text else brief,
+        after=circumstances_of(anomaly),
+        classes=classes_in(circumstances_of(anomaly)),
+        has_leader=bool(anomaly.details[HAS_LEADER]) if HAS_LEADER in anomaly.details else None,
+        forms=forms_of(anomaly),
+        names_forms=FORMS in anomaly.details,
+    )
+
+
+def brief_text(anomaly: StoredAnomaly) -> str:
+    """Returns what broke, without the latest fault before a crash or the listing of a cycle's transactions."""
+    if how := anomaly.details.get("how"):  # how a server's process ended, such as "exited with code 1"
+        ending = f"{anomaly.details.get('node')} {how} {anomaly.details.get('version_change', '')}".strip()
+        return plain(": ".join(filter(None, (ending, crash_error(anomaly)))), 1200)
+    if anomaly.kind in OLD_INDEX_KINDS:
+        why = "That is invalid even if every value is right: such an outdated state can miss a write to this key"
+        return plain(f"{anomaly.text}. {why}", 1200)
+    if UNACKNOWLEDGED in anomaly.details:
+        return plain(f"{anomaly.text}. The write that disappeared was never acknowledged", 1200)
+    # Earlier releases stored no brief for a cycle, so its text is cut where the listing begins.
+    return plain(anomaly.details.get("brief") or anomaly.text.partition(". T1 (process ")[0], 1200)
+
+
+def amount_of(anomaly: StoredAnomaly, verdict: StoredVerdict, cause: Cause | None) -> str:
+    """Returns a suffix such as " (one of 40)". A verdict lists few anomalies, so the checker or cause counts them."""
+    for result in verdict.checkers:
+        count = result.counts.get(anomaly.kind, 0)
+        if result.checker == anomaly.checker and count > 1:
+            text_has_count = result.checker.endswith(QUEUE_CHECKER) and anomaly.kind == "lost"
+            return "" if text_has_count else f" (one of {count:,})"
+    burst = next((claim for claim in cause.claims if claim.count), None) if cause else None
+    return f" (at least {burst.count:,} {plain(burst.fact, 40).replace('-', ' ')})" if burst else ""
+
+
+def _explanation(cause: Cause, position: int) -> str:
+    """Returns the first sentences of a cause, if they apply to the anomaly at this position.
+
+    A known cause applies to all its anomalies. An unknown one can only list the events before its clearest anomaly."""
+    applies = cause.is_known or (cause.account and position == cause.anomalies[0])
+    if not applies:
+        return ""
+    return plain(cause.text if cause.brief == cause.claims else "".join(claim.text for claim in cause.brief), 4000)
+
+
+def observed_failures(verdict: StoredVerdict) -> dict[int, ObservedFailure]:
+    """Maps the position of each anomaly to its record, which names no system."""
+    return {
+        position: replace(observed, failure=replace(observed.failure, system=""))
+        for observed, _, _, position in _anomalies({}, verdict)
+    }
+
+
+def sightings_in(verdict: AnyVerdict) -> dict[ObservedFailure, list[int]]:
     """Returns what a run shows, each with the positions of its anomalies."""
-    stored = decode_verdict(verdict)
-    sightings: dict[Sighting, list[int]] = {}
-    for position, symptom in signatures({}, stored).items():
-        anomaly = stored.anomalies[position]
-        classes = classes_in(triggers.circumstances_of(anomaly))
-        sighting = Sighting(
-            replace(symptom, system=""),
-            classes,
-            "returned_ns" in anomaly.details,
-            has_leader([anomaly]),
-            forms_of(anomaly),
-        )
-        sightings.setdefault(sighting, []).append(position)
+    records = observed_failures(decode_verdict(verdict))
+    sightings: dict[ObservedFailure, list[int]] = {}
+    for position, observed in records.items():
+        sightings.setdefault(observed.sighting, []).append(position)
     for sighting, positions in list(sightings.items()):
-        if all(stored.anomalies[position].details.get(triggers.MISSED_DELETE) for position in positions):
+        if all(records[position].deleted for position in positions):
             sightings[replace(sighting, failure=replace(sighting.failure, kind=DELETED_VALUE))] = positions
     return sightings
 
 
-def sightings_by_failure(verdict: AnyVerdict) -> list[list[Sighting]]:
+def sightings_by_failure(verdict: AnyVerdict) -> list[list[ObservedFailure]]:
     """Returns the sightings of each failure in a run's summary, the clearest first."""
     stored = decode_verdict(verdict)
     sightings, symptoms = sightings_in(stored), signatures({}, stored)
 
-    def obscurity(sighting: Sighting) -> tuple[object, ...]:
-        related = (listing(stored.anomalies[each].details.get(triggers.CANDIDATES)) for each in sightings[sighting])
-        rarities = [triggers.RARITY[each] for each in sighting.classes]
+    def obscurity(sighting: ObservedFailure) -> tuple[object, ...]:
+        related = (listing(stored.anomalies[each].details.get(CANDIDATES)) for each in sightings[sighting])
+        rarities = [RARITY[each] for each in sighting.classes]
         is_indirect = not sighting.failure.rule, sighting.failure.checker != RAFT_POLLS
         return is_indirect, sighting.obscurity, len(rarities), min(map(len, related)), rarities
 
-    def of_group(group: FailureGroup) -> list[Sighting]:
+    def of_group(group: FailureGroup) -> list[ObservedFailure]:
         """Other forms than those that the summary shows may have another bug, so they come last."""
         shown = next((forms_of(each) for each in stored.anomalies if plain(each.text, 1200) == group.text), ())
         own = (each for each in sightings if symptoms[sightings[each][0]] in group.symptoms)
         return sorted(own, key=lambda each: (each.forms != shown, obscurity(each)))
 
     return [*map(of_group, failure_groups({}, stored))]
+
+
+def signatures(run: Mapping[str, Any], verdict: StoredVerdict) -> dict[int, Failure]:
+    """Maps the position of each anomaly in a verdict to its signature."""
+    return {anomaly.position: anomaly.observed.failure for anomaly in _anomalies(run, verdict)}
+
+
+def titles(verdict: StoredVerdict) -> dict[int, str]:
+    """Maps the position of each anomaly in a verdict to the title of the failure to which it belongs."""
+    groups = failure_groups({}, verdict)
+    by_symptom = {each: group.title for group in groups for each in group.symptoms}
+    by_symptom |= {group.primary: group.title for group in groups}
+    return {
+        each.position: by_symptom.get(each.observed.failure, each.observed.title) for each in _anomalies({}, verdict)
+    }
+
+
+def examples_of(wanted: Failure, verdict: StoredVerdict) -> dict[int, ObservedFailure]:
+    """Returns the anomalies with a symptom by their positions, the clearest first.
+
+    If some have the wanted trigger or forms, the others are left out. Only the clearest of a cause keeps its text."""
+    clearest = {position for cause in verdict.causes for position in cause.anomalies[:1]}
+    examples, of_class = {}, {}
+    for observed, _, _, position in _anomalies({}, verdict):
+        anomaly = verdict.anomalies[position]
+        is_deleted_value = wanted.kind == DELETED_VALUE and anomaly.details.get(MISSED_DELETE)
+        if is_deleted_value or observed.failure.symptom == wanted.symptom:
+            unexplained = replace(observed, cause="", events=())
+            examples[position] = observed if position in clearest else unexplained
+            if class_of(observed.after) == wanted.trigger:
+                of_class[position] = examples[position]
+    found = of_class or examples
+    return {at: each for at, each in found.items() if {*wanted.forms} <= {*each.forms}} or found
+
+
+def texts_by_failure(run: Mapping[str, Any], verdict: AnyVerdict) -> dict[Failure, list[str]]:
+    """Maps each symptom of a stored run to the texts of all its anomalies, clearest first."""
+    texts: dict[Failure, list[str]] = {}
+    for anomaly in _anomalies(run, decode_verdict(verdict)):
+        texts.setdefault(anomaly.observed.failure, []).append(anomaly.observed.text)
+    return texts
+
+
+def causes_by_failure(run: Mapping[str, Any], verdict: StoredVerdict) -> dict[Failure, str]:
+    """Maps each symptom whose root cause is known to its explanation."""
+    return {observed.failure: observed.cause for observed, *_ in _anomalies(run, verdict) if observed.cause}
+
+
+# Grouping the symptoms by bug
+
+
+def failure_groups(run: Mapping[str, Any], verdict: AnyVerdict) -> list[FailureGroup]:
+    """Groups the anomalies of one run by bug: first the unexpected ones, and then those of each `--expected` pattern.
+
+    1. An anomaly with a violated invariant starts as a group of its own. The others are grouped if they are related.
+    2. Groups with the same key are merged.
+    3. Groups that are only consequences of a crash or a stall are folded into it."""
+    by_pattern: dict[str, list[_Anomaly]] = {"": []}
+    for anomaly in _anomalies(run, decode_verdict(verdict)):
+        by_pattern.setdefault(anomaly.observed.failure.pattern, []).append(anomaly)
+    result = []
+    for anomalies in by_pattern.values():
+        groups = [FailureGroup((anomaly.observed,)) for anomaly in anomalies if anomaly.observed.failure.rule]
+        groups += _group_related([anomaly for anomaly in anomalies if not anomaly.observed.failure.rule])
+        result += _fold_consequences(merge_groups(groups))
+    return result
+
+
+def _group_related(anomalies: Sequence[_Anomaly]) -> list[FailureGroup]:
+    """Groups the anomalies that share a circumstance or a wrong operation, directly or through others.
+
+    The last operation of an anomaly is the one that went wrong. So the anomalies with the operations [1, 5] and [5, 9]
+    are related, but [1, 5] and [1, 7] are not: one acknowledged write can be the witness for two unrelated bugs."""
+    # Anomalies in values are easier to understand than anomalies in log indexes, so they come first and name a group.
+    anomalies = sorted(anomalies, key=lambda anomaly: anomaly.observed.failure.checker in INDEX_CHECKERS)
+    ending_with = {max(anomaly.operations): index for index, anomaly in enumerate(anomalies) if anomaly.operations}
+    with_circumstance = {anomaly.circumstance: index for index, anomaly in enumerate(anomalies)}
+    labels = list(range(len(anomalies)))  # anomalies with the same label are in the same group
+    for index, anomaly in enumerate(anomalies):
+        related = [ending_with[operation] for operation in anomaly.operations if operation in ending_with]
+        if anomaly.circumstance:
+            related.append(with_circumstance[anomaly.circumstance])
+        if merged_labels := {labels[other] for other in related} - {labels[index]}:
+            labels = [labels[index] if label in merged_labels else label for label in labels]
+    groups: dict[int, list[ObservedFailure]] = {}
+    for label, anomaly in zip(labels, anomalies, strict=True):
+        groups.setdefault(label, []).append(anomaly.observed)
+    return [FailureGroup(tuple(symptoms)) for symptoms in groups.values()]
+
+
+def combine_groups(groups: Iterable[FailureGroup]) -> FailureGroup:
+    """Returns a group with all the symptoms, named after the first."""
+    evidence: dict[Failure, ObservedFailure] = {}
+    for group in groups:
+        for observed in group.evidence:
+            evidence.setdefault(observed.failure, observed)
+    return FailureGroup(tuple(evidence.values()))
+
+
+def merge_groups(groups: Iterable[FailureGroup]) -> list[FailureGroup]:
+    """Merges the groups with the same key, in order of first appearance.
+
+    A group without a violated invariant is dropped if another makes it redundant."""
+    by_key: dict[tuple[str, ...], list[FailureGroup]] = {}
+    for group in groups:
+        by_key.setdefault(group.primary.group_key, []).append(group)
+    merged = [*map(combine_groups, by_key.values())]
+    for group in [group for group in reversed(merged) if not group.primary.rule]:
+        if any(_makes_redundant(other, group) for other in merged if other is not group):
+            merged.remove(group)
+    return merged
+
+
+def _makes_redundant(kept: FailureGroup, dropped: FailureGroup) -> bool:
+    # A violation that polls have shown already has the anomalies that followed it. Any other may be a second bug.
+    if (dropped.cause and not kept.cause) or kept.primary.checker == RAFT_POLLS:
+        return False
+    # Sharing some symptoms is not enough: stale reads and lost writes both make log indexes go back.
+    return kept.is_same(dropped) and all(kept.includes(symptom) for symptom in dropped.symptoms)
+
+
+def is_simulated_stall(symptom: Failure) -> bool:
+    """Returns True if the simulator found that the cluster made no progress."""
+    return symptom.checker == SIMULATION and symptom.kind == "liveness"
+
+
+def _fold_consequences(groups: Sequence[FailureGroup]) -> list[FailureGroup]:
+    """Folds the stalls and failed final checks of one run into its crash, or else into its first stall.
+
+    A node that cannot restart keeps the cluster from healing, and a cluster that is stuck fails every later check."""
+    stalls = [group for group in groups if is_simulated_stall(group.primary)]
+    crashes = [group for group in groups if group.primary.rule == CRASH]
+    if not crashes and not stalls:
+        return [*groups]
+    root = crashes[0] if crashes else stalls[0]
+
+    def is_consequence(group: FailureGroup) -> bool:
+        if group is root or group.primary.pattern != root.primary.pattern:
+            return False
+        return is_simulated_stall(group.primary) or group.primary.kind == "quiescence"  # a failed final check
+
+    combined = combine_groups([root, *filter(is_consequence, groups)])
+    return [combined if group is root else group for group in groups if not is_consequence(group)]
+
+
+def flatten_groups(groups: Iterable[FailureGroup]) -> tuple[ObservedFailure, ...]:
+    """Converts the groups of one run to the list of symptoms that journals store."""
+    symptoms = []
+    for number, group in enumerate(groups, start=1):
+        for position, observed in enumerate(group.evidence):
+            kept = observed if position == 0 else replace(observed, cause="", events=())
+            symptoms.append(replace(kept, group=number))
+    return tuple(symptoms)
+
+
+def restore_groups(symptoms: Iterable[ObservedFailure]) -> list[FailureGroup]:
+    """Undoes `flatten_groups`.
+
+    Earlier releases stored no group numbers, so those symptoms are grouped by signature. They also stored consequences
+    as failures of their own, which are folded here."""
+    groups: dict[object, list[ObservedFailure]] = {}
+    for observed in symptoms:
+        groups.setdefault(observed.group or observed.failure.group_key, []).append(observed)
+    return _fold_consequences([FailureGroup(tuple(evidence)) for evidence in groups.values()])

@@ -86,6 +86,13 @@ def class_of(circumstances: Collection[str]) -> str:
     return harshest
 
 
+def classes_in(circumstances: Collection[str]) -> tuple[str, ...]:
+    """Returns the classes of the faults that are related to an anomaly with these circumstances."""
+    may_be_mild = class_of(circumstances) in (UNKNOWN, NETWORK_OR_PROCESS)
+    named = {*circumstances, NETWORK_OR_PROCESS} if may_be_mild else circumstances
+    return tuple(each for each in CLASSES if each in named)
+
+
 def describe(circumstance: str) -> str:
     """Returns words such as "after a failover", which a pattern accepts too."""
     return f"after a {circumstance}" if circumstance in _GENERAL_TERMS else f"after {circumstance}"

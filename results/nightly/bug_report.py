@@ -32,7 +32,8 @@ from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.formatting import describe_operation, format_duration, format_time
 from raftstorm.results.analysis.cause.log_excerpt import log_excerpt
 from raftstorm.results.analysis.cause.verdict_json import find_causes
-from raftstorm.results.analysis.failure_signature import Failure, Harm, examples_of, harm_of
+from raftstorm.results.analysis.failure_signature import Failure, Harm, harm_of
+from raftstorm.results.analysis.same_failure import examples_of
 from raftstorm.results.analysis.sent_requests import describe_forms, forms_of, request_lines, with_forms_text
 from raftstorm.results.analysis.transcript import (
     IN_TURN,

@@ -26,17 +26,8 @@ import msgspec
 
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.results.analysis.expected_patterns import narrowest_pattern
-from raftstorm.results.analysis.failure_signature import (
-    Failure,
-    FailureGroup,
-    ObservedFailure,
-    Severity,
-    combine_groups,
-    is_simulated_stall,
-    merge_groups,
-    restore_groups,
-    severity,
-)
+from raftstorm.results.analysis.failure_signature import Failure, FailureGroup, ObservedFailure, Severity, severity
+from raftstorm.results.analysis.same_failure import combine_groups, is_simulated_stall, merge_groups, restore_groups
 from raftstorm.results.analysis.triggers import NO_FAULT
 from raftstorm.results.nightly.fix_detection import (
     FailurePeriod,
@@ -244,8 +235,8 @@ def latest_bisection(group: FailureGroup, results: Sequence[NightlyResult]) -> B
 def _is_about(step: Bisection, group: FailureGroup) -> bool:
     """Returns whether a bisection concerns a failure.
 
-    Earlier releases stored no site for a crash, and `has_name_of` lets such a crash match every other."""
-    return step.failure.has_name_of(group.primary) and step.failure.pattern == group.primary.pattern
+    Earlier releases stored no site for a crash, and `is_listed_with` lets such a crash match every other."""
+    return step.failure.is_listed_with(group.primary) and step.failure.pattern == group.primary.pattern
 
 
 def _merge_under_best_name(groups: Sequence[FailureGroup], steps: Sequence[Bisection]) -> FailureGroup:

@@ -14,10 +14,10 @@ import msgspec
 from msgspec.structs import replace
 
 from raftstorm.checkers.formatting.plural import plural
-from raftstorm.results.analysis.failure_signature import Failure, FailureGroup, ObservedFailure, restore_groups
+from raftstorm.results.analysis.failure_signature import Failure, FailureGroup, ObservedFailure
 from raftstorm.results.analysis.fix_evidence import Needs, Witness
-from raftstorm.results.analysis.same_failure import Sighting, classes_in
-from raftstorm.results.analysis.triggers import harshest_class
+from raftstorm.results.analysis.same_failure import restore_groups
+from raftstorm.results.analysis.triggers import classes_in, harshest_class
 from raftstorm.results.storage.recorded_cluster import bundled_backend
 from raftstorm.results.views.survey_table import SurveyTable
 
@@ -92,7 +92,7 @@ class ShortSchedule(msgspec.Struct, frozen=True, kw_only=True):
     needs_silent_drop: bool = False
     specific: Failure | None = None
     """The symptom for which it was reduced, if that is more specific than the `failure` that its runs report."""
-    sighting: Sighting | None = None
+    sighting: ObservedFailure | None = None
     """What a run must show to count as the same failure. Earlier releases did not store it."""
     promises: tuple[str, ...] = ()
     """What the failure has violated. Only releases without `needs` stored this."""
@@ -110,8 +110,8 @@ class ShortSchedule(msgspec.Struct, frozen=True, kw_only=True):
         return FailureGroup((ObservedFailure(target_symptom, text=""),))
 
     @property
-    def target(self) -> Sighting:
-        return self.sighting or Sighting(self.group.primary, classes_in(self.circumstances))
+    def target(self) -> ObservedFailure:
+        return self.sighting or ObservedFailure(self.group.primary, classes=classes_in(self.circumstances))
 
     @property
     def forms(self) -> tuple[str, ...]:

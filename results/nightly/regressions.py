@@ -15,8 +15,8 @@ from typing import Final
 import msgspec
 
 from raftstorm.results.analysis.cause.direct_violations import CRASH
-from raftstorm.results.analysis.failure_signature import is_simulated_stall
 from raftstorm.results.analysis.metrics import THROUGHPUT
+from raftstorm.results.analysis.same_failure import is_simulated_stall
 from raftstorm.results.nightly.journal_entry import JournalEntry, Revision
 from raftstorm.results.nightly.reader import NightlyResult
 from raftstorm.results.nightly.versions import version_key, version_keys

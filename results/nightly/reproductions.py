@@ -10,7 +10,8 @@ from collections.abc import Iterable, Sequence
 import msgspec
 
 from raftstorm.results.analysis.expected_patterns import matching_pattern
-from raftstorm.results.analysis.failure_signature import Failure, FailureGroup, flatten_groups
+from raftstorm.results.analysis.failure_signature import Failure, FailureGroup
+from raftstorm.results.analysis.same_failure import flatten_groups
 from raftstorm.results.nightly.journal_entry import JournalEntry
 
 

@@ -11,7 +11,6 @@ from typing import Final, Generic, NamedTuple, TypeVar
 
 from raftstorm.results.analysis import triggers
 from raftstorm.results.analysis.failure_signature import Failure, FailureGroup, Harm, harm_of
-from raftstorm.results.analysis.same_failure import Sighting
 from raftstorm.results.storage.claims import FAILURE
 from raftstorm.results.storage.untrusted_values import plain
 
@@ -47,8 +46,7 @@ def by_heading(
     """Arranges ranked entries. An example has a reproducer if possible, and is clear. Sections share no heading."""
 
     def obscurity(entry: T) -> tuple[bool, tuple[bool, int]]:
-        observed = group_of(entry).evidence[0]
-        return not has_reproducer(entry), Sighting(observed.failure, returned=observed.returned).obscurity
+        return not has_reproducer(entry), group_of(entry).evidence[0].obscurity
 
     headings: dict[Hashable, Heading[T]] = {}
     for position, entry in enumerate(entries):

@@ -16,7 +16,8 @@ from raftstorm.results.analysis.cause.direct_violations import (
     is_declared_failure,
 )
 from raftstorm.results.analysis.cause.log_messages import log_message
-from raftstorm.results.analysis.failure_signature import amount_of, brief_text, failure_groups, kind_title, titles
+from raftstorm.results.analysis.failure_signature import kind_title
+from raftstorm.results.analysis.same_failure import amount_of, brief_text, failure_groups, titles
 from raftstorm.results.analysis.sent_requests import forms_of, request_lines
 from raftstorm.results.analysis.triggers import MISSED_DELETE, UNACKNOWLEDGED
 from raftstorm.results.storage.claims import CAVEAT, FRAME, LIMITATION, REDUCED, Cause, Claim

@@ -16,7 +16,7 @@ from typing import Any, Final
 from xml.etree import ElementTree
 
 from raftstorm.checkers.verdict import Verdict
-from raftstorm.results.analysis.failure_signature import titles
+from raftstorm.results.analysis.same_failure import titles
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.recorded_cluster import system_name
 from raftstorm.results.storage.replay_command import replay_command

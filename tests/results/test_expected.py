@@ -11,7 +11,7 @@ from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.expected import with_expected
 from raftstorm.results.analysis.cause.verdict_json import with_causes
 from raftstorm.results.analysis.expected_patterns import simulation_pattern_error
-from raftstorm.results.analysis.failure_signature import failure_groups, flatten_groups
+from raftstorm.results.analysis.same_failure import failure_groups, flatten_groups
 from raftstorm.results.nightly.comparison import nightly_verdict
 from raftstorm.results.nightly.outputs import write_outputs
 from raftstorm.results.nightly.reader import read_result

@@ -5,7 +5,8 @@ from __future__ import annotations
 import msgspec
 import pytest
 
-from raftstorm.results.analysis.failure_signature import Failure, failure, texts_by_failure
+from raftstorm.results.analysis.failure_signature import Failure
+from raftstorm.results.analysis.same_failure import failure, texts_by_failure
 from raftstorm.results.storage.stored_verdict import StoredAnomaly
 
 

@@ -10,7 +10,8 @@ from raftstorm.harness.exploring.bugs import occurrences_in, waiting_for_reducti
 from raftstorm.harness.nightly.journal_entries import verdict_entry
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.results.analysis.failure_signature import FailureGroup, ObservedFailure
-from raftstorm.results.analysis.same_failure import Sighting, classes_in, sightings_by_failure
+from raftstorm.results.analysis.same_failure import sightings_by_failure
+from raftstorm.results.analysis.triggers import classes_in
 from raftstorm.results.nightly.journal_entry import Revision, ShortSchedule
 from raftstorm.results.views.headings import by_heading
 from tests.harness.exploring.test_bugs import AFTER, SYMPTOMS, finding, outcome, reduced, runs
@@ -18,7 +19,7 @@ from tests.harness.exploring.test_bugs import AFTER, SYMPTOMS, finding, outcome,
 
 def sighting(text):
     name, after, *returned = text.split("/")
-    return Sighting(finding(name).failure, classes_in(AFTER.get(after, ())), bool(returned))
+    return ObservedFailure(finding(name).failure, classes=classes_in(AFTER.get(after, ())), returned=bool(returned))
 
 
 def verdict_of(*texts):

@@ -11,7 +11,7 @@ import pytest
 
 from raftstorm.results.analysis.cause.direct_violations import CRASH
 from raftstorm.results.analysis.expected_patterns import is_named
-from raftstorm.results.analysis.failure_signature import failure_groups, flatten_groups
+from raftstorm.results.analysis.same_failure import failure_groups, flatten_groups
 from raftstorm.results.index.entry import read_entry
 from raftstorm.results.model.fault_intervals import pair
 from raftstorm.results.nightly.outputs import write_outputs

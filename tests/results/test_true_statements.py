@@ -19,8 +19,9 @@ from raftstorm.checkers.servers.server_exits import ServerExit, check_exits
 from raftstorm.harness.run.checking.verdict_json import verdict_object
 from raftstorm.results.analysis.cause.expected import with_expected
 from raftstorm.results.analysis.cause.verdict_json import find_causes, with_causes
-from raftstorm.results.analysis.failure_signature import Failure, failure_groups
+from raftstorm.results.analysis.failure_signature import Failure
 from raftstorm.results.analysis.read_consistency import stale_reads
+from raftstorm.results.analysis.same_failure import failure_groups
 from raftstorm.results.model.run_data import RunData, from_history, load_run
 from raftstorm.results.storage.recorded_cluster import display_names, system_name
 from raftstorm.results.storage.stored_verdict import Availability as StoredAvailability

@@ -10,8 +10,8 @@ import msgspec
 
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.execution.replay.confirmation import Answer, Attempt, Baseline, answer, distinct_failures
-from raftstorm.results.analysis.failure_signature import FailureGroup, failure_groups
-from raftstorm.results.analysis.same_failure import Sighting
+from raftstorm.results.analysis.failure_signature import FailureGroup, ObservedFailure
+from raftstorm.results.analysis.same_failure import failure_groups
 from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.stored_verdict import (
     decode_verdict,
@@ -117,9 +117,9 @@ def with_answers(
 ) -> Comparison:
     """Judges the failures of a comparison as those of real nodes, where a run may pass by chance."""
 
-    def recurrence(sighting: Sighting, result: Answer | None = None) -> Recurrence:
+    def recurrence(sighting: ObservedFailure, result: Answer | None = None) -> Recurrence:
         runs = sum(any(map(sighting.recurs_as, attempt.sightings)) for attempt in attempts)
-        return Recurrence(sighting.title, runs, sighting.failure.id, result)
+        return Recurrence(sighting.description, runs, sighting.failure.id, result)
 
     recorded = [baseline.sighting for baseline in baselines]
     unexpected = [each for each in recorded if not each.failure.pattern]

@@ -24,8 +24,9 @@ from raftstorm.harness.execution.replay.witnesses import needs_of, witness_of
 from raftstorm.harness.run.config.loading import REPRODUCES
 from raftstorm.harness.run.fingerprint import Fingerprint, fingerprint_of
 from raftstorm.harness.run.stored_code import IMAGES_SIGNATURE, trusted_images
+from raftstorm.results.analysis.failure_signature import ObservedFailure
 from raftstorm.results.analysis.fix_evidence import Needs, Witness, missing_evidence
-from raftstorm.results.analysis.same_failure import Sighting, sightings_by_failure, sightings_in
+from raftstorm.results.analysis.same_failure import sightings_by_failure, sightings_in
 from raftstorm.results.nightly.fix_detection import RISK, clean_runs_needed
 from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.stored_verdict import AnyVerdict, decode_verdict
@@ -72,7 +73,7 @@ class Attempt(Witness, frozen=True, kw_only=True):
     """One run that tried to show the failures again."""
 
     fingerprint: Fingerprint
-    sightings: list[Sighting]
+    sightings: list[ObservedFailure]
 
     def shows(self, baseline: Baseline) -> bool:
         return any(map(baseline.sighting.recurs_as, self.sightings))
@@ -129,7 +130,7 @@ def baselines_of(folder: RunFolder) -> list[Baseline]:
     return [baseline_of(each, folder) for each in distinct_failures([folder.verdict() or {}])]
 
 
-def baseline_of(sighting: Sighting, folder: RunFolder) -> Baseline:
+def baseline_of(sighting: ObservedFailure, folder: RunFolder) -> Baseline:
     run, verdict = folder.run(), decode_verdict(folder.verdict())
     images = {name: {"id": image} for name, image in trusted_images(run).items()}
     return Baseline(
@@ -139,7 +140,7 @@ def baseline_of(sighting: Sighting, folder: RunFolder) -> Baseline:
     )
 
 
-def distinct_failures(verdicts: Sequence[AnyVerdict], known: Sequence[Sighting] = ()) -> list[Sighting]:
+def distinct_failures(verdicts: Sequence[AnyVerdict], known: Sequence[ObservedFailure] = ()) -> list[ObservedFailure]:
     """Returns a clear example of each failure of some runs that is none of the `known` ones."""
     found = list(known)
     for sightings in (each for verdict in verdicts for each in sightings_by_failure(verdict)):
@@ -160,7 +161,7 @@ def remember(attempts: Sequence[Attempt], baselines: Sequence[Baseline], results
     earlier, fields = [], ("sighting", "fingerprint", "faults", "rate", "best_of")  # as in release 0.10
     identities = msgspec.to_builtins([{field: getattr(each, field) for field in fields} for each in baselines])
     for identity in identities:
-        del identity["sighting"]["failure"]["forms"]  # the fingerprint has them
+        del identity["sighting"]["text"], identity["sighting"]["failure"]["forms"]  # the fingerprint has the forms
     name = digest_of(identities)
     with suppress(CannotRun, BadInput, OSError):  # the answer then rests on this command's runs
         (results / REPLAYS).mkdir(exist_ok=True)
@@ -224,8 +225,8 @@ def _lowest(rate: Tally, others: Sequence[Tally]) -> Tally:
 
 def _look_alike(baseline: Baseline, runs: Sequence[Attempt]) -> str:
     for seen in (sighting for each in runs for sighting in each.sightings):
-        if baseline.sighting.is_indistinguishable_from(replace(seen, failure=replace(seen.failure, pattern=""))):
-            return f"the same bug may now show as: {seen.title}"
+        if baseline.sighting.may_recur_as(replace(seen, failure=replace(seen.failure, pattern=""))):
+            return f"the same bug may now show as: {seen.description}"
     return ""
 
 

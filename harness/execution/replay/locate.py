@@ -16,7 +16,7 @@ from typing import Final, NamedTuple
 
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.execution.replay import archive
-from raftstorm.results.analysis.failure_signature import failure_groups
+from raftstorm.results.analysis.same_failure import failure_groups
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.store import LATEST, RunFolder, find, is_run
 

@@ -12,9 +12,9 @@ from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.plugins.generator.base import NS
 from raftstorm.harness.run.driver import final_restart
 from raftstorm.harness.run.driver.turns import BLOCKED_S
-from raftstorm.results.analysis.failure_signature import Harm, harm_of
+from raftstorm.results.analysis.failure_signature import Harm, ObservedFailure, harm_of
 from raftstorm.results.analysis.fix_evidence import Needs, Witness
-from raftstorm.results.analysis.same_failure import Sighting, sightings_in
+from raftstorm.results.analysis.same_failure import sightings_in
 from raftstorm.results.analysis.sent_requests import read_completions
 from raftstorm.results.analysis.transcript import IN_TURN
 from raftstorm.results.analysis.triggers import FAILED_BY
@@ -47,7 +47,7 @@ def witness_of(verdict: AnyVerdict, folder: RunFolder | None) -> Witness:
     )
 
 
-def needs_of(sighting: Sighting, verdict: AnyVerdict, run: Witness) -> Needs:
+def needs_of(sighting: ObservedFailure, verdict: AnyVerdict, run: Witness) -> Needs:
     """Takes the verdict and the witness of a run that has the failure."""
     stored, shown = decode_verdict(verdict), sightings_in(verdict)
     positions = shown.get(sighting) or [at for each in filter(sighting.recurs_as, shown) for at in shown[each]]

@@ -39,7 +39,7 @@ def short_schedule_of(source: Occurrence, shrunk: Shrunk) -> ShortSchedule:
         episodes=tuple(episode_names),
         circumstances=tuple(sorted(common)),
         symptoms=tuple(_symptom_shares(shrunk, triggers.harshest_class(common)).items()),
-        labels=dict(_labels_to_avoid(source, episode_names)) if example.finding.hides_others else {},
+        labels=dict(_labels_to_avoid(source, episode_names)) if example.primary.hides_others else {},
         needs_strict_power=shrunk.needs_strict_power,
         needs_silent_drop=any((fault.exact or {}).get(SILENT) for fault in script.faults),
         specific=None

@@ -149,7 +149,7 @@ def _labels_to_avoid(bug: Bug, space: SearchSpace) -> list[str]:
         return [form_label(min(forms))]
     schedules = [reduction.schedule for reduction in bug.reductions if reduction.schedule]
     hiding_schedules = [schedule for schedule in schedules if schedule.labels]  # the others are stored without labels
-    hiding_occurrences = [occurrence for occurrence in bug.occurrences if occurrence.finding.hides_others]
+    hiding_occurrences = [each for each in bug.occurrences if each.primary.hides_others]
     if not hiding_schedules and not hiding_occurrences:
         return []
 

@@ -106,13 +106,10 @@ def _failures_after(attempts: Sequence[_Attempt], bugs: Mapping[int, Bug]) -> It
     positions = {(attempt.run.number, attempt.position) for attempt in attempts}
     for number, bug in bugs.items():
         suspects = [
-            suspect
-            for each in bug.occurrences
-            for suspect in each.finding.suspects
-            if suspect.after == each.after and (each.outcome.number, suspect.episode) in positions
+            each.primary for each in bug.occurrences if (each.outcome.number, each.primary.episode) in positions
         ]
         if suspects:
-            yield FailureReference(number, has_other_suspects=not any(suspect.is_alone for suspect in suspects))
+            yield FailureReference(number, has_other_suspects=not any(each.has_one_suspect for each in suspects))
 
 
 def survey_table(store: SearchStore, outcomes: Sequence[Outcome]) -> SurveyTable | None:

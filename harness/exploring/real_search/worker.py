@@ -52,9 +52,8 @@ from raftstorm.harness.run.progress import Progress
 from raftstorm.harness.schedules import Script, write_script
 from raftstorm.harness.schedules.observed_conditions import scripted_id
 from raftstorm.results.analysis import triggers
-from raftstorm.results.analysis.failure_signature import Failure, Harm, harm_of, signatures
-from raftstorm.results.analysis.same_failure import Sighting, has_leader, sightings_in
-from raftstorm.results.analysis.sent_requests import FORMS, forms_of
+from raftstorm.results.analysis.failure_signature import Failure, Harm, ObservedFailure, harm_of
+from raftstorm.results.analysis.same_failure import observed_failures, sightings_in
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.store import RunFolder, create, make_folder, write_atomically
 from raftstorm.results.storage.stored_verdict import StoredAnomaly, StoredVerdict, decode_verdict
@@ -98,7 +97,7 @@ class RealTrial:
     """A calibration assumes a leader. These replace its `cells` if there turns out to be none."""
     path: Path | None = None
     """Where a trial of the shrinker is stored. A run of the search itself has none."""
-    ends_at: Sighting | None = None
+    ends_at: ObservedFailure | None = None
     """The main phase ends as soon as the history has an anomaly of this kind."""
     mailbox: Path | None = None
     """A directory that the search shares with the runs on its own machine."""
@@ -380,35 +379,26 @@ def _why_unknown(verdict: Mapping[str, Any], results: Sequence[Result]) -> tuple
 def _findings(trial: RealTrial, verdict: Mapping[str, Any], results: Sequence[Result]) -> list[Finding]:
     """Returns the symptoms of a run, each with its circumstances and the episode that it followed."""
     stored = decode_verdict(verdict)
-    symptoms = anomaly_symptoms(stored)
+    records = observed_failures(stored)
     a_checker_gave_up = bool(unknown_reasons(results)) and not shortfalls(results)
     findings = []
     for bare_finding in findings_in(verdict):
-        positions = [position for position, symptom in symptoms.items() if symptom == bare_finding.failure]
+        positions = [position for position, each in records.items() if each.failure == bare_finding.failure]
+        observed = [records[position] for position in positions]
         anomalies = [stored.anomalies[position] for position in positions]
         finding = msgspec.structs.replace(
             bare_finding,
-            after=tuple(dict.fromkeys(map(triggers.circumstances_of, anomalies))),
+            after=tuple(dict.fromkeys(each.after for each in observed)),
             episode=_first_suspect_episode(anomalies, trial.script),
             suspects=tuple(_suspects(anomalies, trial.script)),
-            has_leader=has_leader(anomalies),
-            forms=tuple(
-                dict.fromkeys(
-                    (triggers.circumstances_of(each), forms_of(each)) for each in anomalies if FORMS in each.details
-                )
-            ),
+            has_leader=next((each.has_leader for each in observed if each.has_leader is not None), None),
+            forms=tuple(dict.fromkeys((each.after, each.forms) for each in observed if each.names_forms)),
             hides_others=a_checker_gave_up or _has_lasting_effect(bare_finding.failure, positions, stored),
         )
         findings.append(finding)
-        if anomalies and all(anomaly.details.get(triggers.MISSED_DELETE) for anomaly in anomalies):
+        if observed and all(each.deleted for each in observed):
             findings.append(msgspec.structs.replace(finding, kind=DELETED_VALUE))  # a second symptom; see bugs.py
     return findings
-
-
-def anomaly_symptoms(verdict: StoredVerdict) -> dict[int, Failure]:
-    """Returns the symptom of each anomaly, by its position in the verdict. In a search, symptoms name no system."""
-    symptoms = signatures(run={}, verdict=verdict)
-    return {position: msgspec.structs.replace(symptom, system="") for position, symptom in symptoms.items()}
 
 
 def _first_suspect_episode(anomalies: Sequence[StoredAnomaly], script: Script) -> int | None:

@@ -47,8 +47,8 @@ from raftstorm.harness.schedules.observed_conditions import scripted_id
 from raftstorm.harness.schedules.timeline import TimedCommand
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.preceding_faults import ON_DISK, with_circumstances
-from raftstorm.results.analysis.failure_signature import Harm, harm_of
-from raftstorm.results.analysis.same_failure import Sighting, sightings_by_failure, sightings_in
+from raftstorm.results.analysis.failure_signature import Harm, ObservedFailure, harm_of
+from raftstorm.results.analysis.same_failure import sightings_by_failure, sightings_in
 from raftstorm.results.analysis.sent_requests import REQUESTS
 from raftstorm.results.analysis.triggers import CANDIDATES, FAILED_BY, NO_FAULT
 from raftstorm.results.storage.store import RunFolder
@@ -182,12 +182,12 @@ class Recording:
                 yield _EpisodeFault(position, schedule_id=fault.note)
 
 
-def main_failure(folder: RunFolder, forms: Sequence[str] = ()) -> Sighting:
+def main_failure(folder: RunFolder, forms: Sequence[str] = ()) -> ObservedFailure:
     """Returns the clearest example of the first failure in a run's summary that is not vague. Raises BadInput.
 
     It prefers one that used no other forms than these."""
 
-    def is_left_out(sighting: Sighting) -> bool:
+    def is_left_out(sighting: ObservedFailure) -> bool:
         return bool(forms) and not {*sighting.forms} <= {*forms}
 
     verdict = decode_verdict(folder.verdict())
@@ -201,7 +201,7 @@ def main_failure(folder: RunFolder, forms: Sequence[str] = ()) -> Sighting:
     return min(failures, key=lambda each: (is_left_out(each), bool(each.failure.pattern), each.is_vague))
 
 
-def read_recording(folder: RunFolder, replay: Plan, target: Sighting) -> Recording:
+def read_recording(folder: RunFolder, replay: Plan, target: ObservedFailure) -> Recording:
     """Reads a run that shows `target`. `replay` is the plan that replays it, whose plug-ins must be selected."""
     run = folder.run()
     history = folder.history()
@@ -244,7 +244,7 @@ def read_recording(folder: RunFolder, replay: Plan, target: Sighting) -> Recordi
 
 
 def _with_requests(
-    folder: RunFolder, history: History, target: Sighting, faults: Sequence[RecordedFault]
+    folder: RunFolder, history: History, target: ObservedFailure, faults: Sequence[RecordedFault]
 ) -> list[Surroundings]:
     verdict, found = decode_verdict(folder.verdict()), list[Surroundings]()
     shown = sightings_in(verdict)
@@ -259,7 +259,7 @@ def _with_requests(
     return [each for each in found if each.own and target.failure.workload]
 
 
-def _possible_forms(folder: RunFolder, target: Sighting) -> tuple[str, ...]:
+def _possible_forms(folder: RunFolder, target: ObservedFailure) -> tuple[str, ...]:
     """Leaves out the forms of anomalies that share none with the target. They may have a bug that passes for it."""
     if (coverage := parse_metadata(folder.run()).forms) is None:
         return ()
@@ -272,7 +272,7 @@ def _possible_forms(folder: RunFolder, target: Sighting) -> tuple[str, ...]:
     )
 
 
-def _read_failure(folder: RunFolder, target: Sighting, evidence: Evidence) -> tuple[list[str], int]:
+def _read_failure(folder: RunFolder, target: ObservedFailure, evidence: Evidence) -> tuple[list[str], int]:
     """Returns the candidates of a failure's anomalies, beginning with the shortest list, and when the first showed."""
     verdict = decode_verdict(folder.verdict())
     if any(CANDIDATES not in anomaly.details for anomaly in verdict.anomalies):  # earlier releases stored none

@@ -433,7 +433,7 @@ class RealShrinker:
         played = failed = 0
         for other, trial in self._trials_with_any_repeats(candidate):
             episodes = sum(not episode.is_background for episode in trial.schedule.episodes)
-            positions = [each.finding.episode for each in trial.reproductions if each.finding.episode is not None]
+            positions = [at for each in trial.reproductions if (at := each.primary.episode) is not None]
             if not trial.reproductions:
                 played += other.repeats
             elif positions and episodes:

@@ -13,14 +13,14 @@ from raftstorm.checkers.formatting.plural import plural
 from raftstorm.harness.execution.replay.confirmation import MAX_RUNS, Tally, baseline_of
 from raftstorm.harness.exploring.bugs import Occurrence, occurrences_in
 from raftstorm.harness.exploring.real_shrink.candidate import Schedule
-from raftstorm.harness.exploring.trial import Outcome
+from raftstorm.harness.exploring.trial import Outcome, groups_of
 from raftstorm.harness.run.checking.stored_run import check_run, parse_options
 from raftstorm.harness.run.config.experiment import BOOKKEEPING_OPTIONS, OPTIONS, Experiment
 from raftstorm.harness.run.config.loading import REPRODUCES
 from raftstorm.harness.run.config.plugin_selection import NONE
 from raftstorm.harness.schedules import Script
 from raftstorm.harness.schedules.writing import toml, write_with_repeats
-from raftstorm.results.analysis.same_failure import Sighting
+from raftstorm.results.analysis.failure_signature import ObservedFailure
 from raftstorm.results.analysis.transcript import PROGRAM, STANDALONE, Standalone
 from raftstorm.results.nightly.artifacts import REPRODUCER, portable_path, repeat_command
 from raftstorm.results.nightly.bug_report import write_bug_report
@@ -35,25 +35,16 @@ ALWAYS_IN_REPRODUCER: Final = ("workload", "nodes")
 class Target(NamedTuple):
     """The failure that a trial must show to count as a reproduction."""
 
-    sighting: Sighting
+    sighting: ObservedFailure
 
     def reproductions(self, outcome: Outcome) -> list[Occurrence]:
         """Returns the symptoms of a trial that are the same failure, the most similar first."""
-        groups = {
-            each.group: each for expected in (False, True) for each in occurrences_in([outcome], expected=expected)
-        }
-        shown = [
-            occurrence._replace(listed=finding, after=after, forms=forms)
-            for group, occurrence in groups.items()
-            for finding in (*outcome.findings, *outcome.expected)
-            if finding.failure in group.symptoms
-            for after in finding.after or [()]
-            for forms in finding.forms_after(after)
-        ]
+        groups = [*groups_of(outcome.findings), *groups_of(outcome.expected)]
+        shown = [Occurrence(outcome, group, observed) for group in groups for observed in group.evidence]
         same = [each for each in shown if self.sighting.recurs_as(each.sighting)]
         return sorted(same, key=lambda each: (each.failure != self.sighting.failure, len(each.sighting.classes)))
 
-    def narrowed_to(self, shown: Sighting, forms: tuple[str, ...] = ()) -> Sighting:
+    def narrowed_to(self, shown: ObservedFailure, forms: tuple[str, ...] = ()) -> ObservedFailure:
         """Returns a reproduction without the classes of fault that the original did not have, and with its forms."""
         shared = tuple(each for each in shown.classes if each in self.sighting.classes)
         return msgspec.structs.replace(
@@ -94,16 +85,16 @@ class FinishedTrial(NamedTuple):
     @property
     def result(self) -> str:
         if self.reproductions:
-            return f"the same failure ({self.reproductions[0].sighting.title})"
+            return f"the same failure ({self.reproductions[0].sighting.description})"
         if others := self.other_failures:
-            return f"another failure ({others[0].sighting.title})"
+            return f"another failure ({others[0].sighting.description})"
         return self.outcome.verdict.value + "".join(f" ({reason})" for reason in self.outcome.reasons[:1])
 
     def __str__(self) -> str:
         return f"trial {self.number} ({self.schedule.description}): {self.result}"
 
 
-def copy_as_run(trial: FinishedTrial, path: Path, kept_for: Sighting | None = None) -> None:
+def copy_as_run(trial: FinishedTrial, path: Path, kept_for: ObservedFailure | None = None) -> None:
     """Stores a copy of a trial as a run, in which `shrink` and `replay` look for the failure that it is `kept_for`.
 
     Raises OSError, BadInput or StoreError."""
@@ -135,7 +126,7 @@ def keep_as_test(
     tally = Tally(rate.failed, rate.runs)
     unmeasured = baseline_of(sighting, folder)
     baseline = msgspec.to_builtins(msgspec.structs.replace(unmeasured, rate=tally, best_of=best_of))
-    head = [f"Reproduces: {sighting.title}. Trigger: {schedule.recipe}. It {rate}."]
+    head = [f"Reproduces: {sighting.description}. Trigger: {schedule.recipe}. It {rate}."]
     if caveat:
         head.append(f"It may not be minimal: {caveat}.")
     head.append("To keep it as a regression test, copy this file, and pass it to `raftstorm run`.")

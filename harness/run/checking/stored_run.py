@@ -64,7 +64,7 @@ from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.expected import with_expected
 from raftstorm.results.analysis.cause.preceding_faults import with_circumstances
 from raftstorm.results.analysis.cause.verdict_json import with_causes
-from raftstorm.results.analysis.same_failure import KINDS_BY_HARM, LOST, STALE
+from raftstorm.results.analysis.failure_signature import KINDS_BY_HARM, LOST, STALE
 from raftstorm.results.analysis.sent_requests import with_requests, with_update
 from raftstorm.results.model.logs.files import unchecked_logs
 from raftstorm.results.storage.errors import StoreError

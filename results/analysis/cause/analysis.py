@@ -92,7 +92,7 @@ from raftstorm.results.analysis.cause.stale_reads import HOLDS_ALL, deposed_lead
 from raftstorm.results.analysis.cause.stalled_work import stall_cause
 from raftstorm.results.analysis.cause.suspects import Suspects, find_suspects
 from raftstorm.results.analysis.cause.ties import explanation, with_account
-from raftstorm.results.analysis.failure_signature import crash_sites
+from raftstorm.results.analysis.same_failure import crash_sites
 from raftstorm.results.storage.claims import (
     CANDIDATES,
     CAVEAT,

@@ -23,8 +23,8 @@ from raftstorm.results.analysis.cause.log_excerpt import log_excerpt
 from raftstorm.results.analysis.cause.log_messages import warning_about
 from raftstorm.results.analysis.cause.missed_writes import find_miss
 from raftstorm.results.analysis.cause.related_faults import members_differ
-from raftstorm.results.analysis.failure_signature import failure_groups, signatures
 from raftstorm.results.analysis.read_consistency import stale_reads
+from raftstorm.results.analysis.same_failure import failure_groups, signatures
 from raftstorm.results.analysis.triggers import UNACKNOWLEDGED
 from raftstorm.results.storage.claims import UNKNOWN, Cause, Claim, cause
 from raftstorm.results.storage.stored_verdict import AnyVerdict, decode_verdict

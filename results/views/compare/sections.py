@@ -10,8 +10,8 @@ from typing import Any, Final, TypeVar
 import msgspec
 
 from raftstorm.checkers.events import NEMESIS, Event
-from raftstorm.results.analysis.failure_signature import failure_groups
 from raftstorm.results.analysis.metrics import THROUGHPUT, extract_metrics
+from raftstorm.results.analysis.same_failure import failure_groups
 from raftstorm.results.model.fault_intervals import Fault, pair
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.replay_command import documented_options

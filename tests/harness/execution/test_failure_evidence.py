@@ -14,7 +14,7 @@ from types import SimpleNamespace
 import pytest
 
 from raftstorm.harness.execution import node_data, stacks
-from raftstorm.results.analysis.failure_signature import failure_groups
+from raftstorm.results.analysis.same_failure import failure_groups
 from raftstorm.results.nightly.artifacts import link_or_copy, run_files
 from raftstorm.results.nightly.bug_report import report_blocks, write_bug_report
 from raftstorm.results.storage.store import RunFolder

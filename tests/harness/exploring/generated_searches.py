@@ -36,7 +36,7 @@ from raftstorm.harness.schedules import Script, ScriptedFault
 from raftstorm.harness.serve.run_store import RunStore
 from raftstorm.harness.serve.server import application
 from raftstorm.results.analysis.expected_patterns import matching_pattern
-from raftstorm.results.analysis.failure_signature import signatures
+from raftstorm.results.analysis.same_failure import signatures
 from raftstorm.results.nightly.journal_entry import Revision
 from raftstorm.results.nightly.reader import JOURNAL
 from raftstorm.results.storage.store import create

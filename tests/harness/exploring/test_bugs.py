@@ -88,7 +88,7 @@ def attempt(name, source, after="cut"):
 
 def listing(outcomes, reductions=()):
     def describe(bug):
-        names = "+".join(dict.fromkeys(each.finding.text for each in bug.occurrences))
+        names = "+".join(dict.fromkeys(each.group.text for each in bug.occurrences))
         return f"{names}/{SHORT.get(bug.failure.trigger, '?')}:{len(bug.outcomes)}"
 
     return " ".join(map(describe, list_bugs(outcomes, reductions)))
@@ -166,7 +166,7 @@ def test_the_most_reliable_schedule_has_the_highest_rate_and_then_the_most_runs(
 )
 def test_what_is_reduced_next(outcomes, reductions, chosen):
     waiting = waiting_for_reduction(runs(*outcomes), reductions)
-    assert next(((each.finding.text, each.outcome.number) for each in waiting), None) == chosen
+    assert next(((each.group.text, each.outcome.number) for each in waiting), None) == chosen
 
 
 def test_failures_of_one_run_with_the_same_suspect_are_reduced_once():
@@ -205,7 +205,7 @@ def stored(folder, outcomes, reductions):
 
 
 def identity(occurrence):
-    return occurrence.outcome.number, occurrence.finding.text, occurrence.after
+    return occurrence.outcome.number, occurrence.group.text, occurrence.after
 
 
 @pytest.mark.parametrize("seed", range(3))

@@ -23,7 +23,8 @@ pytestmark = pytest.mark.heavy
 
 def is_passed_over(occurrence, patterns, store):
     """Asks the code that applies `--expected` to a run."""
-    if occurrence.listed != occurrence.finding and len(occurrence.finding.after) > 1:
+    own = [each for each in occurrence.group.evidence if each.failure == occurrence.group.primary]
+    if occurrence.failure != occurrence.group.primary and len({each.after for each in own}) > 1:
         return True  # a further symptom is covered only with all anomalies of the first, and other entries have some
     verdict = decode_verdict(RunFolder(store.run_path(occurrence.outcome)).verdict())
     covered = _covered(verdict, patterns, "it", SimpleNamespace(operations_at=lambda _: []))

@@ -12,8 +12,8 @@ from raftstorm.harness.exploring.real_search.retrial import Retrial
 from raftstorm.harness.exploring.real_search.strategy import avoided_by
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.results.analysis.expected_patterns import matching_pattern, narrowest_pattern
+from raftstorm.results.analysis.failure_signature import ObservedFailure
 from raftstorm.results.analysis.fix_evidence import Needs, Witness, missing_evidence
-from raftstorm.results.analysis.same_failure import Sighting
 from tests.harness.exploring.real_shrink.test_search import RUN, Cluster
 from tests.harness.exploring.test_bugs import AFTER, finding, outcome, reduced
 
@@ -98,7 +98,7 @@ def test_a_search_avoids_the_form_of_a_known_bug_and_not_its_workload():
 
 
 def test_a_run_without_the_needed_form_does_not_confirm_a_fix():
-    needs = Needs(Sighting(needing("a", "a").schedule.failure), {})
+    needs = Needs(ObservedFailure(needing("a", "a").schedule.failure), {})
     assert missing_evidence(needs, Witness({}, promises={}, forms=("b",))) == "the form a did not run"
 
 

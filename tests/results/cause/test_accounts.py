@@ -18,7 +18,8 @@ from raftstorm.harness.run.driver.final_restart import restart_all
 from raftstorm.harness.systems.custom.session import error_text
 from raftstorm.results.analysis.cause.expected import with_expected
 from raftstorm.results.analysis.cause.verdict_json import with_causes
-from raftstorm.results.analysis.failure_signature import FailureGroup, ObservedFailure, failure_groups
+from raftstorm.results.analysis.failure_signature import FailureGroup, ObservedFailure
+from raftstorm.results.analysis.same_failure import failure_groups
 from raftstorm.results.storage.masking import known_secrets
 from raftstorm.results.views.headline import headlines
 from tests.results.cause.story import MS, done, fault, story

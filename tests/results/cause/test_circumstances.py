@@ -9,7 +9,7 @@ import pytest
 
 from raftstorm.checkers.events import FINAL_RESTART, NEMESIS, Event, EventType
 from raftstorm.results.analysis.cause.verdict_json import find_causes, with_causes
-from raftstorm.results.analysis.failure_signature import failure_groups
+from raftstorm.results.analysis.same_failure import failure_groups
 from raftstorm.results.model.isolation import find_isolation
 from raftstorm.results.views.summary import summary
 from tests.results.cause.story import MS, NODES, done, fault, isolated, story

@@ -13,7 +13,8 @@ from raftstorm.harness.run.checking.verdict_json import verdict_object
 from raftstorm.results.analysis.cause.damaged_files import names_file, shared_words
 from raftstorm.results.analysis.cause.log_messages import _ELECTED, REPLACED_DATA, affirms
 from raftstorm.results.analysis.cause.verdict_json import with_causes
-from raftstorm.results.analysis.failure_signature import Failure, failure_groups, failure_title
+from raftstorm.results.analysis.failure_signature import Failure, failure_title
+from raftstorm.results.analysis.same_failure import failure_groups
 from raftstorm.results.views.headline import headlines
 from raftstorm.results.views.summary import summary
 from tests.results.cause.story import MS, done, fault, isolated, story
@@ -142,7 +143,7 @@ def crash(site, **fields):
     ],
 )
 def test_stored_crashes_match_those_of_this_release(stored, tonight, matches):
-    assert stored.may_be(tonight) == tonight.has_name_of(stored) == matches
+    assert stored.is_listed_with(tonight) == tonight.is_listed_with(stored) == matches
 
 
 def test_the_title_of_a_crash_without_an_error_says_how_it_ended():

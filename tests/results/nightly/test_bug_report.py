@@ -11,7 +11,7 @@ from markdown_it import MarkdownIt
 from raftstorm.checkers.events import LOAD, NEMESIS, Event, EventType
 from raftstorm.results.analysis.cause.preceding_faults import with_circumstances
 from raftstorm.results.analysis.cause.verdict_json import with_causes
-from raftstorm.results.analysis.failure_signature import failure_groups
+from raftstorm.results.analysis.same_failure import failure_groups
 from raftstorm.results.nightly.bug_report import escape, stored_bug_report, write_bug_report
 from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome, Revision
 from raftstorm.results.nightly.outputs import write_outputs

@@ -9,12 +9,8 @@ from xml.etree import ElementTree
 
 import pytest
 
-from raftstorm.results.analysis.failure_signature import (
-    ObservedFailure,
-    failure_groups,
-    flatten_groups,
-    texts_by_failure,
-)
+from raftstorm.results.analysis.failure_signature import ObservedFailure
+from raftstorm.results.analysis.same_failure import failure_groups, flatten_groups, texts_by_failure
 from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome, Revision
 from raftstorm.results.nightly.outputs import write_outputs
 from raftstorm.results.nightly.reader import JOURNAL

@@ -121,7 +121,7 @@ class Search(Reducer):
         episodes = [each._replace(took_s=each.length_s + 1) for each in split_episodes(self.scripts[template.number])]
         if not episodes:
             return Recording(faults=(), length_s=30)
-        suspect = episodes[occurrence.finding.episode or 0].faults[0].note
+        suspect = episodes[occurrence.listed.episode or 0].faults[0].note
         return Recording(faults=(), length_s=30, episodes=episodes, related_ids=[suspect], needs_faults=True)
 
 

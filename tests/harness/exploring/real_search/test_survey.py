@@ -32,6 +32,7 @@ from raftstorm.harness.exploring.trial import Finding, Outcome, Suspect
 from raftstorm.harness.nemesis.by_role import by_role
 from raftstorm.harness.plugins.fault import ClusterView
 from raftstorm.harness.plugins.topology import Topology, TopologyNode
+from raftstorm.results.analysis.failure_signature import ObservedFailure
 from raftstorm.results.views.survey_table import THE_LEADER
 from tests.harness.exploring.real_search.contexts import TIMING, Overridden, application, cluster
 from tests.harness.exploring.real_search.fake_cluster import FakeRun, search
@@ -190,7 +191,9 @@ def test_a_reduction_waits_for_the_survey_unless_no_run_is_left_or_a_form_fails_
         return []
 
     runner = SimpleNamespace(run=lambda trials, _: ((trial, FakeRun(trial, 0, 0).play()) for trial in trials))
-    due = SimpleNamespace(occurrence=Occurrence(None, None, LOST, ("no fault",), LOST, forms))
+    due = SimpleNamespace(
+        occurrence=Occurrence(None, None, ObservedFailure(LOST.failure, after=("no fault",), forms=forms))
+    )
     reducer = SimpleNamespace(due=lambda outcomes, _: outcomes and due, reduce=reduce)
     strategy = RealStrategy(short_runs(), [], reducer=reducer)
     done = list(strategy.run(runner, zip(range(runs), count()), lambda: bool(pending), lambda: None))

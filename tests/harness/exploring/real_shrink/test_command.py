@@ -36,8 +36,7 @@ from raftstorm.harness.run.checking.stored_run import check_run
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.provenance import describe_run
 from raftstorm.harness.schedules import Script, ScriptedFault, write_script
-from raftstorm.results.analysis.failure_signature import Failure
-from raftstorm.results.analysis.same_failure import Sighting
+from raftstorm.results.analysis.failure_signature import Failure, ObservedFailure
 from raftstorm.results.storage.store import RunFolder
 from tests.command import RUN_NAME, command
 from tests.harness.exploring.real_shrink import forgetful
@@ -207,7 +206,9 @@ def test_one_replay_confirms_a_fix_in_turn_with_the_recorded_settings(cluster, c
 @pytest.mark.heavy
 def test_another_failure_is_kept_and_named_but_is_no_result(cluster, capsys, monkeypatch):
     monkeypatch.setattr(timeline_search, "GUESS_ROUNDS", 1)
-    monkeypatch.setattr(shrink, "main_failure", lambda *_: Sighting(Failure("", "set", "set-full", "duplicated")))
+    monkeypatch.setattr(
+        shrink, "main_failure", lambda *_: ObservedFailure(Failure("", "set", "set-full", "duplicated"))
+    )
     assert command(*SHRINK) == 2
     assert re.search(r"not shrunk: lost.*\n  raftstorm shrink \S+/it-small-other-1", capsys.readouterr().out)
     assert stored() == ["it", "it-small-other-1"]
@@ -394,7 +395,7 @@ def test_a_long_trial_ends_once_it_has_failed(monkeypatch):
     monkeypatch.setattr(os, "setpgid", lambda *_: None)
     options = {"system": "system.py", "cluster": "local", "nodes": 1, "param": ["bug=true"], "time-limit": 120}
     experiment = Experiment(system="system.py", schedule="story.toml", seed=1, name=RUN_NAME)
-    lost = Sighting(Failure("", "set", "set-full", "lost"))
+    lost = ObservedFailure(Failure("", "set", "set-full", "lost"))
     outcome = execute_trial(RealTrial(experiment, options, 1, {}, Script(), path=RUNS / RUN_NAME, ends_at=lost)).outcome
     [main] = (each for each in RunFolder(RUNS / RUN_NAME).run()["phases"] if each["name"] == "main")
     assert (outcome.verdict, main["end"] - main["begin"] < 100e9) == ("invalid", True)

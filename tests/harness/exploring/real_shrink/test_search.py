@@ -33,7 +33,7 @@ from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.schedules import Script, ScriptedFault
 from raftstorm.harness.schedules.observed_conditions import TIMEOUT_S
 from raftstorm.harness.schedules.timeline import TimedCommand
-from raftstorm.results.analysis.same_failure import Sighting
+from raftstorm.results.analysis.failure_signature import ObservedFailure
 from tests.harness.exploring.test_bugs import finding, outcome, runs
 from tests.sampling import slow_after
 
@@ -64,7 +64,11 @@ def longest_s(schedule):
 
 LOST = outcome(0, [finding("lost", "cut")])
 CRASH, BOTH = runs("crash/cut", "lost/cut crash/cut")
-TARGET, VALID, STOPPED = Target(Sighting(finding("lost").failure)), Outcome(seed=1, verdict=Verdict.VALID), object()
+TARGET, VALID, STOPPED = (
+    Target(ObservedFailure(finding("lost").failure)),
+    Outcome(seed=1, verdict=Verdict.VALID),
+    object(),
+)
 
 
 def unknown(reason="too few writes", error=None):
@@ -399,7 +403,7 @@ def test_a_schedule_names_its_faults_and_episodes_get_time_for_their_waits(has_e
 def test_a_stale_read_does_not_reproduce_a_deleted_value():
     stale = finding("stale", "cut")
     deleted = msgspec.structs.replace(stale, kind=DELETED_VALUE)
-    target = Target(Sighting(deleted.failure))
+    target = Target(ObservedFailure(deleted.failure))
     assert [len(target.reproductions(outcome(0, each))) for each in ([stale], [stale, deleted])] == [0, 1]
 
 

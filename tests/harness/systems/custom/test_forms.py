@@ -14,7 +14,7 @@ from raftstorm.harness.errors import BadInput
 from raftstorm.harness.exploring.real_shrink.recording import main_failure
 from raftstorm.harness.plugins.forms import Call, FormChooser, select_forms
 from raftstorm.harness.run.driver import workload_mix
-from raftstorm.results.analysis.failure_signature import failure_groups
+from raftstorm.results.analysis.same_failure import failure_groups
 from raftstorm.results.nightly.bug_report import report_blocks
 from raftstorm.results.views.summary import summary
 from tests.end_to_end.processes import run as run_command
