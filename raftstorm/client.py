@@ -1,5 +1,6 @@
 """Everything needed to write a client for your own system. See `raftstorm docs test-your-system`."""
 
+from raftstorm.checkers.limits import Limit
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.method_fault import fault
 from raftstorm.harness.plugins.declarations import parameter
@@ -10,6 +11,7 @@ from raftstorm.harness.shell.server import start_server
 from raftstorm.harness.systems.custom.client import Client, CommandFailed
 from raftstorm.harness.systems.custom.program_client import ProgramClient
 from raftstorm.harness.systems.custom.service import ServiceSystem
+from raftstorm.harness.systems.custom.session import Denied
 from raftstorm.harness.systems.custom.system import ClientSystem
 from raftstorm.results.analysis.transcript import Standalone
 from raftstorm.workloads.custom import check, operation
@@ -20,8 +22,10 @@ __all__ = [
     "ClientSystem",
     "CommandFailed",
     "Definite",
+    "Denied",
     "Forms",
     "Indefinite",
+    "Limit",
     "Node",
     "NotLeader",
     "Program",

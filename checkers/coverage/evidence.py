@@ -66,6 +66,7 @@ def assess_run(recording: Recording, run: RunOutline) -> Iterator[CoverageNote]:
         failing = silences.current().keys() & silences.unproven(run.final_reads_ns or 0)
         yield from _nodes_reached(recording, run, [node for node in run.client_nodes if Service(node) in failing])
         yield from _neglected_nodes(recording.history, run)
+        yield from _bypassed_proxies(recording.history, run)
         yield from assess_recovery(recording, run, silences)
         if len(run.client_nodes) != 1:
             seconds = convergence_time_s(recording.history)
@@ -219,6 +220,20 @@ def _neglected_nodes(history: History, run: RunOutline) -> Iterator[Gap]:
     if found:
         text = f"{list_names(found)}, so a wrong response would not have shown. Raise --rate or --concurrency."
         yield Gap("neglected-nodes", text, count=len(found))
+
+
+def _bypassed_proxies(history: History, run: RunOutline) -> Iterator[Gap]:
+    """Reports the faults that hit only unused proxies. A request that failed meanwhile may have passed one."""
+    faults = [fault for fault in injected_faults(history.nemesis) if fault.effective] if run.unused_proxies else []
+    idle = [fault for fault in faults if fault.names("targets") and {*fault.names("targets")} <= {*run.unused_proxies}]
+    failed = [op for op in history.operations if not is_served(op) and not is_redirected(op)] if idle else []
+    if idle := [fault for fault in idle if not any(fault.overlaps(op.invoke.time, op.done_ns) for op in failed)]:
+        names = sorted({name for fault in idle for name in fault.names("targets")})
+        text = (
+            f"No request was seen to pass {', '.join(names)}, so the faults there tested nothing. To send the clients "
+            f"through it, write {names[0]}:PORT in --services."
+        )
+        yield Gap("bypassed-proxies", text, harmless=len(idle) < len(faults), count=len(idle))
 
 
 def _longest_absence(node: str, by_second: Mapping[int, set[str]], hanging: set[tuple[str, int]]) -> list[int]:

@@ -78,6 +78,8 @@ class RunOutline:
     recovery: RecoveryTerms | None = None
     """None if the run did not wait for its nodes, as in releases before 0.7."""
     roles: Mapping[str, str] = field(default_factory=dict)
+    unused_proxies: Sequence[str] = ()
+    """The proxies to which, as far as is known, neither the clients nor another role connect."""
     owners: Owners = field(default_factory=dict)
     has_short_timeout: bool = True
     """True if requests of the main phase gave up so soon that their timeouts cannot tell a stuck from a slow node."""

@@ -235,12 +235,16 @@ def init(compose: tuple[str, ...], services: str, client: str | None) -> None:
 
     # An application whose clients call a data store directly gets the template of a database instead.
     is_application = project.application is not None and not any(map(project.is_store, topology.client_nodes))
+    if ready := None if client or is_application else ready_client(project, topology):
+        topology = infer_topology(project, DeclaredPorts(ready.ports[:1], protocol=ready.ports))
     if not project.selected:  # the nodes were inferred, so write them down for the user to correct
         service_entries = [*_inferred_entries(project, topology, with_ports=is_application), *service_entries]
     ports = "()  # `services` in raftstorm.toml has the port" if is_application else _ports_line(project, topology)
-    system, notes = _system_file(
-        project, topology, client, ports, is_service=client_service is not None, is_application=is_application
-    )
+    if ready:
+        system, notes = subclass_of(ready, project, topology, _failover_lines(topology))
+    else:
+        is_service = client_service is not None
+        system, notes = _system_file(topology, client, ports, is_service=is_service, is_application=is_application), []
     files = {"system.py": system, **_option_files(project, overrides, service_entries)}
     if all(Path(name).exists() for name in files):
         raise BadInput("system.py, raftstorm.toml and night.toml already exist: remove them to start again.")
@@ -277,18 +281,14 @@ def _failover_lines(topology: Topology) -> str:
     return FAILOVER + exception if max(sizes.values()) >= 3 else ""
 
 
-def _system_file(
-    project: Project, topology: Topology, client: str | None, ports: str, *, is_service: bool, is_application: bool
-) -> tuple[str, list[str]]:
-    """Returns the text of system.py, with notes on it: a program's settings, a ready-made client or a template."""
+def _system_file(topology: Topology, client: str | None, ports: str, *, is_service: bool, is_application: bool) -> str:
+    """Returns the text of system.py: a program's settings, or a template."""
     failover = _failover_lines(topology)
-    if not client and not is_application and (ready := ready_client(project, topology)):
-        return subclass_of(ready, project, topology, ports, failover)
     if not client:
-        return (APPLICATION_CLIENT if is_application else CLIENT).format(ports=ports, failover=failover), []
+        return (APPLICATION_CLIENT if is_application else CLIENT).format(ports=ports, failover=failover)
     program = f"{'service' if is_service else 'command'} = {json.dumps(client, ensure_ascii=False)}"
     operations = APPLICATION_OPERATIONS if is_application else CLUSTER_OPERATIONS
-    return PROGRAM_CLIENT.format(program=program, ports=ports, operations=operations, failover=failover), []
+    return PROGRAM_CLIENT.format(program=program, ports=ports, operations=operations, failover=failover)
 
 
 def _overrides(path: str, named: tuple[str, ...]) -> list[str]:

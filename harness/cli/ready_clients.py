@@ -5,18 +5,16 @@ from __future__ import annotations
 import re
 import textwrap
 from collections.abc import Callable, Iterable
-from contextlib import suppress
 from importlib.util import find_spec
-from pathlib import Path
 from typing import Final, NamedTuple
 
+from raftstorm.checkers.limits import Limit
 from raftstorm.clients import redis_settings, sql_settings
 from raftstorm.harness.backends.compose import Project
-from raftstorm.harness.backends.compose.software import arguments, recognise
+from raftstorm.harness.backends.compose.software import configuration, recognise
 from raftstorm.harness.plugins.install_advice import install_command
 from raftstorm.harness.plugins.topology import Topology
 
-MAX_CONFIG_BYTES: Final = 1 << 20
 SUBCLASS: Final = '''\
 """The client that raftstorm uses to test this system. See `raftstorm docs databases`."""
 
@@ -25,7 +23,7 @@ from raftstorm.clients.{client.module} import {client.name}
 
 # A guess from the image or the port. For another protocol, see `raftstorm docs test-your-system`.
 class MySystem({client.name}):
-    client_ports = {ports}{failover}
+    # The port follows from the compose file, unless you set client_ports.{failover}
 {warnings}{client.body}'''
 SQL_BODY: Final = """\
     # The login comes from the compose file's variables, or from --param user=... --param password=...
@@ -45,7 +43,7 @@ class ReadyClient(NamedTuple):
     """The last lines of the subclass."""
     fails_over: str = ""
     """A regular expression that the services' settings match if a lost leader is replaced."""
-    warnings: Callable[[Callable[[str], str | None], bool], Iterable[str]] = lambda setting, is_replicated: ()
+    warnings: Callable[[Callable[[str], str | None], bool], Iterable[Limit]] = lambda setting, is_replicated: ()
 
 
 READY_CLIENTS: Final = (
@@ -53,8 +51,9 @@ READY_CLIENTS: Final = (
         module="redis",
         name="Redis",
         library="redis",
-        ports=(6379, 26379),
-        body='    # For a password, pass --param password=... To leave forms out: excluded_forms = ["*-script"]\n',
+        ports=redis_settings.PORTS,
+        body="    # The password comes from the compose file, or from --param password=...\n"
+        '    excluded_forms = []  # the forms to leave out, such as "*-script"\n',
         fails_over="sentinel|cluster",
         warnings=redis_settings.expected_losses,
     ),
@@ -62,7 +61,7 @@ READY_CLIENTS: Final = (
         module="postgres",
         name="Postgres",
         library="psycopg",
-        ports=(5432, 5433, 26257),
+        ports=sql_settings.POSTGRES_PORTS,
         body=SQL_BODY.format(release="PostgreSQL 18.6", forms='"tid-range"'),
         fails_over="patroni|spilo|stolon|repmgr|cockroach|yugabyte",
         warnings=sql_settings.postgres_limits,
@@ -71,7 +70,7 @@ READY_CLIENTS: Final = (
         module="mysql",
         name="MySQL",
         library="pymysql",
-        ports=(3306, 4000),
+        ports=sql_settings.MYSQL_PORTS,
         body=SQL_BODY.format(release="MySQL 9.6.0", forms='"unique-key"'),
         fails_over="galera|wsrep|xtradb|group.replication|tidb",
         warnings=sql_settings.mysql_limits,
@@ -85,18 +84,18 @@ def ready_client(project: Project, topology: Topology) -> ReadyClient | None:
     return next((client for client in READY_CLIENTS if ports.intersection(client.ports)), None)
 
 
-def subclass_of(
-    client: ReadyClient, project: Project, topology: Topology, ports: str, failover: str
-) -> tuple[str, list[str]]:
+def subclass_of(client: ReadyClient, project: Project, topology: Topology, failover: str) -> tuple[str, list[str]]:
     """Returns the text of system.py, and what to tell the user about it."""
-    settings = _settings_text(project, topology.client_nodes)
+    servers = [name for name in topology.names if recognise(project.services[name]).port == client.ports[0]]
+    servers = servers if any(node.proxy and node.clients for node in topology) else topology.client_nodes
+    settings = _settings_text(project, servers)
 
     def setting(name: str) -> str | None:
         spellings = name.replace("_", "[_-]")
         values = re.findall(rf"""(?:^|[\s="']|--){spellings}[ =:]+["']?([\w-]+)""", settings)
         return values[-1] if values else None
 
-    warnings = list(client.warnings(setting, len(topology.client_nodes) > 1))
+    warnings = list(map(str, client.warnings(setting, len(servers) > 1)))
     if warnings:
         warnings.insert(0, "These limits follow from the compose file. `raftstorm doctor` asks the servers themselves.")
     comments = "".join(f"    # {line}\n" for warning in warnings for line in textwrap.wrap(warning, 110))
@@ -104,16 +103,9 @@ def subclass_of(
     notes = [f"system.py uses the ready-made {client.name} client. That is a guess from the image or the port."]
     if find_spec(client.library) is None:
         notes.append(f"It needs a library: {install_command(client.library)}")
-    return SUBCLASS.format(client=client, ports=ports, failover=failover, warnings=comments), notes + warnings
+    return SUBCLASS.format(client=client, failover=failover, warnings=comments), notes + warnings
 
 
 def _settings_text(project: Project, names: Iterable[str]) -> str:
-    """Returns the services' images, mounted files, variables and commands, without comments and in lower case."""
-    parts = []
-    for service in (project.services[name] for name in names):
-        for path in (Path(volume.source or "") for volume in service.volumes):
-            with suppress(OSError, UnicodeError):
-                if path.is_file() and path.stat().st_size < MAX_CONFIG_BYTES:
-                    parts.append(re.sub("#.*", "", path.read_text("utf-8")))
-        parts += [service.image or "", *map("=".join, service.environment.items()), " ".join(arguments(service))]
-    return "\n".join(parts).lower()
+    services = (project.services[name] for name in names)
+    return "\n".join(f"{service.image}\n{configuration(service)}" for service in services).lower()

@@ -102,13 +102,16 @@ class FirstStart:
         self._client_nodes = client_nodes
         self._started_nodes: set[str] = set()
         self._setup_done = asyncio.Event()
+        self._is_deferred = traits(system).sets_up_last
 
     async def on_start(self, node: Node, nodes: Sequence[Node]) -> None:
         """Runs the hooks for a node whose server has just been started. Raises PluginError."""
-        is_restart = node.name in self._started_nodes
-        self._started_nodes.add(node.name)
         if isinstance(self._system, UsesAllNodes):
             self._system.use_nodes(nodes)
+        if self._is_deferred:
+            return
+        is_restart = node.name in self._started_nodes
+        self._started_nodes.add(node.name)
         if not isinstance(self._system, HasStartHooks) or node.name not in self._client_nodes:
             return
         clients = [each for each in nodes if each.name in self._client_nodes]
@@ -122,6 +125,7 @@ class FirstStart:
 
     async def finish(self, nodes: Sequence[Node]) -> None:
         """Runs the hooks for the nodes that the backend has not reported. Raises PluginError or StartFailed."""
+        self._is_deferred = False
         try:
             async with asyncio.TaskGroup() as tasks:
                 unreported = [node for node in nodes if node.name not in self._started_nodes]

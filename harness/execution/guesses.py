@@ -39,6 +39,8 @@ class ClientProbes:
             status = await system.status(world, node, timeout_s=TIMEOUT_S)
         except Exception:  # the reply of another protocol can cause any error; the run reports those that persist
             return ProbeResult.BROKEN
+        if hasattr(system, "denies_login") and system.denies_login(world, node):
+            return ProbeResult.WORKS  # the port is right, and the set-up reports the login
         return ProbeResult.FAILS if status is None else _RESULTS.get(status.role, ProbeResult.WORKS)
 
     def close(self) -> None:

@@ -50,7 +50,7 @@ from raftstorm.harness.execution.log_collection import (
 from raftstorm.harness.execution.node_data import keep_data
 from raftstorm.harness.execution.setup_record import describe_setup
 from raftstorm.harness.execution.stacks import StackCapture
-from raftstorm.harness.execution.startup import complete_startup, require_formed, startup_timeout_s
+from raftstorm.harness.execution.startup import complete_startup, find_limits, require_formed, startup_timeout_s
 from raftstorm.harness.execution.tcpdump import PacketCapture
 from raftstorm.harness.live.control_server import ControlServer, wait_until_idle
 from raftstorm.harness.live.online_checker_process import run_online_checker
@@ -365,6 +365,7 @@ class Runner:
             if is_promised(withdrawals(self._plan), RAFT_INVARIANTS):
                 monitor.watch_raft()
             await self._record_version(world, cluster)
+            await self._record_limits(world, cluster)
             await self._find_forms(world, cluster)
             self._run_file.save(setup=await describe_setup(self._plan, cluster, self._folder))
             await self._record_history(world, cluster, servers)
@@ -405,6 +406,13 @@ class Runner:
             node = next(node for node in cluster.nodes if node.name in self._plan.topology.client_nodes)
             reported = await self._system.version(world, node, timeout_s=self._plan.experiment.call_timeout)
             self._run_file.save(tested={**self.run["tested"], "version": reported})
+
+    async def _record_limits(self, world: RealWorld, cluster: Cluster) -> None:
+        if limits := await find_limits(world, self._system, cluster.nodes):
+            self._run_file.save(limits=msgspec.to_builtins(limits))
+        for limit in limits:
+            if not limit.promises or any(is_promised(withdrawals(self._plan), name) for name in limit.promises):
+                self._display.echo(f"limit of the servers' settings: {mask(str(limit), foreign=True)}")
 
     async def _find_forms(self, world: RealWorld, cluster: Cluster) -> None:
         if hasattr(self._system, "use_forms"):

@@ -343,6 +343,10 @@ class Traits:
     """True if the simulator can run this system."""
     client_ports: Sequence[int] = ()
     """The standard numbers of the ports that clients use. The first is the main one."""
+    protocol_ports: Sequence[int] = ()
+    """The usual ports of all servers and proxies of a protocol. With these, a compose file overrides `client_ports`."""
+    sets_up_last: bool = False
+    """True if `setup_cluster` must wait until a compose file's services are ready, and its jobs have finished."""
     peer_ports: Sequence[int] = ()
     """The ports that nodes use among themselves, in the same form as `client_ports`."""
     data_directory: str | None = None

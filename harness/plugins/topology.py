@@ -41,6 +41,8 @@ class TopologyNode(msgspec.Struct, frozen=True):
     """True if its role has no clients, and the system can tell which of the role's nodes leads."""
     diskless: bool = False
     """True if it has no data directory, although other nodes do. Disk faults do not apply to it."""
+    proxy: bool = False
+    """True if it runs a well-known proxy or pooler, which does nothing unless requests pass it."""
 
     @property
     def connection_guessed(self) -> bool:

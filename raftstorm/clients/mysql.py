@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
+import os
 import re
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from functools import partial
 from typing import Any, ClassVar, Final
 
 import pymysql
 from pymysql.constants import CLIENT
 
-from raftstorm.client import Forms, NotLeader, Refused, Status, Unsupported
+from raftstorm.client import BadInput, Denied, Forms, Limit, NotLeader, Refused, Status, Unsupported
 from raftstorm.clients import sql_forms as forms
-from raftstorm.clients.sql import SQL, Denied, LockTimeout, at_level
+from raftstorm.clients.sql import SCHEMA, SQL, LockTimeout, Rejected, at_level
 from raftstorm.clients.sql_forms import (
     INSERT,
     REPEATABLE_READ,
@@ -24,7 +26,7 @@ from raftstorm.clients.sql_forms import (
     Row,
     Table,
 )
-from raftstorm.clients.sql_settings import mysql_limits
+from raftstorm.clients.sql_settings import MYSQL_PORTS, OFF, WEAKER_LEVEL, mysql_limits
 
 __all__ = ["Form", "MySQL", "Table"]
 
@@ -49,6 +51,7 @@ def _numbered(table: Table) -> Table | None:
 
 class MySQL(SQL):
     client_ports: Sequence[int] = (3306,)
+    protocol_ports: Sequence[int] = MYSQL_PORTS
 
     tables = Forms(
         forms.TABLES | {"partitions": Table("parts", options=" partition by key (k) partitions 2")},
@@ -85,8 +88,9 @@ class MySQL(SQL):
         1062: Duplicate,
         **dict.fromkeys((1290, 1792, 1836), NotLeader),  # read-only
         **dict.fromkeys((1044, 1045, 1130, 1142, 1227, 1698), Denied),
-        # An unknown syntax, table, variable, value or feature, and TiDB's unsupported level and change of schema
-        **dict.fromkeys((1064, 1146, 1193, 1231, 1235, 1295, 8048, 8200), Unsupported),
+        # An unknown syntax, variable, value or feature, and TiDB's unsupported level and change of schema
+        **dict.fromkeys((1064, 1193, 1231, 1235, 1295, 8048, 8200), Unsupported),
+        **dict.fromkeys((1105, 1146), Rejected),  # an error without a code of its own, and a missing table
     }
     drop_schema = "drop schema if exists {}"
     idle_timeout = "set idle_transaction_timeout = 10"
@@ -99,11 +103,17 @@ class MySQL(SQL):
     }
 
     def open_connection(self, **options: Any) -> Any:
-        user = self.user or "root"
-        variable = "ROOT_PASSWORD" if user == "root" else "PASSWORD"
+        def variable(*names: str) -> str:
+            return self.variable(*(f"{image}_{name}" for name in names for image in ("MYSQL", "MARIADB")))
+
+        root = variable("ROOT_USER") or "root"
+        knows_root = variable("ROOT_PASSWORD", "ALLOW_EMPTY_PASSWORD", "ALLOW_EMPTY_ROOT_PASSWORD") or self.password
+        user = self.user or (root if knows_root and not variable("RANDOM_ROOT_PASSWORD") else variable("USER") or root)
+        if user == variable("USER") != root and self.schema == SCHEMA:  # the images grant this user only that schema
+            self.schema = next(iter(re.findall(r"^[\w-]+$", variable("DATABASE"))), SCHEMA)
         defaults: dict[str, Any] = {
             # The driver would encode text as Latin-1.
-            "password": (self.password or self.variable(f"MYSQL_{variable}", f"MARIADB_{variable}")).encode(),
+            "password": (self.password or variable("ROOT_PASSWORD" if user == root else "PASSWORD")).encode(),
             "client_flag": CLIENT.FOUND_ROWS,  # an update then counts a row even if its value stays the same
             "ssl_disabled": "ssl" not in options,
             "connect_timeout": self.timeout,
@@ -112,11 +122,11 @@ class MySQL(SQL):
         return pymysql.connect(host=self.host, port=self.port, user=user, autocommit=True, **defaults | options)
 
     def driver_code(self) -> tuple[str, str]:
-        return _CONNECT.format(self.user or "root"), self.db.password.decode()
+        return _CONNECT.format(os.fsdecode(self.db.user)), self.db.password.decode()
 
     def session_statements(self) -> list[str]:
         return [
-            f"use {self.schema}",
+            f"use `{self.schema}`",
             "set names latin1",  # as in the tables, or a parameter could not use an index
             "set wsrep_sync_wait = 1",  # without these two, a node may read before it has applied another's commit
             "set group_replication_consistency = 'BEFORE'",
@@ -160,9 +170,28 @@ class MySQL(SQL):
         return next((str(value).lower() for (value,) in self.ask(f"select @@global.{name}")), None)
 
     def is_replica(self) -> bool:
-        return len(self.nodes) > 1 and (
-            self.setting("read_only") not in (None, "0", "off") or bool(self.ask("show replica status"))
-        )
+        return self.setting("read_only") not in (None, *OFF) or (len(self.nodes) > 1 and bool(self._has_source()))
+
+    def _has_source(self) -> bool | None:
+        """Returns whether the server replicates another, or None if it does not tell this user."""
+        for statement in ("show replica status", "show slave status"):
+            with suppress(Unsupported, Denied, Rejected):
+                return bool(self.query(statement).rows)
+        return None
+
+    def why_not_joined(self) -> str | None:
+        members = "performance_schema.replication_group_members where member_state != 'ONLINE'"
+        if self.setting("group_replication_group_name") and self.ask(f"select 1 from {members}"):
+            return "not every member of its group is online"
+        if (reason := super().why_not_joined()) or self.node.name == self._first_primary:
+            return reason
+        is_leader = (status := self.status()) is not None and status.role == "leader"
+        if is_leader and self.node.layout.supporting_ports is None and self._has_source() is None:
+            raise BadInput(
+                f"{self.node.name} accepts writes as {self._first_primary} does, and does not tell this user whether "
+                "it is a replica: set read_only on the replicas, or pass a --param user who may see their status."
+            )
+        return None
 
     def status(self) -> Status | None:
         galera = {row[0]: row[1] for row in self.ask("show global status like 'wsrep_l%'")}
@@ -178,5 +207,7 @@ class MySQL(SQL):
             applied = sum(int(last or first) - int(first) + 1 for first, last in ranges)
         return Status(role="replica" if self.is_replica() else "leader", applied=applied)
 
-    def settings_warnings(self) -> Iterator[str]:
-        return mysql_limits(self.setting, bool(self.ask("show replicas") or self.ask("show replica hosts")))
+    def settings_warnings(self) -> Iterator[Limit]:
+        is_replicated = self.ask("show replicas") or self.ask("show slave hosts") or self.is_replica()
+        limits = mysql_limits(self.setting, bool(is_replicated))
+        return (limit for limit in limits if limit.withdrawal != WEAKER_LEVEL or self.level == SERIALIZABLE)

@@ -1,4 +1,8 @@
-"""A client for servers that speak PostgreSQL's protocol. See `raftstorm docs sql`."""
+"""A client for servers that speak PostgreSQL's protocol. See `raftstorm docs sql`.
+
+A pooler may give each transaction another session. Behind one, the client leaves nothing in a session: it repeats its
+settings in every transaction, and names no prepared statement.
+"""
 
 from __future__ import annotations
 
@@ -10,16 +14,30 @@ from typing import Any, ClassVar, Final
 
 import psycopg
 
-from raftstorm.client import Definite, Forms, Indefinite, NotLeader, Refused, Status, Unsupported, parameter
+from raftstorm.client import (
+    Definite,
+    Denied,
+    Forms,
+    Indefinite,
+    Limit,
+    NotLeader,
+    Refused,
+    Status,
+    Unsupported,
+    parameter,
+)
 from raftstorm.clients import sql_forms as forms
-from raftstorm.clients.sql import SQL, Denied, LockTimeout, at_level
+from raftstorm.clients.sql import SQL, LockTimeout, Rejected, at_level
 from raftstorm.clients.sql_forms import INSERT, REPEATABLE_READ, SELECT, Duplicate, Form, Reply, Table
-from raftstorm.clients.sql_settings import postgres_limits
+from raftstorm.clients.sql_settings import POSTGRES_PORTS, postgres_limits
 
 __all__ = ["Form", "Postgres", "Table"]
 
 _LOGINS: Final = {26257: ("root", "defaultdb"), 5433: ("yugabyte", "yugabyte")}
 """The default user and database of CockroachDB and YugabyteDB, by their ports."""
+_USER: Final = ("POSTGRES_USER", "POSTGRESQL_USERNAME", "POSTGRESQL_USER", "PATRONI_SUPERUSER_USERNAME")
+_PASSWORD: Final = ("POSTGRES_PASSWORD", "POSTGRESQL_PASSWORD", "PATRONI_SUPERUSER_PASSWORD", "PGPASSWORD_SUPERUSER")
+_DATABASE: Final = ("POSTGRES_DB", "POSTGRESQL_DATABASE", "POSTGRES_DATABASE")
 _MERGE: Final = (
     "merge into {table} using (select 1) as one on {where} when matched then update set val = {changed} "
     f"when not matched then {INSERT.replace(' into {table}', '')}"
@@ -32,7 +50,10 @@ def is_conflict(error):
 
 def connect(host, port):
     login = dict(user={!r}, dbname={!r}, password=os.getenv("PASSWORD"))
-    return Connection.connect(host=host, port=port, autocommit=True, **login)"""
+    db = Connection.connect(host=host, port=port, autocommit=True, client_encoding="utf8", **login)
+    if db.execute("select pg_backend_pid()").fetchone()[0] != db.info.backend_pid:
+        raise Error("this needs sessions of its own: connect to the server, and not to a pooler")
+    return db"""
 
 
 def _indexed(method: str, expression: str, operator: str = "=") -> Form:
@@ -45,6 +66,7 @@ def _indexed(method: str, expression: str, operator: str = "=") -> Form:
 
 class Postgres(SQL):
     client_ports: Sequence[int] = (5432,)
+    protocol_ports: Sequence[int] = POSTGRES_PORTS
     database = parameter("")
 
     tables = SQL.tables | {
@@ -96,8 +118,10 @@ class Postgres(SQL):
         "40003": Indefinite,  # statement completion unknown
         "25006": NotLeader,  # read-only transaction
         **dict.fromkeys(("login", "42501"), Denied),
-        # An unknown feature, syntax, function, column, object, table or value of a setting
-        **dict.fromkeys(("0A000", "42601", "42883", "42703", "42704", "42P01", "22023"), Unsupported),
+        # An unknown feature, syntax, function, column, object or value of a setting
+        **dict.fromkeys(("0A000", "42601", "42883", "42703", "42704", "22023"), Unsupported),
+        # A missing table, a wrong state, an exception of a function, and an internal error
+        **dict.fromkeys(("42P01", "55000", "P0001", "XX000"), Rejected),
     }
     drop_schema = "drop schema if exists {} cascade"
     idle_timeout = "set idle_in_transaction_session_timeout = '10s'"
@@ -110,13 +134,24 @@ class Postgres(SQL):
         "checkpoint": ["checkpoint"],
     }
 
+    _local_settings: list[str] | None = None
+    """What each transaction sets, if a pooler is in between."""
+
+    def connect(self) -> None:
+        super().connect()
+        # A pooler must announce an id of its own for the connection, because it handles requests to cancel.
+        is_direct = [*self.ask("select pg_backend_pid()")] == [(self.db.info.backend_pid,)]
+        self._local_settings = None if is_direct else []
+
     def open_connection(self, **options: Any) -> Any:
-        user, database = _LOGINS.get(self.node.layout.client_port, ("postgres", "postgres"))
+        user = database = "postgres"
+        if not self.variable(*_USER, *_PASSWORD, "POSTGRES_HOST_AUTH_METHOD"):
+            user, database = _LOGINS.get(self.node.layout.client_port, (user, database))
         login: dict[str, Any] = {
-            "user": self.user or self.variable("POSTGRES_USER", "PATRONI_SUPERUSER_USERNAME", "COCKROACH_USER") or user,
-            "password": self.password
-            or self.variable("POSTGRES_PASSWORD", "PATRONI_SUPERUSER_PASSWORD", "COCKROACH_PASSWORD"),
-            "dbname": self.database or self.variable("POSTGRES_DB", "COCKROACH_DATABASE") or database,
+            "user": self.user or self.variable(*_USER, "COCKROACH_USER") or user,
+            "password": self.password or self.variable(*_PASSWORD, "COCKROACH_PASSWORD"),
+            "dbname": self.database or self.variable(*_DATABASE, "COCKROACH_DATABASE") or database,
+            "client_encoding": "utf8",  # with SQL_ASCII, the driver would return bytes
             "connect_timeout": ceil(self.timeout),
         }
         return psycopg.connect(
@@ -135,14 +170,41 @@ class Postgres(SQL):
             self.idle_timeout,
         ]
 
+    def _set(self, statement: str) -> None:
+        if self._local_settings is None:
+            self.query(statement)
+        else:
+            local = re.sub(r"(?i)^\s*set\s+(session\s+|local\s+)?", "set local ", statement)
+            self.query(f"{local}; select 1")  # several statements form a transaction
+            self._local_settings.append(local)
+
+    def _define(self, statement: str) -> None:
+        self.query("; ".join([*(self._local_settings or ()), statement]))
+
+    def _qualified(self, table: str) -> str:
+        return table if self._local_settings is None else f"{self.schema}.{table}"
+
     def begin(self, *, on_replica: bool) -> None:
-        level = self.level.replace("-", " ")
+        """It does not say READ WRITE, which would override the setting with which failover tools fence a node."""
+        statement = f"begin isolation level {(REPEATABLE_READ if on_replica else self.level).replace('-', ' ')}"
         try:
-            self.execute("begin isolation level " + ("repeatable read" if on_replica else f"{level}, read write"))
-        except Unsupported:  # that is how a standby rejects it
+            self.execute(statement, "; ".join([statement, *(self._local_settings or ())]))
+        except Unsupported:  # that is how a standby rejects SERIALIZABLE
+            if self._local_settings:
+                self.query("rollback")
             if self.is_replica():
                 raise NotLeader("standby") from None
             raise
+        if not on_replica and self._is_read_only():
+            self.execute("rollback")
+            raise NotLeader("read-only")
+
+    def _is_read_only(self) -> bool:
+        """Since version 14, a server announces changes of these settings. A pooler may not pass that on."""
+        announced = [*map(self.db.info.parameter_status, ("default_transaction_read_only", "in_hot_standby"))]
+        if self._local_settings is None and all(announced):
+            return "on" in announced
+        return any(value == "on" for (value,) in self.ask("show transaction_read_only"))
 
     def create_table(self, table: Table) -> list[str]:
         columns = f"id bigint, k text, sk text, unindexed text, val text, {table.keys}"
@@ -153,31 +215,39 @@ class Postgres(SQL):
 
     def send_prepared(self, statement: str, literal: str) -> Reply:
         with_parameter = statement.replace("%", "%%").replace(literal, "%(key)s::text")
-        return self.execute(statement, with_parameter, {"key": literal[1:-1]}, prepare=True)
+        return self.execute(statement, with_parameter, {"key": literal[1:-1]}, prepare=self._local_settings is None)
 
     def describe(self, error: Any) -> tuple[Any, str]:
         message = str(error).partition("\n")[0].rpartition("FATAL:  ")[2]
         # libpq gives a failed connection no code.
-        if not error.sqlstate and re.search(r"password|does not exist|pg_hba|permission denied", message):
+        if not error.sqlstate and re.search(r"password|authentication|not exist|no such|pg_hba|denied", message):
             return "login", message.rpartition("fe_sendauth: ")[2]
         return error.sqlstate, message
 
+    def _is_in_recovery(self) -> bool | None:
+        return next((bool(value) for (value,) in self.ask("select pg_is_in_recovery()")), None)
+
     def is_replica(self) -> bool:
-        return any(value for (value,) in self.ask("select pg_is_in_recovery()"))
+        return self._is_in_recovery() or self._is_read_only()
 
     def status(self) -> Status:
-        is_replica = self.is_replica()
-        position = "pg_last_wal_replay_lsn()" if is_replica else "pg_current_wal_flush_lsn()"
+        is_in_recovery = self._is_in_recovery()
+        role = "standby" if is_in_recovery else "read-only" if self._is_read_only() else ""
+        if is_in_recovery is None or "-YB-" in (self.db.info.parameter_status("server_version") or ""):
+            return Status(role=role or "ready")  # each node of YugabyteDB reports a position, but none leads
+        position = "pg_last_wal_replay_lsn()" if is_in_recovery else "pg_current_wal_flush_lsn()"
         try:
             rows = self.ask(f"select {position} - '0/0'")
         except Definite:
             rows = self.query("select null").rows  # raises again if the connection is the reason
         if not rows or rows[0][0] is None:  # without a single log, every node serves
-            return Status(role="standby" if is_replica else "ready")
-        return Status(role="standby" if is_replica else "leader", applied=int(rows[0][0]))
+            return Status(role=role or "ready")
+        return Status(role=role or "leader", applied=int(rows[0][0]))
 
-    def settings_warnings(self) -> Iterator[str]:
+    def settings_warnings(self) -> Iterator[Limit]:
         def setting(name: str) -> str | None:
+            if name == "synchronous_mode":  # Patroni passes it on to the server only after a standby has joined
+                return next(iter(re.findall(r"(?i)synchronous_mode\W+(\w+)", self.node.configuration)), None)
             return next((str(value) for (value,) in self.ask(f"show {name}")), None)
 
         return postgres_limits(setting, bool(self.ask("select 1 from pg_stat_replication")))

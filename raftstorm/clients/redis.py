@@ -19,10 +19,12 @@ from redis import Connection, exceptions
 from redis.crc import key_slot
 
 from raftstorm.client import (
-    Client,
     Definite,
+    Denied,
     Forms,
     Indefinite,
+    Limit,
+    Node,
     NotLeader,
     Standalone,
     Status,
@@ -30,8 +32,9 @@ from raftstorm.client import (
     fault,
     parameter,
 )
+from raftstorm.clients.ready_made import ReadyMade
 from raftstorm.clients.redis_forms import COUNTERS, REGISTERS, SETS, Form
-from raftstorm.clients.redis_settings import expected_losses
+from raftstorm.clients.redis_settings import PORTS, expected_losses
 
 __all__ = ["Form", "Redis"]
 
@@ -49,8 +52,11 @@ _REJECTIONS: Final = (
 _REJECTION_CODES: Final = ("MISCONF ", "NOREPLICAS ", "BUSY ")
 """A server gives all of these errors before it executes a command."""
 _UNSUPPORTED: Final = re.compile(
-    r"unknown|syntax|wrong number|unsupported|not (supported|implemented|allowed)|disabled|no permissions", re.I
+    r"^unknown|unknown \w* ?(\w*command|option|argument)|syntax error|wrong number|unsupported|"
+    r"not (supported|implemented)|command .*(is not allowed|disabled)|no permissions to run|can't run this command",
+    re.I,
 )
+_REQUIREPASS: Final = re.compile(r"""(?:^|[\s='"]|--)requirepass[ \t]+(?:"([^"\n]+)"|'([^'\n]+)'|([^\s'";]+))""")
 _DRIVER: Final = """import shlex, redis  # pip install redis
 
 def connect(host, port):
@@ -71,12 +77,17 @@ class _Redirected(Definite):
         self.host, self.port, self.is_moved = error.host, error.port, isinstance(error, exceptions.MovedError)
 
 
-class Redis(Client):
+class Redis(ReadyMade):
     """Subclass it to add forms, a set-up step or promises. See `raftstorm docs redis`."""
 
     client_ports: Sequence[int] = (6379,)
     read_modes: Sequence[str] = ("linearizable", "stale")
+    protocol_ports: Sequence[int] = PORTS
     sentinel_port = 26379
+    login_advice = (
+        "pass --param password=TEXT, and for a user with an ACL also --param username=NAME and a --param prefix=TEXT "
+        "of the keys that it may use. A server without a password needs `protected-mode no`"
+    )
 
     username = parameter("")
     password = parameter("")
@@ -91,9 +102,10 @@ class Redis(Client):
 
     def connect(self) -> None:
         self._connections: dict[Address, Any] = {}
-        self._sentinel = self._find_sentinel()
+        node = self._sentinel_node = self._find_sentinel()
+        self._sentinel = None if node is None else node.client_endpoint(self.sentinel_port)
         info = self.info()
-        self._is_cluster = info.get("cluster_enabled") == "1"
+        self._is_cluster = info.get("cluster_enabled") == "1" or info.get("redis_mode") == "cluster"
         self._has_roles = "role" in info and len(self.nodes) > 1 and not self._is_cluster
 
     def close(self) -> None:
@@ -111,35 +123,102 @@ class Redis(Client):
         return connection.read_response()
 
     def info(self, *section: str, address: Address | None = None) -> dict[str, str]:
-        """Returns the fields of INFO, or none if the server lacks that command."""
+        """Returns the fields of INFO. If the server does not show those, the role is found in another way."""
+        if isinstance(text := self._ask("INFO", *section, address=address), str):
+            return dict(re.findall(r"(?m)^(\w+):(.*?)\r?$", text))
+        if hello := self._ask("HELLO", 2, address=address):  # which no ACL forbids
+            fields = dict(zip(hello[::2], hello[1::2], strict=False))
+            names = {"role": "role", "redis_version": "version", "redis_mode": "mode"}
+            return {name: fields[field] for name, field in names.items() if field in fields}
         try:
-            return dict(re.findall(r"(?m)^(\w+):(.*?)\r?$", str(self.command("INFO", *section, address=address))))
-        except exceptions.ResponseError:
-            return {}
+            if not (role := self._ask("ROLE", address=address)):
+                self._ask("DEL", self._key("absent"), address=address)
+        except exceptions.ReadOnlyError:
+            role = ["replica"]
+        return {"role": role[0]} if role else {}
+
+    def _ask(self, *words: object, address: Address | None = None) -> Any:
+        """Returns the reply, or None if the server does not run this command, at least for this user."""
+        try:
+            return self.command(*words, address=address)
+        except (exceptions.ResponseError, exceptions.ConnectionError) as error:
+            if isinstance(error, exceptions.AuthenticationError) or str(error).startswith("DENIED"):
+                raise Denied(str(error).partition(". ")[0].rstrip(".")) from error
+            # twemproxy closes the connection at a command that it does not know.
+            if type(error) is exceptions.ConnectionError and (self.node.proxy or len(self.nodes) == 1):
+                self.command("PING", address=address)
+            elif isinstance(error, (exceptions.ConnectionError, *_REJECTIONS)) or str(error).startswith("BUSY "):
+                raise
+            return None
+
+    def _password(self, *, of_sentinel: bool = False) -> str:
+        """Returns the parameter, or else the password in the compose file."""
+        if given := self.sentinel_password if of_sentinel else self.password:
+            return given
+        for node in filter(None, [self._sentinel_node] if of_sentinel else [self.node, *self.nodes.values()]):
+            if found := _REQUIREPASS.findall(node.configuration):
+                text = "".join(found[-1])
+                return self.variable(text.strip("${}")) if text.startswith("$") else text
+        name = "SENTINEL_PASSWORD" if of_sentinel else "PASSWORD"
+        return self.variable(f"REDIS_{name}", f"VALKEY_{name}")
 
     def _connection(self, address: Address) -> Any:
         if address not in self._connections:
-            login = {"username": self.username or None, "password": self.password or None}
-            if address == self._sentinel:
-                login = {"password": self.sentinel_password or None}
-            options = {"protocol": 2, "decode_responses": True, "encoding_errors": "backslashreplace"}
-            connection = self.open_connection(*address, socket_timeout=self.timeout, **login, **options)
+            password = self._password(of_sentinel=address == self._sentinel)
             try:
-                connection.connect()
+                try:
+                    self._connections[address] = self._log_in(address, password)
+                except exceptions.AuthenticationError as error:
+                    if not re.search("no password|without any password", str(error)):
+                        raise
+                    self._connections[address] = self._log_in(address, "")  # not every image reads the variable
             except exceptions.RedisError as error:
-                raise Definite(f"not-sent: {error}") from error
-            self._connections[address] = connection
+                is_denied = isinstance(error, exceptions.AuthenticationError)
+                raise (Denied if is_denied else Definite)(f"not-sent: {error}") from error
         return self._connections[address]
 
-    def _find_sentinel(self) -> Address | None:
-        """Returns this node's own Sentinel. Separate ones are shared out among the nodes."""
+    def _log_in(self, address: Address, password: str) -> Any:
+        login = {"username": None if address == self._sentinel else self.username or None, "password": password or None}
+        options = {"protocol": 2, "decode_responses": True, "encoding_errors": "backslashreplace"}
+        connection = self.open_connection(*address, socket_timeout=self.timeout, **login, **options)
+        connection.lib_name = connection.lib_version = connection.driver_info = None  # a proxy may not know SETINFO
+        connection.connect()
+        return connection
+
+    def _find_sentinel(self) -> Node | None:
+        """Returns the node of this node's own Sentinel. Separate ones are shared out among the nodes."""
         sentinels = {}
-        for name, node in self.nodes.items():
+        for name, node in () if self.node.proxy else self.nodes.items():  # a proxy finds the primary itself
             with suppress(LookupError):
-                sentinels[name] = node.client_endpoint(self.sentinel_port)
+                node.client_endpoint(self.sentinel_port)
+                sentinels[name] = node
         if self.node.name in sentinels or not sentinels:
             return sentinels.get(self.node.name)
         return [*sentinels.values()][[*self.nodes].index(self.node.name) % len(sentinels)]
+
+    def setup_cluster(self) -> None:
+        """Only checks the login. A subclass's `after_start` may be what creates it."""
+        if not hasattr(self, "after_start"):
+            self.connect()
+            with suppress(exceptions.ResponseError):  # such as a cluster's redirect
+                try:
+                    self.command("GET", self._key("joined"))
+                except exceptions.NoPermissionError as error:
+                    raise Denied(str(error)) from error
+
+    def why_not_joined(self) -> str | None:
+        info, key = self.info(), self._key("joined")
+        if info.get("master_link_status") == "down":
+            return "it has no link to its primary"
+        if self._sentinel is not None and _is_replica(info) and self._monitored_master()["num-slaves"] == "0":
+            return "Sentinel has not discovered any replica"
+        if self._is_cluster or self.node.layout.supporting_ports is not None:  # it may have another shard
+            return None
+        for node in (each for each in self.nodes.values() if each.layout.supporting_ports is None):
+            with suppress(exceptions.ReadOnlyError):
+                self.command("SET", key, 1, address=(node.host, node.port))
+                return None if self.command("GET", key) else f"it lacks a key that {node.name} has accepted"
+        return "no node accepts writes"
 
     def _leader(self) -> Address:
         """Returns the address that Sentinel names, or else this node's. Raises NotLeader if that is a replica's."""
@@ -262,7 +341,7 @@ class Redis(Client):
         pattern = re.escape(self.prefix) + r"\{.*\}"
         keys = dict.fromkeys(word for each in requests for word in each.split() if re.fullmatch(pattern, word))
         code = _DRIVER.format(self.username or None)
-        return Standalone([f"DEL {key}" for key in keys], program=code), {"PASSWORD": self.password}
+        return Standalone([f"DEL {key}" for key in keys], program=code), {"PASSWORD": self._password()}
 
     # Roles
 
@@ -270,7 +349,7 @@ class Redis(Client):
         info = self.info()
         if info.get("loading") == "1":
             return None
-        status = Status(role="follower" if _is_replica(info) else "leader")
+        status = Status(role="follower" if _is_replica(info) else "leader" if "role" in info else "ready")
         if (offset := info.get("slave_repl_offset" if _is_replica(info) else "master_repl_offset", "")).isdigit():
             # The offset of a replica without a link may be from an earlier history, so it counts as behind any other.
             position = 1 if info.get("master_link_status") == "down" else int(offset) + 2
@@ -299,16 +378,15 @@ class Redis(Client):
         info = self.info()
         return next((info[key] for key in (f"{info.get('server_name')}_version", "redis_version") if key in info), None)
 
-    def settings_warnings(self) -> Iterator[str]:
+    def settings_warnings(self) -> Iterator[Limit]:
         def setting(name: str) -> str | None:
-            with suppress(exceptions.ResponseError, IndexError):
-                return str(self.command("CONFIG", "GET", name)[1])
-            return None
+            return next(map(str, (self._ask("CONFIG", "GET", name) or ())[1:]), None)
 
-        if setting("appendonly") is None:
-            yield "The server does not show Redis's settings, so check which faults its own can survive."
-        else:
-            yield from expected_losses(setting, self.info().get("connected_slaves", "0") != "0")
+        is_replica, is_shown = _is_replica(self.info()), setting("appendonly") is not None
+        if not is_shown:
+            yield Limit("The server does not show Redis's settings, so check which faults its own can survive.")
+        limits = expected_losses(setting, is_replica or self.info().get("connected_slaves", "0") != "0")
+        yield from (limit for limit in limits if is_shown or limit.faults == ("failover",))
 
     # Faults. Not every server has these commands, so only searches use them unasked.
 

@@ -3,30 +3,32 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from typing import Final
+
+from raftstorm.checkers.limits import Limit
+
+PORTS: Final = (6379, 22121, 7617)
+"""Those of Redis, twemproxy and Predixy."""
+_DATA: Final = ("durability", "register", "set", "counter")
+_LOSES: Final = "Redis loses acknowledged writes"
 
 
-def expected_losses(setting: Callable[[str], str | None], is_replicated: bool) -> Iterator[str]:
+def expected_losses(setting: Callable[[str], str | None], is_replicated: bool) -> Iterator[Limit]:
     """`setting` returns the value of a setting, or None for its default."""
     if setting("appendonly") != "yes":
-        yield (
-            "Without `appendonly yes`, Redis loses acknowledged writes in kill, restart, power and disk faults: set "
-            'it, or leave those out of `nemesis` and set not_promised = ["durability"].'
-        )
+        text = f"Without `appendonly yes`, {_LOSES} when it is killed or loses power."
+        yield Limit(text, _DATA, ("restart", "power failure", "disk fault"))
     elif setting("appendfsync") != "always" or setting("no-appendfsync-on-rewrite") == "yes":
-        yield (
-            "Without `appendfsync always` and `no-appendfsync-on-rewrite no`, Redis loses acknowledged writes in power "
-            "and disk faults, and on a slow disk in a kill: set both, or leave those out of `nemesis`."
-        )
+        text = f"Without `appendfsync always` and `no-appendfsync-on-rewrite no`, {_LOSES} in power and disk faults."
+        yield Limit(text, _DATA, ("power failure", "disk fault"))
     if setting("appendonly") == "yes" and setting("aof-load-corrupt-tail-max-size") in (None, "0"):
-        yield (
+        text = (
             "If a power failure leaves zeros at the end of its log, Redis does not start until redis-check-aof has "
-            "repaired it: set aof-load-corrupt-tail-max-size if your version has it, or pass "
-            "--expected 'Crash freedom containing Bad file format' to a search."
+            "repaired it, unless your version has aof-load-corrupt-tail-max-size and you set it."
         )
+        option = "--expected 'Crash freedom containing Bad file format'"
+        yield Limit(text, ("no-crashes",), ("power failure", "disk fault"), "Bad file format", option)
     if setting("maxmemory") not in (None, "0") and setting("maxmemory-policy") not in (None, "noeviction"):
-        yield "This `maxmemory-policy` may evict the test's keys without any fault: set it to noeviction."
+        yield Limit("This `maxmemory-policy` may evict the test's keys without any fault: set it to noeviction.")
     if is_replicated:
-        yield (
-            "Replication is asynchronous, so a partition, kill or pause that replaces the leader can lose acknowledged "
-            'writes. To test only recovery and convergence, set not_promised = ["register", "set", "counter"].'
-        )
+        yield Limit(f"Replication is asynchronous, so {_LOSES} if the primary is replaced.", _DATA, ("failover",))

@@ -10,6 +10,7 @@ import re
 import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
+from itertools import chain
 from secrets import token_hex
 from threading import Lock
 from typing import Any, ClassVar, Final
@@ -17,8 +18,8 @@ from zlib import crc32
 
 from raftstorm.client import (
     BadInput,
-    Client,
     Definite,
+    Denied,
     Forms,
     Indefinite,
     NotLeader,
@@ -29,13 +30,16 @@ from raftstorm.client import (
     parameter,
 )
 from raftstorm.clients import sql_forms
+from raftstorm.clients.ready_made import ReadyMade
 from raftstorm.clients.sql_forms import LEVELS, SERIALIZABLE, Form, Reply, Row, Table, literal_of
+from raftstorm.clients.sql_settings import WORKLOADS
 
 LINEARIZABLE: Final = "linearizable"
 COMMIT: Final = "commit"
 MAX_PAUSE_S: Final = 0.03
-DENIAL_S: Final = 10.0
-"""A server that is being set up may deny a correct login for this long."""
+SCHEMA: Final = "raftstorm"
+MARKER: Final = "raftstorm_marker"
+"""This table is created first. It shows that the others are ours, and that a replica has joined."""
 _maintenance: Final[dict[tuple[str, int, str], Lock]] = {}
 _SEND: Final = """
 
@@ -57,8 +61,8 @@ class LockTimeout(Definite):
     """Unlike a conflict, this may be the sign of a server that is stuck."""
 
 
-class Denied(Definite):
-    """The login is wrong, or lacks a privilege."""
+class Rejected(Definite):
+    """The server has not executed a statement, for another reason than a lack of support. The connection is intact."""
 
 
 def at_level(client: SQL, form: Form) -> bool:
@@ -72,16 +76,20 @@ class _Guarantee:
         return owner.guarantees[owner().level]
 
 
-class SQL(Client):
-    workloads: Sequence[str] = ("register", "set", "counter", "append", "rw-register", "bank", "claims")
+class SQL(ReadyMade):
+    workloads: Sequence[str] = WORKLOADS
     read_modes: Sequence[str] = (LINEARIZABLE, "stale")
     isolation: Any = _Guarantee()
     startup_timeout_s = 120
+    login_advice = (
+        "pass --param user=NAME --param password=TEXT for a user who may create a schema and its tables, or "
+        "--param schema=NAME to use one that exists"
+    )
 
     level = parameter(SERIALIZABLE, choices=LEVELS)
     user = parameter("")
     password = parameter("")
-    schema = parameter("raftstorm")
+    schema = parameter(SCHEMA)
 
     tables = Forms(sql_forms.TABLES, per_key=True)
     conditions = Forms(sql_forms.CONDITIONS, when=at_level)
@@ -137,6 +145,7 @@ class SQL(Client):
     _pause_s = 0.0
     _missing: ClassVar[Mapping[str, str]] = {}
     """The tables and indexes that the server has refused to create, with its errors."""
+    _first_primary: ClassVar[str] = ""
 
     def connect(self) -> None:
         try:
@@ -149,17 +158,6 @@ class SQL(Client):
         if self._cursor is not None:
             with suppress(self.driver_error):
                 self.db.close()
-
-    def variable(self, *names: str) -> str:
-        """Returns the first of these variables that the compose file sets, also through NAME_FILE."""
-        for node in (self.node, *self.nodes.values()):
-            for name in names:
-                if value := node.environment.get(name):
-                    return value
-                if path := node.environment.get(f"{name}_FILE"):
-                    node.environment[name] = self.run_command(["cat", path], node=node).rstrip("\n")
-                    return node.environment[name]
-        return ""
 
     def query(self, statement: str, *arguments: Any, **options: Any) -> Reply:
         """Sends a statement without recording it. Its errors are classified as if it were in a transaction."""
@@ -177,7 +175,7 @@ class SQL(Client):
             self.connect()
         try:
             return self.query(statement).rows
-        except (Unsupported, Denied):
+        except (Unsupported, Denied, Rejected):
             return ()
 
     def execute(self, statement: str, *sent: Any, **options: Any) -> Reply:
@@ -215,12 +213,19 @@ class SQL(Client):
         return meaning(f"{code or 'connection'}: {message}")
 
     def start_session(self) -> None:
-        if self._cursor is None or not self._has_session:
+        if self._cursor is None:
+            self.connect()
+        if not self._has_session:
             required, *optional = self.session_statements()
-            self.query(required)
+            self._set(required)
             for statement in optional:
-                self.ask(statement)
+                with suppress(Unsupported, Denied, Rejected):
+                    self._set(statement)
             self._has_session = True
+
+    def _set(self, statement: str) -> None:
+        """Applies one of the `session_statements`."""
+        self.query(statement)
 
     @contextmanager
     def transaction(self, mode: str = LINEARIZABLE) -> Iterator[None]:
@@ -254,34 +259,43 @@ class SQL(Client):
         return statements
 
     def setup_cluster(self) -> None:
-        if not re.fullmatch(r"[a-z_][a-z0-9_]{,62}", self.schema):
+        if not re.fullmatch(r"[a-z_][a-z0-9_]{,62}", type(self)().schema):
             raise BadInput(f"The parameter schema takes a lower-case name, not {self.schema!r}.")
-        deadline_s = time.monotonic() + DENIAL_S
-        while True:
-            try:
-                return self._create_schema()
-            except Denied as error:
-                if time.monotonic() > deadline_s:
-                    raise BadInput(
-                        f"{self.node.name} denied access ({error}): pass --param user=NAME --param password=TEXT for a "
-                        f"user who may create the schema {self.schema} and its tables."
-                    ) from None
-                time.sleep(1)
-
-    def _create_schema(self) -> None:
         if self.is_replica():
             raise NotLeader("replica")
         if not self.query(f"select 1 from information_schema.schemata where schema_name = '{self.schema}'").rows:
             self.query(f"create schema {self.schema}")
         self.start_session()
+        wanted, existing = self.schema_statements(), self._existing_tables()
+        names = {*wanted, *re.findall(r"table if not exists (\w+)", " ".join(chain(*wanted.values())))}
+        if MARKER not in existing and (taken := sorted(names & existing)):
+            raise BadInput(
+                f"The schema {self.schema} has a table {taken[0]} that raftstorm did not create: pass "
+                "--param schema=NAME for another schema."
+            )
+        self._define(f"create table if not exists {MARKER} (id int primary key)")
         missing = {}
-        for name, statements in self.schema_statements().items():
+        for name, statements in wanted.items():
             try:
                 for statement in statements:
-                    self.query(statement)
+                    self._define(statement)
             except Unsupported as error:
                 missing[name] = str(error.args[0])
-        type(self)._missing = missing
+        type(self)._missing, type(self)._first_primary = missing, self.node.name
+
+    def _define(self, statement: str) -> None:
+        """Sends a statement that creates something in our schema."""
+        self.query(statement)
+
+    def _existing_tables(self) -> set[str]:
+        rows = self.query(f"select table_name from information_schema.tables where table_schema = '{self.schema}'").rows
+        return {name for (name,) in rows}
+
+    def why_not_joined(self) -> str | None:
+        # Behind a proxy, a server that is no replica may be a shard, or belong to something else.
+        is_expected = self.node.layout.supporting_ports is None or self.is_replica()
+        has_tables = not self._first_primary or MARKER in self._existing_tables()
+        return None if has_tables or not is_expected else f"it lacks the tables of {self._first_primary}"
 
     def is_replica(self) -> bool:
         raise NotImplementedError
@@ -298,9 +312,9 @@ class SQL(Client):
         schema, (use, *optional) = f"{self.schema[:50]}_reproduce", self.session_statements()
         session = [schema.join(use.rsplit(self.schema, 1))]
         for statement in optional:
-            with suppress(Unsupported, Denied):
+            with suppress(Unsupported, Denied, Rejected):
                 if statement != self.idle_timeout:  # which a person who types the statements would exceed
-                    self.query(statement)
+                    self._set(statement)
                     session.append(statement)
         setup = [self.drop_schema.format(schema), f"create schema {schema}", session[0]]
         for table, statements in self.schema_statements().items():
@@ -401,22 +415,27 @@ class SQL(Client):
         if not lock.acquire(blocking=False):
             return False
         tables = [each.name for each in self.all_tables() if each.name not in self._missing]
-        statements = (
-            each.format(table=t, column=column) for t in ["members", *tables] for each in self.maintenance[name]
-        )
         try:
             self.start_session()
-            self.ask(self.lock_timeout)
+            with suppress(Unsupported, Denied):
+                self._set(self.lock_timeout)
+            targets = map(self._qualified, ["members", *tables])
+            statements = (each.format(table=t, column=column) for t in targets for each in self.maintenance[name])
             for statement in dict.fromkeys(statements):
                 with suppress(Refused, LockTimeout):
-                    self.query(statement)
-                    done.append(statement)
+                    # MySQL's OPTIMIZE TABLE returns its errors as rows.
+                    if not any("error" in row[2:3] for row in self.query(statement).rows):
+                        done.append(statement)
         except (Definite, Unsupported):
             if not done:
                 raise
         finally:
             lock.release()
         return done or False
+
+    def _qualified(self, table: str) -> str:
+        """Returns the name of a table for a statement outside a transaction."""
+        return table
 
 
 def _decode(texts: Sequence[str]) -> Any:

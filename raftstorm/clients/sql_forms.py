@@ -91,7 +91,8 @@ class Row:
         if self.f == "append":
             text, changed = "".join([*old, f",{text}"]), f"concat({table}.val, ',{text}')"
         elif self.f == "add":
-            text, changed = str(sum(map(int, old), self.argument)), f"concat(cast({table}.val as decimal) + {text})"
+            total = f"cast({table}.val as decimal) + {text}"
+            text, changed = str(sum(map(int, old), self.argument)), f"cast({total} as char(20))"
         value = self._table.value.format(f"'{text}'")
         # The same step always sends the same statement. MySQL's upsert would mistake two keys with one id for one.
         # The order of a row's ids does not depend on its key, because a replay of its statements has another.

@@ -5,26 +5,43 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import Final
 
+from raftstorm.checkers.limits import Limit
+
 Setting = Callable[[str], str | None]
 
-_OFF: Final = ("0", "off", "false", "no")
-_ASYNCHRONOUS: Final = "If replication is asynchronous, as it is without {}, a failover may lose commits by design."
+POSTGRES_PORTS: Final = (5432, 5433, 26257, 6432, 9999)
+"""Those of PostgreSQL, YugabyteDB, CockroachDB, PgBouncer and Pgpool-II."""
+MYSQL_PORTS: Final = (3306, 4000, 6033, 4006, 6446)
+"""Those of MySQL, TiDB, ProxySQL, MaxScale and MySQL Router."""
+WORKLOADS: Final = ("register", "set", "counter", "append", "rw-register", "bank", "claims")
+OFF: Final = ("0", "off", "false", "no")
+WEAKER_LEVEL: Final = "--param level=repeatable-read"
+_DATA: Final = ("durability", *WORKLOADS)
+_POWER: Final = ("power failure", "disk fault")
 
 
-def postgres_limits(setting: Setting, is_replicated: bool) -> Iterator[str]:
-    if setting("fsync") in _OFF:
-        yield "With fsync off, a power failure may lose commits by design."
-    if setting("synchronous_commit") in _OFF:
-        yield "With synchronous_commit off, a crash may lose commits by design."
-    if is_replicated and not setting("synchronous_standby_names") and setting("synchronous_mode") in (None, *_OFF):
-        yield _ASYNCHRONOUS.format("consensus, synchronous_standby_names or Patroni's synchronous_mode")
+def _asynchronous(settings: str) -> Limit:
+    text = f"If replication is asynchronous, as it is without consensus or {settings}, a failover may lose commits."
+    return Limit(text, _DATA, ("failover",))
 
 
-def mysql_limits(setting: Setting, is_replicated: bool) -> Iterator[str]:
+def postgres_limits(setting: Setting, is_replicated: bool) -> Iterator[Limit]:
+    if setting("fsync") in OFF:
+        yield Limit("With fsync off, a power failure may lose commits.", _DATA, _POWER)
+    if setting("synchronous_commit") in OFF:
+        yield Limit("With synchronous_commit off, a crash may lose commits.", _DATA, ("restart", *_POWER))
+    if is_replicated and not setting("synchronous_standby_names") and setting("synchronous_mode") in (None, *OFF):
+        yield _asynchronous("synchronous_standby_names, which Patroni's synchronous_mode sets")
+
+
+def mysql_limits(setting: Setting, is_replicated: bool) -> Iterator[Limit]:
     if (flush := setting("innodb_flush_log_at_trx_commit")) in ("0", "2"):
-        fault = "a crash" if flush == "0" else "a power failure"
-        yield f"With innodb_flush_log_at_trx_commit={flush}, {fault} may lose commits by design."
-    if setting("wsrep_on") not in (None, *_OFF):
-        yield "Galera is not serializable across nodes: use --param level=repeatable-read."
-    elif is_replicated and not setting("group_replication_group_name"):
-        yield _ASYNCHRONOUS.format("consensus or semisynchronous replication")
+        fault, faults = ("a crash", ("restart", *_POWER)) if flush == "0" else ("a power failure", _POWER)
+        yield Limit(f"With innodb_flush_log_at_trx_commit={flush}, {fault} may lose commits.", _DATA, faults)
+    is_galera, is_group = setting("wsrep_on") not in (None, *OFF), bool(setting("group_replication_group_name"))
+    is_semisynchronous = any(setting(f"rpl_semi_sync_{name}_enabled") in ("1", "on") for name in ("master", "source"))
+    if is_galera or (is_group and setting("group_replication_single_primary_mode") in OFF):
+        text = f"{'Galera' if is_galera else 'Multi-primary Group Replication'} is not serializable across nodes."
+        yield Limit(text, ("append", "rw-register", "claims"), withdrawal=WEAKER_LEVEL)
+    elif is_replicated and not is_group and not is_semisynchronous:
+        yield _asynchronous("semisynchronous replication")

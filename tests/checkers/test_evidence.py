@@ -213,3 +213,21 @@ def test_interrupted_final_reads_say_who_answered():
         "Not done: restarting (the run ended early).",
     ]
     assert assess(op(1, "write"), steps=steps)[0].text == "Not done: final reads, restarting (the run ended early)."
+
+
+@pytest.mark.parametrize(
+    ("targets", "outcome", "expected"),
+    [
+        (["pooler"], "ok", [("bypassed-proxies", False, 1)]),
+        (["pooler", "n1"], "ok", [("bypassed-proxies", True, 1)]),
+        (["pooler"], "info", []),  # the client may have its own way to the pooler
+        (["n1"], "ok", []),
+    ],
+)
+def test_a_fault_on_a_proxy_that_no_request_passes_has_tested_nothing(targets, outcome, expected):
+    faults = [
+        [event | {"fault": target, "value": {"action": "begin", "targets": [target]}} for event in FAULT]
+        for target in targets
+    ]
+    findings = assess(*faults, op(2, "write", outcome), op(32, "read"), unused_proxies=["pooler"])
+    assert [gap for gap in gaps(findings) if gap[0] == "bypassed-proxies"] == expected

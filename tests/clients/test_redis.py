@@ -14,26 +14,33 @@ from raftstorm.clients.redis_forms import COUNTERS, REGISTERS, SETS
 from raftstorm.clients.redis_settings import expected_losses
 from raftstorm.harness import plugins
 from raftstorm.harness.plugins.forms import Call, FormChooser, select_forms
+from raftstorm.harness.plugins.node.layout import IMAGE
 from tests.end_to_end.processes import run
 from tests.main_phase import extend_main_phase
 from tests.paths import manual_page
 
 FORMS = REGISTERS | SETS | COUNTERS
 READONLY = exceptions.ReadOnlyError("replica")
+NOPERM = exceptions.NoPermissionError("this user has no permissions to run the command")
+UNKNOWN = exceptions.ResponseError("unknown command")
 
 
 class Scripted(Redis):
     """Gets the given replies in turn, and keeps the host and name of each command."""
 
-    def __init__(self, *replies, info="", nodes=1):
+    def __init__(self, *replies, info="", nodes=1, configuration="", **environment):
         self.host, self.port, self.timeout, self.sent = "a", 1, 1, []
         self.node = SimpleNamespace(name="a", resolve=lambda *address: address, client_endpoint={}.__getitem__)
-        self.nodes, self.replies = dict.fromkeys("abc"[:nodes], self.node), [info, *replies]
+        vars(self.node).update(configuration=configuration, environment=environment, layout=IMAGE, proxy=False)
+        self.nodes = dict.fromkeys("abc"[:nodes], self.node)
+        self.replies = [*(info if isinstance(info, list) else [info]), *replies]
         self._current_call = Call(FormChooser(select_forms(Redis.as_system(), ["plain"])))
         self.connect()
         self.sent.clear()
 
     def open_connection(self, host, port, **options):
+        self.login = options["password"]
+
         def read_response():
             if isinstance(reply := self.replies.pop(0), Exception):
                 raise reply
@@ -54,6 +61,7 @@ class Scripted(Redis):
         ("set", [exceptions.ResponseError("TIMEOUT not committed yet")], Indefinite),
         ("set", [exceptions.ConnectionError("closed")], Indefinite),
         ("getset", [exceptions.ResponseError("unknown command 'GETSET'")], Unsupported),
+        ("set", [exceptions.NoPermissionError("this user has no permissions to access one of the keys")], Indefinite),
         ("set-expire", ["OK", READONLY], Indefinite),
         ("set-expire", ["OK", exceptions.MovedError("7 b:1")], Indefinite),
         ("set-multi", ["OK", READONLY], NotLeader),
@@ -84,6 +92,36 @@ def test_a_read_counts_only_if_the_node_led_before_and_after_it():
     assert client.read("r0", "stale") == 4
 
 
+@pytest.mark.parametrize(
+    ("replies", "role"),
+    [
+        ([NOPERM, ["server", "redis", "role", "replica"]], "follower"),
+        ([NOPERM, ["server", "redis", "role", "master"]], "leader"),
+        ([UNKNOWN, UNKNOWN, ["slave", "b", 1]], "follower"),
+        ([NOPERM, UNKNOWN, NOPERM, READONLY], "follower"),
+        ([UNKNOWN, UNKNOWN, UNKNOWN, 0], "ready"),
+    ],
+)
+def test_without_info_the_role_is_found_in_another_way_or_unknown(replies, role):
+    status = Scripted(*replies, info=replies, nodes=2).status()
+    assert (status.role, status.applied) == (role, 0)
+
+
+@pytest.mark.parametrize(
+    ("configuration", "variables", "password"),
+    [
+        ("redis-server --requirepass s3cret --save 60", {}, "s3cret"),
+        ('requirepass old\nrequirepass "two words"\nredis-server redis.conf', {}, "two words"),
+        ('sh -c exec redis-server --requirepass "$SECRET"', {"SECRET": "expanded"}, "expanded"),
+        ("REDIS_ARGS=--requirepass stack", {}, "stack"),
+        ("", {"REDIS_PASSWORD": "variable"}, "variable"),
+        ("redis-server", {}, None),
+    ],
+)
+def test_the_password_comes_from_the_compose_file(configuration, variables, password):
+    assert Scripted(configuration=configuration, **variables).login == password
+
+
 def test_a_replica_without_a_link_is_behind_even_a_new_primary():
     replica = Scripted("role:slave\r\nmaster_link_status:down\r\nslave_repl_offset:900\r\n").status()
     assert replica.applied < Scripted("role:master\r\nmaster_repl_offset:0\r\n").status().commit
@@ -105,8 +143,8 @@ def test_forms_touch_only_their_keys_and_never_give_the_key_a_short_expiry():
     ],
 )
 def test_losses_by_design_follow_from_the_settings(settings, is_replicated, subjects):
-    for subject, text in zip(subjects, expected_losses(settings.get, is_replicated), strict=True):
-        assert subject in text
+    for subject, limit in zip(subjects, expected_losses(settings.get, is_replicated), strict=True):
+        assert subject in limit.text
 
 
 @pytest.mark.docker

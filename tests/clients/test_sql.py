@@ -1,6 +1,7 @@
 """The SQL clients against a scripted driver, and briefly against real servers."""
 
 import re
+from contextlib import nullcontext
 from types import SimpleNamespace
 
 import psycopg
@@ -9,12 +10,13 @@ import pytest
 
 import raftstorm
 from raftstorm.client import Definite, Indefinite, NotLeader, Refused, Unsupported
-from raftstorm.clients import sql
 from raftstorm.clients.mysql import MySQL
 from raftstorm.clients.postgres import Postgres
+from raftstorm.clients.sql import Rejected
 from raftstorm.harness.errors import RaftstormError
 from raftstorm.harness.plugins.forms import Call, FormChooser, families_of, select_forms
 from raftstorm.harness.plugins.workload import WorkloadOptions
+from raftstorm.harness.systems.custom import system as client_system
 from raftstorm.workloads.append import WORKLOAD as APPEND
 from tests.clients.sql_servers import MARIADB, POSTGRES, MariaDBServer, PostgresServer
 from tests.end_to_end.processes import run as run_command
@@ -24,12 +26,19 @@ needs_postgres = pytest.mark.skipif(not POSTGRES, reason="PostgreSQL is not inst
 needs_mariadb = pytest.mark.skipif(not MARIADB, reason="MariaDB is not installed")
 
 
-def scripted(dialect, on_statement):
-    """Returns a client whose driver passes each statement to a function, which may raise or return rows."""
-    client, cursor = dialect(), SimpleNamespace(rowcount=1, fetchall=lambda: cursor.description)
-    cursor.execute = lambda statement: setattr(cursor, "description", on_statement(statement))
-    client.open_connection = lambda: SimpleNamespace(cursor=lambda: cursor, close=list, server_version="9.6.0")
-    client.host, client.port = "db", 1
+def scripted(dialect, on_statement, *, pid=7, **environment):
+    """Returns a client whose driver passes each statement to a function, which may raise or return rows.
+
+    The connection is announced with the id 7, and `pid` is the id of the session that it reaches."""
+
+    def execute(statement, *arguments, **options):
+        cursor.description = [(pid,)] if "pg_backend_pid" in statement else on_statement(statement)
+        cursor.options = options
+
+    client, info = dialect(), SimpleNamespace(backend_pid=7, parameter_status={}.get)
+    cursor = SimpleNamespace(rowcount=1, fetchall=lambda: cursor.description, execute=execute)
+    client.open_connection = lambda: SimpleNamespace(cursor=lambda: cursor, close=list, server_version="9.6", info=info)
+    client.host, client.port, client.node = "db", 1, SimpleNamespace(name="db", environment=environment)
     client._current_call = Call(FormChooser(select_forms(dialect.as_system(), ["plain"])))
     return client
 
@@ -43,6 +52,7 @@ def scripted(dialect, on_statement):
         ("57P01", Definite, Indefinite),
         ("25006", NotLeader, Indefinite),
         ("42601", Unsupported, Indefinite),
+        ("42P01", Rejected, Indefinite),  # a table that is gone says nothing about a form
         (1213, Refused, Refused),
         (2013, Definite, Indefinite),
         (1180, Definite, Indefinite),
@@ -60,6 +70,81 @@ def test_an_error_is_classified_by_its_code_and_its_moment(code, before_commit, 
         with pytest.raises(expected) as raised:
             scripted(MySQL if is_mysql else Postgres, fail).write("r1", 1)
         assert type(raised.value) is expected
+
+
+def test_behind_a_pooler_every_setting_ends_with_its_transaction():
+    sent = []
+    client = scripted(Postgres, sent.append, pid=8)
+    client.sending = lambda: True
+    client.write("r1", 1)
+    client.vacuum()
+    settings = re.findall(r"(?:^|; )set (\w+)", "; ".join(sent))
+    assert set(settings) == {"local"}
+    assert "set local search_path = raftstorm" in next(each for each in sent if each.startswith("begin"))
+    assert sent[-1].startswith("vacuum (freeze, analyze) raftstorm.")
+    client.send("select 'r1'", "'r1'")
+    assert client._cursor.options == {"prepare": False}
+
+
+def test_a_fenced_node_is_no_leader_and_its_fence_is_not_overridden():
+    sent = []
+    rows = {"show transaction_read_only": [["on"]], "select pg_is_in_recovery()": [[False]]}
+    client = scripted(Postgres, lambda statement: sent.append(statement) or rows.get(statement))
+    with pytest.raises(NotLeader):
+        client.write("r1", 1)
+    assert (sent[-1], "read write" in " ".join(sent), client.status().role) == ("rollback", False, "read-only")
+
+
+@pytest.mark.parametrize("code", ["42883", "XX000", "42501"])
+def test_a_server_that_does_not_tell_its_role_is_no_leader(code):
+    def respond(statement):
+        if "pg_is_in_recovery" in statement:
+            raise psycopg.errors.lookup(code)("no")
+        return [[5]]
+
+    assert scripted(Postgres, respond).status().role == "ready"
+
+
+@pytest.mark.parametrize(("tables", "is_ours"), [([], True), (["part1"], False), (["items", "raftstorm_marker"], True)])
+def test_a_table_that_we_did_not_create_is_never_adopted(tables, is_ours):
+    def respond(statement):
+        assert is_ours or "create table" not in statement
+        return [[name] for name in tables] if "information_schema.tables" in statement else None
+
+    with nullcontext() if is_ours else pytest.raises(RaftstormError, match="table part1 that raftstorm did not"):
+        scripted(type("Own", (Postgres,), {}), respond).setup_cluster()
+
+
+def test_a_replica_has_joined_once_it_has_the_tables_and_its_group_is_online():
+    rows = {"group_replication_group_name": [["a"]], "replication_group_members": [[1]], "read_only": [[1]]}
+    dialect = type("Own", (MySQL,), {"_first_primary": "first"})
+    client = scripted(dialect, lambda statement: next((rows[each] for each in rows if each in statement), None))
+    client.node.layout = SimpleNamespace(supporting_ports=None)
+    assert "online" in client.why_not_joined()
+    del rows["replication_group_members"]
+    assert "lacks the tables" in client.why_not_joined()
+    rows["information_schema.tables"] = [["raftstorm_marker"]]
+    assert client.why_not_joined() is None
+
+
+def test_an_optimization_that_returns_an_error_as_a_row_has_not_run():
+    failed = [("raftstorm.items", "optimize", "error", "Lock wait timeout exceeded")]
+    assert scripted(MySQL, lambda statement: failed if "optimize" in statement else None).vacuum() is False
+
+
+@pytest.mark.parametrize(
+    ("variables", "login"),
+    [
+        ({"MYSQL_ROOT_PASSWORD": "r"}, ("root", b"r", "raftstorm")),
+        ({"MYSQL_ALLOW_EMPTY_PASSWORD": "yes"}, ("root", b"", "raftstorm")),
+        ({"MYSQL_RANDOM_ROOT_PASSWORD": "yes"}, ("shop", b"s", "Shop-db")),
+    ],
+)
+def test_without_the_password_of_root_the_application_s_user_and_schema_are_used(variables, login):
+    client = scripted(MySQL, list, MYSQL_USER="shop", MYSQL_PASSWORD="s", MYSQL_DATABASE="Shop-db", **variables)
+    client.timeout = 1
+    db = MySQL.open_connection(client, defer_connect=True)
+    assert (db.user, db.password, client.schema) == login
 
 
 def test_a_false_condition_rolls_back():
@@ -147,7 +232,7 @@ def test_every_form_and_fault_works_on_a_real_server(server, dialect, tmp_path):
 @needs_postgres
 @pytest.mark.parametrize(("user", "words"), [("nobody", "does not exist"), ("guest", "permission denied")])
 def test_a_wrong_login_gets_advice(user, words, tmp_path, monkeypatch):
-    monkeypatch.setattr(sql, "DENIAL_S", 0)
+    monkeypatch.setattr(client_system, "DENIAL_S", 0)
     with pytest.raises(RaftstormError, match=f"{words}.*--param user="):
         run(PostgresServer(Postgres), tmp_path, param=[f"user={user}"])
 
@@ -192,5 +277,6 @@ def test_mysql_indexes_a_changing_value_only_with_gap_locks(level, is_used):
 def test_a_password_for_mysql_is_utf_8_also_in_the_standalone_program():
     client = MySQL()
     client.host, client.port, client.timeout, client.password = "db", 1, 1, "pässword-ж"
+    client.node = SimpleNamespace(environment={})
     client.db = client.open_connection(defer_connect=True)
     assert (client.db.password, client.driver_code()[1]) == (client.password.encode(), client.password)

@@ -61,7 +61,8 @@ class ComposeBackend(DockerBackend):
         self._volumes_of_images: dict[str, list[str] | None] = {}
         self.size = len(project.nodes)
         self.has_fixed_addresses = project.subnet is not None
-        self._declared = DeclaredPorts(traits(system).client_ports, traits(system).peer_ports)
+        declared = traits(system)
+        self._declared = DeclaredPorts(declared.client_ports, declared.peer_ports, protocol=declared.protocol_ports)
         self._topology = infer_topology(project, self._declared)
         # What was guessed from the file is checked while the cluster starts (observation.py), and may be corrected.
         guessed = any(node.guessed for node in self._topology)

@@ -33,6 +33,7 @@ from raftstorm.harness.backends.compose.project import Project
 from raftstorm.harness.backends.compose.roles import find_jobs, may_be_job
 from raftstorm.harness.backends.compose.server_process import ContainerServer
 from raftstorm.harness.backends.compose.sidecars import ProcessesWithSidecars
+from raftstorm.harness.backends.compose.software import configuration
 from raftstorm.harness.backends.compose.startup import READY_TIMEOUT_S, Startup
 from raftstorm.harness.backends.compose.topology import infer_topology, possible_jobs
 from raftstorm.harness.backends.compose.volumes import COPY_TO_DISK, SYNC_AND_MARK_SEEDED, SYNC_DISK, Volumes
@@ -91,7 +92,8 @@ class ComposeCluster(DockerCluster):
         standby_probe: ClientProbe | None = None,
         block_outbound: bool = False,
     ) -> None:
-        declared = DeclaredPorts(traits.client_ports, traits.peer_ports)  # also applies to supporting services
+        # These ports also apply to supporting services.
+        declared = DeclaredPorts(traits.client_ports, traits.peer_ports, protocol=traits.protocol_ports)
         self._topology = topology or infer_topology(project, declared)
         ports = dict.fromkeys(project.services, declared) | self._topology.ports
         super().__init__(
@@ -218,6 +220,8 @@ class ComposeCluster(DockerCluster):
                 server=self._server(node),
                 client_service=client,
                 environment=dict(self._project.services[node.name].environment),
+                proxy=any(each.proxy for each in self._topology if each.name == node.name),
+                configuration=configuration(self._project.services[node.name]),
             )
             for node in self.nodes
         ]
@@ -428,7 +432,7 @@ class ComposeCluster(DockerCluster):
             yield f"clients connect to {addresses}"
         selected = {entry.port for entry in self._project.selected.values() if entry.port}
         declared = self._traits.client_ports
-        if selected and declared and selected.isdisjoint(declared):
+        if selected and declared and selected.isdisjoint(declared) and not self._traits.protocol_ports:
             yield f"warning: the port {min(selected)} in `services` overrides {declared[0]} in `client_ports`"
 
     def _address_pools(self) -> IPAMConfig | None:

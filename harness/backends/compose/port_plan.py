@@ -74,13 +74,13 @@ class PortPlan:
 
     def _candidate_ports(self, node: TopologyNode) -> list[int]:
         """Returns the ports on which the client may turn out to work, best first."""
-        if self._declared.client:
+        if self._declared.client and not (self._declared.protocol and "port" in node.guessed):
             return [node.client_ports[0] if node.client_ports else self._declared.client[0]]
         in_file = find_ports(self._project, node.name)
         exposed = self._images[node.name]["Config"].get("ExposedPorts") or ()
         from_image = sorted(int(port.removesuffix("/tcp")) for port in exposed if port.endswith("/tcp"))
         from_file = [*in_file.candidates, *in_file.listed, *in_file.configured]
-        ports = dict.fromkeys([*node.client_ports, *from_file, *from_image])
+        ports = dict.fromkeys([*node.client_ports, *from_file, *self._declared.client, *from_image])
         return [port for port in ports if port not in (*node.peer_ports, SSH_PORT)][:MAX_CANDIDATE_PORTS]
 
     def published(self, name: str) -> list[int]:
@@ -88,6 +88,8 @@ class PortPlan:
         listed = {port for service in self._project.network_group(name) for port in service.ports}
         declared = self._topology.ports.get(name, self._declared)
         ports = listed.difference(declared.peer).union(declared.client)
+        if self._declared.protocol:  # the start-up also asks the servers behind a proxy
+            ports.update(self._declared.client)
         if name in self.main:
             ports.add(self.main[name])
         if len(ports) > MAX_PUBLISHED_PORTS:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import replace
 from enum import IntEnum
 from itertools import dropwhile, takewhile
@@ -46,7 +47,7 @@ _PROGRAMS: Final = {
     Tier.INTERNAL: "pd tikv tiflash ticdc keeper:9181 sentinel:26379 configsvr shardsvr vttablet vtctld metad storaged "
     "bookie ndbd mgmd",
     Tier.PROXY: "haproxy nginx traefik envoy caddy pgpool:5432 pgbouncer:6432 pgcat:6432 proxysql:6033 maxscale:4006 "
-    "router:6446 chproxy",
+    "router:6446 mysqlrouter:6446 odyssey:6432 pgdog:6432 twemproxy:22121 nutcracker:22121 predixy:7617 chproxy",
     Tier.BACKING: "etcd:2379 zookeeper:2181 zk:2181 consul:8500 minio:9000",
     Tier.STORE: "tidb:4000 patroni:5432 spilo:5432 postgres:5432 postgresql:5432 citus:5432 timescaledb:5432 "
     "mysql:3306 mysqld:3306 mariadb:3306 galera:3306 xtradb:3306 mongo:27017 mongod:27017 mongodb:27017 redis:6379 "
@@ -79,6 +80,7 @@ _SHELL_OPTION: Final = re.compile(r"-[elx]*c[ex]*|--|-\S+=\S*")
 _INTERPRETER: Final = re.compile(r"python[\d.]*|node|bun|ruby|php|perl|dotnet")
 _EXPOSED: Final = re.compile(r"([1-9][0-9]{0,4})(/tcp)?")
 _SHELLS: Final = frozenset({"sh", "bash", "ash", "exec", "env", "tini", "dumb-init"})
+MAX_CONFIG_BYTES: Final = 1 << 20
 
 
 def words(text: str) -> list[str]:
@@ -134,6 +136,17 @@ def settings(service: Service) -> Iterator[tuple[str, str]]:
             option, value = option_awaiting_value, word
         yield option, value.strip("'\";")
         option_awaiting_value = "" if value else option
+
+
+def configuration(service: Service) -> str:
+    """Returns a service's mounted files without their comments, and then its variables and its command."""
+    parts: list[str] = []
+    for source in (Path(volume.source) for volume in service.volumes if volume.kind == "bind" and volume.source):
+        with suppress(OSError):
+            files = [path for path in sorted(source.glob("*.c*nf")) or [source] if path.is_file()]
+            texts = (path.read_text("utf-8", "replace") for path in files if path.stat().st_size < MAX_CONFIG_BYTES)
+            parts += [re.sub(r"(^|\s)#.*", "", text) for text in texts]
+    return "\n".join([*parts, *map("=".join, service.environment.items()), " ".join(arguments(service))])
 
 
 def _dockerfile(service: Service) -> str:

@@ -9,28 +9,34 @@
 In steps 2 and 3, the entries of `--services` (`project.selected`) count most, then the ports that the system under test
 has `declared`, and then the file. Given ZooKeeper and Kafka, clients connect to Kafka, which ranks higher. If the
 system declares port 2181, they connect to ZooKeeper.
+
+A ready-made client declares only the usual ports of its `protocol`. It connects where an application would: through a
+proxy if there is one, and on the port that the file gives the service.
 """
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from raftstorm.harness.backends.compose.ports import Ports, find_ports
 from raftstorm.harness.backends.compose.project import Project
 from raftstorm.harness.backends.compose.roles import needs, stem
 from raftstorm.harness.backends.compose.service_definition import Service
-from raftstorm.harness.backends.compose.software import Tier, identify, repository
+from raftstorm.harness.backends.compose.software import KNOWN, Tier, configuration, identify, repository
 from raftstorm.harness.plugins.node.layout import DeclaredPorts
 from raftstorm.harness.plugins.topology import Selector, Topology, TopologyNode
+
+_PORT_SETTING: Final = re.compile(r"(?im)(?:^|\s)(?:--|pg)?port[ =]+(\d{2,5})\b| -p (\d{2,5})\b")
 
 
 def infer_topology(project: Project, declared: DeclaredPorts) -> Topology:
     """Describes the nodes. If neither the file nor the system names a node's client port, the node gets none."""
     role_names = dict.fromkeys(project.roles[name] for name in project.nodes)
     roles = {name: _Role(project, name, declared.peer) for name in role_names}
-    serving = _serving_nodes(project, list(roles.values()), declared.client)
+    serving = _serving_nodes(project, list(roles.values()), declared.client, declared.protocol)
     nodes = [_describe_node(project, name, roles[role], declared, serving) for name, role in project.roles.items()]
     return Topology(nodes)
 
@@ -45,6 +51,7 @@ class _Role:
         self.services = [project.services[node] for node in self.nodes]
         self.software = identify(self.services[0])
         self.is_well_known = bool(self.software.name)
+        self.is_published = any(service.published for service in self.services)
         self.tier = self._corrected_tier([project.services[node] for node in project.nodes])
         """How likely the role is to serve clients: TOOL < INTERNAL < PROXY < UNKNOWN < BACKING < STORE < FRONT."""
         self.ports: dict[str, Ports] = {}
@@ -88,14 +95,18 @@ class _Serving(NamedTuple):
     is_certain: bool
 
 
-def _serving_nodes(project: Project, roles: Sequence[_Role], declared: Sequence[int]) -> _Serving:
+def _serving_nodes(
+    project: Project, roles: Sequence[_Role], declared: Sequence[int], protocol: Sequence[int]
+) -> _Serving:
     if marked_by_user := [name for name, entry in project.selected.items() if entry.clients]:
         return _Serving(marked_by_user, is_certain=True)
     if len(roles) == 1:
         return _Serving(roles[0].nodes, is_certain=True)
+    if proxies := [role for role in roles if protocol and _is_proxy_for(protocol, role, project)]:
+        return _Serving(max(proxies, key=lambda role: role.is_published).nodes, is_certain=len(proxies) == 1)
 
     # The first declared port that occurs in the file narrows the choice to the roles that have it.
-    for port in declared:
+    for port in (*declared, *protocol):
         possible_roles = [role for role in roles if role.may_listen_on(port)]
         likely_roles = [role for role in possible_roles if role.lists(port) and role.tier > Tier.INTERNAL]
         if len(possible_roles) == 1:
@@ -110,6 +121,15 @@ def _serving_nodes(project: Project, roles: Sequence[_Role], declared: Sequence[
     if declared and project.selected and unknown_roles:
         return _Serving(_nodes_of(unknown_roles), is_certain=False)
     return _choose_by_rank(project, roles, declared)
+
+
+def _is_proxy_for(protocol: Sequence[int], role: _Role, project: Project) -> bool:
+    if role.tier != Tier.PROXY or role.software.port:
+        return role.tier == Tier.PROXY and role.software.port in protocol
+    # A general proxy may serve an application or a dashboard instead.
+    others = [service for name, service in project.services.items() if name not in role.nodes]
+    is_only_entry = not any(each.published or identify(each).tier == Tier.TOOL for each in others)
+    return role.is_published and not project.application and (is_only_entry or role.software.name == "haproxy")
 
 
 def _choose_by_rank(project: Project, roles: Sequence[_Role], declared: Sequence[int]) -> _Serving:
@@ -132,10 +152,9 @@ def _rank(project: Project, role: _Role, declared: Sequence[int]) -> tuple[int, 
     """Returns the reasons to think that a role serves clients, strongest first, as a sort key."""
     has_port = bool(declared or role.best_port)
     lists_client_port = any(set(ports.listed) - ports.internal for ports in role.ports.values())
-    is_published = any(service.published for service in role.services)
     other_nodes = [project.services[name] for name in project.nodes if name not in role.nodes]
     has_no_callers = all(needs(node, project.services).isdisjoint(role.nodes) for node in other_nodes)
-    return role.tier > Tier.INTERNAL, has_port, role.tier, lists_client_port, is_published, has_no_callers
+    return role.tier > Tier.INTERNAL, has_port, role.tier, lists_client_port, role.is_published, has_no_callers
 
 
 def _is_users_api(role: _Role) -> bool:
@@ -150,12 +169,15 @@ class _ClientPort(NamedTuple):
     is_certain: bool
 
 
-def _client_port(project: Project, name: str, role: _Role, serves: bool, declared: Sequence[int]) -> _ClientPort:
+def _client_port(project: Project, name: str, role: _Role, serves: bool, declared: DeclaredPorts) -> _ClientPort:
     selected_ports = {node: entry.port for node, entry in project.selected.items() if entry.port}
     if name in selected_ports:
         return _ClientPort(selected_ports[name], is_certain=True)
 
-    requested = list(declared)
+    if declared.protocol and selected_ports.keys().isdisjoint(role.nodes):
+        return _own_port(project.services[name], role.ports[name], role, declared)
+
+    requested = list(declared.client)
     if not serves:  # the node is polled, preferably at the port that --services gives the others of its role
         requested = [selected_ports[node] for node in role.nodes if node in selected_ports] + requested
     node_ports = role.ports[name]
@@ -172,6 +194,20 @@ def _client_port(project: Project, name: str, role: _Role, serves: bool, declare
             port = ports.candidates[0]
             return _ClientPort(port, is_certain=port in (*ports.listed, ports.default) and not ports.ambiguous)
     return _ClientPort(None, is_certain=False)
+
+
+def _own_port(service: Service, ports: Ports, role: _Role, declared: DeclaredPorts) -> _ClientPort:
+    """Returns the port on which a service speaks a ready-made client's protocol."""
+    if listed := [port for port in declared.protocol if port in ports.listed]:
+        return _ClientPort(listed[0], is_certain=True)
+    if role.tier == Tier.PROXY:  # its settings also have the ports of the servers behind it
+        return _ClientPort(next(iter(ports.candidates), declared.client[0]), is_certain=False)
+    foreign = {each.port for each in KNOWN.values()}.difference(declared.protocol)  # such as a Sentinel's beside Redis
+    stated = [int(one or other) for one, other in _PORT_SETTING.findall(configuration(service))]
+    if stated := [port for port in stated if port not in foreign]:
+        return _ClientPort(stated[-1], is_certain=stated[-1] in (*ports.listed, *ports.configured, ports.default))
+    usual = next((port for port in declared.protocol if _may_listen_on(port, ports)), declared.client[0])
+    return _ClientPort(usual, is_certain=foreign.union([usual]).issuperset(ports.candidates) or bool(ports.default))
 
 
 def _counterpart(port: int, node_ports: Ports, role: _Role) -> int | None:
@@ -191,7 +227,7 @@ def _describe_node(
     project: Project, name: str, role: _Role, declared: DeclaredPorts, serving: _Serving
 ) -> TopologyNode:
     serves = name in serving.nodes
-    port, is_port_certain = _client_port(project, name, role, serves, declared.client)
+    port, is_port_certain = _client_port(project, name, role, serves, declared)
     # Even without clients of its own, the node's status is polled through the client port of its role.
     role_serves = any(node in serving.nodes for node in role.nodes)
     client_ports = [port, *declared.client] if role_serves and port else []
@@ -213,6 +249,7 @@ def _describe_node(
         sidecars=tuple(service.name for service in project.services.values() if service.network_of == name),
         calls=tuple(sorted(called_roles - {role.name})),
         stateless=project.is_stateless(name),
+        proxy=role.tier == Tier.PROXY,
     )
 
 

@@ -146,7 +146,8 @@ async def check_settings(world: World, system: Any, node: Node) -> list[Check]:
         return []
     with closing(system.connect(world, node, timeout_s=TIMEOUT_S, session="settings")) as client:
         try:
-            return [Check("settings", None, text, is_warning=True) for text in await client.call("settings_warnings")]
+            limits = await client.call("settings_warnings")
+            return [Check("settings", None, str(limit), is_warning=True) for limit in limits]
         except Exception as error:
             return [Check("settings_warnings()", False, describe_failure(error), MUST_SUCCEED)]
 

@@ -118,6 +118,10 @@ class Node:
     """When faults have ended the server since the harness last started it."""
     environment: dict[str, str] = field(default_factory=dict, compare=False, repr=False)
     """The variables that a compose file gives the server."""
+    configuration: str = field(default="", compare=False, repr=False)
+    """The text of the files that a compose file mounts for the server, followed by its variables and its command."""
+    proxy: bool = field(default=False, compare=False, repr=False)
+    """True if it is a proxy, so that another connection may lead to another server."""
 
     def seen_by(self, process: int) -> Node:
         """Returns the node as a workload's process reaches it."""

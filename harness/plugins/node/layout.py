@@ -105,6 +105,8 @@ class DeclaredPorts:
     peer: Sequence[int] = ()
     supporting: bool = False
     """True if they belong to a node whose role serves no clients."""
+    protocol: Sequence[int] = ()
+    """The usual ports of the client's protocol, if `client` is only a default."""
 
     def assign(self, layout: Layout, allocate: Callable[[], int] | None = None) -> Layout:
         """Returns the layout with a listening port assigned to every declared port.

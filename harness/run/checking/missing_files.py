@@ -62,6 +62,8 @@ class NodeMetadata(msgspec.Struct):
     name: str
     clients: bool = True
     role: str = "server"
+    proxy: bool = False
+    calls: list[str] = []
 
 
 class SimulatorViolation(msgspec.Struct, frozen=True):
@@ -114,6 +116,8 @@ class RunMetadata(msgspec.Struct):
     omitted_faults: dict[str, list[str]] = {}
     clients_moved_from: list[str] = []
     """The nodes that were guessed to serve clients, but did not."""
+    connections: list[tuple[str, str]] = []
+    """The pairs of roles of which the first was seen to connect to the second."""
     manual_faults: dict[str, dict[str, Any] | None] = {}
     """The details of faults that a user injected into real nodes, by id. None if the user named a variant."""
 
@@ -127,6 +131,8 @@ class RunMetadata(msgspec.Struct):
         if main is None or main.end is None:
             return None
         requested = listing(self.simulation and self.simulation.asked.get("workload"))
+        called = {role for _, role in self.connections}.union(*(node.calls for node in self.topology))
+        called.update(node.role for node in self.topology if node.clients)
         return RunOutline(
             main=(main.begin, main.end),
             final_reads_ns=None if reads is None else reads.begin,
@@ -139,6 +145,7 @@ class RunMetadata(msgspec.Struct):
             steps=self._steps(experiment),
             recovery=self._recovery_terms(experiment),
             roles={node.name: node.role for node in self.topology},
+            unused_proxies=[node.name for node in self.topology if node.proxy and node.role not in called],
             owners={name: plugins.load("workload", name).owns for name in experiment.workload},
             has_short_timeout=experiment.call_timeout < FINAL_CALL_TIMEOUT_S,
         )

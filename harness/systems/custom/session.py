@@ -58,6 +58,10 @@ class NotConnected(Definite):
     """The client could not connect, so the operation was not attempted."""
 
 
+class Denied(Definite):
+    """The login is wrong, or lacks a privilege. Waiting does not cure that, so a hook that raises it ends the run."""
+
+
 @dataclass
 class ClientErrors:
     """Classifies and logs the exceptions of one client class during one run."""
@@ -157,7 +161,8 @@ class ClientSession:
             self.close()
             raise (Indefinite(TIMEOUT) if connection.connected else NotConnected(NO_HELLO)) from None
         except BaseException as error:
-            if not (connection.connected and isinstance(error, Definite)):
+            needs_other_server = self._node.proxy and isinstance(error, NotLeader)
+            if needs_other_server or not (connection.connected and isinstance(error, Definite)):
                 self.close()
             raise
 

@@ -15,7 +15,7 @@ from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.system import PROBE_KEY, READY, Definite, Indefinite, NotLeader, Status
 from raftstorm.harness.systems.base_system import try_operation, unavailable
 from raftstorm.harness.systems.custom.operations import BadResult
-from raftstorm.harness.systems.custom.session import ClientErrors, ClientSession, NotConnected
+from raftstorm.harness.systems.custom.session import ClientErrors, ClientSession, Denied, NotConnected
 from raftstorm.harness.world import World
 
 PROBE_TIMEOUT_S: Final = 5.0
@@ -34,6 +34,7 @@ class StatusPoller:
         self._errors = errors
         self._probing: asyncio.Task[Status | Exception | None] | None = None
         self._failure = "timeout"
+        self.is_denied = False
         self._in_use = asyncio.Lock()
         """A client handles one call at a time."""
         world.spawn(self._close_with_the_loop(), name=f"status-client-{node.name}")
@@ -68,11 +69,14 @@ class StatusPoller:
             if has_status:
                 async with self._in_use:
                     status = self._convert(await self._session.call("status"))
+                    if self._node.proxy and status and status.role not in ("leader", READY):
+                        self._session.close()
             else:
                 await self._try_operation()
                 status = Status(id=self._node.name, role=READY)
         except (Definite, Indefinite) as error:
             self._failure = self._errors.describe(error.__cause__) if error.__cause__ else str(error)
+            self.is_denied = isinstance(error.__cause__ or error, Denied)
             if isinstance(error, NotLeader) and not self._session.is_connected:
                 return Status(id=self._node.name, role=COLD_STANDBY, detail=self._failure)
             if isinstance(error, Definite) and not has_status and not isinstance(error, NotConnected):

@@ -11,6 +11,7 @@ from copy import copy
 from dataclasses import fields
 from typing import Any, Final, Self
 
+from raftstorm.checkers.limits import Limit
 from raftstorm.harness.errors import BadInput, PluginError
 from raftstorm.harness.plugins.declarations import (
     Parameter,
@@ -29,7 +30,7 @@ from raftstorm.harness.systems.custom import operations
 from raftstorm.harness.systems.custom.membership import VARIANTS, ClientMembership, changes_members
 from raftstorm.harness.systems.custom.operations import describe_method
 from raftstorm.harness.systems.custom.program_supervisor import ProgramSupervisor
-from raftstorm.harness.systems.custom.session import ClientErrors, ClientSession, session_class
+from raftstorm.harness.systems.custom.session import ClientErrors, ClientSession, Denied, session_class
 from raftstorm.harness.systems.custom.status import PROBE_TIMEOUT_S, StatusPoller
 from raftstorm.harness.systems.request_guard import NO_HELLO
 from raftstorm.harness.world import World
@@ -40,6 +41,8 @@ CLOSE_TIMEOUT_S: Final = 1.0
 PID_POLL_INTERVAL_S: Final = 0.5
 
 RETRY_INTERVAL_S: Final = 0.25
+DENIAL_S: Final = 5.0
+"""A server that is being set up may deny a correct login for this long."""
 BROKER_OPERATIONS: Final = ("abandon", "poll", "commit_offset")
 
 
@@ -166,6 +169,31 @@ class ClientSystem(BaseSystem):
     async def status(self, world: World, node: Node, *, timeout_s: float) -> Status | None:
         return await self._poller(world, node).poll(timeout_s)
 
+    def denies_login(self, world: World, node: Node) -> bool:
+        return self._poller(world, node).is_denied
+
+    async def why_not_joined(self, world: World, node: Node, nodes: Sequence[Node]) -> str | None:
+        if not hasattr(self.client, "why_not_joined"):
+            return None
+        self.use_nodes(nodes)  # those of the first hooks did not yet say which of them serve no clients
+        with closing(self.connect(world, node, timeout_s=PROBE_TIMEOUT_S, session="joined")) as client:
+            try:
+                reason: str | None = await client.call("why_not_joined")
+            except (Definite, Indefinite) as error:
+                if isinstance(cause := error.__cause__ or error, BadInput):
+                    raise BadInput(mask(str(cause), foreign=True)) from None
+                reason = None if isinstance(cause, Denied) else str(error)  # only a proxy may have access
+        return reason and mask(reason, foreign=True)
+
+    async def limits(self, world: World, node: Node) -> list[Limit]:
+        """Returns what the client's `settings_warnings` says. `doctor` reports its errors."""
+        if hasattr(self.client, "settings_warnings"):
+            session = self.connect(world, node, timeout_s=PROBE_TIMEOUT_S, session="settings")
+            with suppress(Definite, Indefinite), closing(session):
+                found = await session.call("settings_warnings")
+                return [each if isinstance(each, Limit) else Limit(str(each)) for each in found]
+        return []
+
     async def _group_of(self, world: World, node: Node, key: str, *, timeout_s: float) -> str | None:
         return await self._poller(world, node).locate(key, timeout_s)
 
@@ -226,6 +254,7 @@ async def run_hook(errors: ClientErrors, hook: str, nodes: Sequence[Node], timeo
     if not hasattr(errors.client, hook):
         return
     index, problem = 0, f"{describe_method(getattr(errors.client, hook))} did not return"
+    denied_at_s = None
     with suppress(TimeoutError):
         async with asyncio.timeout(timeout_s):
             while True:
@@ -237,6 +266,12 @@ async def run_hook(errors: ClientErrors, hook: str, nodes: Sequence[Node], timeo
                 except (Definite, Indefinite) as error:
                     if isinstance(error.__cause__, BadInput):
                         raise BadInput(mask(str(error.__cause__), foreign=True)) from None
+                    if isinstance(cause := error.__cause__ or error, Denied):
+                        denied_at_s = denied_at_s or time.monotonic()
+                        if time.monotonic() - denied_at_s >= DENIAL_S:
+                            advice = getattr(errors.client, "login_advice", "check the login")
+                            text = f"{node.name}:{node.layout.client_port} denied access ({cause}): {advice}."
+                            raise BadInput(mask(text, foreign=True)) from None
                     problem = (
                         "connect() timed out" if str(error) == NO_HELLO else errors.describe(error.__cause__ or error)
                     )
@@ -244,4 +279,7 @@ async def run_hook(errors: ClientErrors, hook: str, nodes: Sequence[Node], timeo
                 except Exception as error:
                     raise PluginError(f"The hook {hook}() failed on {node.name}: {errors.describe(error)}.") from error
                 await asyncio.sleep(RETRY_INTERVAL_S)
-    raise PluginError(f"The hook {hook}() did not succeed on {node.name} within {timeout_s:g} s: {problem}.")
+    raise PluginError(
+        f"The hook {hook}() did not succeed on {node.name} within {timeout_s:g} s: {problem}. "
+        f"The client used port {node.layout.client_port}. If the servers are only slow, raise startup_timeout_s."
+    )

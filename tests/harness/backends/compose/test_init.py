@@ -9,7 +9,10 @@ from runpy import run_path
 import pytest
 
 from raftstorm.harness.backends.compose.cli import compose_command, discover_overrides, resolve
+from raftstorm.harness.backends.compose.project import parse_project
+from raftstorm.harness.backends.compose.topology import infer_topology
 from raftstorm.harness.errors import BadInput
+from raftstorm.harness.plugins.node.layout import DeclaredPorts
 from tests.command import command
 from tests.harness.backends.compose.test_application import CASES, DB, service
 from tests.harness.backends.compose.test_topology import BALANCED, KAFKA, OWN_PORTS, TIERS, load, series, summary
@@ -125,4 +128,6 @@ class TestDiscovery:
 def test_a_database_gets_a_subclass_without_the_forms_that_are_known_to_fail(init, image, base, port):
     init({"db": {"image": image}})
     *_, client = run_path("system.py").values()
-    assert (client.__base__.__name__, client.client_ports, len(client.excluded_forms)) == (base, (port,), 1)
+    declared = DeclaredPorts(client.client_ports, protocol=client.protocol_ports)
+    [node] = infer_topology(parse_project("c.yml", {"name": "app", "services": {"db": {"image": image}}}, []), declared)
+    assert (client.__base__.__name__, node.client_ports[0], len(client.excluded_forms)) == (base, port, 1)

@@ -6,6 +6,9 @@ from typing import Any
 
 import pytest
 
+from raftstorm.clients.mysql import MySQL
+from raftstorm.clients.postgres import Postgres
+from raftstorm.clients.redis import Redis
 from raftstorm.harness.backends.compose.ports import find_ports
 from raftstorm.harness.backends.compose.project import Project, parse_project
 from raftstorm.harness.backends.compose.topology import infer_topology, pin_selection
@@ -245,3 +248,38 @@ FORWARDING = {"depends_on": ["central"], "ports": ["1883:1883"]}
 def test_two_brokers_of_which_one_forwards_to_the_other_are_no_replicas(services, selection, roles):
     project = load({name: {"image": "eclipse-mosquitto", **keys} for name, keys in services.items()}, selection)
     assert len(set(project.roles.values())) == roles
+
+
+PG = {"db": {"image": "postgres"}}
+PUBLISHED_PG = {"db": {"image": "postgres", "ports": ["5432:5432"]}}
+API = {"api": {"build": {"context": "."}, "ports": ["80:80"], "depends_on": ["db"]}}
+
+
+@pytest.mark.parametrize(
+    ("client", "services", "expected"),
+    [
+        (Postgres, PUBLISHED_PG | {"pool": {"image": "edoburu/pgbouncer", "ports": ["6432:5432"]}}, "pool:5432"),
+        (Postgres, PG | API | {"pgbouncer": {"image": "x", "depends_on": ["db"]}}, "pgbouncer:6432?"),
+        (Postgres, PG | {"lb": {"image": "haproxy", "ports": ["5000:5000", "7000:7000"]}}, "lb:5000?"),
+        (Postgres, PG | API | {"lb": {"image": "haproxy", "ports": ["81:81"], "depends_on": ["api"]}}, "db:5432"),
+        (Postgres, PG | {"lb": {"image": "nginx", "ports": ["80:80"]}, "ui": {"image": "dpage/pgadmin4"}}, "db:5432"),
+        (Postgres, {"db": {"image": "postgres", "command": "postgres -c port=5555", "expose": [5555]}}, "db:5555"),
+        (Postgres, {"db": {"image": "postgres", "environment": {"PGPORT": "5555"}}}, "db:5555?"),
+        (Postgres, {"db": {"image": "patroni", "ports": ["8008:8008"]}}, "db:5432"),
+        (Postgres, {"db": {"image": "x", "ports": ["8080:8080", "26257:26257"]}}, "db:26257"),
+        (Postgres, {"db": {"image": "x", "ports": ["5555:5555"]}}, "db:5432?"),
+        (type("Own", (Postgres,), {"client_ports": (5432,)}), {"db": {"image": "x", "expose": [26257]}}, "db:5432"),
+        (
+            MySQL,
+            {"db": {"image": "mysql"}, "proxysql": {"image": "x", "ports": ["6032:6032", "6033:6033"]}},
+            "proxysql:6033",
+        ),
+        (Redis, PG | {"pgbouncer": {"image": "x"}, "cache": {"image": "redis"}}, "cache:6379"),
+        (Redis, {"r": {"image": "x", "command": "redis-server --port 7000"}}, "r:7000"),
+        (Redis, {"r": {"image": "x", "environment": {"SENTINEL": "\nport 26379"}, "expose": [26379]}}, "r:6379"),
+    ],
+)
+def test_a_ready_made_client_connects_where_an_application_would(client, services, expected):
+    nodes = infer_topology(load(services), DeclaredPorts(client.client_ports, protocol=client.protocol_ports))
+    [node] = [node for node in nodes if node.clients]
+    assert f"{node.name}:{node.client_ports[0]}{'?' * ('port' in node.guessed)}" == expected

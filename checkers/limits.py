@@ -1,0 +1,29 @@
+"""A limit is something that a server's settings give up by design, such as durability without a log."""
+
+from __future__ import annotations
+
+import msgspec
+
+from raftstorm.checkers.promises import withdrawal_line
+
+
+class Limit(msgspec.Struct, frozen=True):
+    """A promise that the servers' settings cannot keep. run.json stores these under `limits`."""
+
+    text: str
+    promises: tuple[str, ...] = ()
+    """The promises that it concerns. Without any, it is only a warning."""
+    faults: tuple[str, ...] = ()
+    """The classes of fault that break them: "restart", "power failure", "disk fault" or "failover". Without any, they
+    break even in a run without faults."""
+    containing: str = ""
+    """If it is set, the limit explains only the anomalies that have this text."""
+    withdrawal: str = ""
+    """The option with which a test accepts the limit. By default, that is `--not-promised` with the promises."""
+
+    @property
+    def option(self) -> str:
+        return self.withdrawal or withdrawal_line(",".join(self.promises), has_class=False)
+
+    def __str__(self) -> str:
+        return f"{self.text} To accept that, pass {self.option}" if self.promises else self.text
