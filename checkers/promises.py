@@ -140,6 +140,8 @@ class PromiseRecord(msgspec.Struct):
     """True if evidence is missing that the run was meant to gather."""
     advice: str = ""
     """For a failure of liveness, the lines that change the limit and withdraw the promise."""
+    withdrawal: str = ""
+    """The second half of that advice, which is all that applies if the system keeps reporting an error."""
     witness: Witness | None = None
     """Set if it held. Release 0.11 recorded none."""
 

@@ -100,7 +100,7 @@ class PromiseAssessment(CheckedRun):
             return replace(record, outcome=Outcome.NOT_PROMISED, reason=reason)
         record.limit_s, record.limit_source = self._limit(name)
         if name in self._anomalies:
-            return replace(record, outcome=Outcome.VIOLATED, advice=self._advice(record))
+            return self._with_advice(replace(record, outcome=Outcome.VIOLATED))
         if doubts := self._doubts(name, own):
             return replace(record, reason=doubts[0], inconclusive=True)
         if name in _OF_REAL_NODES and (self.run.recovery is None or self.run.final_reads_ns is None):
@@ -144,16 +144,16 @@ class PromiseAssessment(CheckedRun):
             return terms.work_limit_s or next(of_replicas, None), CATALOGUE[name].limit
         return (terms.limit_s, terms.limit_source) if name in _OF_REAL_NODES and self.run.recovery else (None, "")
 
-    def _advice(self, record: PromiseRecord) -> str:
+    def _with_advice(self, record: PromiseRecord) -> PromiseRecord:
         """Wrong final values may well be a loss of data, which no longer limit and no withdrawal should cover."""
         promise = CATALOGUE.get(record.name)
         if promise is None or not promise.limit or self.run.simulated:
-            return ""
+            return record
         anomalies = self._anomalies[record.name]
         if record.name == promises.CONVERGENCE and all(each.kind != "diverged" for each in anomalies):
-            return ""
+            return record
         if record.limit_s is None:
-            return "To allow that, change or remove --min-availability and --max-outage."
+            return replace(record, advice="To allow that, change or remove --min-availability and --max-outage.")
         lengths_s = [(each.details.get("until", 0) - each.details.get("time", 0)) / 1e9 for each in anomalies]
         seconds, has_class = 2 * ceil(max(record.limit_s, *lengths_s)), self._terms.has_class
         option = "--failover-timeout" if record.name == promises.FAILOVER else "--max-recovery"
@@ -161,7 +161,8 @@ class PromiseAssessment(CheckedRun):
         change = f"{option} {seconds}" if uses_option else f"{promise.limit} = {seconds}"
         nodes = sorted(set(filter(None, map(_node_of, anomalies)))) if promise.is_per_node else []
         line = promises.withdrawal_line(record.name, nodes, has_class=has_class)
-        return f"If the system is only slow, set {change}. If this is by design, set {line}."
+        withdrawal = f"If this is by design, set {line}."
+        return replace(record, advice=f"If the system is only slow, set {change}. {withdrawal}", withdrawal=withdrawal)
 
     @staticmethod
     def _unknown(results: Sequence[Result]) -> list[str]:

@@ -88,9 +88,11 @@ def _incompatible(lists: Lists) -> list[AnomalyCount]:
 
 
 def _describe_divergence(lists: Lists, read: int) -> Example:
-    longest = int(lists.longest[lists.key[read]])
-    txns = list(dict.fromkeys([lists.txn[read], lists.txn[longest]]))  # one transaction may have made both reads
-    first, second = (fmt.read_around(lists.shown(each), int(lists.common[read])) for each in (read, longest))
+    """The longest read is often a final one, so this takes the first read that already shows its order."""
+    rivals = np.flatnonzero((lists.key == lists.key[read]) & lists.agrees & (lists.length > lists.common[read]))
+    rival = int(rivals[0] if len(rivals) else lists.longest[lists.key[read]])
+    txns = list(dict.fromkeys([lists.txn[read], lists.txn[rival]]))  # one transaction may have made both reads
+    first, second = (fmt.read_around(lists.shown(each), int(lists.common[read])) for each in (read, rival))
     key = _key_text(lists, read)
     text = f"T1 read {key} as {first}, and T{len(txns)} as {second}: neither is a prefix of the other"
     return Example(text, txns, _raw_key(lists, read))

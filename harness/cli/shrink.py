@@ -28,7 +28,7 @@ from raftstorm.harness.exploring.real_search.trials import open_trials
 from raftstorm.harness.exploring.real_search.worker import RealTrial
 from raftstorm.harness.exploring.real_shrink.candidate import Schedule
 from raftstorm.harness.exploring.real_shrink.recording import main_failure, read_recording
-from raftstorm.harness.exploring.real_shrink.search import STRICT_ONLY, RealShrinker, Shrunk
+from raftstorm.harness.exploring.real_shrink.search import STRICT_ONLY, UNCONFIRMED, RealShrinker, Shrunk
 from raftstorm.harness.exploring.real_shrink.settings import settings_of
 from raftstorm.harness.exploring.real_shrink.trials import Target, copy_as_run
 from raftstorm.harness.exploring.scenario import Scenario
@@ -313,6 +313,10 @@ def _real_summary(
         yield f"     also fails without {', '.join(removed)}"
     if shrunk.needed_forms:
         yield f"     needs {describe_forms(shrunk.needed_forms)}: it did not fail without"
+    if shrunk.unconfirmed:
+        yield f"     {UNCONFIRMED}"
+    elif script.faults and not shrunk.standalone:
+        yield "     needs a fault: it did not fail without"
     if shrunk.needs_strict_power:
         yield f"     {STRICT_ONLY}"
     if shrinker.why_no_script:
@@ -356,6 +360,7 @@ def _real_json(
         "before": size(before),
         "after": size(shrunk.schedule),
         "rate": shrunk.rate._asdict(),
+        "unconfirmed": shrunk.unconfirmed,
         "needed_forms": shrunk.needed_forms,
         "anomalies": verdict["anomalies"],
         "failures": verdict["failures"],

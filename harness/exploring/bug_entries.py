@@ -24,7 +24,7 @@ from msgspec.structs import replace
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.harness.execution.replay.planning import SCHEDULE
 from raftstorm.harness.exploring.bugs import CARRIED_OVER, Bug, Occurrence, Reduction, list_bugs
-from raftstorm.harness.exploring.real_shrink.search import STRICT_ONLY
+from raftstorm.harness.exploring.real_shrink.search import STRICT_ONLY, UNCONFIRMED
 from raftstorm.harness.exploring.real_shrink.trials import Rate, Target
 from raftstorm.harness.exploring.search_store import SearchStore
 from raftstorm.harness.exploring.trial import Outcome
@@ -80,6 +80,8 @@ class BugEntry(msgspec.Struct, frozen=True, kw_only=True):
     """An entry with the same harm and no fault. The faults that are related to this one may then be innocent."""
     used_forms: tuple[str, ...] = ()
     """The client's forms that its operations used, unless it has also failed with plain ones alone."""
+    preceded_all_faults: bool = False
+    """True if a run has shown it before any fault, which establishes its class without a reduction."""
     error: str = ""
     """Says which part of the entry is missing because of an error in raftstorm."""
 
@@ -93,7 +95,8 @@ class BugEntry(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def group(self) -> FailureGroup:
-        return FailureGroup(self.evidence)
+        is_established = not self.schedule.unconfirmed if self.schedule else self.preceded_all_faults
+        return FailureGroup(self.evidence).with_suspected_trigger(not is_established)
 
     @property
     def also_as(self) -> str:
@@ -111,6 +114,8 @@ class BugEntry(msgspec.Struct, frozen=True, kw_only=True):
         if self.schedule is None:
             return "not established"
         recipe = plain(self.schedule.recipe, MAX_RECIPE_CHARACTERS)
+        if self.schedule.unconfirmed:
+            return f"{recipe} ({UNCONFIRMED})"
         return f"{recipe} ({STRICT_ONLY})" if self.schedule.needs_strict_power else recipe
 
     @property
@@ -129,11 +134,13 @@ class BugEntry(msgspec.Struct, frozen=True, kw_only=True):
         return "; ".join(parts)
 
     @property
-    def cause(self) -> str:
-        """The cause, or an empty string if it only repeats the failure's text."""
+    def explanation(self) -> dict[str, str]:
+        """Its cause and its context, by their labels."""
+        explanation = self.evidence[0].explanation
         if self.obscured_by:
-            return f"This may be failure {self.obscured_by} again, which needs no fault. Fix that one first"
-        return "" if self.group.cause == self.group.text else self.group.cause
+            again = f"This may be failure {self.obscured_by} again, which came without a fault"
+            explanation["Context"] = f"{again}. Fix that one first"
+        return explanation
 
     @property
     def expected_flags(self) -> str:
@@ -170,11 +177,12 @@ class BugEntry(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def name(self) -> str:
-        """Names the entry below its heading, which has the class, and says how often the search has seen it."""
+        """Names the entry below its heading, and says how often the search has seen it."""
         failure = replace(self.group.primary, trigger="")
         title = FailureGroup((replace(self.evidence[0], failure=failure),)).title
         used = f"used {describe_forms(self.used_forms)}" if self.used_forms and not failure.forms else ""
-        remarks = "; ".join(filter(None, (failure.workload, used, self.also_as)))
+        guess = triggers.describe_guess(self.group.primary.trigger) if self.group.evidence[0].suspected else ""
+        remarks = "; ".join(filter(None, (failure.workload, guess, used, self.also_as)))
         runs = f"in {len(self.seeds)} of {plural(self.search_runs, 'run')}" + (self.status and f", {self.status}")
         return f"{self.number}. {title} ({remarks}), {runs}" if remarks else f"{self.number}. {title}, {runs}"
 
@@ -184,8 +192,7 @@ class BugEntry(msgspec.Struct, frozen=True, kw_only=True):
         yield self.name if is_crash or not self.group.brief else f"{self.name}: {self.group.brief}"
         if self.error:
             yield f"   {self.error}"
-        if self.cause:
-            yield f"   cause: {self.cause}"
+        yield from (f"   {label.lower()}: {text}" for label, text in self.explanation.items())
         if self.schedule:
             yield f"   trigger: {self.trigger}. It {Rate(self.schedule.failed, self.schedule.runs)}"
         if command := self.command(store):
@@ -211,7 +218,9 @@ class BugEntry(msgspec.Struct, frozen=True, kw_only=True):
             "needed_forms": list(self.group.primary.forms),
             "rate": {"failed": self.schedule.failed, "runs": self.schedule.runs} if self.schedule else None,
             "seeds": self.seeds,
-            "cause": self.cause or None,
+            "cause": ". ".join(self.explanation.values()) or None,
+            "established_cause": self.explanation.get("Cause"),
+            "class_is_established": bool(self.group.primary.trigger) and not self.group.evidence[0].suspected,
             "possibly_same_as": self.possibly_same_as,
             "patterns": self.patterns,
             "also_covers": self.also_covers,
@@ -365,6 +374,7 @@ def _bare_entry(number: int, bug: Bug, store: SearchStore, runs: int) -> BugEntr
         seeds=[outcome.seed for outcome in bug.outcomes],
         search_runs=runs,
         schedule=bug.schedule,
+        preceded_all_faults=any(each.preceded_all_faults for each in occurrences),
         found_in=next((name for name in run_names if store.kept_run(name)), ""),
         reduced_run=bug.reductions[0].run if bug.reductions else "",
     )

@@ -34,9 +34,17 @@ from raftstorm.checkers.traces.polled_invariants import NAME as RAFT_POLLS
 from raftstorm.harness.exploring.trial import Outcome, groups_of
 from raftstorm.results.analysis import triggers
 from raftstorm.results.analysis.failure_signature import DELETED_VALUE as DELETED_VALUE
-from raftstorm.results.analysis.failure_signature import LOST, Failure, FailureGroup, ObservedFailure, severity
+from raftstorm.results.analysis.failure_signature import (
+    KINDS_BY_HARM,
+    LOST,
+    Failure,
+    FailureGroup,
+    Harm,
+    ObservedFailure,
+    harm_of,
+    severity,
+)
 from raftstorm.results.nightly.journal_entry import ShortSchedule
-from raftstorm.results.views.headings import HeadingKey, heading_key
 
 CARRIED_OVER: Final = -1
 """The `source` of a reduction that was taken over from an earlier night's search."""
@@ -55,6 +63,18 @@ class EpisodeOfRun(NamedTuple):
     run: int
     episode: int | None
     trigger: str
+
+
+class Area(NamedTuple):
+    """Failures that may well be one bug. Areas take turns in being reduced."""
+
+    trigger: str
+    harm: Harm
+    site: str
+
+    @classmethod
+    def of(cls, failure: Failure, trigger: str) -> Area:
+        return cls(trigger, Harm.CRASH if harm_of(failure) is Harm.CANNOT_RESTART else harm_of(failure), failure.site)
 
 
 class Occurrence(NamedTuple):
@@ -97,13 +117,19 @@ class Occurrence(NamedTuple):
         return bool(self.forms) and self.key.trigger == triggers.NO_FAULT
 
     @property
+    def preceded_all_faults(self) -> bool:
+        """A loss also has the class NO_FAULT if the last fault ended long before its write, which is only a guess."""
+        is_loss = self.failure.kind in KINDS_BY_HARM[LOST]
+        return self.key.trigger == triggers.NO_FAULT and not (is_loss and self.outcome.faults)
+
+    @property
     def origin(self) -> EpisodeOfRun:
         """The episode that most likely caused it. Failures with the same origin share one reduction."""
         return EpisodeOfRun(self.outcome.number, self.primary.episode, self.key.trigger)
 
     @property
-    def heading(self) -> HeadingKey:
-        return heading_key(self.failure, self.key.trigger)
+    def area(self) -> Area:
+        return Area.of(self.failure, self.key.trigger)
 
     @property
     def suspect(self) -> Mapping[str, int]:
@@ -264,20 +290,20 @@ def _key_with_forms(occurrence: Occurrence, reduction: Reduction) -> Key | None:
 
 
 def rank(failure: Failure, schedule: ShortSchedule | None) -> tuple[object, ...]:
-    """Returns a sort key that puts the bugs with a schedule before the others, and then the worst first."""
+    """Returns a sort key that puts the reduced bugs first, then the explained ones, and of each the worst first."""
     # A bug is exotic, and so less severe, if it needs a fault that seldom happens in production.
     is_exotic = bool(schedule and (schedule.needs_strict_power or schedule.needs_silent_drop))
-    return schedule is None, severity(failure, failure.trigger, is_exotic=is_exotic)
+    return schedule is None, not (schedule or failure.rule), severity(failure, failure.trigger, is_exotic=is_exotic)
 
 
-def reductions_under(heading: HeadingKey, reductions: Sequence[Reduction]) -> int:
-    """Counts the reductions that were for a heading of the list, or that have given it a schedule."""
+def reductions_in(area: Area, reductions: Sequence[Reduction]) -> int:
+    """Counts the reductions that were for an area, or that have given it a schedule."""
     count = 0
     for reduction in reductions:
-        headings = [heading_key(reduction.failure, reduction.trigger)]
+        areas = [Area.of(reduction.failure, reduction.trigger)]
         if schedule := reduction.schedule:
-            headings.append(heading_key(schedule.failure, schedule.trigger))
-        count += heading in headings
+            areas.append(Area.of(schedule.failure, schedule.trigger))
+        count += area in areas
     return count
 
 
@@ -306,13 +332,13 @@ def waiting_for_reduction(outcomes: Sequence[Outcome], reductions: Sequence[Redu
 
 
 def _urgency(occurrence: Occurrence, reductions: Sequence[Reduction]) -> tuple[object, ...]:
-    """Headings take turns, each with its clearest example in the whole search.
+    """Areas take turns, each with its clearest example in the whole search.
 
     A vague anomaly or an unknown class goes last, because it mostly turns out to be one of the others."""
     sighting, is_unknown = occurrence.sighting, occurrence.key.trigger == triggers.UNKNOWN
     was_tried = any(reduction.failure.symptom == occurrence.failure.symptom for reduction in reductions)
     was_tried |= any(each.schedule and each.schedule.target.recurs_as(sighting) for each in reductions)
-    turn = reductions_under(occurrence.heading, reductions)
+    turn = reductions_in(occurrence.area, reductions)
     has_known_forms = any(each.kept_forms and {*each.kept_forms} <= {*occurrence.forms} for each in reductions)
     obscurity = sighting.is_vague, is_unknown, was_tried, sighting.obscurity, not occurrence.listed.has_one_suspect
     return has_known_forms, turn, not occurrence.may_fail_any_run, obscurity

@@ -95,6 +95,8 @@ class Finding(msgspec.Struct, frozen=True, omit_defaults=True):
     hides_others: bool = msgspec.field(default=False, name="spoils")
     """True if it kept the run from showing other failures."""
     has_leader: bool | None = None
+    lost: bool = False
+    errors: tuple[str, ...] | None = None
     forms: tuple[tuple[tuple[str, ...], tuple[str, ...]], ...] = ()
     """If the client has forms: the different pairs of an anomaly's circumstances and the forms that it used."""
 
@@ -112,6 +114,7 @@ class Finding(msgspec.Struct, frozen=True, omit_defaults=True):
                     classes=classes_in(after),
                     has_leader=self.has_leader,
                     forms=forms,
+                    errors=self.errors,
                     names_forms=bool(self.forms),
                     episode=suspect.episode if suspect else None if self.suspects else self.episode,
                     has_one_suspect=bool(suspect and suspect.is_alone),
@@ -125,7 +128,7 @@ class Finding(msgspec.Struct, frozen=True, omit_defaults=True):
     def failure(self) -> Failure:
         anomaly = StoredAnomaly(self.kind, self.text, self.checker, expected=self.expected)
         signature = failure("", anomaly, self.rule)  # the failures of a search name no system
-        return msgspec.structs.replace(signature, site=self.site, cannot_restart=self.cannot_restart)
+        return msgspec.structs.replace(signature, site=self.site, cannot_restart=self.cannot_restart, lost=self.lost)
 
 
 class _Count(NamedTuple):
@@ -313,6 +316,8 @@ def _finding_of(observed: ObservedFailure) -> Finding:
         site=signature.site,
         cannot_restart=signature.cannot_restart,
         returned=observed.returned,
+        lost=signature.lost,
+        errors=observed.errors,
     )
 
 

@@ -229,7 +229,7 @@ def stored_entry(
 
 def _with_recorded_version(run: PlannedRun, metadata: Mapping[str, Any]) -> PlannedRun:
     """Adds the version that the run has recorded. The recorded commit is ignored, since a worker runs from a copy."""
-    recorded = {name: mapping(metadata.get("tested")).get(name) for name in ("version", "digest", "built")}
+    recorded = {name: mapping(metadata.get("tested")).get(name) for name in ("version", "digest", "built", "mounted")}
     return replace(run, tested=msgspec.structs.replace(run.tested, **recorded))
 
 

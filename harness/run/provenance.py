@@ -36,11 +36,14 @@ _DETACHED: Final = "(detached)"
 def describe_run(plan: Plan, name: str) -> dict[str, Any]:
     """Returns the members of run.json that real and simulated runs share."""
     backend = plan.backend
+    digests = {} if backend.simulated else digests_of(plan)
+    tested = identify_system(plan.experiment, plan.system, backend.inputs())
+    tested = msgspec.structs.replace(tested, mounted=digests.pop("mounted", None))
     return {
         "created": f"{datetime.now(UTC):%Y-%m-%dT%H:%M:%SZ}",
         "name": name,
         "version": version("raftstorm"),
-        "tested": msgspec.to_builtins(identify_system(plan.experiment, plan.system, backend.inputs())),
+        "tested": msgspec.to_builtins(tested),
         "seed": plan.experiment.seed,
         "command": shlex.join(["raftstorm", *sys.argv[1:]]),
         "options": plan.experiment.stored_options(),
@@ -48,7 +51,7 @@ def describe_run(plan: Plan, name: str) -> dict[str, Any]:
         "backend": msgspec.to_builtins(RecordedBackend(backend.name, backend.simulated, backend.shares_clock)),
         "topology": msgspec.to_builtins(list(plan.topology)),
         "python": platform.python_version(),
-        **({} if backend.simulated else {FINGERPRINT: digests_of(plan)}),
+        **({} if backend.simulated else {FINGERPRINT: digests}),
     }
 
 

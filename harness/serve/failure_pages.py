@@ -201,7 +201,7 @@ def _searched_bugs(store: RunStore, report: Callable[[str], object]) -> list[Sea
 def failure_page(request: Request) -> Response:
     store: RunStore = request.app.state.store
     fields: dict[str, Any] = {name: request.query_params.get(name, "") for name in Failure.__struct_fields__}
-    fields["cannot_restart"] = fields["cannot_restart"] == "True"
+    fields |= {name: fields[name] == "True" for name in ("cannot_restart", "lost")}
     fields["forms"] = tuple(request.query_params.getlist("forms"))
     failure = Failure(**fields)
 

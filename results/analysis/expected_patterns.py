@@ -103,7 +103,9 @@ def is_named(failure: Failure, name: str) -> bool:
     if name.strip() in INVARIANTS:  # an id must match exactly, or same-state would match same-log-same-state
         return name.strip() == rule
     signature = _words(" ".join((failure.system, failure.workload, failure.checker, failure.kind, rule)))
-    own_title = _words(kind_title(failure.kind) if failure.rule else failure_title(replace(failure, trigger="")))
+    own_title = _words(
+        kind_title(failure.kind) if failure.rule else failure_title(replace(failure, trigger="", lost=False))
+    )
     if own_title <= words:
         signature |= own_title
     if title and title <= words:

@@ -46,6 +46,7 @@ from raftstorm.results.analysis.triggers import (
     RARITY,
     UNKNOWN,
     describe,
+    describe_guess,
 )
 from raftstorm.results.storage.claims import Claim
 from raftstorm.results.storage.stored_verdict import (
@@ -113,13 +114,15 @@ class Failure(msgspec.Struct, frozen=True, order=True):
     """The class of fault that it needs (triggers.py). Only the bugs of a search have one."""
     forms: tuple[str, ...] = ()
     """The client's forms without which it did not recur. Only a reduced bug has any."""
+    lost: bool = False
+    """True for a stale read whose write never came back. It counts as a lost write, but keeps its id."""
 
     def __post_init__(self) -> None:
         msgspec.structs.force_setattr(self, "id", self.rule or ":".join(filter(None, (self.workload, self.kind))))
 
     def is_listed_with(self, other: Failure) -> bool:
         """Returns True if both violate one invariant or are one kind of anomaly, and no known detail differs."""
-        report_of = attrgetter("system", "workload", "checker", "kind")
+        report_of = attrgetter("system", "workload", "checker", "shown_kind")
         is_alike = self._name == other._name or (report_of(self) == report_of(other) and _agree(self.rule, other.rule))
         is_same_exit = self.site == other.certain_site or self.certain_site == other.site
         sites_agree = is_same_exit or _agree(self._known_site, other._known_site)
@@ -149,11 +152,19 @@ class Failure(msgspec.Struct, frozen=True, order=True):
         if self.rule or self.site:
             return self.rule, self.site
         workload = "" if self.kind in FAILED_WRITES else self.workload
-        return workload, _SYNONYMS.get(self.kind, self.kind)
+        return workload, _SYNONYMS.get(self.shown_kind, self.shown_kind)
+
+    @property
+    def is_invariant(self) -> bool:
+        return self.rule not in ("", CRASH)
+
+    @property
+    def shown_kind(self) -> str:
+        return "lost-write" if self.lost else self.kind
 
     @property
     def _name(self) -> tuple[str, ...]:
-        return (self.system, self.rule) if self.rule else (self.system, self.workload, self.kind)
+        return (self.system, self.rule) if self.rule else (self.system, self.workload, self.shown_kind)
 
     @property
     def group_key(self) -> tuple[str, ...]:
@@ -234,6 +245,12 @@ class ObservedFailure(msgspec.Struct, frozen=True, omit_defaults=True):
     """Whether a node claimed to lead during an outage, if that is known."""
     forms: tuple[str, ...] = ()
     """The client's forms that its operations used. It need not depend on them."""
+    errors: tuple[str, ...] | None = None
+    """The errors that clients and logs repeated during an outage. None if that is not known."""
+    established: str = ""
+    """The beginning of `cause` that is more than context."""
+    suspected: bool = False
+    """True if no experiment has confirmed the class of trigger in its signature."""
     names_forms: bool = False
     """False if `forms` is empty only because no operation shows it, or its client has none."""
     episode: int | None = None
@@ -247,7 +264,12 @@ class ObservedFailure(msgspec.Struct, frozen=True, omit_defaults=True):
     def sighting(self) -> ObservedFailure:
         """The part that `recurs_as` compares, which is equal for the like anomalies of any run."""
         return ObservedFailure(
-            self.failure, returned=self.returned, classes=self.classes, has_leader=self.has_leader, forms=self.forms
+            self.failure,
+            returned=self.returned,
+            classes=self.classes,
+            has_leader=self.has_leader,
+            forms=self.forms,
+            errors=self.errors,
         )
 
     @property
@@ -255,7 +277,7 @@ class ObservedFailure(msgspec.Struct, frozen=True, omit_defaults=True):
         """Empty for a crash, which its site identifies, and for an anomaly that belongs to one workload."""
         if harm_of(self.failure) is Harm.UNAVAILABILITY:
             return OUTAGE
-        harms = (harm for harm, kinds in KINDS_BY_HARM.items() if self.failure.kind in kinds)
+        harms = (harm for harm, kinds in KINDS_BY_HARM.items() if self.failure.shown_kind in kinds)
         return STALE if self.returned and self.failure.kind != DELETED_VALUE else next(harms, "")
 
     def recurs_as(self, other: ObservedFailure) -> bool:
@@ -271,6 +293,8 @@ class ObservedFailure(msgspec.Struct, frozen=True, omit_defaults=True):
             return False
         if first.rule and second.rule:  # a violated invariant, or the site of a crash, says more than the harm
             return first.is_listed_with(second)
+        if second.lost and not first.lost and first.id == second.id:  # earlier releases called that a stale read too
+            return True
         if self.harm or other.harm:
             return self.harm == other.harm and {self.has_leader, other.has_leader} != {True, False}
         return first.symptom == second.symptom or first.is_listed_with(second)
@@ -304,6 +328,12 @@ class ObservedFailure(msgspec.Struct, frozen=True, omit_defaults=True):
         return self.is_vague, harms.index(self.harm) if self.harm in harms else len(harms)
 
     @property
+    def explanation(self) -> dict[str, str]:
+        """The parts of `cause` by their labels, "Cause" and "Context". Empty if it only repeats the text."""
+        parts = {"Cause": self.established, "Context": self.cause.removeprefix(self.established).removeprefix(". ")}
+        return {label: text for label, text in parts.items() if text not in ("", self.text)}
+
+    @property
     def description(self) -> str:
         """Words such as "lost after a power failure"."""
         title = replace(self, failure=replace(self.failure, trigger="")).title
@@ -316,7 +346,9 @@ class ObservedFailure(msgspec.Struct, frozen=True, omit_defaults=True):
     def title(self) -> str:
         """The name of the failure in every summary, report, list and JUnit file."""
         kind = DELETED_VALUE if self.deleted else self.failure.kind
-        title = failure_title(replace(self.failure, kind=kind))
+        title = failure_title(
+            replace(self.failure, kind=kind, lost=self.failure.lost and not self.deleted), suspected=self.suspected
+        )
         if self.unacknowledged:
             return re.sub(r"^lost \w+", "dirty read", title)
         return title.replace("lost", "temporarily missing", 1) if self.returned else title
@@ -356,6 +388,10 @@ class FailureGroup:
     def title(self) -> str:
         return self.evidence[0].title
 
+    def with_suspected_trigger(self, suspected: bool) -> FailureGroup:
+        first, *others = self.evidence
+        return FailureGroup((replace(first, suspected=suspected and bool(self.primary.trigger)), *others))
+
     def matches(self, other: FailureGroup) -> bool:
         """Returns True if two groups, usually from different runs, can be the same bug."""
         return self.includes(other.primary) or other.includes(self.primary)
@@ -374,9 +410,13 @@ class FailureGroup:
         return any(map(symptom.is_listed_with, (self.primary, *alike)))
 
 
-def failure_title(signature: Failure) -> str:
+def failure_title(signature: Failure, *, suspected: bool = False) -> str:
     """Returns a short name such as `stale read`, `"Vote persistence" violated` or `cannot restart: bad checksum`."""
-    trigger = f" ({plain(signature.trigger, 80)})" if signature.trigger else ""
+    trigger = (
+        f" ({plain(describe_guess(signature.trigger) if suspected else signature.trigger, 80)})"
+        if signature.trigger
+        else ""
+    )
     trigger = with_forms_text(signature.forms) + trigger
     if signature.site:
         site = plain(signature.site, 400).removeprefix("was ")
@@ -386,7 +426,7 @@ def failure_title(signature: Failure) -> str:
     if signature.rule:
         return f'"{plain(invariant_title(signature.rule), 200)}" violated{trigger}'
     # A node that has failed without violating crash freedom has only logged a line that the user calls a failure.
-    name = "failure logged" if signature.kind == NODE_FAILED else kind_title(signature.kind)
+    name = "failure logged" if signature.kind == NODE_FAILED else kind_title(signature.shown_kind)
     # A user's check gives its own name, which says what should hold, to its anomalies.
     return (f'check "{name}" failed' if signature.kind == signature.checker else name) + trigger
 

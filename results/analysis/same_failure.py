@@ -27,7 +27,9 @@ from raftstorm.results.analysis.failure_signature import DELETED_VALUE, Failure,
 from raftstorm.results.analysis.sent_requests import FORMS, forms_of
 from raftstorm.results.analysis.triggers import (
     CANDIDATES,
+    ERRORS,
     MISSED_DELETE,
+    NEVER_RETURNED,
     RARITY,
     UNACKNOWLEDGED,
     circumstances_of,
@@ -98,6 +100,8 @@ def _anomalies(run: Mapping[str, Any], verdict: StoredVerdict) -> Iterator[_Anom
         if cause.rule == CRASH and position in sites:
             cannot_restart = cause.circumstance == CANNOT_RESTART
             signature = replace(signature, site=sites[position], cannot_restart=cannot_restart)
+        if NEVER_RETURNED in anomaly.details and not signature.rule:
+            signature = replace(signature, lost=True)
         observed = _with_texts(signature, position, verdict, cause)
         yield _Anomaly(observed, anomaly.operations, cause.circumstance, position)
 
@@ -120,6 +124,10 @@ def _with_texts(signature: Failure, position: int, verdict: StoredVerdict, cause
         classes=classes_in(circumstances_of(anomaly)),
         has_leader=bool(anomaly.details[HAS_LEADER]) if HAS_LEADER in anomaly.details else None,
         forms=forms_of(anomaly),
+        errors=tuple(plain(each, 300) for each in listing(anomaly.details[ERRORS]))
+        if ERRORS in anomaly.details
+        else None,
+        established=plain("".join(claim.text for claim in cause.established), 4000) if explanation else "",
         names_forms=FORMS in anomaly.details,
     )
 
@@ -175,7 +183,7 @@ def sightings_in(verdict: AnyVerdict) -> dict[ObservedFailure, list[int]]:
         sightings.setdefault(observed.sighting, []).append(position)
     for sighting, positions in list(sightings.items()):
         if all(records[position].deleted for position in positions):
-            sightings[replace(sighting, failure=replace(sighting.failure, kind=DELETED_VALUE))] = positions
+            sightings[replace(sighting, failure=replace(sighting.failure, kind=DELETED_VALUE, lost=False))] = positions
     return sightings
 
 
@@ -224,7 +232,7 @@ def examples_of(wanted: Failure, verdict: StoredVerdict) -> dict[int, ObservedFa
         anomaly = verdict.anomalies[position]
         is_deleted_value = wanted.kind == DELETED_VALUE and anomaly.details.get(MISSED_DELETE)
         if is_deleted_value or observed.failure.symptom == wanted.symptom:
-            unexplained = replace(observed, cause="", events=())
+            unexplained = replace(observed, cause="", established="", events=())
             examples[position] = observed if position in clearest else unexplained
             if class_of(observed.after) == wanted.trigger:
                 of_class[position] = examples[position]
@@ -241,8 +249,8 @@ def texts_by_failure(run: Mapping[str, Any], verdict: AnyVerdict) -> dict[Failur
 
 
 def causes_by_failure(run: Mapping[str, Any], verdict: StoredVerdict) -> dict[Failure, str]:
-    """Maps each symptom whose root cause is known to its explanation."""
-    return {observed.failure: observed.cause for observed, *_ in _anomalies(run, verdict) if observed.cause}
+    """Maps each symptom to its cause or, if none is established, to its context."""
+    return {each.failure: each.established or each.cause for each, *_ in _anomalies(run, verdict) if each.cause}
 
 
 # Grouping the symptoms by bug
@@ -347,7 +355,7 @@ def flatten_groups(groups: Iterable[FailureGroup]) -> tuple[ObservedFailure, ...
     symptoms = []
     for number, group in enumerate(groups, start=1):
         for position, observed in enumerate(group.evidence):
-            kept = observed if position == 0 else replace(observed, cause="", events=())
+            kept = observed if position == 0 else replace(observed, cause="", established="", events=())
             symptoms.append(replace(kept, group=number))
     return tuple(symptoms)
 

@@ -33,6 +33,10 @@ MISSED_DELETE: Final = "missed_delete"
 """An anomaly's details have this key if a read returned a value that had been deleted."""
 UNACKNOWLEDGED: Final = "unacknowledged"
 """They have this key if a value was read and then lost, but its write had never been acknowledged."""
+NEVER_RETURNED: Final = "never_returned"
+"""They have this key if the write that a stale read missed is gone, and so is lost."""
+ERRORS: Final = "repeated_errors"
+"""The key for the errors that clients and logs repeated during an outage."""
 
 NO_FAULT: Final = "no fault"
 FAULT: Final = "fault"
@@ -91,6 +95,11 @@ def classes_in(circumstances: Collection[str]) -> tuple[str, ...]:
     may_be_mild = class_of(circumstances) in (UNKNOWN, NETWORK_OR_PROCESS)
     named = {*circumstances, NETWORK_OR_PROCESS} if may_be_mild else circumstances
     return tuple(each for each in CLASSES if each in named)
+
+
+def describe_guess(trigger: str) -> str:
+    """Words a class that no experiment has confirmed, as in "near a power failure"."""
+    return {NO_FAULT: "near no fault", UNKNOWN: "near several kinds of fault"}.get(trigger, f"near a {trigger}")
 
 
 def describe(circumstance: str) -> str:

@@ -125,17 +125,19 @@ def find_failures(connection: sqlite3.Connection, filters: Filters) -> list[Fail
     runs, failures = _runs(filters), _failures(filters)
     runs.add(_NOT_NIGHTLY)
     found = connection.execute(
-        f"""SELECT failures.system, workload, checker, kind, rule, site, cannot_restart,
+        f"""SELECT failures.system, workload, checker, kind, rule, site, cannot_restart, lost,
                 text, why, name, created, seed, commit_id
             FROM failures JOIN runs ON runs.id = run WHERE {failures} AND run IN (SELECT id FROM runs WHERE {runs})
-            ORDER BY 1, 2, 3, 4, 5, 6, 7, created, seed, name""",
+            ORDER BY 1, 2, 3, 4, 5, 6, 7, 8, created, seed, name""",
         [*failures.values, *runs.values],
     )
     conclusive = _conclusive_counts(connection, filters)
     stats = []
-    for signature, rows in groupby(found, lambda row: tuple(row[:7])):
-        system, workload, checker, kind, rule, site, cannot_restart = signature
-        failure = Failure(system, workload, checker, kind, rule, site=site, cannot_restart=bool(cannot_restart))
+    for signature, rows in groupby(found, lambda row: tuple(row[:8])):
+        *name, site, cannot_restart, lost = signature
+        failure = msgspec.structs.replace(
+            Failure(*name), site=site, cannot_restart=bool(cannot_restart), lost=bool(lost)
+        )
         stats.append(_failure_stats(failure, list(rows), conclusive))
     return sorted(stats, key=lambda one: one.last_seen, reverse=True)
 

@@ -335,8 +335,8 @@ def _observed(found: Headline, anomaly: StoredAnomaly, has_explanation: bool) ->
     if anomaly.key is not None:
         yield escape(f"A process is one client, and {anomaly.key} is one of the test's keys.")
     yield "\n".join(f"- At {event.when}, {escape(event.subject)} {_predicate(event)}" for event in found.events)
-    if has_explanation and found.cause:
-        yield escape(f"The run also shows this: {found.cause_text}.")
+    if has_explanation and (texts := [*filter(None, (found.cause_text, found.context_text))]):
+        yield escape(f"The run also shows this: {'. '.join(texts)}.")
     yield from (escape(f"{caveat}.") for caveat in (*found.caveats, *found.limitations))
 
 

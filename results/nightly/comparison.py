@@ -81,6 +81,8 @@ class CurrentFailure(msgspec.Struct, frozen=True, kw_only=True):
     bisection: Bisection | None = None
     text: str
     cause: str
+    established: str = ""
+    """The beginning of `cause` that is more than context."""
     events: tuple[Claim, ...] = ()
     runs: tuple[str, ...]
     """The stored runs that show the failure, relative to the nightly directory."""
@@ -108,6 +110,10 @@ class CurrentFailure(msgspec.Struct, frozen=True, kw_only=True):
         """The worst severity among its circumstances. It is None in a simulation, which records none."""
         is_exotic = self.needs_strict_power or self.needs_silent_drop
         return min((severity(self.failure, each, is_exotic=is_exotic) for each in self.circumstances), default=None)
+
+    @property
+    def explanation(self) -> dict[str, str]:
+        return ObservedFailure(self.failure, self.text, cause=self.cause, established=self.established).explanation
 
     @property
     def group(self) -> FailureGroup:
@@ -339,10 +345,11 @@ def _describe(
     seen, total = _count_failing_runs(group, [run for run in current.conclusive if run.cell in cells])
     circumstances = _circumstances(group, failing)
     shrink_error = next((run.shrink_error for run in failing if run.shrink_error), None)
+    is_guess = group.evidence[0].suspected or group.primary.trigger != NO_FAULT  # earlier releases marked none
     failure = CurrentFailure(
         status=Status.KNOWN if is_expected else origin.status,
         failure=group.primary,
-        evidence=group.evidence,
+        evidence=group.with_suspected_trigger(example.schedule.unconfirmed if example.schedule else is_guess).evidence,
         expected=is_expected,
         cells=cells,
         seen=seen,
@@ -353,6 +360,7 @@ def _describe(
         bisection=bisection,
         text=example_group.brief,
         cause=example_group.cause,
+        established=example_group.evidence[0].established,
         events=example_group.events,
         runs=tuple(run.run for run, _ in examples if run.run is not None),
         command=example.command,
@@ -422,7 +430,8 @@ def _urgency(failure: CurrentFailure) -> tuple[Any, ...]:
     # The sort is stable, so ties keep the order in which a search ranked its bugs.
     most_frequent_first = (0.0,) if is_from_search else (-failure.seen / failure.of, failure.failure)
     status_rank = list(Status).index(failure.status)
-    return failure.expected, status_rank, lacks_schedule, failure.severity or (), most_frequent_first
+    is_unexplained = lacks_schedule and not failure.failure.rule
+    return failure.expected, status_rank, lacks_schedule, is_unexplained, failure.severity or (), most_frequent_first
 
 
 # Step 4: the failures that have not recurred.

@@ -54,6 +54,8 @@ class Revision(msgspec.Struct, frozen=True, kw_only=True):
     """Identifies the executable, or the images that the run did not build."""
     built: str | None = None
     """Identifies the images that the run built. Two builds of one commit rarely have the same id."""
+    mounted: str | None = None
+    """Identifies the files that a compose file mounts into its services, which may be their code."""
     build: str | None = None
     """The shell command with which the cell built the system from the commit."""
     name: str | None = None
@@ -90,6 +92,8 @@ class ShortSchedule(msgspec.Struct, frozen=True, kw_only=True):
     """If the failure hides others in its run, the labels by which a search can avoid it."""
     needs_strict_power: bool = False
     needs_silent_drop: bool = False
+    unconfirmed: bool = False
+    """True if no experiment has shown that it needs its faults."""
     specific: Failure | None = None
     """The symptom for which it was reduced, if that is more specific than the `failure` that its runs report."""
     sighting: ObservedFailure | None = None

@@ -122,7 +122,7 @@ def _describe_failure(case: Element, failure: CurrentFailure, runs: Sequence[Jou
     own = next((group for run in runs for group in run.groups if failure.group.is_same(group)), failure.group)
     details = [
         own.text,
-        f"Cause: {own.cause}" if own.cause not in ("", own.text) else "",
+        *(f"{label}: {text}" for label, text in own.evidence[0].explanation.items()),
         *(plain(event.as_event(), 400) for event in own.events),
         f"Evidence: {text_summary.evidence(failure)}",
         f"Bisection: {text_summary.describe_bisection(failure.bisection)}" if failure.bisection else "",

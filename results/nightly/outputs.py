@@ -226,8 +226,8 @@ def _failure_blocks(
 ) -> Iterator[str]:
     yield f"### {failure.status}: {escape(text_summary.title(failure.failure, comparison))}"
     description = {
-        "Anomaly": failure.text if failure.text != failure.cause else None,
-        "Cause": failure.cause or "not determined",
+        "Anomaly": failure.text,
+        **failure.explanation,
         "Events": "; ".join(plain(event.as_event(), 400) for event in failure.events),
     }
     facts = {

@@ -88,8 +88,8 @@ def render_text(result: NightlyResult, comparison: Comparison) -> str:
             if heading.title:  # a search's list is shown as the search shows it
                 example = heading.example
                 lines += [heading.title, f"  {title(example.failure, comparison)}: {plain(example.group.brief, 300)}"]
-                facts = {"Cause": plain(example.cause, 600), "Trigger": plain(example.trigger, 600)}
-                lines += [f"    {label.lower()}: {text}" for label, text in facts.items() if text]
+                facts = {**example.explanation, "Trigger": example.trigger}
+                lines += [f"    {label.lower()}: {plain(text, 600)}" for label, text in facts.items() if text]
                 lines += [f"  {line}" for line in _next_steps(example)]
                 lines += [f"  {further_symptom(failure, comparison)}" for failure in heading.further]
             elif position < MAX_DETAILED:
@@ -117,7 +117,9 @@ def surveys(result: NightlyResult) -> dict[str, SurveyTable]:
 
 
 def _details(failure: CurrentFailure, comparison: Comparison) -> list[str]:
-    lines = [f"{title(failure.failure, comparison)}: {plain(failure.cause or failure.text, 300)}"]
+    lines = [f"{title(failure.failure, comparison)}: {plain(failure.established or failure.text, 300)}"]
+    if context := failure.explanation.get("Context"):
+        lines.append(f"  context: {plain(context, 300)}")
     lines += [f"    {plain(event.as_event(), 300)}" for event in failure.events]
     lines += [f"  {label.lower()}: {text}" for label, text in search_facts(failure).items()]
     return lines + _next_steps(failure)

@@ -18,6 +18,7 @@ from raftstorm.checkers.cluster.fault_intervals import Moment
 
 UNKNOWN = ""
 """The rule id of an unexplained anomaly."""
+CRASH = "nodes-keep-running"
 
 # Values of `Claim.fact` that affect how a claim is shown.
 NOT_KNOWN = "not-known"
@@ -63,6 +64,8 @@ class Claim(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     log_line: int | None = None
     others: tuple[str, ...] = ()
     """The other nodes that the fault hit."""
+    error: str = ""
+    """The error that clients or a log kept reporting during an outage."""
 
     @property
     def span_ns(self) -> tuple[int, int]:
@@ -135,9 +138,23 @@ class Cause(msgspec.Struct, frozen=True, kw_only=True):
         return any(claim.fact == NOT_KNOWN for claim in self.claims)
 
     @property
+    def established(self) -> tuple[Claim, ...]:
+        """The claims that may be called a cause: how an invariant was violated, or what `shrink` has found.
+
+        All others are context. That includes those about a crash, whose own error is in its anomaly."""
+        is_invariant = self.rule not in (UNKNOWN, CRASH)
+        return self.sentences[0] if is_invariant or (self.claims and self.claims[0].fact == REDUCED) else ()
+
+    def divide(self, claims: Sequence[Claim]) -> tuple[Sequence[Claim], Sequence[Claim]]:
+        """Divides the first of its claims into those under the label "Cause", and those under "Context"."""
+        count = len(claims if self.is_missing else self.established)  # "not known" claims nothing
+        first = [msgspec.structs.replace(each, text=each.text.removeprefix(". ")) for each in claims[count : count + 1]]
+        return claims[:count], (*first, *claims[count + 1 :])
+
+    @property
     def needs_shrinking(self) -> bool:
         """True if only further runs can show which fault is to blame."""
-        return any(claim.fact in (NOT_KNOWN, CANDIDATES) for claim in self.claims)
+        return not self.established
 
     @property
     def sentences(self) -> list[tuple[Claim, ...]]:

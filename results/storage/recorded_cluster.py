@@ -41,6 +41,8 @@ def describe_build(tested: Mapping[str, Any]) -> str:
         parts.append(f"commit {known['commit'][:7]}{' with changes' if tested.get('clean') is False else ''}")
     if digest := known.get("digest") or (not parts and known.get("built")):
         parts.append(f"digest {digest[:12]}")
+    if "mounted" in known:
+        parts.append(f"mounted files {known['mounted'][:8]}")
     name = known.get("adapter") or known.get("name") or known.get("system", "the system")
     if "installed" in known:
         return f"installed {name} ({', '.join(parts) or 'raftstorm ' + known.get('raftstorm', '')})"

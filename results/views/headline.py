@@ -19,7 +19,7 @@ from raftstorm.results.analysis.cause.log_messages import log_message
 from raftstorm.results.analysis.failure_signature import kind_title
 from raftstorm.results.analysis.same_failure import amount_of, brief_text, failure_groups, titles
 from raftstorm.results.analysis.sent_requests import forms_of, request_lines
-from raftstorm.results.analysis.triggers import MISSED_DELETE, UNACKNOWLEDGED
+from raftstorm.results.analysis.triggers import MISSED_DELETE, NEVER_RETURNED, UNACKNOWLEDGED
 from raftstorm.results.storage.claims import CAVEAT, FRAME, LIMITATION, REDUCED, Cause, Claim
 from raftstorm.results.storage.stored_verdict import AnyVerdict, StoredAnomaly, StoredVerdict, decode_verdict
 from raftstorm.results.storage.untrusted_values import listing, plain, whole
@@ -38,7 +38,9 @@ class Headline:
     """The failure's title and where it showed, such as "Stale read on r0"."""
     text: str
     cause: Sequence[Claim] = ()
-    """The root cause, or the reason why it is unknown. Empty if it would only repeat `text`."""
+    """What is established. It is empty if it would only repeat `text`."""
+    context: Sequence[Claim] = ()
+    """What happened around the failure, any of which may be a coincidence."""
     events: Sequence[Claim] = ()
     details: Sequence[Claim] = ()
     """The further sentences of the cause."""
@@ -58,6 +60,10 @@ class Headline:
     @property
     def cause_text(self) -> str:
         return _join(self.cause)
+
+    @property
+    def context_text(self) -> str:
+        return _join(self.context)
 
     @property
     def details_text(self) -> str:
@@ -102,10 +108,10 @@ def headline(verdict: StoredVerdict, position: int, causes: Sequence[Cause]) -> 
     # and only if that is about no particular event, as in "not known" or "This run is reduced to".
     if not cause.is_known and position != cause.anomalies[0]:
         is_general = cause.is_missing or cause.claims[0].fact == REDUCED or not cause.account
-        return replace(unexplained, cause=cause.claims[:1] if is_general and not is_declared_failure(anomaly) else ())
+        opening = cause.claims[:1] if is_general and not is_declared_failure(anomaly) else ()
+        return _explained(unexplained, cause, opening)
     return replace(  # the cause is known, or is worded for this very anomaly
-        unexplained,
-        cause=cause.brief,
+        _explained(unexplained, cause, cause.brief),
         events=cause.events,
         details=cause.claims[len(cause.brief) :],
         caveats=_notes(cause, CAVEAT),
@@ -113,6 +119,11 @@ def headline(verdict: StoredVerdict, position: int, causes: Sequence[Cause]) -> 
         frames=_notes(cause, FRAME),
         excerpt=cause.excerpt,
     )
+
+
+def _explained(found: Headline, cause: Cause, claims: Sequence[Claim]) -> Headline:
+    established, context = cause.divide(claims)
+    return replace(found, cause=() if _join(established) == found.text else established, context=context)
 
 
 def _notes(cause: Cause, fact: str) -> list[str]:
@@ -156,6 +167,8 @@ def anomaly_title(anomaly: StoredAnomaly) -> str:
         return "Failure logged" if is_declared_failure(anomaly) else "Crash"
     if anomaly.details.get(MISSED_DELETE):
         return "Deleted value returned"
+    if NEVER_RETURNED in anomaly.details:
+        return "Lost write"
     if UNACKNOWLEDGED in anomaly.details:
         return "Dirty read"
     if kind == anomaly.checker.rpartition(": ")[2]:

@@ -106,12 +106,14 @@ def _properties(suite: ElementTree.Element, verdict: StoredVerdict) -> None:
 
 
 def _causes_by_checker(verdict: StoredVerdict) -> dict[str, str]:
-    """Maps each checker to the first known cause among its anomalies."""
+    """Maps each checker to the first known cause or circumstance among its anomalies."""
     found: dict[str, str] = {}
     for cause in verdict.causes:
         for position in cause.anomalies:
             if cause.is_known and position < len(verdict.anomalies):
-                found.setdefault(verdict.anomalies[position].checker, cause.text)
+                texts = ("".join(claim.text for claim in claims) for claims in cause.divide(cause.claims))
+                lines = (f"{label}: {text}" for label, text in zip(("Cause", "Context"), texts, strict=True) if text)
+                found.setdefault(verdict.anomalies[position].checker, "\n".join(lines))
     return found
 
 
@@ -122,7 +124,7 @@ def _case(
     case = ElementTree.SubElement(suite, "testcase", {key: clean(value) for key, value in attributes.items()})
     if result.verdict == Verdict.INVALID:
         first = result.anomalies[0] if result.anomalies else StoredAnomaly("invalid", "invalid")
-        lines = [f"Cause: {causes[result.checker]}"] if result.checker in causes else []
+        lines = [causes[result.checker]] if result.checker in causes else []
         lines += map(_anomaly, result.anomalies[:MAX_ANOMALIES])
         if len(result.anomalies) > MAX_ANOMALIES:
             lines.append(f"... and {len(result.anomalies) - MAX_ANOMALIES} more")

@@ -142,8 +142,9 @@ def _findings(verdict: StoredVerdict, *, verbose: bool = False) -> Iterator[Fiel
     for rank, failure in enumerate(failures[:MAX_FAILURES]):
         is_first = rank == 0
         yield Field("Anomaly", failure.sentence, _Priority.ESSENTIAL if is_first else _Priority.VERY_HIGH)
-        if failure.cause and not verdict.source:  # a history file alone never reveals a cause
-            yield Field("Cause", failure.cause_text, _Priority.ESSENTIAL if is_first else _Priority.LOW)
+        for label, text in (("Cause", failure.cause_text), ("Context", failure.context_text)):
+            if text and not verdict.source:  # a history file alone never reveals a cause
+                yield Field(label, text, _Priority.ESSENTIAL if is_first else _Priority.LOW)
         if failure.forms:
             yield Field(
                 "Forms used", ", ".join(failure.forms), _Priority.ESSENTIAL if is_first else _Priority.VERY_HIGH
@@ -266,11 +267,12 @@ def _grouped(notes: Sequence[tuple[str, str]]) -> str:
 def _read_modes(verdict: StoredVerdict) -> Iterator[str]:
     """Describes the consistency of each read mode that was used.
 
-    Only some workloads measure it. If any workload saw a wrong result, it would mislead to say that linearizable reads
-    met their guarantee, so that statement is left out."""
+    Only some workloads measure it, and only by values. If any checker saw a wrong result, it would mislead to say that
+    reads met their guarantee, so that statement is left out."""
     has_wrong_result = any(anomaly.operations for anomaly in verdict.anomalies)
     for mode in modes(verdict):
-        would_mislead = has_wrong_result and "linearizable" in mode.promised and mode.verdict == Verdict.VALID
+        is_ordered = {"linearizable", "sequential"}.intersection(mode.promised)
+        would_mislead = has_wrong_result and is_ordered and mode.verdict == Verdict.VALID
         if mode.reads != 0 and not would_mislead:
             yield _reads(mode)
 
@@ -354,7 +356,7 @@ def _footer(verdict: StoredVerdict, report: Path | None, run: Mapping[str, Any])
         lines.insert(0, "The copy of the servers' files is incomplete: the report lists what is missing.")
     if verdict.run:
         lines.append(f"Replay: {plain(replay_command(Path(verdict.run)), 4000)}")
-        if verdict.causes and verdict.causes[0].needs_shrinking:
+        if verdict.causes and verdict.causes[0].needs_shrinking and not run.get("shrunk"):
             lines.append(f"Shrink: {plain(replay_command(Path(verdict.run), command='shrink'), 4000)}")
     return lines
 

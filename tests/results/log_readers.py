@@ -42,7 +42,7 @@ def _causes(lines, _):
     anomaly = {"kind": "stale-read", "operations": [op.invoked for op in evidence.operations]}
     [cause] = find_causes({"verdict": "invalid", "anomalies": [anomaly]}, evidence)
     assert "analysis failed" not in cause.text
-    others = [lasting_error("n1", 0, 3 * 10**9, evidence), *logged_reason(0, 3 * 10**9, "n1", evidence)]
+    others = [lasting_error(["n1"], 0, 3 * 10**9, evidence), *logged_reason(0, 3 * 10**9, "n1", evidence)]
     return [claim.text for claim in (*cause.claims, *cause.account, *cause.excerpt, *others) if claim]
 
 

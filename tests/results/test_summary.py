@@ -193,7 +193,7 @@ def test_the_default_summary_fits_80_by_24(failures: int) -> None:
 
 
 def test_an_unknown_cause_is_followed_by_the_circumstances() -> None:
-    claims = [{"text": "not known: no traces"}, {"text": ". n1 was partitioned"}]
+    claims = [{"text": "not known: no traces", "fact": "not-known"}, {"text": ". n1 was partitioned"}]
     index_behind = {
         "kind": "index-behind",
         "text": "index 4 < 5",

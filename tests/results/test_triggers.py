@@ -79,7 +79,7 @@ def test_a_loss_comes_after_a_failover_only_if_it_was_written_near_one(kind, fau
         ("stale-read", {"power": 1, "partition": 11}, "", "network or process fault", "failover"),
         ("stale-read", {"partition": 1, "disk": 20}, "", "disk fault", "disk fault"),
         ("lost", {"partition": 11, "power": 20}, "", "unknown trigger", "power failure"),
-        ("lost", {"partition": 11, "power": 20}, "deposed-leader", "network or process fault", "failover"),
+        ("lost", {"partition": 11, "power": 20}, "deposed-leader", "unknown trigger", "power failure"),
         ("lost", {"partition": 1, "power": 11}, "lost-in-power-loss", "power failure", "power failure"),
         ("stale-read", {"partition": 1, "power": 5}, "", "unknown trigger", "power failure"),
     ],

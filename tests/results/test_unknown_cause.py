@@ -11,7 +11,7 @@ from raftstorm.results.views.summary import summary
 from tests.results.cause.story import story
 
 
-@pytest.mark.parametrize(("fact", "is_printed"), [("not-known", True), ("reduced", False), ("fault", False)])
+@pytest.mark.parametrize(("fact", "is_printed"), [("not-known", True), ("reduced", False), ("fault", True)])
 def test_the_shrink_command_is_printed(fact, is_printed):
     cause = {"rule": "", "text": "why", "claims": [{"text": "why", "fact": fact}], "anomalies": [0]}
     verdict = {"verdict": "invalid", "run": "runs/a", "anomalies": [{"kind": "odd", "text": "it"}], "cause": cause}

@@ -61,8 +61,8 @@ def prepare_images(project: Project, progress: Callable[[str], object]) -> dict[
 
 
 def source_digests(project: Project) -> dict[str, str]:
-    """Returns the fields `sources` and `services` of a fingerprint. Neither depends on where the project is."""
-    builds, services = {}, {}
+    """Returns the fields `sources` and `services` of a fingerprint, and `mounted`. The project's path is no part."""
+    builds, services, files_of_mounts = {}, {}, set[str]()
     for name, service in project.services.items():
         if build := service.build:
             context = Path(build.get("context", "."))
@@ -70,9 +70,11 @@ def source_digests(project: Project) -> dict[str, str]:
             builds[name] = [*files, *map(build.get, ("args", "target", "dockerfile_inline"))]
         mounts = {each.target: each.source if each.kind == "inline" else "" for each in service.volumes}
         mounts |= {each.target: digest_of_files(Path(each.source)) for each in service.volumes if each.kind == "bind"}
+        files_of_mounts.update(filter(None, (mounts[each.target] for each in service.volumes if each.kind == "bind")))
         lifecycle = service.restart_policy, service.stop_signal, service.stop_grace_period_s, service.healthcheck
         services[name] = [service.entrypoint, service.command, service.environment, mounts, lifecycle]
-    return {"sources": digest_of(builds), "services": digest_of(services)}
+    mounted = {"mounted": digest_of(sorted(files_of_mounts))} if files_of_mounts else {}
+    return {"sources": digest_of(builds), "services": digest_of(services), **mounted}
 
 
 def _dockerfile(build: Mapping[str, Any]) -> Path:

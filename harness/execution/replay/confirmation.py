@@ -7,6 +7,7 @@ for failing. Earlier replays are remembered, so that repeating a command until i
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from enum import StrEnum
@@ -30,6 +31,7 @@ from raftstorm.results.analysis.same_failure import sightings_by_failure, sighti
 from raftstorm.results.nightly.fix_detection import RISK, clean_runs_needed
 from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.stored_verdict import AnyVerdict, decode_verdict
+from raftstorm.results.storage.untrusted_values import plain
 
 REPLAYS: Final = ".replays"
 MEASURED_RUNS: Final = 5
@@ -103,6 +105,8 @@ class Answer(msgspec.Struct):
     runs_needed: int = 0
     needs_control: bool = False
     """True if more runs of the failing build would help."""
+    errors: tuple[tuple[str, ...], tuple[str, ...]] | None = None
+    """The repeated errors of an outage before and after a change, if they differ."""
 
     def describe(self, title: str) -> str:
         change = f"a change of {' and '.join(self.changes)}"
@@ -111,7 +115,10 @@ class Answer(msgspec.Struct):
         if self.conclusion is Conclusion.GONE:
             return f"Gone: {title}\n  It occurred in {self.before} before {change}, and in {self.after} since."
         if self.changes:
-            return f"Still fails: {title}\n  It has occurred in {self.after} since {change}."
+            text = f"Still fails: {title}\n  It has occurred in {self.after} since {change}."
+            old, new = (plain("; ".join(each), 600) or "no repeated error" for each in self.errors or ((), ()))
+            other = f"\n  Its errors have changed, so this may be another bug.\n    Before: {old}\n    Now: {new}"
+            return text + other if self.errors else text
         return f"Reproduced: {title}\n  It has occurred in {self.before} so far."
 
 
@@ -161,7 +168,8 @@ def remember(attempts: Sequence[Attempt], baselines: Sequence[Baseline], results
     earlier, fields = [], ("sighting", "fingerprint", "faults", "rate", "best_of")  # as in release 0.10
     identities = msgspec.to_builtins([{field: getattr(each, field) for field in fields} for each in baselines])
     for identity in identities:
-        del identity["sighting"]["text"], identity["sighting"]["failure"]["forms"]  # the fingerprint has the forms
+        sighting = identity["sighting"]
+        del sighting["text"], sighting["failure"]["forms"], sighting["failure"]["lost"]  # the fingerprint has the forms
     name = digest_of(identities)
     with suppress(CannotRun, BadInput, OSError):  # the answer then rests on this command's runs
         (results / REPLAYS).mkdir(exist_ok=True)
@@ -188,7 +196,7 @@ def answer(baseline: Baseline, attempts: Sequence[Attempt], earlier: Sequence[At
     before = Tally(failed + _tally(baseline, old).failed, runs + len(old))  # leaving runs out would raise the rate
     after = _tally(baseline, [each for each in new if each.shows(baseline) or not each.obstacle(baseline)])
     if any(each.shows(baseline) for each in attempts) or (changes and after.failed):
-        return Answer(Conclusion.FAILS, changes, before, after)
+        return Answer(Conclusion.FAILS, changes, before, after, errors=_changed_errors(baseline.sighting, new))
     result = Answer(Conclusion.NOTHING, changes, before, after)
     if alike := _look_alike(baseline, new):
         return replace(result, reason=alike)
@@ -208,6 +216,20 @@ def runs_wanted(baseline: Baseline, attempts: Sequence[Attempt], result: Answer,
     if result.before.failed and not result.changes:  # it is expected to recur
         min_runs = max(min_runs, MEASURED_RUNS)
     return max(result.runs_needed, min_runs - len(attempts), int(not result.after.runs))
+
+
+def _changed_errors(outage: ObservedFailure, runs: Sequence[Attempt]) -> tuple[tuple[str, ...], tuple[str, ...]] | None:
+    """Returns an outage's errors and those of its last recurrence, unless a recurrence shares one with it."""
+
+    def masked(errors: Sequence[str]) -> set[str]:
+        return {re.sub(r"\d+", "", error) for error in errors} or {""}
+
+    later = [
+        each.errors for run in runs for each in run.sightings if outage.recurs_as(each) and each.errors is not None
+    ]
+    if outage.errors is None or not later or any(masked(outage.errors) & masked(each) for each in later):
+        return None
+    return outage.errors, later[-1]
 
 
 def _tally(baseline: Baseline, runs: Sequence[Attempt]) -> Tally:

@@ -33,7 +33,7 @@ from raftstorm.harness.exploring.bugs import (
     Reduction,
     list_bugs,
     occurrences_in,
-    reductions_under,
+    reductions_in,
     waiting_for_reduction,
 )
 from raftstorm.harness.exploring.real_search.short_schedule import short_schedule_of
@@ -68,8 +68,9 @@ USUAL_TRIALS: Final = 5
 LONGEST_RUN_S: Final = 200.0
 """A reduction may have to wait this long for the runs in progress to end."""
 MAX_REDUCTION_S: Final = 600.0
+MAX_OVERTIME_S: Final = 45.0
 MAX_PORTIONS: Final = 3
-"""The time that is left is divided among at most this many headings of the list that have had no reduction."""
+"""The time that is left is divided among at most this many areas (bugs.py) that have had no reduction."""
 FOLDER: Final = "reduced"
 
 
@@ -95,16 +96,16 @@ class Reducer:
     def due(self, outcomes: Sequence[Outcome], overhead_s: float) -> Due | None:
         """Returns what to reduce now, if anything. Starting and ending a run takes `overhead_s`."""
         queue = waiting_for_reduction(outcomes, self.reductions)
-        new_headings = {entry.heading for entry in queue if not reductions_under(entry.heading, self.reductions)}
-        seconds = self._time_limit_s(len(new_headings), trial_cost_s=TRIAL_S + overhead_s)
+        new_areas = {entry.area for entry in queue if not reductions_in(entry.area, self.reductions)}
+        seconds = self._time_limit_s(len(new_areas), trial_cost_s=TRIAL_S + overhead_s)
         if not queue or seconds is None:
             return None
         return Due(queue[0], seconds)
 
-    def _time_limit_s(self, new_headings: int, trial_cost_s: float) -> float | None:
+    def _time_limit_s(self, new_areas: int, trial_cost_s: float) -> float | None:
         """Returns how long the next reduction may take, or None if it should not start now.
 
-        For example, a session of 1,800 s has 600 s for reductions. With three new headings, the first gets a portion
+        For example, a session of 1,800 s has 600 s for reductions. With three new areas, the first gets a portion
         of 200 s. With one, it gets 300 s, because half is reserved for the failures that are still to be found."""
         minimum_s = MIN_TRIALS * trial_cost_s
         usual_s = USUAL_TRIALS * trial_cost_s
@@ -113,8 +114,8 @@ class Reducer:
             available_s = min(SESSION_SHARE * self.progress.budget_s - self._spent_s, self.progress.time_left_s())
         else:  # solves: spent + available = SESSION_SHARE * (now + available)
             available_s = (SESSION_SHARE * self.progress.now_s() - self._spent_s) / (1 - SESSION_SHARE)
-        # Each new heading gets a portion, so that a failure that does not recur cannot use all the time.
-        portions = min(max(new_headings, 1), MAX_PORTIONS)
+        # Each new area gets a portion, so that a failure that does not recur cannot use all the time.
+        portions = min(max(new_areas, 1), MAX_PORTIONS)
         portion_s = min(max(available_s / portions, minimum_s), MAX_REDUCTION_S)
         unreserved_s = available_s / 2
 
@@ -126,7 +127,7 @@ class Reducer:
             return portion_s
         if unreserved_s >= usual_s:
             return min(portion_s, unreserved_s)
-        if new_headings:  # only they may take from the reserve
+        if new_areas:  # only they may take from the reserve
             return min(portion_s, usual_s)
         return None
 
@@ -213,7 +214,6 @@ class Reducer:
     def _create_shrinker(
         self, due: Due, recording: Recording, template: RealTrial, folder: Path, overhead_s: float
     ) -> RealShrinker:
-        tried_workloads = {reduction.failure.workload for reduction in self.reductions if reduction.trials}
         return RealShrinker(
             self.trials,
             template,
@@ -224,7 +224,7 @@ class Reducer:
             trial_s=WRONG_DATA_TRIAL_S if harm_of(due.occurrence.failure) is Harm.WRONG_DATA else TRIAL_S,
             short_enough_s=SHORT_ENOUGH_S,
             measured_runs=MEASURED_RUNS,
-            runs_control=due.occurrence.failure.workload not in tried_workloads,
+            overtime_s=max(0, min(MAX_OVERTIME_S + overhead_s, self.progress.time_left_s() - due.seconds)),
             removes_settings=False,
             overheads_s=[overhead_s],
         )

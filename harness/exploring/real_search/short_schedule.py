@@ -41,6 +41,7 @@ def short_schedule_of(source: Occurrence, shrunk: Shrunk) -> ShortSchedule:
         symptoms=tuple(_symptom_shares(shrunk, triggers.harshest_class(common)).items()),
         labels=dict(_labels_to_avoid(source, episode_names)) if example.primary.hides_others else {},
         needs_strict_power=shrunk.needs_strict_power,
+        unconfirmed=shrunk.unconfirmed or (bool(script.faults) and triggers.NO_FAULT in common),
         needs_silent_drop=any((fault.exact or {}).get(SILENT) for fault in script.faults),
         specific=None
         if example.failure == example.group.primary

@@ -397,7 +397,9 @@ def _findings(trial: RealTrial, verdict: Mapping[str, Any], results: Sequence[Re
         )
         findings.append(finding)
         if observed and all(each.deleted for each in observed):
-            findings.append(msgspec.structs.replace(finding, kind=DELETED_VALUE))  # a second symptom; see bugs.py
+            findings.append(
+                msgspec.structs.replace(finding, kind=DELETED_VALUE, lost=False)
+            )  # a second symptom; see bugs.py
     return findings
 
 

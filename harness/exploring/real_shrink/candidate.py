@@ -40,7 +40,7 @@ from raftstorm.harness.plugins.forms import narrowed
 from raftstorm.harness.plugins.generator.base import NS
 from raftstorm.harness.run.driver.turns import has_turns
 from raftstorm.harness.schedules import Script, ScriptedFault
-from raftstorm.harness.schedules.observed_conditions import TIMEOUT_S, time_limit_for
+from raftstorm.harness.schedules.observed_conditions import TIMEOUT_S, scripted_id, time_limit_for
 from raftstorm.results.storage.untrusted_values import plain
 
 GAP_S: Final = 3.0
@@ -105,6 +105,17 @@ def whole_run(recording: Recording) -> FaultSelection:
     faults = frozenset(range(len(recording.faults)))
     episodes = tuple(range(len(recording.episodes)))
     return FaultSelection(faults, final_restart=recording.final_restart, episodes=episodes)
+
+
+def up_to_failure(recording: Recording) -> FaultSelection:
+    """Returns the run's own schedule, with all its forms, until just after its failure first showed."""
+    whole = replace(whole_run(recording), forms=recording.forms or None)
+    if recording.failed_s >= recording.length_s:
+        return whole
+    faults = frozenset(each for each in whole.faults if recording.faults[each].at_s <= recording.failed_s)
+    begun = {scripted_id(recording.faults[each].id) for each in faults}
+    episodes = tuple(at for at in whole.episodes if any(each.note in begun for each in recording.episodes[at].faults))
+    return replace(whole, faults=faults, episodes=episodes, end_s=recording.failed_s + GAP_S, final_restart=False)
 
 
 def variations(candidate: FaultSelection, recording: Recording) -> Iterator[FaultSelection]:

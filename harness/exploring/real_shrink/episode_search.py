@@ -21,6 +21,7 @@ from raftstorm.harness.exploring.real_shrink.candidate import (
     FaultSelection,
     episodes_of,
     schedule_of,
+    up_to_failure,
     variations,
     whole_run,
     without_faults,
@@ -65,7 +66,7 @@ class EpisodeCandidates:
             yield self._repeat(suspects[:2] + backgrounds, seconds)
             if round_number > 0:  # the first round is too short to repeat so many episodes often
                 yield self._repeat(suspects[:4] + backgrounds, seconds)
-                yield whole
+            yield whole if round_number else up_to_failure(self.recording)
 
     def _related_fault_alone(self, position: int) -> FaultSelection | None:
         """Returns the likeliest cause, played once with only the failing workload. A trigger keeps its episode."""

@@ -19,6 +19,8 @@ from math import ceil, inf
 from statistics import median
 from typing import Final, NamedTuple
 
+import msgspec
+
 from raftstorm.checkers.fault_effects import Effect, Effects, effects_of
 from raftstorm.checkers.history import History
 from raftstorm.checkers.verdict import Verdict
@@ -50,7 +52,7 @@ from raftstorm.results.analysis.cause.preceding_faults import ON_DISK, with_circ
 from raftstorm.results.analysis.failure_signature import Harm, ObservedFailure, harm_of
 from raftstorm.results.analysis.same_failure import sightings_by_failure, sightings_in
 from raftstorm.results.analysis.sent_requests import REQUESTS
-from raftstorm.results.analysis.triggers import CANDIDATES, FAILED_BY, NO_FAULT
+from raftstorm.results.analysis.triggers import CANDIDATES, CLASSES, FAILED_BY, NO_FAULT
 from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.stored_verdict import decode_verdict
 from raftstorm.results.storage.untrusted_values import listing, plain, whole
@@ -90,7 +92,9 @@ class Recording:
     harsher_crashes: Mapping[str, str] = field(default_factory=dict)
     """For some kinds of fault, a variant that a trial may use even if the run did not."""
     needs_faults: bool = False
-    """True if a trial without faults cannot show the same failure."""
+    """True if the failure came after a fault."""
+    classes: tuple[str, ...] = ()
+    """The classes that the failure may have if the guess is wrong: all but those of like failures in the run."""
     related_ids: Sequence[str] = ()
     """The history ids of the faults that may have caused the failure, the likeliest first."""
     disk_ids: frozenset[str] = frozenset()
@@ -235,6 +239,7 @@ def read_recording(folder: RunFolder, replay: Plan, target: ObservedFailure) -> 
         settings=[] if operations else settings_of(replay.experiment, replay.system, target.failure.workload),
         variable={} if operations else {key: options[key] for key in VARIABLE.get(harm_of(target.failure), ())},
         needs_faults=bool(target.classes) and NO_FAULT not in target.classes,
+        classes=_possible_classes(folder, target),
         related_ids=related_ids,
         disk_ids=frozenset(fault.id for fault in evidence.disruptions if fault.in_force and fault.effects & ON_DISK),
         failed_s=(failed_ns - begins_ns) / NS,
@@ -257,6 +262,15 @@ def _with_requests(
             restart = [ScriptedFault(0, 0, "kill", "all")] if "" in ids else []
             found.append(Surroundings.read(folder, history, anomaly, [*suspects, *restart]))
     return [each for each in found if each.own and target.failure.workload]
+
+
+def _possible_classes(folder: RunFolder, target: ObservedFailure) -> tuple[str, ...]:
+    """A trial must not swap the target for another failure of the run, which differs from it only by its class."""
+    any_class = msgspec.structs.replace(target, classes=())
+    taken = {
+        name for each in sightings_in(folder.verdict() or {}) if any_class.recurs_as(each) for name in each.classes
+    }
+    return tuple(each for each in CLASSES if each in target.classes or each not in taken) if target.classes else ()
 
 
 def _possible_forms(folder: RunFolder, target: ObservedFailure) -> tuple[str, ...]:

@@ -4,15 +4,17 @@ A *candidate* is a part of the recorded run, and a *trial* is one run of a candi
 *accepted* as the smallest so far. One pass proves little, so candidates get several trials. If the client
 records its requests, a script of a few of them is tried first (request_search.py). Otherwise the steps are:
 
-1. Reproduce: try guesses, such as the most suspect fault alone, until one fails. Remove the client's forms that it
-   does not need. Then run once without faults.
+1. Reproduce: run without faults, then with those of the failure's interval, and then the run's own schedule up to the
+   failure. The interval is a guess, so the last is tried even if time is up, and its failure may have another class.
+   Further guesses follow until one fails. Remove the client's forms that it does not need.
 2. Remove faults or episodes by delta debugging, and then each kind of fault within the episodes.
 3. Relax power failures, from losing all that POSIX allows to losing only what Linux's file systems can.
 4. Cut the schedule to the repetitions that its trials needed in order to fail, and shorten it further.
 5. Measure its failure rate in fresh trials, because the earlier steps favour candidates that were lucky. If the rate
    is low, vary the timing and the load, and measure ever longer candidates. Below a half, first repeat the
    faults, and restore those that were removed last.
-6. Remove settings from a reliable candidate, and measure again.
+6. Run without faults for long enough to show that the result needs its own, even if time is up.
+7. Remove settings from a reliable candidate, and measure again.
 """
 
 from __future__ import annotations
@@ -20,8 +22,8 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import KW_ONLY, dataclass, field, replace
-from itertools import zip_longest
-from math import ceil, log
+from itertools import takewhile, zip_longest
+from math import ceil, floor, inf, log
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -34,10 +36,12 @@ from raftstorm.harness.execution.batch.progress import BatchProgress
 from raftstorm.harness.exploring.real_search.trials import RealTrials
 from raftstorm.harness.exploring.real_search.worker import RealTrial
 from raftstorm.harness.exploring.real_shrink.candidate import (
+    GAP_S,
     FaultSelection,
     Schedule,
     episodes_of,
     schedule_of,
+    up_to_failure,
     whole_run,
     without_faults,
 )
@@ -53,7 +57,7 @@ from raftstorm.harness.exploring.real_shrink.settings import Setting, options_wi
 from raftstorm.harness.exploring.real_shrink.timeline_search import TimelineCandidates
 from raftstorm.harness.exploring.real_shrink.trials import FinishedTrial, Rate, Target, keep_as_test
 from raftstorm.harness.run.driver.turns import forms_in
-from raftstorm.results.analysis.failure_signature import Harm, harm_of
+from raftstorm.results.analysis.cause.preceding_faults import ON_DISK
 from raftstorm.results.analysis.transcript import Standalone
 from raftstorm.results.storage.store import RunFolder
 
@@ -72,12 +76,13 @@ MAX_RESTORED_PARTS: Final = 4
 GUESSES_PER_FORMS: Final = 3
 """After this many guesses with the forms of the failure's own operations, one is tried with all forms of the run."""
 MAX_LUCK: Final = 1 / 8
-"""A form counts as needed if the passes without it are less likely than this to be chance."""
+"""A form or a fault counts as needed if the passes without it are less likely than this to be chance."""
 
 WATCHED_S: Final = 15.0
 """A longer trial is checked while it runs, and ends once it has failed. In a shorter one, that saves nothing."""
 
 STRICT_ONLY: Final = "only with strict POSIX power failures: it passed with those of ext4 and XFS"
+UNCONFIRMED: Final = "no experiment has shown that it needs these faults"
 INTERRUPTED: Final = "the search was interrupted"
 OUT_OF_TIME: Final = "the time limit (--minutes) left no room for some trials"
 
@@ -99,6 +104,8 @@ class Shrunk(NamedTuple):
     """The client's forms without each of which trials have passed."""
     standalone: Standalone | None = None
     """Set if the schedule is a script of requests."""
+    unconfirmed: bool = False
+    """True if it may need no fault, or only one of the classes of fault that it has."""
 
     def keep_as_test(self, folder: RunFolder, target: Target, caveat: str | None = None) -> None:
         example, rate, forms = self.example, self.rate, self.needed_forms
@@ -118,6 +125,12 @@ def _extends(larger: FaultSelection, candidate: FaultSelection) -> bool:
         return larger.faults > candidate.faults
     has_more = larger.dropped < candidate.dropped or (larger.substitute is None and candidate.substitute is not None)
     return set(larger.episodes) >= set(candidate.episodes) and (has_more or larger.episodes != candidate.episodes)
+
+
+def _passes_needed(rate: Rate) -> int:
+    """Returns how many trials must pass without a part of a candidate with this rate, to show that it is needed."""
+    # The rule of succession, over the measured runs and the one that found the candidate.
+    return floor(log(MAX_LUCK) / log(1 - (rate.failed + 2) / (rate.runs + 3)) + 1e-9) + 1
 
 
 def _conclusive(trials: Iterable[FinishedTrial]) -> list[FinishedTrial]:
@@ -141,7 +154,8 @@ class RealShrinker:
     """No trials are spent on shortening a candidate of this length."""
     measured_runs: int = 5
     removes_settings: bool = True
-    runs_control: bool = True
+    overtime_s: float = inf
+    """How far the two trials on which a conclusion depends may exceed the time budget."""
     overheads_s: list[float] = field(default_factory=list)
     """How much longer than its main phase each trial took."""
 
@@ -165,6 +179,7 @@ class RealShrinker:
         self._passes_without: dict[str, int] = {}
         """For each remaining form, how many trials have passed with just the others."""
         self._reduced: Reduced | None = None
+        self._has_removed_faults = False
         self.why_no_script = ""
 
     def _plan_trial(self, number: int, schedule: Schedule) -> RealTrial:
@@ -184,14 +199,15 @@ class RealShrinker:
         try:
             if not self._reduce_requests() and self._reproduce():
                 self._remove_forms()
-                self._try_without_faults()
                 self._remove_faults()
                 self._remove_kinds()
+                self._has_removed_faults = not self._candidate_runner.has_refused_time
                 self._concentrate_load()
                 passed_with_relaxed_power = self._relax_power()
                 self._shorten()
                 self._measure_until_reliable()
                 self._confirm_forms()
+                self._confirm_faults()
                 self._remove_settings()
         except KeyboardInterrupt:
             self._candidate_runner.was_interrupted = True
@@ -211,7 +227,10 @@ class RealShrinker:
         if reduced := self._reduced:
             return Shrunk(example.schedule, rate, example, trials, False, 1, reduced.needed_forms, reduced.standalone)
         forms = self._needed_forms(rate)
-        return Shrunk(example.schedule, rate, example, trials, needs_strict_power, len(rejected) + 1, forms)
+        shrunk = Shrunk(example.schedule, rate, example, trials, needs_strict_power, len(rejected) + 1, forms)
+        on_disk = {ON_DISK.isdisjoint(self.recording.effects.get(kind, ())) for kind in example.schedule.script.kinds}
+        is_mixed = len(on_disk) > 1 and not self._has_removed_faults
+        return shrunk._replace(unconfirmed=is_mixed or self._missing_control_s(candidate) > 0)
 
     # Accepting a candidate. Trials are skipped unless they leave time for a number of `reserved_measurements`.
 
@@ -294,16 +313,41 @@ class RealShrinker:
     def _reproduce(self) -> bool:
         """Tries the guesses until one fails, and returns whether one did."""
         self.progress.begin("reproducing")
-        guesses = [*self._proposer.guesses()]
-        if not self._accept_first_failure([*self._with_more_forms(guesses)]):
+        guesses, own = [*self._proposer.guesses()], up_to_failure(self.recording)
+        first = [*takewhile(lambda guess: guess != own, guesses)]
+        control = replace(without_faults(self.recording), final_restart=False, removed=self.recording.other_workloads)
+        if not (
+            self._accept_if_it_fails_in_any_class(control, is_required=False)
+            or self._accept_first_failure([*self._with_more_forms(first)])
+            or self._accept_if_it_fails_in_any_class(own, is_required=True)
+            or self._accept_first_failure([*self._with_more_forms(guesses[len(first) + 1 :])])
+        ):
             return False
         self._candidate_runner.has_refused_time = False  # what was skipped so far no longer matters
         self.progress.begin("reducing faults")
-        if self._smallest == whole_run(self.recording):  # a good guess saves most of the trials of delta debugging
+        if self._smallest in (
+            own,
+            whole_run(self.recording),
+        ):  # a good guess saves most of the trials of delta debugging
             untried = [guess for guess in dict.fromkeys(guesses) if not self._trials_of[guess]]
             # A pinned guess aims a trigger at the crash point that caused the failure, and so fails more often.
             self._accept_first_failure([guess for guess in untried if guess.pinned or self._has_fewer_faults(guess)])
         return True
+
+    def _accept_if_it_fails_in_any_class(self, candidate: FaultSelection, *, is_required: bool) -> bool:
+        """The failure's class of trigger is only a guess. If this trial refutes it, the target goes without it."""
+        runner, guessed = self._candidate_runner, self.target
+        if is_required:
+            overtime_s = min(self.overtime_s, max(0, 1.1 * runner.trial_s(candidate) - self.progress.time_left_s()))
+            self.progress.budget_s += overtime_s
+            self.overtime_s -= overtime_s
+        classes = self.recording.classes if guessed.sighting.classes else ()
+        runner.target = Target(msgspec.structs.replace(guessed.sighting, classes=classes or guessed.sighting.classes))
+        has_failed = self._accept_first_failure([candidate]) is not None
+        if has_failed and not guessed.reproductions(self._trials_of[candidate][-1].outcome):
+            self.target = runner.target
+        runner.target = self.target
+        return has_failed
 
     def _with_more_forms(self, guesses: Sequence[FaultSelection]) -> Iterator[FaultSelection]:
         """The operation that is to blame need not be among those that show the failure."""
@@ -312,8 +356,6 @@ class RealShrinker:
             yield guess
             if has_others and number % GUESSES_PER_FORMS == 0:
                 yield replace(guesses[number // GUESSES_PER_FORMS - 1], forms=self.recording.forms)
-        if has_others:
-            yield replace(whole_run(self.recording), forms=self.recording.forms)
 
     def _remove_forms(self) -> None:
         """Removes forms by delta debugging. Every step tries the plain ones again, which may have passed by chance."""
@@ -353,21 +395,7 @@ class RealShrinker:
                 self._passes_without[name] = len(_conclusive(trials))
 
     def _needed_forms(self, rate: Rate) -> tuple[str, ...]:
-        # The rule of succession, over the measured runs and the one that found the candidate.
-        pass_probability = 1 - (rate.failed + 2) / (rate.runs + 3)
-        return tuple(name for name, passes in self._passes_without.items() if pass_probability**passes < MAX_LUCK)
-
-    def _try_without_faults(self) -> None:
-        """The same harm without any fault is another failure, but one that the user should hear about."""
-        control = replace(
-            without_faults(self.recording),
-            final_restart=False,
-            removed=self._smallest.removed,
-            forms=self._smallest.forms,
-        )
-        is_wrong_data = harm_of(self.target.sighting.failure) is Harm.WRONG_DATA
-        if self.runs_control and self.recording.needs_faults and is_wrong_data:
-            list(self._candidate_runner.run_in_batches([control], [self._smallest]))
+        return tuple(name for name, passes in self._passes_without.items() if passes >= _passes_needed(rate))
 
     def _has_fewer_faults(self, candidate: FaultSelection) -> bool:
         return len(self._schedule(candidate).script.faults) < len(self._schedule(self._smallest).script.faults)
@@ -524,7 +552,33 @@ class RealShrinker:
     def _request_measurement(self, candidate: FaultSelection) -> bool:
         return self._candidate_runner.request_time(self._candidate_runner.measurement_s(candidate))
 
-    # Step 6: removing settings
+    # Step 6: showing that the faults are needed
+
+    def _missing_control_s(self, candidate: FaultSelection) -> float:
+        """Returns how much longer runs without faults must pass. A race depends on time, however it is divided."""
+        schedule = self._schedule(candidate)
+        if not (schedule.script.faults or schedule.final_restart):
+            return 0.0
+        any_class = Target(msgspec.structs.replace(self.target.sighting, classes=()))
+        controls = [each for each in self.trials if not (each.schedule.script.faults or each.schedule.final_restart)]
+        if any(any_class.reproductions(each.outcome) for each in controls):
+            return inf
+        alike = [each for each in controls if {*each.schedule.forms} >= {*schedule.forms}]
+        usable = [each for each in alike if each.outcome.verdict is not Verdict.UNKNOWN or each.outcome.shortfalls]
+        passed_s = sum(each.schedule.time_limit_s for each in usable)
+        return _passes_needed(self._rate(candidate)) * schedule.time_limit_s - passed_s
+
+    def _confirm_faults(self) -> None:
+        best = self._best_candidate()
+        if not 0 < (missing_s := self._missing_control_s(best)) < inf:
+            return
+        self.progress.begin("running without faults")
+        control = FaultSelection(frozenset(), GAP_S, removed=best.removed, forms=best.forms, varied=best.varied)
+        control = replace(control, repeats=ceil(missing_s / self._schedule(control).time_limit_s))
+        if self._accept_if_it_fails_in_any_class(control, is_required=True):
+            self._measure(control)
+
+    # Step 7: removing settings
 
     def _remove_settings(self) -> None:
         """Removes settings from a reliable candidate in the time that is left, and measures the result."""
@@ -560,14 +614,15 @@ class RealShrinker:
     def attempts(self) -> str:
         """Says what was tried, if no trial showed the failure."""
         whole = whole_run(self.recording)
-        whole_trials = self._trials_of[whole] + self._trials_of[replace(whole, by_name=True)]
+        own = dict.fromkeys([up_to_failure(self.recording), whole, replace(whole, by_name=True)])
+        whole_trials = [trial for each in own for trial in self._trials_of[each]]
         part_runs = sum(map(len, self._trials_of.values())) - len(whole_trials)
         if conclusive := _conclusive(whole_trials):
             parts = f", or in {plural(part_runs, 'run')} of parts of it" if part_runs else ""
-            return f"its failure did not recur in {plural(len(conclusive), 'run')} of the whole schedule{parts}"
+            return f"its failure did not recur in {plural(len(conclusive), 'run')} of its own schedule{parts}"
         if whole_trials:
             reason = next(iter(whole_trials[-1].outcome.reasons), "")
-            return f"the whole schedule was inconclusive in {plural(len(whole_trials), 'run')} ({reason})"
+            return f"its own schedule was inconclusive in {plural(len(whole_trials), 'run')} ({reason})"
         if part_runs:
-            return f"the whole schedule was never run, and {plural(part_runs, 'run')} of parts of it did not fail alike"
+            return f"its own schedule was never run, and {plural(part_runs, 'run')} of parts of it did not fail alike"
         return "no trial was completed"

@@ -2,7 +2,7 @@
 
 The shrinker asks for them in this order:
 
-1. `guesses`: the related fault alone and its variations, the whole run, and then other suspects with ample time to act.
+1. `guesses`: the related fault alone and its variations, the run up to its failure, and then other suspects.
 2. `parts` and `with_only`: subsets of the faults of a candidate that has failed.
 3. `shorter`: the same faults in less time.
 4. `more_reliable`: longer candidates again, if the shortest fails too seldom.
@@ -27,6 +27,7 @@ from raftstorm.harness.exploring.real_shrink.candidate import (
     REPEATS,
     FaultSelection,
     schedule_of,
+    up_to_failure,
     variations,
     whole_run,
     without_faults,
@@ -86,14 +87,14 @@ class TimelineCandidates:
     recording: Recording
 
     def guesses(self) -> list[FaultSelection]:
-        """Returns the candidates to try first. Without a related fault, they begin with the whole run."""
+        """Returns the candidates to try first. Without a related fault, they begin with the run's own."""
         recording = self.recording
         whole = whole_run(recording)
         suspects = _distinct_suspects(recording)
         single_faults = [FaultSelection(recording.with_prerequisites([position]), GAP_S) for position in suspects[:3]]
         pinnable = {position for position, fault in enumerate(recording.faults) if fault.pinned_steps}
 
-        guesses = [*self._first_guesses(single_faults[:1], pinnable), whole]
+        guesses = [*self._first_guesses(single_faults[:1], pinnable), up_to_failure(recording)]
         guesses += [replace(guess, pinned=True) for guess in single_faults if guess.faults & pinnable]
         guesses += [with_ample_time(guess, recording) for guess in single_faults]
         if not recording.needs_faults:
@@ -103,8 +104,7 @@ class TimelineCandidates:
             guesses.append(replace(likeliest, final_restart=recording.final_restart))
             guesses.append(FaultSelection(recording.with_prerequisites(suspects[:2]), GAP_S))
             guesses.append(repeated(likeliest, recording))
-        earlier = frozenset(each for each in whole.faults if recording.faults[each].at_s <= recording.failed_s)
-        guesses.append(replace(whole, faults=earlier, end_s=recording.failed_s + GAP_S))  # cut after the first failure
+        guesses.append(whole)
         guesses.append(replace(whole, by_name=True))  # the failure may depend on a particular node
         return _without_duplicates(guesses, recording) * GUESS_ROUNDS
 

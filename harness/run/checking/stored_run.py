@@ -63,6 +63,7 @@ from raftstorm.results.analysis.cause.direct_violations import CANNOT_RESTART
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.expected import with_expected
 from raftstorm.results.analysis.cause.preceding_faults import with_circumstances
+from raftstorm.results.analysis.cause.related_faults import intervals
 from raftstorm.results.analysis.cause.verdict_json import with_causes
 from raftstorm.results.analysis.failure_signature import KINDS_BY_HARM, LOST, STALE
 from raftstorm.results.analysis.sent_requests import with_requests, with_update
@@ -311,7 +312,8 @@ def _explain(stored: _StoredRun, results: Sequence[Result], verdict: dict[str, A
         remarks.append(check_elsewhere(stored.folder.path))
     if unused_level := unused_level_remark(experiment.expect, results):
         remarks.append(unused_level)
-    verdict = with_causes(verdict, evidence)
+    related = () if experiment.simulated else intervals(decode_verdict(verdict).anomalies, evidence)
+    verdict = with_causes(verdict, evidence, related)
     cannot_restart = any(cause.circumstance == CANNOT_RESTART for cause in decode_verdict(verdict).causes)
     # The advice says how to declare an exit that is by design. Being unable to restart never is.
     if experiment.compose is not None and not cannot_restart:
@@ -319,7 +321,7 @@ def _explain(stored: _StoredRun, results: Sequence[Result], verdict: dict[str, A
     if remarks:
         verdict = verdict | {"remark": " ".join(remarks)}
     if not experiment.simulated:
-        verdict = _with_requests(with_circumstances(verdict, evidence), stored, evidence)
+        verdict = _with_requests(with_circumstances(verdict, evidence, related), stored, evidence)
     return with_expected(verdict, experiment.expected, experiment.system, evidence)
 
 

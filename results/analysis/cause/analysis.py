@@ -6,6 +6,8 @@ Each step explains some anomalies, and passes the rest on. It has one section of
 2. A circumstance, such as a failover, or the hypothesis that one write was misreported. Each gets one cause.
 3. Related events, or else the statement that the cause is not known. All remaining anomalies share this cause.
 
+Only step 1 establishes a cause. What the others find is context, and is shown as that (`Cause.established`).
+
 Outages and stalled work skip these steps, and get one cause each. Before all that, an invariant that status polls have
 shown to be violated takes every anomaly that followed it.
 
@@ -20,7 +22,6 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence, Set
 from dataclasses import dataclass
 from enum import IntEnum
-from functools import cached_property
 from itertools import product
 from typing import Final, NamedTuple
 
@@ -28,7 +29,6 @@ from msgspec.structs import replace
 
 from raftstorm.checkers.cluster.progress import STALLED
 from raftstorm.checkers.cluster.silences import NO_RECOVERY, STUCK_NODE
-from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.operations.operation import OBSERVING
 from raftstorm.results.analysis.cause.circumstances import (
@@ -57,7 +57,6 @@ from raftstorm.results.analysis.cause.hypotheses import (
     APPLIED_TWICE,
     NEVER_APPLIED,
     REFUSED_BUT_APPLIED,
-    VERBS,
     Explanation,
     explain_keys,
     hypothesis_claims,
@@ -69,8 +68,8 @@ from raftstorm.results.analysis.cause.incorrect_responses import (
     read_behind_client,
     read_index_ahead_of_state,
 )
-from raftstorm.results.analysis.cause.interrupted_requests import follow_request
-from raftstorm.results.analysis.cause.log_messages import BEFORE_NS, REPLACED_DATA, last_line
+from raftstorm.results.analysis.cause.interrupted_requests import follow_request, overlapping_update
+from raftstorm.results.analysis.cause.log_messages import REPLACED_DATA, last_line
 from raftstorm.results.analysis.cause.lost_entries import Losses
 from raftstorm.results.analysis.cause.misapplied_commands import (
     aborted_but_applied,
@@ -84,8 +83,7 @@ from raftstorm.results.analysis.cause.node_failures import crash_cause, outage_c
 from raftstorm.results.analysis.cause.polled_violations import consequences_of, poll_events
 from raftstorm.results.analysis.cause.related_faults import (
     Related,
-    members_differ,
-    related_faults,
+    intervals,
     without_effect_since,
 )
 from raftstorm.results.analysis.cause.stale_reads import HOLDS_ALL, deposed_leader, new_leader
@@ -135,44 +133,45 @@ class _Case:
     operations: Sequence[Operation]
     shard: Evidence
     """The run's evidence, narrowed to the replication group of the operations."""
-    has_diverged: bool = False
+    related: Related
 
     def miss(self) -> Miss | None:
         """Returns the read that failed to see a write, with that write, if the anomaly has one."""
         return find_miss(self.anomaly.kind, self.operations, self.shard)
-
-    @cached_property
-    def related(self) -> Related:
-        if self.anomaly.kind == "assertion-failed":  # it has no time, so it is unknown which faults preceded it
-            return Related(0, self.shard.end_ns, [], [])
-        return related_faults(self.anomaly, self.shard, has_diverged=self.has_diverged)
 
     def suspects(self, write: Operation | None = None) -> Suspects:
         """Returns the nodes that served it or that it names, each with the period in which it went wrong."""
         if self.operations:
             mentioned = self.shard.operations_at(listing(self.anomaly.details.get("also_told_of")))
             decisive = self.shard.operations_at(listing(self.anomaly.details.get("decisive")))  # of a cycle
-            return find_suspects(self.anomaly.kind, decisive or self.operations, self.shard, write, mentioned)
+            return find_suspects(
+                self.anomaly.kind, decisive or self.operations, self.related[:2], self.shard, write, mentioned
+            )
         return Suspects(dict.fromkeys(self.related.nodes, (0, self.related.end_ns)))
 
 
-def causes(anomalies: Sequence[StoredAnomaly], evidence: Evidence, stale: Set[int] = frozenset()) -> list[Cause]:
+def causes(
+    anomalies: Sequence[StoredAnomaly],
+    evidence: Evidence,
+    stale: Set[int] = frozenset(),
+    related: Sequence[Related] = (),
+) -> list[Cause]:
     """Returns the causes of a verdict's anomalies, the most important first.
 
-    `stale` has the event indexes of the run's stale reads."""
-    unexplained, outages, has_diverged = [], [], members_differ(anomalies)
-    polled = _causes_from_polls(anomalies, evidence)
+    `stale` has the event indexes of the run's stale reads, and `related` the anomalies' intervals if they are known."""
+    unexplained, outages, related = [], [], related or intervals(anomalies, evidence)
+    polled = _causes_from_polls(anomalies, related, evidence)
     for position, anomaly in enumerate(anomalies):
         if any(position in each.anomalies for each in polled):
             continue
         if anomaly.kind in OUTAGE_CAUSES:
-            outages.append(OUTAGE_CAUSES[anomaly.kind](position, anomaly, evidence))
+            outages.append(OUTAGE_CAUSES[anomaly.kind](position, anomaly, related[position], evidence))
         else:
             operations = evidence.operations_at(anomaly.operations)
-            unexplained.append(_Case(position, anomaly, operations, evidence.about(operations), has_diverged))
+            unexplained.append(_Case(position, anomaly, operations, evidence.about(operations), related[position]))
 
     violations = _find_violations(unexplained, evidence)
-    result = polled + _causes_from_violations(violations, anomalies, evidence)
+    result = polled + _causes_from_violations(violations, anomalies, related, evidence)
     unexplained = [case for case in unexplained if case not in violations]
 
     circumstances = _find_circumstances(unexplained, evidence)
@@ -224,14 +223,16 @@ def _merge_into_clearest(explained: Mapping[_Case, Cause]) -> tuple[_Case, Cause
 # 1. Violated invariants
 
 
-def _causes_from_polls(anomalies: Sequence[StoredAnomaly], evidence: Evidence) -> list[Cause]:
+def _causes_from_polls(
+    anomalies: Sequence[StoredAnomaly], intervals: Sequence[Related], evidence: Evidence
+) -> list[Cause]:
     result: list[Cause] = []
     for position, anomaly in enumerate(anomalies):
         if (events := poll_events(anomaly)) and (found := from_simulator(anomaly)):
             taken = {each for earlier in result for each in earlier.anomalies}
-            later = [each for each in consequences_of(anomaly, anomalies, evidence) if each not in taken]
+            later = [each for each in consequences_of(anomaly, anomalies, intervals, evidence) if each not in taken]
             nodes = [*dict.fromkeys(event.subject for event in events)]
-            related = related_faults(anomaly, evidence)._replace(nodes=nodes)
+            related = intervals[position]._replace(nodes=nodes)
             suspects = Suspects(dict.fromkeys(nodes, (related.begin_ns, related.end_ns)), events, related.begin_ns)
             result.append(_with_context(replace(found, anomalies=(position, *later)), suspects, related, evidence))
     return result
@@ -308,7 +309,10 @@ def _ranks(anomalies: Sequence[StoredAnomaly], evidence: Evidence) -> dict[str, 
 
 
 def _causes_from_violations(
-    violations: Mapping[_Case, Cause], anomalies: Sequence[StoredAnomaly], evidence: Evidence
+    violations: Mapping[_Case, Cause],
+    anomalies: Sequence[StoredAnomaly],
+    intervals: Sequence[Related],
+    evidence: Evidence,
 ) -> list[Cause]:
     """Returns one cause for each invariant, by rank. Crashes get one for each site, which is the error and location."""
     groups, ranks, sites = _by_invariant(violations), _ranks(anomalies, evidence), crash_sites(anomalies)
@@ -319,7 +323,7 @@ def _causes_from_violations(
             by_site.setdefault(sites.get(case.position, ""), {})[case] = violations[case]
         for clearest, merged in map(_merge_into_clearest, by_site.values()):
             if invariant == CRASH:
-                result.append(crash_cause(merged, anomalies, evidence))
+                result.append(crash_cause(merged, anomalies, intervals, evidence))
             elif evidence.traces:  # the cause already says what the nodes did
                 result.append(merged)
             else:
@@ -340,7 +344,11 @@ def _find_circumstances(cases: Sequence[_Case], evidence: Evidence) -> dict[_Cas
         if without_effect_since(case.operations, case.shard) is not None:
             continue  # the system was already broken, whatever the circumstances of this operation
         explain = follow_request if any(map(evidence.is_forwarded, case.operations)) else find_circumstance
-        circumstance = explain(case.anomaly.kind, case.operations, case.shard) if evidence.nodes else None
+        circumstance = explain(case.anomaly.kind, case.operations, case.related, case.shard) if evidence.nodes else None
+        if circumstance and any(
+            each not in case.related.faults for each in cited_faults(circumstance.claims, evidence)
+        ):
+            circumstance = None  # the data was still correct after that fault, or already wrong before it
         circumstances[case] = circumstance
         is_tied = circumstance and (case.anomaly.kind in DUPLICATES or case.miss())
         if case.operations and not is_tied:
@@ -400,25 +408,10 @@ def _cause_from_circumstance(
     clearest = cases[0]
     claims = [*group[clearest].claims, *_count_similar(group[clearest], evidence, stale)]
     merged = replace(cause(UNKNOWN, claims, [case.position for case in cases]), circumstance=name)
-    anomaly = clearest.anomaly
-    if name in VERBS:  # the write of a hypothesis becomes part of the stored anomaly too
-        anomaly = replace(anomaly, operations=[*anomaly.operations, group[clearest].subject.invoked])
-    related = related_faults(anomaly, clearest.shard, at_failover=name == DEPOSED_LEADER)
-    return _with_context(merged, _suspects_in_circumstance(group[clearest], clearest), related, clearest.shard)
-
-
-def _suspects_in_circumstance(circumstance: Circumstance, case: _Case) -> Suspects:
-    """Returns the nodes of a circumstance, for the period of its operation and of the faults that it cites."""
-    subject, shard = circumstance.subject, case.shard
-    write = None if subject.f in OBSERVING else subject
-    suspects = case.suspects(write)
-    if circumstance.id in (APPLIED_TWICE, NEVER_APPLIED) and subject.outcome is not EventType.INFO:
-        return suspects  # the write may have been repeated or lost at any time after its response
-    # The margins allow for a server that notices a fault, or its end, a little later.
-    faults = cited_faults(circumstance.claims, shard)
-    begin = min([subject.invoke.time, *(fault.from_ns for fault in faults)]) - BEFORE_NS
-    end = max([subject.done_ns, *(fault.to_ns(shard.end_ns) + NEAR_NS for fault in faults)])
-    return suspects._replace(periods=dict.fromkeys(circumstance.nodes, (begin, min(end, suspects.end_ns))))
+    subject, (begin_ns, end_ns, *_) = group[clearest].subject, clearest.related
+    suspects = clearest.suspects(None if subject.f in OBSERVING else subject)
+    periods = dict.fromkeys(group[clearest].nodes, (begin_ns - NEAR_NS, end_ns))
+    return _with_context(merged, suspects._replace(periods=periods), clearest.related, clearest.shard)
 
 
 def _count_similar(circumstance: Circumstance, evidence: Evidence, stale: Set[int]) -> list[Claim]:
@@ -451,6 +444,8 @@ def _cause_from_events(case: _Case, evidence: Evidence, needs_no_fault: bool) ->
     suspects, miss = case.suspects(), case.miss()
     related = case.related._replace(faults=()) if needs_no_fault else case.related
     claims, schedule = explanation(suspects, related, case.shard), evidence.run.get("shrunk")
+    if race := overlapping_update(miss, related, case.shard) if miss else []:
+        claims = [*race, *explanation(suspects, related, case.shard, ". ")]
     if not claims and schedule and isinstance(schedule, str):
         claims = [Claim(text=f"This run is reduced to: {plain(schedule, 2000)}", fact=REDUCED)]
     elif not claims:

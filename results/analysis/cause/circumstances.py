@@ -1,4 +1,4 @@
-"""Explains anomalies by their circumstances, using only what every run records: the history, faults and status polls.
+"""Describes the circumstances of anomalies, using only what every run records: the history, faults and status polls.
 
 A circumstance is the situation in which an anomaly happened, such as a failover. `find_circumstance` chooses the rules
 that suit an anomaly, and the first rule that matches wins. The rules are independent, and come in four sections: the
@@ -20,6 +20,7 @@ An operation's `invoked` and `returned` are event indexes. Its times are `invoke
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Final, NamedTuple
 
 from msgspec.structs import replace
@@ -68,13 +69,12 @@ from raftstorm.results.analysis.cause.log_messages import REPLACED_DATA, electio
 from raftstorm.results.analysis.cause.missed_writes import (
     DUPLICATES,
     Miss,
-    disappearance,
     final_reads,
     find_miss,
     repeated_requests,
     shows,
 )
-from raftstorm.results.analysis.cause.related_faults import before_miss
+from raftstorm.results.analysis.cause.related_faults import Related
 from raftstorm.results.model.fault_intervals import Fault
 from raftstorm.results.model.isolation import Isolation
 from raftstorm.results.storage.claims import Claim
@@ -89,6 +89,7 @@ LAGGING_NODE: Final = "lagging-node"
 TIMED_OUT: Final = "applied-twice-after-timeout"
 REPEATED: Final = "applied-twice-after-crash"
 LOST_IN_POWER_LOSS: Final = "lost-in-power-loss"
+LOST_AMONG_FAULTS: Final = "lost-among-faults"
 _LOSSES: Final = {Effect.CHANGES_VERSION: "lost-in-upgrade", Effect.LOSES_UNSYNCED_DATA: LOST_IN_POWER_LOSS}
 
 
@@ -107,7 +108,9 @@ class Circumstance(NamedTuple):
         return self.subject.outcome is EventType.OK and self.subject.node in self.nodes[:1]
 
 
-def find_circumstance(kind: str, operations: Sequence[Operation], evidence: Evidence) -> Circumstance | None:
+def find_circumstance(
+    kind: str, operations: Sequence[Operation], related: Related, evidence: Evidence
+) -> Circumstance | None:
     """Returns the circumstance that explains an anomaly, or None if the evidence shows none."""
     if not operations:
         return None
@@ -119,15 +122,15 @@ def find_circumstance(kind: str, operations: Sequence[Operation], evidence: Evid
         return _served_in_split(operations, evidence)
     if miss.write.node is None or miss.reader.node is None:
         return None
-    for rule in (*_rules_for(miss), _missed_during_two_leaders):
+    for rule in (*_rules_for(miss, related), _missed_during_two_leaders):
         if found := rule(miss, evidence):
             return found._replace(claims=[*found.claims, *disagreement(miss, evidence)])
     return None
 
 
-def _rules_for(miss: Miss) -> Sequence[Callable[[Miss, Evidence], Circumstance | None]]:
+def _rules_for(miss: Miss, related: Related) -> Sequence[Callable[[Miss, Evidence], Circumstance | None]]:
     """Returns the rules that can explain a miss, in the order in which they are tried."""
-    losses = (_lost_in_failover, _lost_while_isolated, _lost_in_crash)
+    losses = (_lost_in_failover, _lost_while_isolated, partial(_lost_in_crash, related))
     if miss.is_lost:
         return losses
     if miss.by_index:  # log indexes show only that the reader was behind
@@ -208,20 +211,20 @@ def _lost_while_isolated(miss: Miss, evidence: Evidence) -> Circumstance | None:
     return Circumstance(ISOLATED_NODE, write, claims, [node], is_loss=True)
 
 
-def _lost_in_crash(miss: Miss, evidence: Evidence) -> Circumstance | None:
+def _lost_in_crash(related: Related, miss: Miss, evidence: Evidence) -> Circumstance | None:
     """Detects a write that vanished while the node that held it crashed, lost power or changed its version.
 
     "n1 acknowledged write 3 of r0 at 4.0 s, 60 ms before n1 lost power, and the write was gone"."""
     if not miss.is_lost and miss.seen_after(miss.reader.invoke.time):
         return None  # it came back
-    related, (sent, written) = before_miss(miss, evidence), miss.write.span_ns
+    sent, written = miss.write.span_ns
     leader = serving_leader(miss.write.node or "", sent, evidence)
     holders = _nodes_that_held(miss, leader.node if leader else miss.write.node, related.end_ns, evidence)
     later = (fault for fault in related.faults if fault.until_ns >= related.begin_ns and fault.onset().latest >= sent)
     crash = next(later, None)
     if crash is None or crash not in crashes(evidence) or holders.isdisjoint(crash.names("targets")):
         return None
-    if _may_have_rolled_back(crash, miss, disappearance(miss, evidence)[1], evidence):
+    if _may_have_rolled_back(crash, miss, miss.first_wrong, evidence):
         return None
     claims = _write_claims(miss.write, leader)
     if len(related.faults) == 1:
@@ -229,6 +232,8 @@ def _lost_in_crash(miss: Miss, evidence: Evidence) -> Circumstance | None:
     else:
         claims += [_gone_claim(miss), *describe_candidates(related, evidence, ". ")]
     name = _LOSSES.get(crash_effect(crash) or Effect.STOPS_PROCESS, "lost-in-crash")
+    if any(crash_effect(fault) != crash_effect(crash) for fault in related.faults):
+        name = LOST_AMONG_FAULTS  # in generated systems, the crash is then innocent more often than not
     return Circumstance(name, miss.write, claims, crash.names("targets"), miss.is_lost)
 
 
@@ -409,8 +414,7 @@ def _missed_during_two_leaders(miss: Miss, evidence: Evidence) -> Circumstance |
     """Detects two leaders during the read.
 
     Two leaders during the write count too, but only if there were still two when the write was last seen."""
-    last_seen, _ = disappearance(miss, evidence)
-    was_split = _during_two_leaders([last_seen], evidence)
+    was_split = _during_two_leaders([miss.last_correct], evidence)
     return _during_two_leaders([miss.write, miss.reader] if was_split else [miss.reader], evidence)
 
 

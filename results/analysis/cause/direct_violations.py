@@ -8,13 +8,13 @@ from typing import Final
 
 from raftstorm.checkers.servers.node_logs import DECLARED
 from raftstorm.results.model.run_model import RunModel
+from raftstorm.results.storage.claims import CRASH as CRASH
 from raftstorm.results.storage.claims import UNKNOWN, Cause, Claim, cause
 from raftstorm.results.storage.stored_verdict import StoredAnomaly
 from raftstorm.results.storage.untrusted_values import plain, whole
 
 SIMULATION: Final = "simulation"
 """The name of the checker that reports the simulator's findings."""
-CRASH: Final = "nodes-keep-running"
 NODE_FAILED: Final = "node-failed"
 CANNOT_RESTART: Final = "cannot-restart"
 """The circumstance of a crash that recurred at every start."""

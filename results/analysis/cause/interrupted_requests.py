@@ -6,7 +6,9 @@ from collections.abc import Sequence
 from itertools import pairwise
 from typing import Final
 
+from raftstorm.checkers.cluster.responses import is_write
 from raftstorm.checkers.counterexample import join_and
+from raftstorm.checkers.events import EventType
 from raftstorm.checkers.formatting.operation_text import is_delete
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.operations.operation import is_read_only
@@ -21,11 +23,12 @@ from raftstorm.results.analysis.cause.formatting import describe_operation, form
 from raftstorm.results.analysis.cause.hypotheses import describe_response, response_claim
 from raftstorm.results.analysis.cause.missed_writes import (
     DUPLICATES,
+    Miss,
     attempts_at,
     find_miss,
     repeated_requests,
 )
-from raftstorm.results.analysis.cause.related_faults import before_wrong_result
+from raftstorm.results.analysis.cause.related_faults import Related
 from raftstorm.results.model.fault_intervals import Fault
 from raftstorm.results.storage.claims import Claim
 
@@ -33,7 +36,9 @@ INTERRUPTED_REQUEST: Final = "interrupted-request"
 CONCURRENT_REQUESTS: Final = "concurrent-requests"
 
 
-def follow_request(kind: str, operations: Sequence[Operation], evidence: Evidence) -> Circumstance | None:
+def follow_request(
+    kind: str, operations: Sequence[Operation], related: Related, evidence: Evidence
+) -> Circumstance | None:
     """Describes the updates of an anomaly and the faults meanwhile. Returns None if nothing disturbed them."""
     miss = find_miss(kind, operations, evidence)
     # A write that a read has shown was processed completely, so no fault during its request explains the miss.
@@ -48,7 +53,6 @@ def follow_request(kind: str, operations: Sequence[Operation], evidence: Evidenc
         outcome = [Claim(text=", but no read ever showed it" if is_loss else missed)]
     else:
         updates, outcome = [op for op in operations if not is_read_only(op.f, op.invoke.value, op.invoke.read)], []
-    related = before_wrong_result(kind, operations, evidence)
     race = next(((one, other) for one, other in pairwise(updates) if other.invoke.time < one.done_ns), None)
     if race and all(_spares(race, fault, evidence) for fault in related.faults):
         name, faults = CONCURRENT_REQUESTS, no_fault(related.begin_ns, related.end_ns, evidence)
@@ -59,6 +63,16 @@ def follow_request(kind: str, operations: Sequence[Operation], evidence: Evidenc
     opening = [_describe_concurrent(*race)] if race else _describe_updates(updates)
     subject = miss.write if miss else updates[0]
     return Circumstance(name, subject, [*opening, *outcome, *faults], _servers(updates), is_loss)
+
+
+def overlapping_update(miss: Miss, related: Related, evidence: Evidence) -> list[Claim]:
+    """Describes another update that overlapped a write which no read ever showed, if no fault was active meanwhile."""
+    write, quiet = miss.write, no_fault(miss.write.invoke.time, related.end_ns, evidence)
+    updates = (op for op in evidence.on_key(write.key) if is_write(op) and op.outcome is EventType.OK and op != write)
+    other = next((op for op in updates if op.invoked < write.returned and write.invoked < op.returned), None)
+    if other is None or miss.sightings or miss.by_index or not quiet or not write.node:
+        return []
+    return [_describe_concurrent(*sorted((write, other), key=lambda op: op.invoked)), *quiet]
 
 
 def _spares(race: Sequence[Operation], fault: Fault, evidence: Evidence) -> bool:

@@ -175,22 +175,30 @@ def lines_between(log: str, topic: re.Pattern[str], begin: int, end: int, eviden
     return [line for line in lines if topic.search(line.text) and not NETWORK_ERROR.search(line.text)]
 
 
-def lasting_error(node: str, begin: int, end: int, evidence: Evidence) -> Claim | None:
-    """Returns an error that a node kept logging in a period, unless it had done so before or another log has it too."""
+def lasting_error(nodes: Sequence[str], begin: int, end: int, evidence: Evidence) -> Claim | None:
+    """Returns an error that these nodes kept logging in a period, unless one had before or another log has it too."""
 
     def template(line: LogLine) -> Template:
         return evidence.log_templates[line.log][line.number - 1]
 
     earliest = -end  # lines from the servers' start-up have negative times
     errors = [line for log in evidence.logs for line in lines_between(log, _ERROR, earliest, end, evidence)]
-    own = [line for line in errors if line.log == node and line.time >= begin]
-    familiar = {template(line) for line in errors if line.log != node or line.time < begin}
+    own = [line for line in errors if line.log in nodes and line.time >= begin]
+    familiar = {template(line) for line in errors if line.log not in nodes or line.time < begin}
     repeats = Counter(map(template, own))
     in_second_half = (line for line in reversed(own) if line.time >= (begin + end) // 2)
     for line in sorted(in_second_half, key=lambda line: -severity(line.text)):
         if template(line) not in familiar and repeats[template(line)] >= MIN_REPEATS:
-            return line.claim()
+            following = [each for each in evidence.log_lines(line.log) if each.number > line.number]
+            return msgspec.structs.replace(line.claim(), text=log_message(line.text) + exception_after(following))
     return None
+
+
+def exception_after(following: Sequence[Line]) -> str:
+    """If these lines begin with a Python traceback, returns its last line in parentheses."""
+    if not following or not following[0].text.startswith("Traceback"):
+        return ""
+    return next((f" ({plain(line.text, 120)})" for line in following[1:] if not line.text.startswith(" ")), "")
 
 
 def last_error(log: str) -> str:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from raftstorm.checkers.events import EventType
@@ -16,7 +16,7 @@ from raftstorm.checkers.formatting.operation_text import is_delete
 from raftstorm.checkers.history import READS, Operation
 from raftstorm.checkers.operations.canonical_json import canonical
 from raftstorm.checkers.operations.operation import ADDITIONS, OBSERVING, REGISTER_UPDATES
-from raftstorm.results.analysis.cause.disruptions import NEAR_NS
+from raftstorm.results.analysis.cause.disruptions import LOCAL_READS, NEAR_NS, crashes, serving_leader
 from raftstorm.results.analysis.cause.evidence import Evidence, writes
 
 DUPLICATES: Final = ("duplicated", "duplicate-elements", "took-effect-twice", "seen-twice")
@@ -36,6 +36,17 @@ class Miss:
     is_lost: bool = False
     by_index: bool = False
     """True if only the log indexes of the two show the miss."""
+    bounds: tuple[Operation, Operation] | None = None
+
+    @property
+    def last_correct(self) -> Operation:
+        """The last read that returned the write before it vanished, or else the write itself."""
+        return self.bounds[0] if self.bounds else self.write
+
+    @property
+    def first_wrong(self) -> Operation:
+        """The first read after that which had to return it, and did not. Only for a loss may `reader` be later."""
+        return self.bounds[1] if self.bounds else self.reader
 
     @property
     def written(self) -> int:
@@ -53,8 +64,11 @@ def find_miss(kind: str, operations: Sequence[Operation], evidence: Evidence) ->
     on_key = evidence.on_key(reader.key)
     for witness in earlier:
         if witness.key == reader.key and (write := _missed_write(kind, witness, reader, on_key)) is not None:
+            write = _newest_missed(kind, write, reader, evidence)
             sightings = [read for read in on_key if read.returned > write.invoked and shows(read, write)]
-            return Miss(write, reader, sightings, is_lost=kind == _LOST)
+            miss = Miss(write, reader, sightings, is_lost=kind == _LOST)
+            bounds = _disappearance(miss, evidence)
+            return replace(miss, reader=reader if miss.is_lost else bounds[1], bounds=bounds)
     if reader.f in OBSERVING and (index := reader.log_index) is not None:
         ahead = next((op for op in earlier if (op.log_index or 0) > index), None)
         return None if ahead is None else Miss(ahead, reader, by_index=True)
@@ -77,6 +91,29 @@ def _missed_write(kind: str, witness: Operation, reader: Operation, on_key: Sequ
         return witness
     written = [op for op in on_key if op.invoked < witness.returned and op.outcome is not EventType.FAIL]
     return next((op for op in reversed(written) if writes(op, value) and (op.f != "cas" or _may_match(op))), None)
+
+
+def _newest_missed(kind: str, write: Operation, reader: Operation, evidence: Evidence) -> Operation:
+    """If a register was overwritten, returns the last write that a read showed before the reader missed them all.
+
+    A counterexample may have any of those writes. Other nodes count only if the reader's had to be up to date."""
+    if write.f in ADDITIONS:
+        return write
+    on_key = evidence.on_key(reader.key)
+    any_node = kind == "lost-write" or _is_served_by_leader(reader, evidence)
+    for read in reversed(on_key):
+        is_between = write.returned < read.invoked and read.returned < reader.invoked
+        is_candidate = is_between and read.f in READS and read.outcome is EventType.OK
+        if is_candidate and (any_node or read.node == reader.node):
+            newer = _missed_write(kind, read, reader, on_key)
+            return newer if newer and newer.invoked > write.invoked else write
+    return write
+
+
+def _is_served_by_leader(operation: Operation, evidence: Evidence) -> bool:
+    node, sent_ns = operation.node or "", operation.invoke.time
+    leader = serving_leader(node, sent_ns, evidence)
+    return leader is not None and leader.node == node and evidence.isolation_at(node, sent_ns) is None
 
 
 def missed_delete(operations: Sequence[Operation], evidence: Evidence) -> Miss | None:
@@ -152,22 +189,38 @@ def shows(read: Operation, write: Operation) -> bool:
     return read.f in READS and read.outcome is EventType.OK and writes(write, read.value)
 
 
-def disappearance(miss: Miss, evidence: Evidence) -> tuple[Operation, Operation]:
-    """Returns the operations between which the write vanished: its last sighting, or else the write itself, and the
-    first read that had to return it and did not. Unless it was lost for good, only the reader's node counts."""
+def _disappearance(miss: Miss, evidence: Evidence) -> tuple[Operation, Operation]:
+    """Returns `last_correct` and `first_wrong`. Unless the write is lost for good, other nodes may keep returning it.
+
+    Their reads then do not count, unless they too went on missing it."""
     write, reader = miss.write, miss.reader
-
-    def counts(read: Operation) -> bool:
-        return read.invoked < reader.invoked and (miss.is_lost or read.node == reader.node)
-
-    last = max([write, *filter(counts, miss.sightings)], key=lambda operation: operation.invoked)
-    later = (op for op in evidence.on_key(reader.key) if last.returned < op.invoked and counts(op))
+    sightings = [read for read in miss.sightings if read.invoked < reader.invoked]
+    last = max([write, *(op for op in sightings if miss.is_lost or op.node == reader.node)], key=lambda op: op.invoked)
+    having = {read.node for read in sightings if read.invoked > last.invoked}
+    between = (op for op in evidence.on_key(reader.key) if last.returned < op.invoked < reader.invoked)
+    later = (op for op in between if op.node not in having)
     lacking = [op for op in later if write.f in ADDITIONS and is_listing(op) and not shows(op, write)]
     strict = [op for op in lacking if op.invoke.read not in ("stale", "eventual")]
     if evidence.is_forwarded(write):
         processed_ns = _processed_ns(write, evidence)
         strict += [op for op in lacking if op.done_ns >= processed_ns]
     return last, next(iter(strict), reader)
+
+
+def is_gone(miss: Miss, evidence: Evidence) -> bool:
+    """Returns True if a write never came back, and a node that should have had it was not merely late in showing it."""
+    reader, node = miss.reader, miss.reader.node
+    if miss.by_index or reader.invoke.read in LOCAL_READS or evidence.isolation_at(node or "", reader.done_ns):
+        return False
+    on_key = evidence.on_key(reader.key)
+    missed = [op for op in on_key if op.returned >= miss.write.invoked and op.invoked < reader.invoked]
+    later = [op for op in on_key if op.f in READS and op.returned > reader.returned and op.value != reader.value]
+    if any(shows(read, write) for read in later for write in missed):
+        return False
+    had_it = node == miss.write.node or any(read.node == node for read in miss.sightings)
+    stops = evidence.during(miss.written, reader.invoke.time, crashes(evidence))
+    had_time = reader.invoke.time - miss.written > NEAR_NS or any(fault.from_ns > miss.written for fault in stops)
+    return had_time and (had_it or _is_served_by_leader(reader, evidence))
 
 
 def _processed_ns(write: Operation, evidence: Evidence) -> int:

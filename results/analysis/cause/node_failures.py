@@ -7,11 +7,13 @@ n1 last responded at 3.9 s, and failed at 6.1 s".
 from __future__ import annotations
 
 from collections.abc import Sequence
+from typing import Final
 
 from msgspec.structs import replace
 
-from raftstorm.checkers.cluster.responses import served_writes
+from raftstorm.checkers.cluster.responses import NOT_CONNECTED, TIMEOUTS, error_code, served_writes
 from raftstorm.checkers.counterexample import join_and
+from raftstorm.checkers.events import NOT_LEADER
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.promises import AWAY
 from raftstorm.checkers.servers.server_exits import ORDERLY_CODES
@@ -19,11 +21,11 @@ from raftstorm.results.analysis.cause.account import describe_candidates
 from raftstorm.results.analysis.cause.crash_timeline import LAST_RESPONSE, Crash, crash_time, served_times
 from raftstorm.results.analysis.cause.damaged_files import Damage, caveats_of, damage_of, names_file
 from raftstorm.results.analysis.cause.direct_violations import CANNOT_RESTART, crash_error
-from raftstorm.results.analysis.cause.disruptions import NEAR_NS
+from raftstorm.results.analysis.cause.disruptions import NEAR_NS, REPLICATION_NS
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.formatting import format_time
-from raftstorm.results.analysis.cause.log_messages import lasting_error
-from raftstorm.results.analysis.cause.related_faults import before_crash, last_success_ns, related_faults
+from raftstorm.results.analysis.cause.log_messages import NETWORK_ERROR, lasting_error
+from raftstorm.results.analysis.cause.related_faults import Related, last_success_ns
 from raftstorm.results.analysis.cause.suspects import Suspects
 from raftstorm.results.analysis.cause.ties import with_account
 from raftstorm.results.model.fault_intervals import Fault
@@ -31,8 +33,12 @@ from raftstorm.results.storage.claims import CAVEAT, FRAME, UNKNOWN, Cause, Clai
 from raftstorm.results.storage.stored_verdict import StoredAnomaly
 from raftstorm.results.storage.untrusted_values import listing, mapping, plain, whole
 
+_SAYS_NOTHING: Final = (*TIMEOUTS, *NOT_CONNECTED, NOT_LEADER, "connection-broken")
 
-def crash_cause(violation: Cause, anomalies: Sequence[StoredAnomaly], evidence: Evidence) -> Cause:
+
+def crash_cause(
+    violation: Cause, anomalies: Sequence[StoredAnomaly], intervals: Sequence[Related], evidence: Evidence
+) -> Cause:
     """Explains the first of a violation's crashes, which all have the same site. `anomalies` are the whole run's."""
     crashes = {}
     for position in violation.anomalies:
@@ -45,7 +51,7 @@ def crash_cause(violation: Cause, anomalies: Sequence[StoredAnomaly], evidence: 
     anomaly = anomalies[first]
     crash = Crash(anomaly, crashes[first], evidence)
 
-    related, damage = before_crash(crash, evidence), crash.damage
+    related, damage = intervals[first], crash.damage
     claims = describe_candidates(related, evidence, remark=f", and {damage.text}" if damage else "")
     about_file = [line for line in crash.warnings if damage and names_file(line.text, damage.path)]
     logged = [line for line in about_file if line.text not in crash.error][:1]
@@ -82,9 +88,8 @@ def _exit_at_disk_error(crash: Crash, faults: Sequence[Fault]) -> list[Claim]:
     return []
 
 
-def outage_cause(position: int, anomaly: StoredAnomaly, evidence: Evidence) -> Cause:
+def outage_cause(position: int, anomaly: StoredAnomaly, related: Related, evidence: Evidence) -> Cause:
     """Explains why a node or a cluster did not recover, by the faults since it last served."""
-    related = related_faults(anomaly, evidence)
     served_ns = last_success_ns(anomaly, related.nodes, evidence)
     node = next(iter(related.nodes), None)
     who = plain(node or "The cluster", 200)
@@ -104,13 +109,24 @@ def outage_cause(position: int, anomaly: StoredAnomaly, evidence: Evidence) -> C
         )
         claims = [Claim(text=text, fact=LAST_RESPONSE, time=served_ns, until=outage_ns, node=node)]
     claims += describe_candidates(related, evidence, ". ")
-    until_ns = whole(anomaly.details.get("until")) or evidence.end_ns
-    since_ns = related.faults[0].from_ns if related.faults else served_ns
-    if node and (error := lasting_error(node, since_ns, until_ns, evidence)):
-        claims.append(replace(error, text=f", and {who} then kept logging: {error.text}"))
+    if errors := _repeated_errors(anomaly, related, evidence):
+        claims = [*errors, replace(claims[0], text=f". {claims[0].text}"), *claims[1:]]
     suspects = Suspects(dict.fromkeys(related.nodes or evidence.nodes, (served_ns - NEAR_NS, related.end_ns)))
     explained = replace(cause(UNKNOWN, claims, [position]), notes=blocked_calls(evidence))
     return with_account(explained, suspects, related, evidence)
+
+
+def _repeated_errors(outage: StoredAnomaly, related: Related, evidence: Evidence) -> list[Claim]:
+    """Returns a sentence with the errors of an outage. A timeout or a lost connection says nothing about why."""
+    until_ns = whole(outage.details.get("until")) or evidence.end_ns
+    since_ns = min([related.begin_ns - REPLICATION_NS, *(fault.from_ns for fault in related.faults)])
+    claims = []
+    if line := lasting_error(related.nodes or [*evidence.logs], since_ns, until_ns, evidence):
+        claims.append(replace(line, text=f"{line.node} kept logging: {line.text}", error=line.text))
+    error = plain(outage.details.get("error") or "", 200)
+    if error and error_code(error) not in _SAYS_NOTHING and not NETWORK_ERROR.search(error):
+        claims.append(Claim(text=f"{'; requests' if claims else 'Requests'} kept failing with: {error}", error=error))
+    return claims
 
 
 def blocked_calls(evidence: Evidence) -> tuple[Claim, ...]:

@@ -9,7 +9,7 @@ import msgspec
 
 from raftstorm.checkers.traces.records import POLLS
 from raftstorm.results.analysis.cause.evidence import Evidence
-from raftstorm.results.analysis.cause.related_faults import related_faults
+from raftstorm.results.analysis.cause.related_faults import Related
 from raftstorm.results.storage.claims import Claim
 from raftstorm.results.storage.stored_verdict import StoredAnomaly
 from raftstorm.results.storage.untrusted_values import plain, whole
@@ -70,12 +70,14 @@ def _describe(poll: Poll, violation: StoredAnomaly) -> str:
     return text
 
 
-def consequences_of(violation: StoredAnomaly, anomalies: Sequence[StoredAnomaly], evidence: Evidence) -> list[int]:
+def consequences_of(
+    violation: StoredAnomaly, anomalies: Sequence[StoredAnomaly], intervals: Sequence[Related], evidence: Evidence
+) -> list[int]:
     """Returns the positions of the anomalies that ended after the violation may have happened, in its group."""
     since_ns, group = whole(violation.details.get("time")) or 0, violation.details.get("group")
 
-    def follows(anomaly: StoredAnomaly) -> bool:
+    def follows(anomaly: StoredAnomaly, related: Related) -> bool:
         is_in_group = not group or group in evidence.groups_of(evidence.operations_at(anomaly.operations))
-        return is_in_group and not polls_of(anomaly) and related_faults(anomaly, evidence).end_ns >= since_ns
+        return is_in_group and not polls_of(anomaly) and related.end_ns >= since_ns
 
-    return [position for position, anomaly in enumerate(anomalies) if follows(anomaly)]
+    return [position for position, anomaly in enumerate(anomalies) if follows(anomaly, intervals[position])]

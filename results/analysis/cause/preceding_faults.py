@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Any, Final
 
 from raftstorm.checkers.fault_effects import CRASHES, Effect
@@ -10,7 +11,7 @@ from raftstorm.results.analysis.cause.circumstances import DEPOSED_LEADER, LOST_
 from raftstorm.results.analysis.cause.disruptions import NEAR_NS
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.missed_writes import missed_delete
-from raftstorm.results.analysis.cause.related_faults import Related, members_differ, or_earlier, related_faults
+from raftstorm.results.analysis.cause.related_faults import Related, intervals, or_earlier
 from raftstorm.results.model.fault_intervals import Fault
 from raftstorm.results.storage.stored_verdict import StoredAnomaly, decode_verdict
 
@@ -24,19 +25,18 @@ _TERMS: Final = {
 """The general term under which a pattern can name a fault with each effect."""
 
 
-def with_circumstances(verdict: dict[str, Any], evidence: Evidence) -> dict[str, Any]:
+def with_circumstances(verdict: dict[str, Any], evidence: Evidence, related: Sequence[Related] = ()) -> dict[str, Any]:
     """Returns a verdict object with causes, whose anomalies have their related faults and the terms for them."""
     stored = decode_verdict(verdict)
     circumstances = {position: cause.circumstance for cause in stored.causes for position in cause.anomalies}
-    anomalies, has_diverged = [], members_differ(stored.anomalies)
+    anomalies, related = [], related or intervals(stored.anomalies, evidence)
     for position, anomaly in enumerate(verdict["anomalies"]):
-        added = _fault_details(stored.anomalies[position], circumstances.get(position, ""), evidence, has_diverged)
+        added = _fault_details(stored.anomalies[position], related[position], circumstances.get(position, ""), evidence)
         anomalies.append(anomaly | {"details": {**anomaly.get("details", {}), **added}})
     return verdict | {"anomalies": anomalies}
 
 
-def _fault_details(anomaly: StoredAnomaly, circumstance: str, evidence: Evidence, has_diverged: bool) -> dict[str, Any]:
-    related = related_faults(anomaly, evidence, at_failover=circumstance == DEPOSED_LEADER, has_diverged=has_diverged)
+def _fault_details(anomaly: StoredAnomaly, related: Related, circumstance: str, evidence: Evidence) -> dict[str, Any]:
     operations = evidence.operations_at(anomaly.operations)
     written_ns = operations[0].invoke.time if operations and anomaly.kind in _LOSSES else None
     # A fault that ended long before a write cannot have lost it.

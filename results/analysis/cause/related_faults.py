@@ -1,12 +1,13 @@
 """Chooses the faults that may have caused an anomaly. Causes, classes, avoidance and shrinking all use this result.
 
-An anomaly has an *interval*, from the last evidence that all was well to the first that it was not. Its *candidates*
-are the faults in or just before that interval. Their ranking says what to read and to try first, and blames none.
+An anomaly has an *interval*. It ends at the earliest response that makes the history wrong, and begins at the last
+correct observation of that data. Its *candidates* are the faults in or just before that interval. Their ranking says
+what to read and to try first, and blames none: damage can be older than its interval, and a race needs no fault.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from itertools import chain
 from typing import Final, NamedTuple
 
@@ -15,17 +16,16 @@ from raftstorm.checkers.cluster.silences import NO_RECOVERY, STUCK_NODE
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.operations.canonical_json import canonical
-from raftstorm.checkers.operations.operation import OBSERVING, REMOVALS
+from raftstorm.checkers.operations.operation import OBSERVING, READS, REMOVALS
 from raftstorm.results.analysis.cause.crash_timeline import Crash, crash_time, served_times
 from raftstorm.results.analysis.cause.direct_violations import NODE_FAILED
-from raftstorm.results.analysis.cause.disruptions import NEAR_NS, interrupts, servers_of, victims
+from raftstorm.results.analysis.cause.disruptions import LOCAL_READS, interrupts, servers_of, victims
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.log_messages import REPLACED_DATA, last_line
 from raftstorm.results.analysis.cause.missed_writes import (
     DUPLICATES,
     Miss,
     attempts_at,
-    disappearance,
     find_miss,
     is_listing,
     missed_delete,
@@ -81,26 +81,41 @@ def members_differ(anomalies: Sequence[StoredAnomaly]) -> bool:
     return any(anomaly.kind == "members-differ" for anomaly in anomalies)
 
 
-def related_faults(
-    anomaly: StoredAnomaly, evidence: Evidence, *, at_failover: bool = False, has_diverged: bool = False
-) -> Related:
-    """`at_failover` says that the anomaly's write went to a leader that was being deposed.
+def intervals(anomalies: Sequence[StoredAnomaly], evidence: Evidence) -> list[Related]:
+    """Returns the interval of each of a run's anomalies. Nothing else derives one."""
+    has_diverged = members_differ(anomalies)
+    first_wrong: dict[str | None, Operation] = {}
+    last_operations = (_last(each) for anomaly in anomalies if (each := evidence.operations_at(anomaly.operations)))
+    for operation in sorted(last_operations, key=lambda op: op.done_ns):
+        first_wrong.setdefault(operation.key, operation)
+    return [_interval(anomaly, evidence, first_wrong, has_diverged) for anomaly in anomalies]
 
-    If a member `has_diverged`, it can return a wrong result at any later time. Only a missing write dates the harm."""
+
+def _last(operations: Sequence[Operation]) -> Operation:
+    return max(operations, key=lambda operation: operation.done_ns)
+
+
+def _interval(
+    anomaly: StoredAnomaly, evidence: Evidence, first_wrong: Mapping[str | None, Operation], has_diverged: bool
+) -> Related:
+    """A member that `has_diverged` can return a wrong result at any later time. Only a missing write dates the harm."""
     node = anomaly.details.get("node") or _odd_member(anomaly)
     nodes = [node] if isinstance(node, str) else []
     operations = evidence.operations_at(anomaly.operations)
     time_ns = crash_time(anomaly, evidence)
+    if anomaly.kind == "assertion-failed":  # it has no time, so no fault is known to precede it
+        return Related(0, evidence.end_ns, [], [])
     if anomaly.kind in (STALLED, NO_RECOVERY, STUCK_NODE):
         return or_earlier(_before_outage(anomaly, nodes, evidence), evidence)
     if anomaly.kind == NODE_FAILED and time_ns is not None:
-        return before_crash(Crash(anomaly, time_ns, evidence), evidence)
+        return _before_crash(Crash(anomaly, time_ns, evidence), evidence)
     if not operations and (until_ns := whole(anomaly.details.get("until"))):
         return or_earlier(in_interval(time_ns or 0, until_ns, nodes, evidence), evidence)
     if operations and has_diverged and not find_miss(anomaly.kind, operations, evidence):
-        time_ns = max(operation.done_ns for operation in operations)
+        time_ns = _last(operations).done_ns
     elif operations:
-        return before_wrong_result(anomaly.kind, operations, evidence.about(operations), at_failover=at_failover)
+        earliest = first_wrong[_last(operations).key]
+        return _before_wrong_result(anomaly.kind, operations, earliest, evidence.about(operations))
     return in_interval(0, time_ns or _found_by_ns(anomaly, evidence), nodes, evidence, latest_first=True)
 
 
@@ -158,7 +173,7 @@ def _last_served_alike_ns(name: str, served_ns: int, evidence: Evidence) -> int:
     return max((op.done_ns for op in successes), default=served_ns)
 
 
-def before_crash(crash: Crash, evidence: Evidence) -> Related:
+def _before_crash(crash: Crash, evidence: Evidence) -> Related:
     """The interval lasts from the server's last response to its first failure, unless its files are at fault."""
     begin_ns = crash.responded_ns or 0
     stops = [fault for fault in evidence.during(0, crash.failed_ns) if crash.was_stopped_by(fault)]
@@ -174,10 +189,11 @@ def before_crash(crash: Crash, evidence: Evidence) -> Related:
     return related._replace(faults=on_files + [fault for fault in crash.disk_errors if fault not in on_files])
 
 
-def before_wrong_result(
-    kind: str, operations: Sequence[Operation], evidence: Evidence, *, at_failover: bool = False
+def _before_wrong_result(
+    kind: str, operations: Sequence[Operation], earliest: Operation, evidence: Evidence
 ) -> Related:
-    wrong = max(operations, key=lambda operation: operation.done_ns)
+    """`earliest` is the first operation on the same key that is wrong in any anomaly."""
+    wrong = _last(operations)
     if (since_ns := without_effect_since(operations, evidence)) is not None:
         return in_interval(since_ns, wrong.done_ns, [], evidence)
     shown = (op for op in evidence.on_key(wrong.key) if op.invoked < wrong.returned and shows(wrong, op))
@@ -188,11 +204,12 @@ def before_wrong_result(
         twice = (op for op in evidence.on_key(first.key) if is_listing(op) and op.value.count(first.invoke.value) > 1)
         return in_interval(first.invoke.time, next(twice, wrong).done_ns, [], evidence)
     if miss := missed_delete(operations, evidence) or find_miss(kind, operations, evidence):
-        _, first_missed = disappearance(miss, evidence)
-        around_write = miss.write.invoke.time, min(miss.written + NEAR_NS, first_missed.done_ns)
-        if at_failover and evidence.during(*around_write):  # the read that shows the loss may come much later
-            return in_interval(*around_write, servers_of(miss.write, evidence), evidence)
-        return before_miss(miss, evidence)
+        return _before_miss(miss, evidence)
+    if wrong.f in READS and earliest.f in READS and wrong.invoke.read not in LOCAL_READS and wrong.key is not None:
+        # A value that is wrong in itself, such as a counter's, stays so. Later reads only repeat the first wrong one.
+        servers = possible_servers(earliest, evidence)
+        begin_ns = last_served_ns(servers[-1] if servers else None, earliest, evidence)
+        return in_interval(begin_ns, earliest.done_ns, servers, evidence, latest_first=True)
     # A single operation is wrong in the light of its key's whole history.
     first = operations[0] if len(operations) > 1 else evidence.on_key(wrong.key)[0]
     servers = possible_servers(wrong, evidence)
@@ -213,9 +230,9 @@ def without_effect_since(operations: Sequence[Operation], evidence: Evidence) ->
     return since_ns if ended and since_ns < sent_ns else None
 
 
-def before_miss(miss: Miss, evidence: Evidence) -> Related:
+def _before_miss(miss: Miss, evidence: Evidence) -> Related:
     """The interval lasts from the last read that returned the write to the first that should have, and did not."""
-    last_seen, first_missed = disappearance(miss, evidence)
+    last_seen, first_missed = miss.last_correct, miss.first_wrong
     servers = possible_servers(first_missed, evidence)
     begin_ns = last_seen.invoke.time
     if miss.is_lost and not miss.sightings:
@@ -230,7 +247,11 @@ def before_miss(miss: Miss, evidence: Evidence) -> Related:
 
 
 def _missed_a_replica(miss: Miss, evidence: Evidence) -> bool:
-    """Returns True if nodes serve reads from copies of their own, and one of them has never shown the write."""
+    """Returns True if only a node that took the write while it was cut off has shown it, or if nodes serve reads from
+    copies of their own, and one of them never has."""
+    writer = miss.write.node or ""
+    if evidence.isolation_at(writer, miss.written) and all(read.node == writer for read in miss.sightings):
+        return True
     later = (op for op in evidence.on_key(miss.write.key) if op.invoked > miss.write.returned)
     readers = {op.node for op in later if op.invoke.read == "eventual" and op.outcome is EventType.OK}
     return not evidence.is_forwarded(miss.write) and bool(readers - {read.node for read in miss.sightings})

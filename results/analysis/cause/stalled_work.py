@@ -10,7 +10,6 @@ advance, `quiet_ns` is when the last fault ended, and `until_ns` is when the pau
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
 from typing import Final
 
 from msgspec.structs import replace
@@ -22,13 +21,13 @@ from raftstorm.results.analysis.cause.account import describe_candidates, event_
 from raftstorm.results.analysis.cause.disruptions import crash_effect, not_known, victims
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.formatting import format_time
-from raftstorm.results.analysis.cause.log_messages import NETWORK_ERROR, log_message
+from raftstorm.results.analysis.cause.log_messages import NETWORK_ERROR, exception_after, log_message
 from raftstorm.results.analysis.cause.node_failures import blocked_calls
-from raftstorm.results.analysis.cause.related_faults import in_interval, related_faults
+from raftstorm.results.analysis.cause.related_faults import Related, in_interval
 from raftstorm.results.model.logs.lines import WARNING, Line
 from raftstorm.results.storage.claims import UNKNOWN, Cause, Claim, cause
 from raftstorm.results.storage.stored_verdict import StoredAnomaly
-from raftstorm.results.storage.untrusted_values import mappings, plain, whole
+from raftstorm.results.storage.untrusted_values import mappings, whole
 
 _ERROR: Final = re.compile(r"(?i:err|fatal|ftl|panic|critical)|\b[EFC]\d*\b")
 """Matches the log levels of errors, as a word or as a single letter such as in E0412."""
@@ -86,9 +85,8 @@ def describe_resumption(pause: Pause, seen_ns: int, evidence: Evidence) -> str:
     return f"Work resumed only after {event.subject} {event.text} {event.moment}"
 
 
-def stall_cause(position: int, anomaly: StoredAnomaly, evidence: Evidence) -> Cause:
+def stall_cause(position: int, anomaly: StoredAnomaly, related: Related, evidence: Evidence) -> Cause:
     """Explains a stall by its related faults, and by what the workers or the stalled replica logged since."""
-    related = related_faults(anomaly, evidence)
     stopped_ns, replica = related.begin_ns, next(iter(related.nodes), None)
     if not related.faults:
         return cause(UNKNOWN, [not_known(stopped_ns, evidence)], [position])
@@ -114,19 +112,12 @@ def logged_reason(since_ns: int, until_ns: int, replica: str | None, evidence: E
         for position, line in sorted(enumerate(lines), key=lambda each: -severity(each[1].text)):
             level = WARNING.search(line.text)  # only the first level counts: a warning may quote an error
             if level and _ERROR.search(level[0]) and not NETWORK_ERROR.search(line.text):
-                return [_quote(node, "logged", line, _exception(lines[position + 1 :]))]
+                return [_quote(node, "logged", line, exception_after(lines[position + 1 :]))]
         if timed := [line for line in lines if line.timestamp]:
             last_lines.append(_quote(node, "last logged", timed[-1]))
     return last_lines if len(workers) == 1 and not replica else []
 
 
-def _exception(following: Sequence[Line]) -> str:
-    """Returns the last line of the Python traceback with which these lines begin, if they do."""
-    if not following or not following[0].text.startswith("Traceback"):
-        return ""
-    return next((line.text for line in following[1:] if not line.text.startswith(" ")), "")
-
-
 def _quote(node: str, verb: str, line: Line, exception: str = "") -> Claim:
-    text = f". {node} {verb}: {log_message(line.text)}" + (f" ({plain(exception, 120)})" if exception else "")
+    text = f". {node} {verb}: {log_message(line.text)}{exception}"
     return Claim(text=text, fact="logged", time=line.time, node=node, log_line=line.number)

@@ -25,7 +25,7 @@ from raftstorm.results.analysis.cause.disruptions import (
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.formatting import describe_operation, operation_claim
 from raftstorm.results.analysis.cause.log_messages import recent_election
-from raftstorm.results.analysis.cause.missed_writes import Miss, disappearance, find_miss, is_listing, missed_delete
+from raftstorm.results.analysis.cause.missed_writes import Miss, find_miss, is_listing, missed_delete
 from raftstorm.results.storage.claims import FAILURE, Claim
 from raftstorm.results.storage.untrusted_values import plain, show
 
@@ -50,6 +50,7 @@ class Suspects(NamedTuple):
 def find_suspects(
     kind: str,
     operations: Sequence[Operation],
+    interval_ns: tuple[int, int],
     evidence: Evidence,
     write: Operation | None = None,
     mentioned: Sequence[Operation] = (),
@@ -59,15 +60,10 @@ def find_suspects(
     `mentioned` are the further operations to which the anomaly's text refers."""
     last = wrong = max(operations, key=lambda operation: operation.done_ns)
     if (miss := find_miss(kind, operations, evidence)) is not None:
-        last_seen, wrong = disappearance(miss, evidence)
-        write = write or last_seen
+        wrong, write, mentioned = miss.first_wrong, write or miss.last_correct, [*mentioned, miss.last_correct]
     if wrong.node is None or served_elsewhere(wrong, evidence):
         return Suspects({})
-    first_ns = min(operation.invoke.time for operation in operations)
-    periods = {
-        node: (min(first_ns, last_served_ns(node, wrong, evidence)) - NEAR_NS, wrong.done_ns)
-        for node in possible_servers(wrong, evidence)
-    }
+    periods = dict.fromkeys(possible_servers(wrong, evidence), (interval_ns[0] - NEAR_NS, interval_ns[1]))
     needed = [op for op in (*operations, *mentioned) if op is not last]  # `wrong` stands for the last
     if deleted := missed_delete(operations, evidence):
         needed.append(deleted.write)
@@ -110,7 +106,7 @@ def possible_servers(operation: Operation, evidence: Evidence) -> list[str]:
     return servers_of(operation, evidence)
 
 
-def last_served_ns(node: str, wrong: Operation, evidence: Evidence) -> int:
+def last_served_ns(node: str | None, wrong: Operation, evidence: Evidence) -> int:
     """Returns when a node last showed a key's data. A read that it may have forwarded does not count."""
     on_key = evidence.on_key(wrong.key)
     for op in reversed(on_key):

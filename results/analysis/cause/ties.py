@@ -131,8 +131,7 @@ def explanation(suspects: Suspects, related: Related, evidence: Evidence, prefix
     if tied and len(related.faults) != 1:
         return [replace(tied[0], text=prefix + tied[0].as_sentence()), *describe_candidates(related, evidence, ". ")]
     sentences = [replace(event, text=f". {event.as_sentence()}") for event in tied]
-    remark = ", the only fault around that time" if len(related.faults) == 1 else ""
-    return describe_candidates(related, evidence, prefix, remark) + sentences
+    return describe_candidates(related, evidence, prefix) + sentences
 
 
 def with_account(cause: Cause, suspects: Suspects, related: Related, evidence: Evidence) -> Cause:

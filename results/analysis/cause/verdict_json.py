@@ -11,6 +11,7 @@ from urllib.parse import quote
 
 import msgspec
 
+from raftstorm.checkers.cluster.silences import NO_RECOVERY, STUCK_NODE
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.operations.canonical_json import canonical
 from raftstorm.checkers.operations.operation import OBSERVING
@@ -21,33 +22,35 @@ from raftstorm.results.analysis.cause.formatting import operation_claim
 from raftstorm.results.analysis.cause.hypotheses import VERBS
 from raftstorm.results.analysis.cause.log_excerpt import log_excerpt
 from raftstorm.results.analysis.cause.log_messages import warning_about
-from raftstorm.results.analysis.cause.missed_writes import find_miss
-from raftstorm.results.analysis.cause.related_faults import members_differ
+from raftstorm.results.analysis.cause.missed_writes import find_miss, is_gone
+from raftstorm.results.analysis.cause.related_faults import Related, members_differ
 from raftstorm.results.analysis.read_consistency import stale_reads
 from raftstorm.results.analysis.same_failure import failure_groups, signatures
-from raftstorm.results.analysis.triggers import UNACKNOWLEDGED
+from raftstorm.results.analysis.triggers import ERRORS, NEVER_RETURNED, UNACKNOWLEDGED
 from raftstorm.results.storage.claims import UNKNOWN, Cause, Claim, cause
 from raftstorm.results.storage.stored_verdict import AnyVerdict, decode_verdict
-from raftstorm.results.storage.untrusted_values import listing, mapping, plain
+from raftstorm.results.storage.untrusted_values import listing, mapping, plain, show
 
 _HYPOTHESIS_KINDS: Final = frozenset(VERBS)
+LAST_CORRECT: Final = "last_correct"
 AROUND_NS: Final = 50_000_000
 """The margin that a link into the report shows before and after a claim's period."""
 
 
-def with_causes(verdict: Mapping[str, Any], evidence: Evidence) -> dict[str, Any]:
+def with_causes(verdict: Mapping[str, Any], evidence: Evidence, related: Sequence[Related] = ()) -> dict[str, Any]:
     """Returns the verdict object with `cause` and `other_causes` inserted after `verdict`, and with `failures`.
 
     The anomalies of an invalid verdict, or the checkers' reasons for an unknown one, get further details."""
-    found = find_causes(verdict, evidence)
+    found = find_causes(verdict, evidence, related)
     serialized = [msgspec.to_builtins(each) for each in found]
     head = {"verdict": verdict.get("verdict"), "cause": next(iter(serialized), None), "other_causes": serialized[1:]}
     rest = {name: value for name, value in verdict.items() if name not in head}
     if found:
         anomalies = [_with_acknowledgement(anomaly, evidence) for anomaly in verdict["anomalies"]]
         if not members_differ(decode_verdict(verdict).anomalies):  # otherwise one may keep what another has lost
-            anomalies = [_with_time_of_return(anomaly, evidence) for anomaly in anomalies]
+            anomalies = [_with_fate(anomaly, evidence) for anomaly in anomalies]
         rest["anomalies"] = _with_suspected_writes(anomalies, found, evidence)
+        _add_repeated_errors(rest, found)
     elif verdict.get("verdict") == Verdict.UNKNOWN and "checkers" in rest:
         rest["checkers"] = [_with_logged_error(result, evidence) for result in rest["checkers"]]
     return with_failures(head | rest)
@@ -82,17 +85,42 @@ def _with_acknowledgement(anomaly: dict[str, Any], evidence: Evidence) -> dict[s
     return anomaly | {"details": {**anomaly.get("details", {}), UNACKNOWLEDGED: True}} if is_intact else anomaly
 
 
-def _with_time_of_return(anomaly: dict[str, Any], evidence: Evidence) -> dict[str, Any]:
-    """Adds `returned_ns` to an anomaly about a lost value, if a later read returned that value after all.
+def _with_fate(anomaly: dict[str, Any], evidence: Evidence) -> dict[str, Any]:
+    """Says what the rest of the history shows about a missed write. The checker considers only its counterexample.
 
-    The checker calls the value lost because it considers only its counterexample, which lacks the later reads."""
-    if anomaly.get("kind") not in ("lost-write", "lost-element"):
+    A value that it calls lost may be read again, and one that it calls stale may never be."""
+    kind, details = anomaly.get("kind"), dict(anomaly.get("details", {}))
+    operations = evidence.operations_at(anomaly.get("operations") or ())
+    shard = evidence.about(operations)
+    if kind not in ("lost-write", "lost-element", "stale-read") or not (miss := find_miss(kind, operations, shard)):
         return anomaly
-    miss = find_miss(anomaly["kind"], evidence.operations_at(anomaly.get("operations") or ()), evidence)
-    sightings = miss.seen_after(miss.reader.done_ns) if miss else []
-    if not sightings:
-        return anomaly
-    return anomaly | {"details": {**anomaly.get("details", {}), "returned_ns": sightings[0].done_ns}}
+    if kind == "stale-read":
+        details |= {NEVER_RETURNED: True} if is_gone(miss, shard) else {}
+    elif sightings := miss.seen_after(operations[-1].done_ns):
+        details["returned_ns"] = sightings[0].done_ns
+    text, last = anomaly.get("text"), miss.last_correct
+    is_overwritten = not any(op is miss.write or op in miss.sightings for op in operations)
+    if is_overwritten and last is not miss.write and LAST_CORRECT not in details:
+        details[LAST_CORRECT] = last.invoked
+        text = f"{text}. The key had later writes, and a read still returned {show(last.value, 40)} at "
+        text += f"{last.done_ns / 1e9:.3f} s"
+    return anomaly | {"text": text, "details": details}
+
+
+def _add_repeated_errors(verdict: dict[str, Any], found: Sequence[Cause]) -> None:
+    """Stores the errors of each outage in its anomaly. A system that keeps reporting an error is not merely slow."""
+    anomalies, with_errors = verdict["anomalies"], set()
+    for each in found:
+        outage = anomalies[each.anomalies[0]]
+        if outage.get("kind") in (NO_RECOVERY, STUCK_NODE) and not each.rule:
+            errors = [claim.error for claim in each.claims if claim.error]
+            anomalies[each.anomalies[0]] = outage | {"details": {**outage.get("details", {}), ERRORS: errors}}
+            with_errors |= {outage.get("promise")} if errors else set()
+    if with_errors and "promises" in verdict:
+        verdict["promises"] = [
+            each | {"advice": each.get("withdrawal", "")} if each["name"] in with_errors else each
+            for each in verdict["promises"]
+        ]
 
 
 def _with_suspected_writes(anomalies: Sequence[Any], found: Sequence[Cause], evidence: Evidence) -> list[Any]:
@@ -125,7 +153,7 @@ def with_failures(verdict: Mapping[str, Any]) -> dict[str, Any]:
     return {**verdict, "failures": failures}
 
 
-def find_causes(checked: AnyVerdict, evidence: Evidence) -> list[Cause]:
+def find_causes(checked: AnyVerdict, evidence: Evidence, related: Sequence[Related] = ()) -> list[Cause]:
     """Returns the causes of an invalid verdict. An error in the analysis becomes an unknown cause."""
     verdict = decode_verdict(checked)
     if verdict.verdict != Verdict.INVALID:
@@ -134,7 +162,7 @@ def find_causes(checked: AnyVerdict, evidence: Evidence) -> list[Cause]:
     try:
         return [
             msgspec.structs.replace(each, excerpt=log_excerpt(anomalies[each.anomalies[0]], each, evidence))
-            for each in causes(anomalies, evidence, stale_reads(verdict, evidence))
+            for each in causes(anomalies, evidence, stale_reads(verdict, evidence), related)
         ]
     except Exception as error:
         what = f"not known: the analysis failed with {type(error).__name__}: {error}"

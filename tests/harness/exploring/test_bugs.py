@@ -136,7 +136,7 @@ def test_bugs_with_a_schedule_come_first_and_then_harm_and_trigger_decide():
     outcomes = runs("stuck/none", "crash/cut", "dead/power", "stale/disk", "lost/power", "low/none", "vague/power")
     reductions = [reduced("crash", "cut"), reduced("vague", "power", strict=True)]
     names = re.sub(r"/\S+", "", listing(outcomes, reductions))
-    assert names == "crash vague low lost stale dead stuck"
+    assert names == "crash vague dead low lost stale stuck"
 
 
 def test_the_most_reliable_schedule_has_the_highest_rate_and_then_the_most_runs():
@@ -305,14 +305,14 @@ def test_a_stored_name_does_not_lead_out_of_its_search(name, tmp_path):
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_every_heading_gets_a_reduction_before_any_gets_a_second(seed):
+def test_every_area_gets_a_reduction_before_any_gets_a_second(seed):
     rng = Random(seed)
     outcomes = runs(*(f"{rng.choice([*SYMPTOMS])}/{rng.choice([*AFTER])}" for _ in range(12)))
-    waiting, reductions = {each.heading for each in occurrences_in(outcomes)}, []
+    waiting, reductions = {each.area for each in occurrences_in(outcomes)}, []
     while waiting:
         chosen = waiting_for_reduction(outcomes, reductions)[0]
-        assert chosen.heading in waiting
-        waiting.remove(chosen.heading)
+        assert chosen.area in waiting
+        waiting.remove(chosen.area)
         reductions.append(Reduction(source=chosen.outcome.number, failure=chosen.failure, trigger=chosen.key.trigger))
 
 
@@ -330,20 +330,25 @@ def test_each_class_of_a_symptom_has_an_example_of_its_own(tmp_path):
     assert [entry.group.text for entry in bug_entries(store, outcomes)] == ["cut", "power"]
 
 
-def test_further_symptoms_take_one_line_and_patterns_need_verbose(tmp_path):
-    outcomes = runs("lost/cut", "lost/cut", "stale/kill", "stuck/cut", "crash/power")
-    store = stored(tmp_path, outcomes, [])
+def test_a_heading_names_only_a_reduced_trigger_and_further_guesses_take_one_line(tmp_path):
+    outcomes = runs("lost/cut", "lost/power", "stale/kill", "stuck/cut", "crash/power", "crash/cut", "stale/disk")
+    store = stored(tmp_path, outcomes, [reduced("lost", "power", source=1)])
     entries = bug_entries(store, outcomes)
     assert [line for line in list_lines(entries, store) if "raftstorm replay" not in line] == [
-        "Wrong data after a network or process fault (these may be one bug)",
-        "  1. lost (set), in 2 of 5 runs: lost",
-        "  2. stale read (register), in 1 of 5 runs",
-        "Crash after a power failure",
-        "  3. crash: nil map, in 1 of 5 runs",
-        "Outage after a network or process fault",
-        "  4. stuck node, in 1 of 5 runs: stuck",
+        "Wrong data after a power failure (these may be one bug)",
+        "  1. lost (set), in 1 of 7 runs: lost",
+        "     trigger: isolate. It fails in 2 of 2 runs",
+        "  5. lost (set; near a network or process fault), in 1 of 7 runs",
+        "Crash, trigger not established (these may be one bug)",
+        "  2. crash: nil map (near a network or process fault), in 1 of 7 runs",
+        "  3. crash: nil map (near a power failure), in 1 of 7 runs",
+        "Stale data, trigger not established (these may be one bug)",
+        "  4. stale read (register; near a network or process fault), in 1 of 7 runs: stale",
+        "  6. stale read (register; near a disk fault), in 1 of 7 runs",
+        "Outage, trigger not established",
+        "  7. stuck node (near a network or process fault), in 1 of 7 runs: stuck",
     ]
-    assert sum("--expected" in line for line in list_lines(entries, store, verbose=True)) == 4
+    assert sum("--expected" in line for line in list_lines(entries, store, verbose=True)) == 7
 
 
 def test_the_page_copies_a_bug_report(browser, tmp_path):
@@ -373,7 +378,11 @@ def test_eighteen_entries_fit_on_a_screen(monkeypatch):
 def test_no_fault_is_blamed_for_a_harm_that_needs_none(tmp_path):
     store = create_search(tmp_path / "search", SearchSettings(options={}, first_seed=1, version="", real=True))
     entries = bug_entries(store, runs("lost/none", "lost/cut", "stale/power"))
-    assert [entry.cause.startswith("This may be failure 1 again") for entry in entries] == [False, True, False]
+    assert ["may be failure 1 again" in entry.explanation.get("Context", "") for entry in entries] == [
+        False,
+        True,
+        False,
+    ]
 
 
 def test_bugs_are_compared_with_those_of_the_last_search(tmp_path):

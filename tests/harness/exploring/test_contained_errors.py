@@ -49,7 +49,7 @@ def inject(monkeypatch, contained_errors):
 
 @pytest.mark.parametrize(
     ("owner", "name"),
-    [(bug_entries, "_patterns"), (bug_entries, "_example"), (bug_entries, "_obscured_by"), (BugEntry, "cause")],
+    [(bug_entries, "_patterns"), (bug_entries, "_example"), (bug_entries, "_obscured_by"), (BugEntry, "explanation")],
 )
 def test_the_other_entries_remain_in_every_view(owner, name, store, inject, capsys, tmp_path):
     inject(owner, name)

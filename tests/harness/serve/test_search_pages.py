@@ -31,7 +31,8 @@ def search_with_a_run() -> Path:
     search = copy(REAL)
     run = RunFolder(Path(shutil.copytree(RELEASED / "version_0_4_0/runs/invalid", search / "runs" / FAILED_RUN)))
     verdict = run.verdict()
-    run.save_verdict(verdict | {"cause": verdict["cause"] | {"text": "n3 forgot its vote"}})
+    claim = {"text": "n3 forgot its vote"}
+    run.save_verdict(verdict | {"cause": verdict["cause"] | claim | {"claims": [claim]}})
     *passed, failed = open_search(search).journal.read()
     failed = msgspec.structs.replace(failed, findings=findings_in(run.verdict()))
     (search / "trials.jsonl").write_bytes(msgspec.json.Encoder().encode_lines([*passed, failed]))

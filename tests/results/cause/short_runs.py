@@ -5,6 +5,7 @@ from dataclasses import replace
 from msgspec import structs
 
 from raftstorm.checkers.events import FINAL_RESTART, NEMESIS, Event, EventType
+from raftstorm.results.analysis.cause.related_faults import intervals
 from raftstorm.results.storage.stored_verdict import StoredAnomaly
 from tests.results.cause.story import MS, NODES, done, fault, story
 
@@ -66,6 +67,15 @@ def run(*events, leaders=None, terms=None, logs=None, **run_json):
 
 def anomaly(kind, operations=(), **details):
     return StoredAnomaly(kind=kind, operations=[each.invoked for each in operations], details=details)
+
+
+def interval(kind, operations, evidence):
+    return intervals([anomaly(kind, operations)], evidence)[0]
+
+
+def with_interval(explain, stored, evidence):
+    """Calls the function that explains an outage or a stall."""
+    return explain(0, stored, intervals([stored], evidence)[0], evidence)
 
 
 def first_and_last(evidence):

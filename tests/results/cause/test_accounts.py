@@ -204,8 +204,8 @@ def test_of_several_power_failures_the_one_whose_file_the_error_names_is_blamed(
     paths = {1000: "data/snapshots/state.bin", 3000: "data/vote.json", 8000: "data/log.db", 9500: "data/vote.json"}
     events = [power(number, *each) for number, each in enumerate(paths.items(), 1)]
     [found] = headlines(crashed([f"[ERROR] {error}"], events=events)[0])
-    assert [claim.fault for claim in found.cause if claim.fault] == blamed.split()
-    assert file in found.cause_text if file else "bytes" not in found.cause_text
+    assert [claim.fault for claim in found.context if claim.fault] == blamed.split()
+    assert file in found.context_text if file else "bytes" not in found.context_text
     assert bool(found.limitations) == bool(file)
     assert "f4" not in [event.fault for event in found.events]
 
@@ -299,5 +299,5 @@ def test_an_account_has_the_faults_of_its_interval_and_none_after_the_anomaly():
     clock = fault("clock", 500, None, "f1", targets=["n1"], offset_s=-9.0)
     later = fault("kill", 90_600, 91_000, "f200", targets=["n1"])
     [found] = headlines(explained("counter", [op(90_400, 90_500, "read", 7), clock, later, *noise]))
-    assert "n1 had its clock 9.0 s behind" in found.cause_text
+    assert "n1 had its clock 9.0 s behind" in found.context_text
     assert [event.fault for event in found.events] == ["f1", "f90", None]

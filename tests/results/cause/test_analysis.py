@@ -126,7 +126,7 @@ def test_wrong_states_explain_the_rest() -> None:
 def test_without_a_rule_the_cause_is_the_only_fault_or_the_reduced_schedule() -> None:
     cut = story([done(100, 120, "read", 7, index=12), isolated("n1", 40, None)], {"n1": [was(0, "follower", 1, 9)]})
     [found] = find_causes(verdict_with({"kind": "odd", "operations": [2]}), cut)
-    assert found.text.endswith("for the rest of the run, the only fault around that time")
+    assert found.text.endswith("for the rest of the run")
     assert found.events[0].as_event() == "0.06 s n1 was cut off from n2, n3, n4 and n5 for the rest of the run"
     reduced = replace(cut, nemesis=(), run={**cut.run, "shrunk": "cut off the leader: fails in 3 of 3 runs"})
     [found] = find_causes(verdict_with({"kind": "odd", "operations": [2]}), reduced)

@@ -9,6 +9,7 @@ from tests.results.cause.short_runs import (
     STEADY,
     first_and_last,
     hit,
+    interval,
     op,
     run,
 )
@@ -20,7 +21,9 @@ SPLIT = {"n1": (0, 3000), "n2": (500, END)}
 
 
 def circumstance_of(kind, evidence):
-    found = find_circumstance(kind, first_and_last(evidence), evidence)
+    found = find_circumstance(
+        kind, first_and_last(evidence), interval(kind, first_and_last(evidence), evidence), evidence
+    )
     return found and found.id
 
 
@@ -69,7 +72,7 @@ def test_two_leaders_count_if_the_older_served_or_their_terms_are_equal(node, te
 
 
 def test_an_anomaly_without_operations_has_no_circumstance():
-    assert find_circumstance("duplicated", [], run()) is None
+    assert find_circumstance("duplicated", [], None, run()) is None
 
 
 def test_an_operation_that_the_suspect_acknowledged_is_the_most_convincing():

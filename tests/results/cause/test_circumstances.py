@@ -82,12 +82,12 @@ CASES = [
         [ADD, MISSED, hit("kill", 100, 200, "n1")],
         STEADY,
         "",
-        "the only fault around",
+        "At 0.1 s, n1 was stopped",
     ),
-    ("lost", [ADD, MISSED, hit("kill", 1000, 2000, "n4")], STEADY, "", "the only fault around"),
+    ("lost", [ADD, MISSED, hit("kill", 1000, 2000, "n4")], STEADY, "", "At 1.0 s, n4 was stopped"),
     ("lost", [ADD, MISSED, isolated("n1", 1000, 5000)], STEADY, "", "At 1.0 s, n1 was cut off"),
     ("lost-element", [ADD, MISSED, hit("kill", 8000, 8500, "n2")], STEADY, "", "n2 was stopped"),
-    ("stale-read", [WRITE, STALE, hit("kill", 1500, 5000, "n1")], STEADY, "", "the only fault around"),
+    ("stale-read", [WRITE, STALE, hit("kill", 1500, 5000, "n1")], STEADY, "", "At 1.5 s, n1 was stopped"),
 ]
 
 

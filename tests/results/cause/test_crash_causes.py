@@ -3,6 +3,7 @@
 import pytest
 
 from raftstorm.results.analysis.cause.node_failures import crash_cause, outage_cause
+from raftstorm.results.analysis.cause.related_faults import intervals
 from raftstorm.results.storage.claims import cause
 from tests.results.cause.short_runs import (
     END,
@@ -13,6 +14,7 @@ from tests.results.cause.short_runs import (
     run,
     text_of,
     unconfirmed,
+    with_interval,
     with_result,
 )
 from tests.results.cause.story import MS
@@ -25,7 +27,7 @@ def crash(node, time, **details):
 
 
 def explain(evidence, *crashes):
-    return crash_cause(cause("crash", [], range(len(crashes))), crashes, evidence)
+    return crash_cause(cause("crash", [], range(len(crashes))), crashes, intervals(crashes, evidence), evidence)
 
 
 @pytest.mark.parametrize(("details", "order"), [({}, (1, 0)), ({"exit_code": 1}, (0, 1))])
@@ -59,13 +61,13 @@ def test_a_warning_about_a_damaged_file_is_quoted_unless_the_crash_repeats_it(er
     ],
 )
 def test_an_outage_follows_the_faults_from_its_last_success_until_it_could_have_recovered(faults, details, ids):
-    found = outage_cause(0, anomaly("stuck-node", node="n1", **details), run(op(1000, "read", 1), *faults))
+    found = with_interval(outage_cause, anomaly("stuck-node", node="n1", **details), run(op(1000, "read", 1), *faults))
     assert [claim.fault for claim in found.claims if claim.fault] == ids
-    assert found.needs_shrinking == (len(ids) > 1)
+    assert not found.established
 
 
-@pytest.mark.parametrize(("until", "rest"), [(7000, ", and n1 then kept logging: no space"), (END, "")])
-def test_an_error_is_quoted_if_it_lasted_as_long_as_the_outage(until, rest):
+@pytest.mark.parametrize(("until", "error"), [(7000, "n1 kept logging: no space. "), (END, "")])
+def test_an_error_is_quoted_if_it_lasted_as_long_as_the_outage(until, error):
     evidence = run(KILL, logs={"n1": log(*((time, "ERROR no space") for time in (4000, 5000, 6000)))})
-    found = outage_cause(0, anomaly("stuck-node", node="n1", until=until * MS), evidence)
-    assert found.text == f"n1 had served no request. At 3.0 s, n1 was stopped{rest}"
+    found = with_interval(outage_cause, anomaly("stuck-node", node="n1", until=until * MS), evidence)
+    assert found.text == f"{error}n1 had served no request. At 3.0 s, n1 was stopped"

@@ -3,12 +3,21 @@
 import msgspec
 import pytest
 
+from raftstorm.harness.execution.replay.confirmation import Attempt, Baseline, answer
+from raftstorm.harness.exploring.bug_entries import bug_entries, headings_of
+from raftstorm.harness.exploring.search_store import SearchSettings, create_search
+from raftstorm.harness.run.fingerprint import Fingerprint
 from raftstorm.results.analysis.cause.preceding_faults import with_circumstances
 from raftstorm.results.analysis.cause.verdict_json import with_causes
+from raftstorm.results.analysis.same_failure import sightings_in
 from raftstorm.results.storage.stored_verdict import decode_verdict
+from raftstorm.results.views.headline import headlines
+from tests.harness.exploring.generated_searches import _outcome
 from tests.harness.run.generated.cases import draw
 from tests.harness.run.generated.running import run_case
-from tests.results.cause.short_runs import anomaly, hit, op, run
+from tests.results.cause.damaged_systems import run_damaged
+from tests.results.cause.short_runs import anomaly, hit, log, op, run
+from tests.sampling import slow_after
 
 
 def has_innocent_faults(case):
@@ -42,6 +51,98 @@ def test_the_guilty_fault_is_a_candidate_and_no_other_is_named_alone(seeds):
     assert [text for case, verdict in verdicts.items() for text in mistakes(case, verdict)] == []
 
 
+def faults_in(claims):
+    return {(claim.fault or "").partition(".")[0] for claim in claims if claim.fault or claim.fact == "fault"}
+
+
+@pytest.mark.heavy
+@pytest.mark.parametrize("seed", slow_after(6, [1, 9, 20, 28, 38, 51, *range(100, 300)]))
+def test_no_cause_or_heading_names_an_innocent_fault(seed, tmp_path):
+    bugs, checked = run_damaged(seed)
+    verdict = decode_verdict(checked)
+    guilty = {bug.guilty for bug in bugs}
+    assert all(
+        faults_in(each.cause) <= guilty and "analysis failed" not in each.context_text for each in headlines(verdict)
+    )
+    for each in verdict.anomalies:
+        [bug] = (bug for bug in bugs if each.checker.startswith(bug.workload))
+        assert not bug.shows_at_once or bug.guilty in [name.partition(".")[0] for name in each.details["candidates"]]
+    store = create_search(tmp_path / "search", SearchSettings(options={}, first_seed=0, version="", real=True))
+    headings = headings_of(bug_entries(store, [msgspec.structs.replace(_outcome(0, checked), faults={"kill": 1})]))
+    assert bool(headings) == bool(verdict.anomalies)
+    assert all(heading.title.endswith(", trigger not established") for heading in headings)
+
+
+def explained(kind, evidence, *positions):
+    anomalies = [anomaly(kind, [evidence.operations[each] for each in positions])]
+    verdict = with_causes(msgspec.to_builtins({"verdict": "invalid", "anomalies": anomalies}), evidence)
+    return with_circumstances(verdict, evidence)["anomalies"][0]["details"], headlines(verdict)[0], verdict["failures"]
+
+
+def test_an_overwritten_key_was_correct_until_its_last_read():
+    writes = op(1000, "write", 1), op(5000, "write", 2), op(9000, "read", 2), op(12_000, "read", None)
+    evidence = run(*writes, hit("pause", 2000, 3000, "n1"), hit("kill", 10_000, 11_000, "n1"))
+    details, found, _ = explained("stale-read", evidence, 0, 3)
+    assert details["candidates"] == ["kill@10000"]
+    assert found.text.endswith("a read still returned 2 at 9.010 s")
+    assert (found.cause, faults_in([*found.context, *found.events])) == ((), {"kill@10000"})
+
+
+def test_the_first_wrong_read_ends_the_interval_on_whichever_node():
+    reads = op(3000, "read", [], "n2"), op(9000, "read", [], "n3")
+    evidence = run(op(1000, "add", 7), *reads, hit("pause", 2000, 2500, "n1"), hit("kill", 8000, 8500, "n3"))
+    details, _, _ = explained("lost-element", evidence, 0, 2)
+    assert (details["candidates"], details["failed_by"]) == (["pause@2000"], 3_010_000_000)
+
+
+def test_overlapping_updates_are_mentioned_before_a_fault_that_had_ended():
+    evidence = run(op(2500, "add", 7), op(2505, "add", 8), op(2600, "read", [8]), hit("power", 1000, 2000, "n1"))
+    _, found, _ = explained("lost-element", evidence, 0, 2)
+    assert not found.cause
+    assert found.context_text.startswith("add 7 of r1 and add 8 of r1 were in progress at once")
+
+
+@pytest.mark.parametrize(
+    ("events", "title"),
+    [
+        ([op(5000, "read", None)], "lost write"),
+        ([op(1500, "read", None), hit("kill", 1100, 1300, "n1")], "lost write"),
+        ([op(5000, "read", None), op(6000, "read", 1)], "stale read"),
+        ([op(1020, "read", None)], "stale read"),  # it may have been overwritten before anybody looked again
+        ([op(5000, "read", None, "n2")], "stale read"),  # that node may never have had it
+        ([op(5000, "read", None, read="stale")], "stale read"),
+    ],
+)
+def test_a_value_that_never_returns_is_lost_and_keeps_its_id(events, title):
+    _, found, [failure] = explained("stale-read", run(op(1000, "write", 1), *events), 0, 1)
+    assert (found.title.lower(), failure["title"], failure["id"]) == (title, title, "stale-read")
+
+
+@pytest.mark.parametrize(
+    ("error", "logged", "errors"),
+    [
+        ("timeout", False, []),
+        ("exception: disk full", False, ["exception: disk full"]),
+        ("timeout", True, ["write failed (ValueError: bad record)"]),
+    ],
+)
+def test_an_outage_with_a_repeated_error_is_not_advised_to_wait_longer(error, logged, errors):
+    message = "ERROR write failed\nTraceback (most recent call last):\n  File x\nValueError: bad record"
+    logs = {"n1": log(*((time, message) for time in (4000, 9000, 19_000)))} if logged else {}
+    outage = msgspec.structs.replace(anomaly("no-recovery", time=3 * 10**9, error=error), promise="recovery")
+    promise = {"name": "recovery", "outcome": "violated", "advice": "Wait. Withdraw.", "withdrawal": "Withdraw."}
+    checked = msgspec.to_builtins({"verdict": "invalid", "anomalies": [outage], "promises": [promise]})
+    verdict = with_causes(checked, run(op(1000, "write", 1), logs=logs))
+    [sighting] = sightings_in(verdict)
+    assert (sighting.errors, "Wait" in verdict["promises"][0]["advice"]) == (tuple(errors), not errors)
+    assert all(each in headlines(verdict)[0].context[0].text for each in errors)
+
+    hanging = msgspec.structs.replace(sighting, errors=())
+    baseline = Baseline(sighting, {}, fingerprint=Fingerprint(settings="old"))
+    result = answer(baseline, [Attempt({}, fingerprint=Fingerprint(settings="new"), sightings=[hanging])])
+    assert ("Its errors have changed" in result.describe("it")) == bool(errors)
+
+
 @pytest.mark.parametrize(
     ("others", "candidates"), [([], ["pause@7000"]), (["members-differ"], ["pause@7000", "kill@1000"])]
 )
@@ -51,4 +152,4 @@ def test_a_member_that_has_diverged_may_have_done_so_at_any_earlier_fault(others
     anomalies = [anomaly("G1a", evidence.operations), *map(anomaly, others)]
     verdict = with_causes(msgspec.to_builtins({"verdict": "invalid", "anomalies": anomalies}), evidence)
     assert with_circumstances(verdict, evidence)["anomalies"][0]["details"]["candidates"] == candidates
-    assert ("the only fault" in decode_verdict(verdict).causes[0].text) == (not others)
+    assert ("2 faults may be related" in decode_verdict(verdict).causes[0].text) == bool(others)

@@ -8,6 +8,7 @@ from tests.results.cause.short_runs import (
     APPLICATION,
     first_and_last,
     hit,
+    interval,
     op,
     run,
     text_of,
@@ -19,7 +20,7 @@ KILL = hit("kill", 5000, 5500, "n3")
 
 def follow(kind, *events):
     evidence = run(*events, topology=APPLICATION)
-    return follow_request(kind, first_and_last(evidence), evidence)
+    return follow_request(kind, first_and_last(evidence), interval(kind, first_and_last(evidence), evidence), evidence)
 
 
 @pytest.mark.parametrize(("node", "is_forwarded"), [("n1", True), ("n4", False)])
@@ -61,11 +62,14 @@ def test_a_fault_counts_until_a_read_shows_that_the_request_was_processed(kind, 
 @pytest.mark.parametrize(("outcome", "is_blamed"), [("info", True), ("fail", False)])
 def test_an_earlier_attempt_counts_unless_it_was_refused(outcome, is_blamed):
     evidence = run(op(1000, "add", 7, outcome=outcome), KILL, op(7000, "add", 7), MISSED)
-    assert (follow_request("lost", evidence.operations[1:], evidence) is not None) is is_blamed
+    operations = evidence.operations[1:]
+    assert (
+        follow_request("lost", operations, interval("lost", operations, evidence), evidence) is not None
+    ) is is_blamed
 
 
 def test_an_anomaly_without_operations_has_no_request():
-    assert follow_request("duplicated", [], run(KILL)) is None
+    assert follow_request("duplicated", [], None, run(KILL)) is None
 
 
 @pytest.mark.parametrize(

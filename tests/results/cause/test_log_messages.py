@@ -82,8 +82,7 @@ def test_an_election_takes_its_time_from_the_log_where_polls_lag() -> None:
     logs = {"n1": "2023-11-14 22:13:21.980 [INFO] entering leader state"}
     evidence = replace(evidence, run={**evidence.run, "wall_base_ns": BASE_NS}, logs=logs, statuses=polls)
     assert cause_text(evidence) == (
-        "At 1.0 s, n2 was paused until 3.0 s, the only fault around that time. "
-        "At 2.0 s, n1 became leader 20 ms before the wrong result"
+        "At 1.0 s, n2 was paused until 3.0 s. At 2.0 s, n1 became leader 20 ms before the wrong result"
     )
     again = replace(evidence, statuses=[{"time": time * 10**6, "node": "n1", "role": "leader"} for time in (500, 2300)])
     assert "n1 became leader 20 ms before" in cause_text(again), "without terms, the polls show no election"

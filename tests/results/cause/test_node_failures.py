@@ -63,7 +63,7 @@ def test_the_last_response_and_the_first_crash_are_the_true_ones(seed, redirects
     assert found.title == "n1 cannot restart"
     failure = found.events[-1]
     assert (failure.time, failure.text) == (lives[1][1] * MS, f"failed to start, the first of at least {starts} times")
-    claimed = [claim.time for claim in found.cause if claim.fact == "last-response"]
+    claimed = [claim.time for claim in found.context if claim.fact == "last-response"]
     truth = {"unnoticed": [up[-1] * MS], "polls too": []}.get(redirects, [(up[-1] + 5) * MS])
     assert claimed == truth
 
@@ -99,7 +99,7 @@ def test_a_failed_restart_is_reported_with_its_file_and_the_earlier_disk_error()
     [found] = headlines(verdict)
     assert found.sentence == "n1 cannot restart: Bad file format reading the append only file a.2.aof"
     assert verdict["failures"][0]["title"] == "cannot restart: Bad file format reading the append only file"
-    assert found.cause_text == (
+    assert found.context_text == (
         "2 faults may be related: at 9.1 s, n1 lost power, and data/a.2.aof lost its 257 unsynced bytes; at 1.0 s, "
         "n1 got EIO from its syncs until 2.0 s. n1 last responded at 9.0 s, and has failed at every start since 10.5 s"
     )
@@ -202,7 +202,7 @@ def explained(kind, events, checker="register: linearizable", operations=(), **d
 def test_a_stale_read_names_the_wrong_clock_of_its_server(node, end, named):
     events = [isolated("n1", 1000, 9000), fault("clock", 1500, end, "f2", targets=[node], offset_s=-9.0)]
     events += [done(5000, 5010, "write", 2, index=None, node="n2"), read(6000)]
-    text = explained("stale-read", events, operations=[0, 1]).cause_text
+    text = explained("stale-read", events, operations=[0, 1]).context_text
     assert "cut off" in text
     assert ("had its clock 9.0 s behind" in text) == named
 
@@ -218,7 +218,7 @@ def test_a_stale_read_names_the_wrong_clock_of_its_server(node, end, named):
 def test_an_outage_is_traced_to_the_faults_since_the_node_served(details, text):
     events = [read(1000), read(1500, "n3"), read(2000, "n2"), fault("kill", 3000, 3500, targets=["n1"])]
     events += [fault("pause", 4000, 4500, "f2", targets=["n1"]), fault("kill", 5000, 5500, "f3", targets=["n2"])]
-    assert explained("stuck-node", events, "recovery", time=6000 * MS, **details).cause_text.startswith(text)
+    assert explained("stuck-node", events, "recovery", time=6000 * MS, **details).context_text.startswith(text)
 
 
 def logged_at(*lines):
@@ -252,7 +252,7 @@ def test_a_stuck_node_is_explained_by_an_error_that_only_it_has_kept_logging_sin
     details = {"node": "n1", "time": 3500 * MS, "until": 24000 * MS}
     anomaly = {"kind": "stuck-node", "text": "", "checker": "recovery", "operations": [], "details": details}
     [headline] = headlines(with_causes({"verdict": "invalid", "anomalies": [anomaly]}, evidence))
-    assert headline.cause_text.partition("n1 was stopped, and n1 then kept logging: ")[2] == quoted
+    assert headline.context_text.startswith(f"n1 kept logging: {quoted}. " if quoted else "n1 last served")
 
 
 def crash_story(events, lines, error="ERROR cannot load snapshots", lives=((0, 3000, 137), (8000, 9000, 1))):
@@ -297,8 +297,8 @@ def power(at, *paths, names=(), number=1):
 )
 def test_what_a_crash_is_traced_to(events, lines, words, caveat):
     found = crash_story([read(2990), *events], lines)
-    assert words in found.cause_text
-    assert ("bytes" in found.cause_text) == (("d/" in words and "lost" in words) or "logged" in words)
+    assert words in found.context_text
+    assert ("bytes" in found.context_text) == (("d/" in words and "lost" in words) or "logged" in words)
     assert [caveat in text for text in found.caveats] == ([True] if caveat else [])
 
 
@@ -315,7 +315,7 @@ def test_a_server_that_fails_at_every_start_follows_its_stop_although_its_reads_
     events = [done(900, 905, "add", 1, index=None), *map(read, range(500, 9000, 400)), power(1000)]
     events += [fault("disk", 4000, 6000, "f2", targets=["n1"], shape="slow"), fault("clock", 0, 8000, "f3")]
     [found] = headlines(explain([(0, 1000, 137), (2000, 5000, 1), (6000, 9000, 1)], events))
-    assert found.cause_text.startswith("At 1.0 s, n1 lost power. n1 last responded at 0.9 s")
+    assert found.context_text.startswith("At 1.0 s, n1 lost power. n1 last responded at 0.9 s")
 
 
 @pytest.mark.parametrize(
@@ -328,12 +328,12 @@ def test_a_server_that_fails_at_every_start_follows_its_stop_although_its_reads_
     ],
 )
 def test_a_shutdown_is_told_from_a_kill(seen, words):
-    assert words in crash_story([with_evidence(fault("kill", 3000, 3100, targets=["n1"]), **seen)], []).cause_text
+    assert words in crash_story([with_evidence(fault("kill", 3000, 3100, targets=["n1"]), **seen)], []).context_text
 
 
 def test_a_fault_that_was_never_confirmed_is_no_fact():
     found = crash_story([read(2000), fault("pause", 8000, None, targets=["n1"])[:1]], [])
-    assert found.cause_text.startswith("At 8.0 s, n1 was the target of a pause that was never confirmed.")
+    assert found.context_text.startswith("At 8.0 s, n1 was the target of a pause that was never confirmed.")
     assert [event.fact for event in found.events] == ["unconfirmed-fault", "failure"]
 
 

@@ -55,7 +55,7 @@ def terms_of(kind, evidence, **more):
             "lost",
             [*LOSS, KILL, hit("pause", 9000, 9500, "n1")],
             {"circumstance": "deposed-leader"},
-            {"kill", "failover"},
+            {"kill", "pause", "failover"},
         ),
         ("lost", [*LOSS, hit("pause", 9000, 9500, "n1")], {"circumstance": "deposed-leader"}, {"pause", "failover"}),
         # Background faults and triggers are left out.

@@ -15,6 +15,7 @@ from tests.results.cause.short_runs import (
     run,
     text_of,
     unconfirmed,
+    with_interval,
 )
 from tests.results.cause.story import MS
 
@@ -26,7 +27,7 @@ TRACEBACK = '\nTraceback (most recent call last):\n  File "worker.py", line 1\nK
 
 def explain(*events, stopped=5000, logs=None, **details):
     evidence = run(*events, logs=logs, topology=APPLICATION)
-    return stall_cause(0, anomaly("stalled", evidence.operations, time=stopped * MS, **details), evidence)
+    return with_interval(stall_cause, anomaly("stalled", evidence.operations, time=stopped * MS, **details), evidence)
 
 
 @pytest.mark.parametrize(

@@ -12,6 +12,7 @@ from tests.results.cause.short_runs import (
     FAILOVER,
     anomaly,
     hit,
+    interval,
     log,
     op,
     run,
@@ -23,7 +24,9 @@ WRITE, STALE = op(5000, "write", 7), op(9000, "read", 6, "n3")
 
 
 def periods_of(evidence, operations):
-    periods = find_suspects("stale-read", operations, evidence).periods
+    periods = find_suspects(
+        "stale-read", operations, interval("stale-read", operations, evidence)[:2], evidence
+    ).periods
     return {node: (begin // MS, end // MS) for node, (begin, end) in periods.items()}
 
 
@@ -76,7 +79,7 @@ def test_a_leader_that_only_its_log_shows_may_have_served_a_forwarded_read(event
 def test_the_response_to_an_earlier_mishandled_operation_precedes_the_failure(write, texts):
     evidence = run(write, STALE)
     mishandled, read = sorted(evidence.operations, key=lambda each: each.f == "read")
-    events = find_suspects("wrong", [read], evidence, mishandled).events
+    events = find_suspects("wrong", [read], (0, read.done_ns), evidence, mishandled).events
     assert [event.text for event in events] == [*texts, "returned 6 to the read of r1"]
 
 

@@ -47,7 +47,7 @@ def account_of(found, evidence):
 
 def test_one_candidate_is_named_and_several_are_listed():
     assert explain(run(EARLY_FAULT, hit("kill", 9500, 9600, "n2"))) == ""
-    assert explain(run(EARLY_FAULT, SKEW)) == f"{SKEWED}, the only fault around that time"
+    assert explain(run(EARLY_FAULT, SKEW)) == f"{SKEWED}"
     text = explain(run(*(hit("power", time, time + 100, "n2") for time in range(5000, 9000, 1000))))
     assert text.startswith("4 power failures may be related: at 5.0 s, n2 lost power; at 6.0 s")
     assert text.endswith("at 7.0 s, n2 lost power; and 1 more")
@@ -101,7 +101,7 @@ FIRST, SECOND = Claim(text="X"), Claim(text=". Y")
 @pytest.mark.parametrize(
     ("rule", "claims", "fault", "text"),
     [
-        ("rule", [FIRST], BUSY, "X. At 8.0 s, n2 was under the fault cpu until 9.5 s, the only fault around that time"),
+        ("rule", [FIRST], BUSY, "X. At 8.0 s, n2 was under the fault cpu until 9.5 s"),
         ("rule", [FIRST], EARLY_FAULT, "X"),
         ("rule", [FIRST, SECOND], BUSY, "X. Y"),
         ("rule", [Claim(text="X", fault="cpu@8000")], BUSY, "X"),
@@ -122,6 +122,4 @@ def test_a_second_leader_is_stated_unless_the_cause_names_a_leader(fact, sentenc
 
 def test_the_outage_of_the_previous_leader_precedes_an_election():
     evidence = run(hit("kill", 8100, 9500, "n1"), leaders={"n1": (0, 8000), "n2": (8500, END)})
-    assert explain(evidence).startswith(
-        "At 8.1 s, n1 was stopped, the only fault around that time. At 8.5 s, n2 was first"
-    )
+    assert explain(evidence).startswith("At 8.1 s, n1 was stopped. At 8.5 s, n2 was first")

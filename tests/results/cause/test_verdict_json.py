@@ -91,7 +91,7 @@ def test_an_explained_anomaly_is_the_clearest_example():
     evidence = run(hit("kill", 5000, 6000, "n2"))
     found = explain(evidence, anomaly("wrong", node="n1", time=1), anomaly("wrong", node="n2"))["cause"]
     assert (found["text"], [*found["anomalies"]]) == (
-        "At 5.0 s, n2 was stopped, the only fault around that time",
+        "At 5.0 s, n2 was stopped",
         [1, 0],
     )
 

@@ -180,7 +180,7 @@ def test_a_night_has_the_same_report_in_its_issue_and_on_its_page(report, tmp_pa
         circumstances=((failure, failure.trigger),),
         run="runs/it",
     )
-    assert "\nWrong data after a power failure\n" in write_outputs(NightlyResult(night, (entry,)), [], [])
+    assert "\nWrong data, trigger not established\n" in write_outputs(NightlyResult(night, (entry,)), [], [])
     [issue] = (night / "issues" / "open").iterdir()
     assert text.partition("\n")[2] in issue.read_text()
     assert copy_box("Bug report in Markdown", text) in (night / "index.html").read_text()

@@ -118,8 +118,8 @@ def test_many_failures_fit_on_one_screen(tmp_path: Path) -> None:
 def test_the_summary_lists_the_events_between_the_cause_and_the_command(tmp_path: Path) -> None:
     folder = write_nightly(tmp_path, 1, runs=1)
     events = (Claim(text="lost power", node="n1", time=2_000_000_000),)
-    change(folder, 0, outcome=Outcome.INVALID, failures=(ObservedFailure(STALE, "", cause="why", events=events),))
-    assert "stale read: why\n    2.00 s n1 lost power\n  replay" in write_outputs(folder, [], [])
+    change(folder, 0, outcome=Outcome.INVALID, failures=(ObservedFailure(STALE, "it", cause="why", events=events),))
+    assert "stale read: it\n  context: why\n    2.00 s n1 lost power\n  replay" in write_outputs(folder, [], [])
 
 
 def test_commit_range_is_counted(tmp_path: Path) -> None:

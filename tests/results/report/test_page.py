@@ -355,6 +355,6 @@ def test_a_cause_beyond_the_listed_anomalies_has_a_group(tmp_path: Path) -> None
     }
     write_json(folder / "verdict.json", verdict)
     page = Page(render(folder))
-    assert "Cause: n2 lost a file" in page.text
+    assert "Context: n2 lost a file" in page.text
     assert f"anomaly-{MAX_LISTED + 2}" in page.ids
     assert "verdict.json lists 2 more anomalies" in page.text

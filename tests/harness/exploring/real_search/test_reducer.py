@@ -95,23 +95,20 @@ def reduce(reducer, finding):
 
 
 @pytest.mark.parametrize(
-    ("finding", "had_control", "harsher_crashes", "trial_s"),
+    ("finding", "harsher_crashes", "trial_s"),
     [
-        (lost(), True, {"kill": "all"}, 18),
-        (lost("queue", ("fault", "kill")), False, {}, 18),
-        (lost(after=("no fault",)), True, {}, 18),
-        (crash(POWER), False, {}, 12),
-        (crash((*POWER, "kill"), cannot_restart=True), False, {"power": TORN_ON_ONE}, 12),
+        (lost(), {"kill": "all"}, 18),
+        (lost("queue", ("fault", "kill")), {}, 18),
+        (lost(after=("no fault",)), {}, 18),
+        (crash(POWER), {}, 12),
+        (crash((*POWER, "kill"), cannot_restart=True), {"power": TORN_ON_ONE}, 12),
     ],
 )
-def test_what_the_shrinker_may_try_after_one_reduction_in_the_set_workload(
-    reducer, shrinker, finding, had_control, harsher_crashes, trial_s
-):
+def test_what_the_shrinker_may_try(reducer, shrinker, finding, harsher_crashes, trial_s):
     reducer.reductions.append(TRIED)
     reduce(reducer, finding)
     recording = Recording(faults=(), length_s=30, settings=[], harsher_crashes=harsher_crashes)
     assert (shrinker.call_args.args[3], shrinker.call_args.kwargs["trial_s"]) == (recording, trial_s)
-    assert shrinker.call_args.kwargs["runs_control"] is not had_control
 
 
 def test_no_torn_write_is_tried_if_the_run_struck_at_a_crash_point(reducer, shrinker, monkeypatch):

@@ -93,22 +93,11 @@ def test_a_guess_gives_its_fault_ample_time_within_the_length_of_the_recording(u
     assert layout(with_ample_time(FaultSelection(FIRST, 3), recording), recording) == expected
 
 
-def test_the_whole_run_is_followed_by_the_likeliest_faults():
+def test_the_run_up_to_its_failure_is_followed_by_the_likeliest_faults():
     schedules = [schedule_of(each, RUN) for each in guesses(RUN)]
     kinds = ["".join(fault.kind for fault in each.script.faults) for each in schedules]
-    assert kinds == ["abcdefghijkl", "h", "g", "f", "", "h", "gh", "hhh", "abcdefgh", "abcdefghijkl"]
-    assert [each.final_restart for each in schedules] == [
-        True,
-        False,
-        False,
-        False,
-        True,
-        True,
-        False,
-        False,
-        True,
-        True,
-    ]
+    assert kinds == ["abcdefgh", "h", "g", "f", "", "h", "gh", "hhh", "abcdefghijkl", "abcdefghijkl"]
+    assert [at for at, each in enumerate(schedules) if each.final_restart] == [4, 5, 8, 9]
 
 
 def test_a_fault_that_repeats_a_likelier_one_is_not_guessed_again():

@@ -148,7 +148,7 @@ def test_the_result_is_a_run_and_a_schedule_by_roles_with_its_command(cluster, c
     assert folder.verdict()["run"] == result["run"] == str(folder.path)
 
     assert command(*shlex.split(result["command"])[1:], "--name=again") == 1
-    trial, again = cluster.plans[-2:]
+    trial, again = [plan for plan in cluster.plans if plan.script][-2:]
     assert again.script == trial.script
     assert again.experiment.stored_options() == trial.experiment.stored_options() | {
         "name": "again",
@@ -238,7 +238,7 @@ def shrink_cache():
 @pytest.fixture
 def reproducer(cluster, monkeypatch, shrink_cache):
     if not shrink_cache:
-        shrink_cache.update(text=shrink_to_reproducer(), plans=[*cluster.plans])
+        shrink_cache.update(text=shrink_to_reproducer(), plans=[plan for plan in cluster.plans if plan.script])
     cluster.plans[:] = shrink_cache["plans"]
     return move_elsewhere(shrink_cache["text"], monkeypatch)
 
@@ -287,7 +287,7 @@ def test_an_error_in_the_schedule_of_an_experiment_names_its_line(capsys):
 @pytest.mark.heavy
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
 def test_a_signal_keeps_the_best_result(cluster, capsys, number):
-    cluster.before_run = lambda: cluster.plans and signal.raise_signal(number)
+    cluster.before_run = lambda: cluster.plans[1:] and signal.raise_signal(number)
     assert command(*SHRINK) == 0
     out = capsys.readouterr().out
     assert "may not be minimal: the search was interrupted" in out
@@ -300,9 +300,9 @@ def test_a_signal_keeps_the_best_result(cluster, capsys, number):
 def test_nothing_is_stored_unless_the_failure_recurs(cluster, capsys, monkeypatch):
     monkeypatch.setattr(timeline_search, "GUESS_ROUNDS", 1)
     assert command(*SHRINK, "--param=bug=false") == 2
-    assert re.search("was not shrunk: .*whole schedule", capsys.readouterr().err)
-    assert command(*SHRINK, "--minutes=0.001") == 2
-    assert "no trial was completed; the time limit" in capsys.readouterr().err
+    assert re.search("was not shrunk: .*own schedule", capsys.readouterr().err)
+    assert command(*SHRINK, "--minutes=0.001", "--param=bug=false") == 2
+    assert re.search("its own schedule was inconclusive.*; the time limit", capsys.readouterr().err)
 
     def fail():
         raise CannotRun("The engine is gone.")

@@ -130,7 +130,8 @@ def test_a_failure_that_needs_no_fault_is_found_at_once_and_one_that_is_gone_has
     assert (shrunk.schedule.recipe, len(trials)) == ("no fault", 6)
     shrunk, trials = shrink(lambda counts, _: False)
     assert shrunk is None
-    assert ["".join(each.script.kinds) for each in trials] == ["", "c", "c", "ac", *["c", "ac", "abcd", "abcdefgh"] * 2]
+    first_round = ["", "", "c", "c", "ac", "abcdefgh"]
+    assert ["".join(each.script.kinds) for each in trials] == [*first_round, *["c", "ac", "abcd", "abcdefgh"] * 2]
     assert [each.time_limit_s for each in trials if each.script.kinds == ("c",)] == [2, 26, 51, 101]
 
 
@@ -162,7 +163,7 @@ def test_a_background_and_a_setting_stay_only_if_they_are_needed(is_needed):
         lambda counts, schedule: counts["c"] and (not is_needed or (counts["clock"] and not schedule.removed)),
         recording,
     )
-    assert trials[1].script.kinds == ("c",)
+    assert trials[2].script.kinds == ("c",)
     assert shrunk.schedule.script.kinds == (("c", "clock") if is_needed else ("c",))
     assert (shrunk.schedule.removed, shrunk.rate.runs) == (set() if is_needed else {setting}, 5)
 
@@ -170,7 +171,7 @@ def test_a_background_and_a_setting_stay_only_if_they_are_needed(is_needed):
 def test_the_first_guess_has_only_the_failing_workload():
     workload = Setting("workload", "--workload set", "set")
     recording = replace(RECORDING, settings=[workload, Setting("rate", "--rate 9")])
-    _, (_, once, focused, alone, *_) = shrink(lambda counts, _: False, recording)
+    _, (_, _, once, focused, alone, *_) = shrink(lambda counts, _: False, recording)
     assert (once.recipe, once.removed) == ("c the leader, once", {workload})
     assert (focused.recipe, focused.removed, alone.removed) == (alone.recipe, {workload}, set())
 
@@ -241,7 +242,7 @@ def test_of_two_guesses_that_fail_together_the_one_without_a_second_bug_is_taken
     def behavior(schedule):
         return bool(schedule.script.faults) and (BOTH if "partition" in schedule.script.kinds else 1)
 
-    cluster = Cluster(behavior, lagging("f2", harsher_crashes={"kill": "all"}), jobs=3)
+    cluster = Cluster(behavior, lagging("f2", harsher_crashes={"kill": "all"}), jobs=4)
     assert cluster.shrinker.shrink().schedule.recipe == "kill all nodes, once"
 
 
@@ -308,7 +309,7 @@ def test_fewer_repetitions_that_prove_unreliable_are_taken_back_even_without_tim
 
 
 @pytest.mark.parametrize(("first", "recipe"), [(0, "once"), (1, "6 times"), (4, "13 times"), (20, "25 times")])
-@pytest.mark.parametrize("budget_s", [62, 3600], ids=["two guesses", "measured"])
+@pytest.mark.parametrize("budget_s", [86, 3600], ids=["two guesses", "measured"])
 def test_a_schedule_is_cut_to_what_its_rate_needs(first, recipe, budget_s):
     failed = outcome(0, [finding("lost", "cut", episode=first)])
     recording = replace(RECORDING, needs_faults=True)
@@ -322,4 +323,5 @@ def test_a_schedule_is_cut_to_what_its_rate_needs(first, recipe, budget_s):
 def test_a_doubtful_class_is_first_tried_without_power_or_disk_faults(disk_ids):
     recording = replace(RECORDING, related_ids=["f3", "f2", ""], disk_ids=frozenset(disk_ids), final_restart=True)
     shrunk, trials = shrink(lambda counts, _: counts["b"], recording)
-    assert {(each.script.kinds, each.final_restart) for each in (*trials, shrunk.schedule)} == {(("b",), False)}
+    assert {(each.script.kinds, each.final_restart) for each in trials} == {((), False), (("b",), False)}
+    assert shrunk.schedule.script.kinds == ("b",)

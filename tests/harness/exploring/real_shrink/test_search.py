@@ -34,6 +34,7 @@ from raftstorm.harness.schedules import Script, ScriptedFault
 from raftstorm.harness.schedules.observed_conditions import TIMEOUT_S
 from raftstorm.harness.schedules.timeline import TimedCommand
 from raftstorm.results.analysis.failure_signature import ObservedFailure
+from raftstorm.results.analysis.triggers import CLASSES, NETWORK_OR_PROCESS
 from tests.harness.exploring.test_bugs import finding, outcome, runs
 from tests.sampling import slow_after
 
@@ -111,11 +112,11 @@ class Cluster:
         self.aborted = abort
 
 
-def test_without_a_related_fault_the_whole_run_comes_first_and_then_the_suspect():
+def test_without_a_related_fault_the_run_up_to_its_failure_comes_first_and_then_the_suspect():
     cluster = Cluster(lambda schedule: needs("h")(schedule) * (longest_s(schedule) > 2))
     shrunk = cluster.shrinker.shrink()
-    assert len(cluster.trials[0][1].script.faults) == 12
-    assert [(fault.kind, fault.at_s, fault.until_s) for fault in cluster.trials[1][1].script.faults] == [("h", 3, 8)]
+    assert ["".join(schedule.script.kinds) for _, schedule, _ in cluster.trials[:2]] == ["", "abcdefgh"]
+    assert [(fault.kind, fault.at_s, fault.until_s) for fault in cluster.trials[2][1].script.faults] == [("h", 3, 8)]
     assert (str(shrunk.schedule), longest_s(shrunk.schedule), shrunk.rate) == ("1 fault, 4 s", 2.4, Rate(5, 5))
     assert cluster.now_s < 420 + 75
     assert cluster.shrinker.caveat is None
@@ -171,22 +172,43 @@ def test_what_the_failure_needs_besides_faults_is_kept():
     assert [fault.exact for fault in shrunk.schedule.script.faults] == [{"nodes": ["n2"]}]
 
 
-@pytest.mark.parametrize(("budget_s", "runs"), [(105, 0), (165, 2), (245, 5), (375, 5)])
+@pytest.mark.parametrize(("budget_s", "runs"), [(105, 0), (165, 2), (245, 5), (300, 5)])
 def test_the_budget_is_kept_and_measuring_comes_before_reducing(budget_s, runs):
-    cluster = Cluster(needs("h"), budget_s=budget_s)
+    cluster = Cluster(needs("h"), budget_s=budget_s, overtime_s=0)
     shrunk = cluster.shrinker.shrink()
     assert cluster.now_s <= budget_s
     assert (shrunk.schedule.script.kinds, shrunk.rate) == (("h",), Rate(runs, runs))
     assert cluster.shrinker.caveat == OUT_OF_TIME
 
 
-def test_a_failure_is_not_called_gone_unless_the_whole_schedule_ran():
-    cluster = Cluster(lambda schedule: 0, budget_s=50)
-    assert cluster.shrinker.shrink() is None
-    assert cluster.shrinker.attempts.startswith("the whole schedule was never run")
+def test_the_runs_own_schedule_is_tried_even_if_time_is_up():
+    cluster = Cluster(needs("ah"), replace(RUN, related_ids=["c"], needs_faults=True), budget_s=50)
+    assert cluster.shrinker.shrink().schedule.script.kinds == tuple("abcdefgh")
+    assert ["".join(schedule.script.kinds) for _, schedule, _ in cluster.trials[:3]] == ["", "c", "abcdefgh"]
     cluster = Cluster(lambda schedule: unknown(), budget_s=80)
     assert cluster.shrinker.shrink() is None
-    assert cluster.shrinker.attempts == "the whole schedule was inconclusive in 1 run (too few writes)"
+    assert cluster.shrinker.attempts == "its own schedule was inconclusive in 1 run (too few writes)"
+
+
+@pytest.mark.parametrize(("truth", "kinds"), [("power", ("h",)), ("none", ())])
+def test_a_wrong_guess_of_the_class_is_refuted_unless_the_run_had_a_failure_of_that_class_too(truth, kinds):
+    [failed] = runs(f"lost/{truth}")
+    guessed = Target(ObservedFailure(finding("lost").failure, classes=(NETWORK_OR_PROCESS,)))
+    for classes, expected in ((CLASSES, kinds), (guessed.sighting.classes, None)):
+        recording = replace(RUN, related_ids=["c"], needs_faults=True, classes=classes)
+        shrunk = Cluster(lambda each: needs(kinds)(each) and failed, recording, target=guessed).shrinker.shrink()
+        assert (shrunk and shrunk.schedule.script.kinds) == expected
+
+
+def test_a_race_is_seldom_said_to_need_a_fault_and_a_fault_that_is_needed_always_is():
+    def claims_fault(behavior, seed):
+        recording = replace(RUN, related_ids=["c"], needs_faults=True)
+        shrunk = Cluster(behavior, recording, seed=seed, budget_s=600, removes_settings=False).shrinker.shrink()
+        return shrunk and bool(shrunk.schedule.script.faults) and not shrunk.unconfirmed
+
+    races = [claims_fault(lambda each: 1 - 0.93**each.time_limit_s, seed) for seed in range(40)]
+    assert sum(map(bool, races)) <= 2
+    assert all(claims_fault(needs("c", 0.8), seed) for seed in range(10))
 
 
 def test_only_the_necessary_settings_remain():
@@ -222,10 +244,10 @@ def abort():
     ],
 )
 def test_a_search_that_is_stopped_keeps_its_best_result(event, trials, caveat):
-    cluster = Cluster(lambda schedule: event() if len(cluster.trials) > 1 else 1)
+    cluster = Cluster(lambda schedule: event() if len(cluster.trials) > 2 else needs("h")(schedule))
     shrunk = cluster.shrinker.shrink()
     assert (shrunk.schedule.script.kinds, shrunk.rate.runs) == (("h",), 0)
-    assert (len(cluster.trials) - 1, cluster.shrinker.caveat) == (trials, caveat)
+    assert (len(cluster.trials) - 2, cluster.shrinker.caveat) == (trials, caveat)
     assert cluster.aborted is (event is abort)
 
 
@@ -327,14 +349,13 @@ def test_the_progress_follows_the_steps_and_every_trial_is_reported():
 @pytest.mark.parametrize(
     ("recording", "budget_s", "attempts"),
     [
-        (RUN, 80, "its failure did not recur in 1 run of the whole schedule"),
-        (RUN, 105, "its failure did not recur in 1 run of the whole schedule, or in 1 run of parts of it"),
-        (RUN, 30, "the whole schedule was never run, and 1 run of parts of it did not fail alike"),
+        (RUN, 80, "its failure did not recur in 1 run of its own schedule, or in 1 run of parts of it"),
+        (RUN, 30, "its own schedule was never run, and 1 run of parts of it did not fail alike"),
         (RUN, 1, "no trial was completed"),
     ],
 )
 def test_what_was_tried_in_vain_is_counted(recording, budget_s, attempts):
-    cluster = Cluster(lambda schedule: 0, recording, budget_s=budget_s)
+    cluster = Cluster(lambda schedule: 0, recording, budget_s=budget_s, overtime_s=0)
     assert (cluster.shrinker.shrink(), cluster.shrinker.attempts) == (None, attempts)
 
 
@@ -346,9 +367,9 @@ def test_errors_end_the_search_only_if_they_follow_each_other():
 
 def test_an_interrupt_between_two_trials_ends_the_search():
     cluster = Cluster(needs("h"))
-    cluster.progress.interrupted = lambda: len(cluster.trials) == 1
-    assert len(cluster.shrinker.shrink().schedule.script.faults) == 12
-    assert (len(cluster.trials), cluster.shrinker.caveat) == (1, INTERRUPTED)
+    cluster.progress.interrupted = lambda: len(cluster.trials) == 2
+    assert len(cluster.shrinker.shrink().schedule.script.faults) == 8
+    assert (len(cluster.trials), cluster.shrinker.caveat) == (2, INTERRUPTED)
 
 
 def test_an_unreliable_candidate_is_given_up_before_its_measurement_is_complete():
@@ -414,9 +435,9 @@ def test_a_reproducer_keeps_the_options_for_which_a_system_has_its_own_defaults(
 
 def test_a_fault_that_was_removed_by_luck_is_restored():
     def behavior(schedule):
-        return needs("bc")(schedule) or len(cluster.trials) == 0
+        return needs("bc")(schedule) or len(cluster.trials) == 1
 
     cluster = Cluster(behavior, replace(RUN, related_ids=["c", "b"], needs_faults=True), budget_s=600)
     shrunk = cluster.shrinker.shrink()
-    assert ([*cluster.trials[0][1].script.kinds], {*shrunk.schedule.script.kinds}) == (["c"], {"b", "c"})
+    assert ([*cluster.trials[1][1].script.kinds], {*shrunk.schedule.script.kinds}) == (["c"], {"b", "c"})
     assert shrunk.rate.failed == 5

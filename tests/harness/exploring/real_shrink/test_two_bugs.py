@@ -137,5 +137,5 @@ def test_the_related_fault_is_tried_alone_and_varied_before_others_are_added(con
     recording = replace(RUN, related_ids=["c"], variable={"call-timeout": 1, "rate": 100}, needs_faults=True)
     cluster = Cluster(lambda each: needs("c")(each) * condition(each), recording)
     assert cluster.shrinker.shrink().rate.failed == 5
-    assert (longest_s(cluster.trials[0][1]), cluster.trials[0][1].varied) == (3, ())
+    assert (longest_s(cluster.trials[1][1]), cluster.trials[1][1].varied) == (3, ())
     assert max(len(each.script.faults) for _, each, _ in cluster.trials) == 1
