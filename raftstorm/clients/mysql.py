@@ -87,7 +87,7 @@ class MySQL(SQL):
         1205: LockTimeout,
         1062: Duplicate,
         **dict.fromkeys((1290, 1792, 1836), NotLeader),  # read-only
-        **dict.fromkeys((1044, 1045, 1130, 1142, 1227, 1698), Denied),
+        **dict.fromkeys((1044, 1045, 1130, 1142, 1227, 1698, 1820, 1862, 3118, 3159), Denied),  # the last: TLS
         # An unknown syntax, variable, value or feature, and TiDB's unsupported level and change of schema
         **dict.fromkeys((1064, 1193, 1231, 1235, 1295, 8048, 8200), Unsupported),
         **dict.fromkeys((1105, 1146), Rejected),  # an error without a code of its own, and a missing table

@@ -15,6 +15,7 @@ from typing import Any, ClassVar, Final
 import psycopg
 
 from raftstorm.client import (
+    BadInput,
     Definite,
     Denied,
     Forms,
@@ -169,6 +170,16 @@ class Postgres(SQL):
             "set deadlock_timeout = '20ms'",
             self.idle_timeout,
         ]
+
+    def setup_cluster(self) -> None:
+        super().setup_cluster()
+        try:
+            self.query("begin")
+        except Definite as error:
+            if "statement pooling" in str(error):
+                raise BadInput(f"{self.node.name} allows no transactions ({error}): change its pool_mode.") from None
+            raise
+        self.query("rollback")
 
     def _set(self, statement: str) -> None:
         if self._local_settings is None:

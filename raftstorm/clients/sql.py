@@ -83,7 +83,7 @@ class SQL(ReadyMade):
     startup_timeout_s = 120
     login_advice = (
         "pass --param user=NAME --param password=TEXT for a user who may create a schema and its tables, or "
-        "--param schema=NAME to use one that exists"
+        "--param schema=NAME to use one that exists. For TLS, override open_connection"
     )
 
     level = parameter(SERIALIZABLE, choices=LEVELS)

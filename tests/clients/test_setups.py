@@ -146,8 +146,9 @@ def test_a_fenced_primary_gets_no_write_and_serves_no_read(raftstorm):
         ("haproxy", "postgres --param user=nobody", {}, ["haproxy:5000 denied", "nobody", "--param user"]),
         ("postgres", "postgres --param schema=public", {"INIT": "own-table"}, ["table items", "--param schema"]),
         ("mariadb-replica", "mysql", {"REPLICA_OPTIONS": ""}, ["mariadb-replica accepts writes", "read_only"]),
+        ("pgbouncer", "postgres", {"MODE": "statement"}, ["pgbouncer allows no transactions", "pool_mode"]),
     ],
-    ids=["password", "user", "own-table", "unknown-role"],
+    ids=["password", "user", "own-table", "unknown-role", "statement-mode"],
 )
 def test_what_waiting_cannot_cure_ends_the_start(setup, options, variables, words, raftstorm):
     result = raftstorm(setup, f"run {COMPOSE} {NO_FAULTS} --system {options}", **variables)

@@ -59,7 +59,7 @@ class NotConnected(Definite):
 
 
 class Denied(Definite):
-    """The login is wrong, or lacks a privilege. Waiting does not cure that, so a hook that raises it ends the run."""
+    """The login is wrong, or lacks a privilege. Waiting does not cure that, so in `setup_cluster` it ends the run."""
 
 
 @dataclass

@@ -42,7 +42,7 @@ PID_POLL_INTERVAL_S: Final = 0.5
 
 RETRY_INTERVAL_S: Final = 0.25
 DENIAL_S: Final = 5.0
-"""A server that is being set up may deny a correct login for this long."""
+"""A server that is being set up may deny a correct login for this long, or twice as long while jobs may be running."""
 BROKER_OPERATIONS: Final = ("abandon", "poll", "commit_offset")
 
 
@@ -254,7 +254,7 @@ async def run_hook(errors: ClientErrors, hook: str, nodes: Sequence[Node], timeo
     if not hasattr(errors.client, hook):
         return
     index, problem = 0, f"{describe_method(getattr(errors.client, hook))} did not return"
-    denied_at_s = None
+    denied_at_s, denial_s = None, DENIAL_S * (1 if getattr(errors.client, "sets_up_last", False) else 2)
     with suppress(TimeoutError):
         async with asyncio.timeout(timeout_s):
             while True:
@@ -266,9 +266,9 @@ async def run_hook(errors: ClientErrors, hook: str, nodes: Sequence[Node], timeo
                 except (Definite, Indefinite) as error:
                     if isinstance(error.__cause__, BadInput):
                         raise BadInput(mask(str(error.__cause__), foreign=True)) from None
-                    if isinstance(cause := error.__cause__ or error, Denied):
+                    if isinstance(cause := error.__cause__ or error, Denied) and hook == "setup_cluster":
                         denied_at_s = denied_at_s or time.monotonic()
-                        if time.monotonic() - denied_at_s >= DENIAL_S:
+                        if time.monotonic() - denied_at_s >= denial_s:
                             advice = getattr(errors.client, "login_advice", "check the login")
                             text = f"{node.name}:{node.layout.client_port} denied access ({cause}): {advice}."
                             raise BadInput(mask(text, foreign=True)) from None

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import sys
 
 import pytest
@@ -121,3 +122,20 @@ def test_a_server_that_exits_during_the_setup_is_reported_instead_of_the_hook(tm
     assert code == 3
     assert "A server crashed during start-up" in err
     assert "n1 was terminated by signal 15" in err
+
+
+JOINING = """
+from raftstorm.client import Limit
+reasons = ["recovering", "offline"]
+DictionaryClient.why_not_joined = lambda self: reasons.pop() if self.node.name == "n2" and reasons else None
+DictionaryClient.settings_warnings = lambda self: [Limit(f"{len(reasons)} left.", ("register",), ("restart",)), "Hm."]
+"""
+
+
+@pytest.mark.processes
+def test_a_run_waits_until_its_nodes_have_joined_and_then_records_their_limits(tmp_path):
+    write_system(tmp_path, client=JOINING)
+    _, _, err = run(tmp_path, *RUN, *QUIET, "--nodes=2", "--name=limited")
+    assert "limit of the servers' settings: 0 left. To accept that, pass --not-promised register\n" in err
+    stored = json.loads(next(tmp_path.glob("**/limited/run.json")).read_text())["limits"]
+    assert [(each["text"], each["faults"]) for each in stored] == [("0 left.", ["restart"]), ("Hm.", [])]
