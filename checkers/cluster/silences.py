@@ -87,15 +87,16 @@ class Kind(NamedTuple):
         return self.read_only or self.name in REMOVALS
 
 
-_shared_kind = lru_cache(maxsize=256)(Kind)  # quicker than creating one for each operation
-
-
 def kind_of(workload: str, f: str, value: Any, read: str | None) -> Kind:
     read_only = is_read_only(f, value, read)
     if f == "txn":
         read_only = all(step[0] in ("r", *CONDITIONS) for step in value or ())
         return Kind(workload, "read-only transaction" if read_only else "writing transaction", read_only)
-    return _shared_kind(workload, "delete" if f == "write" and value is None else f, read_only)
+    return Kind(workload, "delete" if f == "write" and value is None else f, read_only)
+
+
+_simple_kind = lru_cache(maxsize=256)(kind_of)
+"""Outside a transaction, all that matters about the value is whether there is one."""
 
 
 class Service(NamedTuple):
@@ -117,6 +118,11 @@ def _used_services(node: str | None, kind: Kind, key: Key, shown_keys: tuple[Key
     if key is not None and not kind.shows_data:
         services.append(Service(kind=kind, key=key))
     return services
+
+
+def _says_nothing(failure: Event) -> bool:
+    code = error_code(failure.error)
+    return code == CLIENT_BUG or (failure.f in BULK_READS and code in TIMEOUTS)
 
 
 _empty_counter = partial(Counter.__new__, Counter)  # skips Counter.__init__, which is slow
@@ -152,7 +158,16 @@ class Silence:
 class Silences:
     """Follows the services of the `nodes` that clients use. It must `observe` every event of a run.
 
-    `roles` has the role of every node, also of those without clients."""
+    `roles` has the role of every node, also of those without clients. These invariants hold after every event:
+
+    1. What is required is learned before the first fault. From then on, `_worked`, `_must_take_effect` and
+       `_failed_under_load` do not change, so that no fault can lower what is expected of the system.
+    2. A response that took effect ends the silence of every service that it used. A fault ends none.
+    3. A fault restarts the timing of every silence. `_recently_failed` has those entries of `_failed_requests` that
+       have failed since then, and `_silence` restarts the others when they are asked for.
+    4. A silence is as long as failures prove: `since_ns <= until_ns`, and only a request or a poll that was *sent*
+       during it, and failed, moves its end. Time that passes without requests makes nothing overdue.
+    5. Evidence is never withdrawn: `_served_ns` and `effective_ns` only grow, and `was_overdue` only gains entries."""
 
     def __init__(self, nodes: Sequence[str], terms: RecoveryTerms, roles: Mapping[str, str], owners: Owners) -> None:
         self._nodes, self._terms, self._owners = nodes, terms, owners
@@ -346,7 +361,9 @@ class Silences:
         if workload is None:
             workload = next((name for name, owns in self._owners.items() if owns(operation(invoke, None))), "")
             self._workload_of_key.update(dict.fromkeys([invoke.key, *written_keys(invoke)], workload))
-        return kind_of(workload, invoke.f, invoke.value, invoke.read)
+        if invoke.f == "txn":
+            return kind_of(workload, invoke.f, invoke.value, invoke.read)
+        return _simple_kind(workload, invoke.f, None if invoke.value is None else True, invoke.read)
 
     def classify(self, kind: Kind, response: Event) -> ResponseClass:
         """Refines a response's class by what the run has shown about its node and its kind of operation."""
@@ -375,34 +392,39 @@ class Silences:
             self.quiet.observe(event)
 
     def _observe_completion(self, invoke: Event, event: Event) -> None:
-        code, kind = error_code(event.error), self.kind(invoke)
-        if code == CLIENT_BUG or (event.f in BULK_READS and code in TIMEOUTS):
+        kind = self.kind(invoke)
+        if event.error and _says_nothing(event):
             return
         self.kinds.add(kind)
-        if not (event.probe or kind.shows_data) and event.key is not None:
+        if not (event.probe or kind.read_only or event.f in REMOVALS) and event.key is not None:
             self._keys_of_load.add(event.key)
         # A request to another service, such as a pipeline's sink, says nothing about the client's own node.
         target = event.served_by or event.node
         node = target if target in self._nodes else None
         shown_keys = (event.key,) if event.f in REMOVALS else tuple(read_keys(invoke))
         services = _used_services(node, kind, event.key, shown_keys)
-        self._standbys.observe(kind, event, is_before_faults=event.time < self._first_fault_ns)
+        is_before_faults, found = event.time < self._first_fault_ns, classify(event)
+        if is_before_faults or found is not ResponseClass.TOOK_EFFECT:
+            self._standbys.observe(kind, event, is_before_faults=is_before_faults)
+            found = self.classify(kind, event)
         if not kind.read_only:
             self.tolerance.observe_write(invoke, event)
-        found = self.classify(kind, event)
-        if found in (ResponseClass.FAILED, ResponseClass.REDIRECTED):
-            self._observe_error(services, kind, invoke, event, is_standby=found is ResponseClass.REDIRECTED)
-            return
         if found is ResponseClass.TOOK_EFFECT:
             self._record_effect(kind, invoke, event)
-        elif kind in self._must_take_effect and event.time >= self._first_fault_ns:
-            services = [each for each in services if each.kind is None or each.key is not None]
-        self._record_answer(services, invoke, event)
-        if node not in (None, event.node):  # a redirection is an answer too, but leaves failed polls in force
+            self._record_answer(services, invoke, event)
+        elif found is ResponseClass.REJECTED:
+            if kind in self._must_take_effect and not is_before_faults:
+                services = [each for each in services if each.kind is None or each.key is not None]
+            self._record_answer(services, invoke, event, is_rejection=True)
+        else:
+            self._observe_error(services, kind, invoke, event, is_standby=found is ResponseClass.REDIRECTED)
+            return
+        if node is not None and node != event.node:  # a redirection is an answer too, but leaves failed polls in force
             self._end_silences([each._replace(node=event.node) for each in services if each.node], invoke.time)
 
     def _record_effect(self, kind: Kind, invoke: Event, event: Event) -> None:
-        self.effective_ns[kind] = max(invoke.time, self.effective_ns.get(kind, 0))
+        if invoke.time > self.effective_ns.get(kind, -1):
+            self.effective_ns[kind] = invoke.time
         if event.time < self._first_fault_ns and kind.workload in self._terms.built_in:
             self._must_take_effect.add(kind)
         if not kind.read_only:
@@ -427,16 +449,18 @@ class Silences:
         is_primary = not is_standby and not self._has_worked(Service(event.node, kind))
         for service in services:
             if is_standby and service.node is not None and not (is_before_faults and service.kind):
-                self._record_answer([service], invoke, event)
+                self._record_answer([service], invoke, event, is_rejection=True)
                 continue
             if not is_standby:
                 self._rejections.pop(service, None)
             self._record_failure(service, invoke, event, self._nodes if is_primary or service.node else [event.node])
 
-    def _record_answer(self, services: Sequence[Service], invoke: Event, event: Event) -> None:
+    def _record_answer(
+        self, services: Sequence[Service], invoke: Event, event: Event, *, is_rejection: bool = False
+    ) -> None:
         if event.time < self._first_fault_ns:
             self._worked.update({service: None for service in services if service.key is None})
-        if classify(event) is not ResponseClass.TOOK_EFFECT:
+        if is_rejection:
             self._rejections.update(services)
             services = [each for each in services if not each.kind or self._rejections[each] >= REJECTIONS_IN_A_ROW]
         if self._failed_polls:
@@ -463,10 +487,11 @@ class Silences:
                 silence.ruled_out[node] = silence.ruled_out.get(node, 0) + 1  # a miss would call Python code
 
     def _end_silences(self, services: Sequence[Service], sent_ns: int) -> None:
+        served_ns, failed = self._served_ns, self._failed_requests  # this runs for every response
         for service in services:
-            if sent_ns > self._served_ns.get(service, -1):
-                self._served_ns[service] = sent_ns
-            if self._failed_requests.pop(service, None) and service in self._recently_failed:
+            if sent_ns > served_ns.get(service, -1):
+                served_ns[service] = sent_ns
+            if failed.pop(service, None) is not None and service in self._recently_failed:
                 self._keep_if_overdue(service, self._recently_failed.pop(service))
 
     def _keep_if_overdue(self, service: Service, silence: Silence) -> None:

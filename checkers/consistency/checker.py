@@ -161,6 +161,8 @@ def _staleness(grades: Grades, indexes: ReportedIndexes, budget: Budget) -> dict
     if reads_from is None:
         return None
     measured = sum(not is_write(step) and number in reads_from.source for number, step in enumerate(reads_from.steps))
+    if grades.findings[Level.LINEARIZABLE].holds and not indexes.events:  # only a log index could show staleness then
+        return summary(reads_from, [], measured)
     try:
         return summary(reads_from, stale_reads(reads_from, indexes, budget), measured)
     except OutOfTime:

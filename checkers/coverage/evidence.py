@@ -27,6 +27,7 @@ from raftstorm.checkers.cluster.leadership import ReplicationGroup, polled_group
 from raftstorm.checkers.cluster.node_timelines import LEADER, Leadership, is_up
 from raftstorm.checkers.cluster.replication_groups import DECLARE_GROUPS, key_groups
 from raftstorm.checkers.cluster.responses import NOT_CONNECTED, error_code, is_redirected, is_served, is_write
+from raftstorm.checkers.cluster.service_columns import service_columns
 from raftstorm.checkers.cluster.silences import Service
 from raftstorm.checkers.cluster.version_changes import assess_changes
 from raftstorm.checkers.coverage.gaps import CoverageNote, list_names, unread_gap
@@ -80,7 +81,7 @@ def assess_run(recording: Recording, run: RunOutline) -> Iterator[CoverageNote]:
     if len(run.roles or run.client_nodes) != 1:  # another node could take over
         yield from _failovers(recording, run)
     yield from assess_changes(recording.history.nemesis)
-    yield from _outage(recording.history, run, is_overdue)
+    yield from _outage(recording, run, is_overdue)
     delay = run.delay
     if delay is not None and delay.overloaded:
         subject, advice = "The machine was overloaded: the harness", "Stop other jobs or lower --rate."
@@ -400,10 +401,11 @@ def _listed(groups: Sequence[str]) -> str:
     return f"{'groups' if len(groups) > 1 else 'group'} {list_names(groups)}"
 
 
-def _outage(history: History, run: RunOutline, is_overdue: bool) -> Iterator[CoverageNote]:
+def _outage(recording: Recording, run: RunOutline, is_overdue: bool) -> Iterator[CoverageNote]:
     """Reports a long time without a successful write. If it was unintended and took most of the run, it is fatal."""
     begin, end = run.main
-    writes = [op for op in history.operations if begin <= op.invoke.time <= end and is_write(op)]
+    history, table = recording.history, service_columns(recording)
+    writes = table.take(table.writes & (begin <= table.called) & (table.called <= end))
     outage = longest_gap(writes, of_writes=True)
     length_s, main_s = (min(outage.end, end) - outage.begin) / NS, (end - begin) / NS
     if length_s < max(LONG_OUTAGE_S, LONG_OUTAGE_SHARE * main_s):

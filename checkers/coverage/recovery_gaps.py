@@ -19,8 +19,8 @@ from raftstorm.checkers.cluster.responses import (
     error_code,
     is_answer,
     is_served,
-    is_write,
 )
+from raftstorm.checkers.cluster.service_columns import ServiceColumns, service_columns
 from raftstorm.checkers.cluster.silences import Kind, Service, Silence, Silences
 from raftstorm.checkers.coverage.gaps import CoverageNote
 from raftstorm.checkers.coverage.run_outline import RunOutline
@@ -40,10 +40,10 @@ MIN_ERROR_SHARE: Final = 0.05
 def assess_recovery(recording: Recording, run: RunOutline, silences: Silences) -> Iterator[CoverageNote]:
     if run.final_reads_ns is None:  # the verdict is unknown already
         return
-    yield from _never_worked(recording.history, silences)
+    yield from _never_worked(service_columns(recording), silences)
     yield from _unrecovered(recording, run, silences, run.final_reads_ns)
     if not silences.is_any_overdue:
-        yield from _lasting_errors(recording.history, run, silences)
+        yield from _lasting_errors(recording, run, silences)
 
 
 def undecided_failover(silences: Silences) -> Gap | None:
@@ -59,10 +59,12 @@ def undecided_failover(silences: Silences) -> Gap | None:
     return Gap("lost-tolerance", f"{text[0].upper()}{text[1:]}. {advice}", count=len(tolerance.outages))
 
 
-def _never_worked(history: History, silences: Silences) -> Iterator[Gap]:
+def _never_worked(table: ServiceColumns, silences: Silences) -> Iterator[Gap]:
     """Quotes the error of a workload none of whose updates was ever served."""
+    if table.served[table.writes & table.probes].all():
+        return
     updates = defaultdict(list)
-    for op in filter(is_write, history.operations):
+    for op in table.take(table.writes):
         updates[silences.kind(op.invoke).workload].append(op)
     for workload, own in updates.items():
         errors = Counter(op.completion.error for op in own if op.completion and op.invoke.probe)
@@ -109,8 +111,9 @@ def _worked_again(silences: Silences, quiet_ns: int) -> Iterator[CoverageNote]:
         yield "Every operation worked again after the faults."
 
 
-def _lasting_errors(history: History, run: RunOutline, silences: Silences) -> Iterator[Gap]:
+def _lasting_errors(recording: Recording, run: RunOutline, silences: Silences) -> Iterator[Gap]:
     """Warns about an error that first came after a fault, and that a share of the requests kept getting after them."""
+    history, table = recording.history, service_columns(recording)
     faults = [event for event in history.nemesis if event.fault is not None or event.f == FINAL_RESTART]
     if not faults:
         return
@@ -122,6 +125,8 @@ def _lasting_errors(history: History, run: RunOutline, silences: Silences) -> It
     if restart:
         periods.append((restart[-1], history.events[-1].time))
     for begin_ns, end_ns in periods:
+        if (~table.served & (table.called > begin_ns)).sum() < MIN_ERRORS:
+            continue
         for kind, responses in _responses_after_recovery(history, silences, begin_ns, end_ns).items():
             errors = [each for each in responses if not is_answer(each) and error_code(each.error) not in ignored]
             is_frequent = len(errors) >= max(MIN_ERRORS, MIN_ERROR_SHARE * len(responses))

@@ -14,6 +14,7 @@ from raftstorm.checkers.checker import Recording
 from raftstorm.checkers.cluster.fault_intervals import injected_faults
 from raftstorm.checkers.cluster.progress import NS, ReplicaLag
 from raftstorm.checkers.cluster.responses import ResponseClass, is_served
+from raftstorm.checkers.cluster.service_columns import service_columns
 from raftstorm.checkers.cluster.silences import Silences
 from raftstorm.checkers.counterexample import join_and
 from raftstorm.checkers.coverage.failover_evidence import FailoverEvidence
@@ -55,7 +56,8 @@ class CheckedRun:
         return next((event for event in done if event.f == FINAL_RESTART), None)
 
     def operations_since(self, time_ns: int) -> list[Operation]:
-        return [op for op in self.recording.history.operations if op.invoke.time >= time_ns]
+        table = service_columns(self.recording)
+        return list(table.take(table.called >= time_ns))
 
 
 def consistency(checked: CheckedRun, name: str) -> Witness | str:

@@ -12,14 +12,18 @@ from math import inf
 from operator import attrgetter
 from typing import Any, Final
 
+import numpy as np
+from numpy.typing import ArrayLike
+
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.cluster.fault_intervals import HEAL, injected_faults
 from raftstorm.checkers.cluster.period_index import PeriodIndex
 from raftstorm.checkers.cluster.replication_groups import operations_by_group, was_in_demand
-from raftstorm.checkers.cluster.responses import is_served, is_write
+from raftstorm.checkers.cluster.responses import is_write
+from raftstorm.checkers.cluster.service_columns import ServiceColumns, service_columns
 from raftstorm.checkers.events import FINAL_RESTART, Event, EventType
 from raftstorm.checkers.formatting.operation_text import fault_label
-from raftstorm.checkers.history import PENDING, History, Operation
+from raftstorm.checkers.history import PENDING, Operation
 from raftstorm.checkers.invariants.failover_time import measure_failovers, summarize_failovers
 from raftstorm.checkers.invariants.findings import Findings
 from raftstorm.checkers.invariants.outages import NS, WRITES, Gap, served_row, width_s, without_follower_rejections
@@ -53,43 +57,45 @@ class Availability:
 
     def check(self, recording: Recording, budget: Budget) -> Result:
         nemesis = recording.history.nemesis
-        with_probes = _measured_operations(recording.history)
-        operations = [op for op in with_probes if not op.invoke.probe]
+        everything = service_columns(recording)
+        with_probes = _measured_operations(everything, nemesis)
+        is_load = ~with_probes.probes
+        operations = with_probes.take(is_load)
         by_group = operations_by_group(operations, recording.statuses)
         recovery = Recovery(operations, nemesis, injected_faults(nemesis, operations, recording.exits))
-        end_ns = max((op.done_ns for op in operations), default=0)
+        end_ns = int(operations.done.max(initial=0))
         # If nothing was served any more, the last probes show that for all parts.
-        last_served_ns = max((op.done_ns for op in with_probes if is_served(op)), default=0)
-        unanswered = [op for op in with_probes if op.invoke.probe and op.invoke.time > last_served_ns]
+        last_served_ns = with_probes.done[with_probes.served].max(initial=0)
+        unanswered = np.flatnonzero(with_probes.probes & (with_probes.called > last_served_ns))
         pauses = [Gap(*pause) for pause in recovery.pauses]
-        pauses += self._after_load(recording.history, pauses)
+        pauses += self._after_load(everything, nemesis, pauses)
 
-        def rows(parts: NamedOperations) -> list[Row]:
-            return [
-                served_row(name, [*own, *unanswered], width_s(end_ns), end_ns, pauses, recovery.faults)
-                for name, own in parts.items()
-            ]
+        def rows(masks: Mapping[str, ArrayLike]) -> list[Row]:
+            parts = {name: with_probes.take(np.append(np.flatnonzero(masks[name]), unanswered)) for name in masks}
+            return [served_row(name, parts[name], width_s(end_ns), end_ns, pauses, recovery.faults) for name in parts]
 
         findings = Findings()
-        by_workload = {name: list(filter(owns, with_probes)) for name, owns in self.workloads.items()}
-        workload_rows = rows(by_workload or {ALL: with_probes})
+        by_workload = {name: [*map(owns, with_probes)] for name, owns in self.workloads.items()}
+        workload_rows = rows(by_workload or {ALL: np.ones_like(is_load)})
         for row in workload_rows:
             self._check_limits(findings, row["name"], row, end_ns)
-        by_access = {"reads": [op for op in with_probes if not is_write(op)], WRITES: [*filter(is_write, with_probes)]}
-        group_rows = rows(by_group)
+        group_rows = rows(
+            {name: np.isin(with_probes.invoked, [op.invoked for op in own]) for name, own in by_group.items()}
+        )
         for row in group_rows:
             self._check_limits(findings, f"group {row['name']}", row, end_ns)
         budget.spend()
 
         recovery_rows = _slowest_recoveries(recovery, by_group, nemesis)
         warnings = self._check_recoveries(findings, recovery_rows, recovery)
-        failovers = measure_failovers(operations, recovery.faults, recording.statuses, recovery.pauses)
+        writes = operations.take(operations.writes)
+        failovers = measure_failovers(writes, recovery.faults, recording.statuses, recovery.pauses)
         return findings.result(
             self.name,
             self._guarantee(),
             operations=len(operations),
             workloads=workload_rows,
-            nodes=rows(_by_node(operations)),
+            nodes=rows({node: own & is_load for node, own in with_probes.by_node().items() if (own & is_load).any()}),
             width_s=width_s(end_ns),
             normal_per_s=recovery.normal,
             recovery=recovery_rows,
@@ -98,21 +104,22 @@ class Availability:
             failovers=failovers,
             failover_ms=summarize_failovers(failovers),
             groups=group_rows,
-            accesses=rows(by_access),
+            accesses=rows({"reads": ~with_probes.writes, WRITES: with_probes.writes}),
         )
 
-    def _after_load(self, history: History, pauses: Sequence[Gap]) -> list[Gap]:
+    def _after_load(self, table: ServiceColumns, nemesis: Sequence[Event], pauses: Sequence[Gap]) -> list[Gap]:
         """Returns the time from the end of the load until the first request after the healing began.
 
         The load has ended by its planned end, and also once a response is followed by no further request."""
-        heals = [event.time for event in history.nemesis if event.f == HEAL and event.type is EventType.INVOKE]
-        load = [op for op in history.operations if heals and op.invoke.time < heals[-1] and not op.invoke.probe]
-        if not load or any(pause.end > heals[-1] for pause in pauses):
+        heals = [event.time for event in nemesis if event.f == HEAL and event.type is EventType.INVOKE]
+        if not heals or any(pause.end > heals[-1] for pause in pauses):
             return []
-        sent_ns = load[-1].invoke.time
-        end_ns = min(load[0].invoke.time + self.load_s * NS, *(op.done_ns for op in load if op.done_ns >= sent_ns))
-        resumed_ns = next((op.invoke.time for op in history.operations if op.invoke.time >= heals[-1]), heals[-1])
-        return [Gap(max(sent_ns, round(end_ns)), resumed_ns)]
+        load, later = table.take((table.called < heals[-1]) & ~table.probes), table.called[table.called >= heals[-1]]
+        if not load:
+            return []
+        sent_ns = int(load.called[-1])
+        end_ns = min(int(load.called[0]) + self.load_s * NS, *load.done[load.done >= sent_ns].tolist())
+        return [Gap(max(sent_ns, round(end_ns)), int(later[0]) if len(later) else heals[-1])]
 
     def _check_recoveries(self, findings: Findings, rows: Sequence[Mapping[str, Any]], recovery: Recovery) -> list[str]:
         """Compares the undisturbed recoveries with the limit, and returns a warning if there are others."""
@@ -159,10 +166,11 @@ class Availability:
             )
 
 
-def _measured_operations(history: History) -> Sequence[Operation]:
+def _measured_operations(table: ServiceColumns, nemesis: Sequence[Event]) -> ServiceColumns:
     """Leaves out the operations from the final restart on, where the harness stops all nodes."""
-    restart = next((event.index for event in history.nemesis if event.f == FINAL_RESTART), PENDING)
-    return [op for op in without_follower_rejections(history.operations) if op.invoked < restart]
+    restart = next((event.index for event in nemesis if event.f == FINAL_RESTART), PENDING)
+    measured = ServiceColumns.of(without_follower_rejections(table))
+    return measured.take(measured.invoked < restart)
 
 
 def _slowest_recoveries(cluster: Recovery, by_group: NamedOperations, nemesis: Sequence[Event]) -> list[Row]:
@@ -212,11 +220,3 @@ def _describe_delay(what: str, served_ms: float | None, tried_for_s: float, limi
     if served_ms is None:
         return f"no further {what} was served" if tried_for_s > limit_s else ""
     return f"the next {what} was served only after {served_ms / 1000:.3f} s" if served_ms > 1000 * limit_s else ""
-
-
-def _by_node(operations: Sequence[Operation]) -> dict[str, list[Operation]]:
-    nodes: dict[str, list[Operation]] = {}
-    for op in operations:
-        if (node := op.node) is not None:
-            nodes.setdefault(node, []).append(op)
-    return dict(sorted(nodes.items()))

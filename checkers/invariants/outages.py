@@ -22,7 +22,8 @@ from numpy.typing import NDArray
 from raftstorm.checkers.cluster.fault_intervals import NEVER_NS, FaultInterval
 from raftstorm.checkers.cluster.period_index import PeriodIndex
 from raftstorm.checkers.cluster.quorum import reaches_majority
-from raftstorm.checkers.cluster.responses import is_redirected, is_served, is_write, served_writes
+from raftstorm.checkers.cluster.responses import is_redirected, is_served, is_write
+from raftstorm.checkers.cluster.service_columns import ServiceColumns
 from raftstorm.checkers.cluster.tolerance import STOPPING
 from raftstorm.checkers.history import Operation
 
@@ -50,15 +51,16 @@ class Gap(NamedTuple):
 
 def without_follower_rejections(operations: Sequence[Operation]) -> Sequence[Operation]:
     """Leaves out the "not the leader" rejections that were made while another node served such requests."""
-    if not any(map(is_redirected, operations)):
-        return operations
+    table = ServiceColumns.of(operations)
+    if not table.has_redirections():
+        return table
     kinds = defaultdict(list)  # replicas may serve reads while no node accepts writes
     for op in operations:
         kinds[is_write(op), op.invoke.read].append(op)
     harmless = {
         op.invoked for own in kinds.values() if any(map(is_redirected, own)) for op in _follower_rejections(own)
     }
-    return [op for op in operations if op.invoked not in harmless]
+    return table.take(~np.isin(table.invoked, list(harmless)))
 
 
 def _follower_rejections(operations: Sequence[Operation]) -> Iterator[Operation]:
@@ -94,14 +96,11 @@ def served_row(
     """Returns the share served, overall and per bucket of `width` seconds (None if empty), and the longest gap.
 
     Probes are no part of the load, and only show how long an outage of the load went on."""
-    called, done = _times(operations)
-    served = np.fromiter(map(is_served, operations), bool)
-    is_load = np.array([not op.invoke.probe for op in operations], dtype=bool)
+    table = ServiceColumns.of(operations)
+    done, served, is_load = table.done, table.served, ~table.probes
     needed = _without_needless_probes(done, served, is_load)
-    responses = done[needed][served[needed]]
-    if name == WRITES:
-        _, responses = _times(served_writes(map(operations.__getitem__, needed.tolist())))
-    asked = _when_answerable(operations, called, done, faults)
+    responses = _response_times(table.take(needed), of_writes=name == WRITES)
+    asked = _when_answerable(table, faults)
     needed = needed[(asked <= done)[needed] | served[needed]]
     gap = _longest_gap(np.minimum(asked, done)[needed], done[needed], responses, pauses)
     done, served = done[is_load], served[is_load]
@@ -121,12 +120,10 @@ def served_row(
     }
 
 
-def _when_answerable(
-    operations: Sequence[Operation], called: Times, done: Times, faults: Sequence[FaultInterval]
-) -> Times:
+def _when_answerable(table: ServiceColumns, faults: Sequence[FaultInterval]) -> Times:
     """Returns since when each request was waiting for a node that no fault kept away, unless all nodes were away."""
-    targets, asked = [op.node for op in operations], called.copy()
-    nodes, longest_ns = {node for node in targets if node}, (done - called).max(initial=0)
+    done, asked = table.done, table.called.copy()
+    nodes, longest_ns = {node for node in table.by_node() if node}, (done - asked).max(initial=0)
     by_time = PeriodIndex(faults, lambda fault: (fault.from_ns, fault.until_ns))
 
     def away(fault: FaultInterval) -> set[str]:
@@ -138,15 +135,14 @@ def _when_answerable(
         absent, concurrent = away(fault), by_time.overlapping(fault.from_ns, fault.until_ns)
         if absent and nodes.difference(*map(away, concurrent)):
             first, last = done.searchsorted([fault.from_ns, fault.until_ns + longest_ns], sorter=order)
-            hit = [position for position in order[first:last].tolist() if targets[position] in absent]
+            is_absent = np.array([node in absent for node in table.nodes])
+            hit = order[first:last][is_absent[table.node[order[first:last]]]]
             asked[hit] = np.maximum(asked[hit], fault.release(NEVER_NS).earliest)
     return asked
 
 
-def _times(operations: Sequence[Operation]) -> tuple[Times, Times]:
-    """Returns when each operation was invoked, and when it was done."""
-    called = np.array([op.invoke.time for op in operations], dtype=np.int64)
-    return called, np.array([(op.completion or op.invoke).time for op in operations], dtype=np.int64)
+def _response_times(table: ServiceColumns, *, of_writes: bool) -> Times:
+    return np.array([op.done_ns for op in table.served_writes()], np.int64) if of_writes else table.done[table.served]
 
 
 def _without_needless_probes(done: Times, served: NDArray[np.bool_], is_load: NDArray[np.bool_]) -> Times:
@@ -162,7 +158,8 @@ def _without_needless_probes(done: Times, served: NDArray[np.bool_], is_load: ND
 
 def idle_periods(operations: Sequence[Operation]) -> list[Gap]:
     """Returns when no request was in flight for much longer than the rate explains, as while the cluster heals."""
-    return _idle_periods(*map(np.sort, _times(operations)))
+    table = ServiceColumns.of(operations)
+    return _idle_periods(np.sort(table.called), np.sort(table.done))
 
 
 def _idle_periods(called: Times, done: Times) -> list[Gap]:
@@ -176,8 +173,8 @@ def longest_gap(operations: Sequence[Operation], pauses: Sequence[Gap] = (), *, 
     """Returns the longest outage. It is shortened by the `pauses` of the load, in which nobody could be served.
 
     A rejection does not end an outage `of_writes`."""
-    _, served = _times(served_writes(operations) if of_writes else [*filter(is_served, operations)])
-    return _longest_gap(*_times(operations), served, pauses)
+    table = ServiceColumns.of(operations)
+    return _longest_gap(table.called, table.done, _response_times(table, of_writes=of_writes), pauses)
 
 
 def _longest_gap(called: Times, done: Times, served: Times, pauses: Sequence[Gap]) -> Gap:

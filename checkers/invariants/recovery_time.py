@@ -20,7 +20,7 @@ from numpy.typing import ArrayLike
 
 from raftstorm.checkers.cluster.fault_intervals import HEAL, NEVER_NS, FaultInterval, injected_faults
 from raftstorm.checkers.cluster.period_index import PeriodIndex
-from raftstorm.checkers.cluster.responses import is_served, is_write, served_writes
+from raftstorm.checkers.cluster.service_columns import ServiceColumns
 from raftstorm.checkers.events import LOAD, Event, EventType
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.invariants.outages import NS, Times, idle_periods
@@ -77,28 +77,27 @@ class Recovery:
         self.faults = faults or injected_faults(nemesis)
         self._by_time = PeriodIndex(self.faults, attrgetter("from_ns", "until_ns"))
         self.pauses = load_pauses(nemesis)
-        self._periods_without_load = PeriodIndex(sorted([*self.pauses, *idle_periods(operations)]), lambda each: each)
-        self.last_request_ns = max((op.invoke.time for op in operations), default=0)
-        self.last_write_ns = max((op.invoke.time for op in operations if is_write(op)), default=0)
+        table = ServiceColumns.of(operations)
+        self._periods_without_load = PeriodIndex(sorted([*self.pauses, *idle_periods(table)]), lambda each: each)
+        self.last_request_ns = int(table.called.max(initial=0))
+        self.last_write_ns = int(table.called[table.writes].max(initial=0))
 
-        served = sorted(filter(is_served, operations), key=attrgetter("returned"))
-        self._responses = _Responses(
-            indexes=np.array([op.returned for op in served], dtype=np.int64),
-            times=np.array([op.done_ns for op in served], dtype=np.int64),
-        )
-        writes = {op.invoked for op in served_writes(served)}
-        self._write_responses = self._responses.where([op.invoked in writes for op in served])
-        self.normal = self._baseline_rate(operations, nemesis)
+        served = table.take(table.served)
+        served = served.take(np.argsort(served.returned, kind="stable"))
+        self._responses = _Responses(served.returned, served.done)
+        writes = [op.invoked for op in served.served_writes()]
+        self._write_responses = self._responses.where(np.isin(served.invoked, writes))
+        self.normal = self._baseline_rate(table.called, nemesis)
         """The median operations served per fault-free second, or None if there is no such second."""
         times = self._responses.times
         in_next_second = np.searchsorted(times, times + NS) - np.arange(len(times))
         self._starts_of_normal_seconds = self._responses.where(in_next_second >= NORMAL_SHARE * (self.normal or 0))
 
-    def _baseline_rate(self, operations: Sequence[Operation], nemesis: Sequence[Event]) -> float | None:
+    def _baseline_rate(self, called: Times, nemesis: Sequence[Event]) -> float | None:
         """Returns the median throughput of the fault-free seconds before the final heal."""
         healed = [event.time for event in nemesis if event.f == HEAL and event.type is EventType.INVOKE]
         seconds = min([self.last_request_ns, *healed]) // NS
-        requests = _per_second(np.array([op.invoke.time for op in operations], dtype=np.int64), seconds)
+        requests = _per_second(called, seconds)
         is_measured = requests > 0
         for fault in self.faults:
             is_measured[fault.from_ns // NS : min(fault.until_ns // NS + 1, seconds)] = False

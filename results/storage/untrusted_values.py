@@ -66,6 +66,8 @@ def plain(value: Any, limit: int = MAX_CHARACTERS) -> str:
 
 def show(value: Any, limit: int = MAX_CHARACTERS) -> str:
     """Formats a value as JSON, so that 5 and "5" differ."""
+    if type(value) is int and abs(value) <= LARGEST_INTEGER:  # most values of a history
+        return shorten(str(value), limit)
     if value is msgspec.UNSET or _is_undefined(value):
         return ""
     try:

@@ -7,8 +7,9 @@ are sent as text, since JavaScript numbers cannot represent every integer.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from itertools import pairwise
+from operator import attrgetter
 from typing import Any, Final
 
 from raftstorm.checkers.events import Event, EventType
@@ -37,6 +38,10 @@ class StringTable:
             self._known[text] = self.numbers.setdefault(plain(text), len(self.numbers))
         return self._known[text]
 
+    def number_all(self, texts: Sequence[str | None]) -> list[int]:
+        numbers = {text: self.number(text) for text in dict.fromkeys(texts)}
+        return [*map(numbers.__getitem__, texts)]
+
     @property
     def listed(self) -> list[str]:
         return list(self.numbers)
@@ -45,23 +50,24 @@ class StringTable:
 def columns(operations: Sequence[Operation]) -> dict[str, Any]:
     """Encodes the operations as parallel lists in invocation order. `words` contains the string tables."""
     words = {name: StringTable() for name in ("f", "key", "node", "error", "read", "session")}
+    called_us = _microseconds([op.invoke.time for op in operations])
+    done_us = _microseconds([(op.completion or op.invoke).time for op in operations])
+    spans = zip(operations, called_us, done_us, strict=True)
     return {
         "count": len(operations),
         "process": [operation.process for operation in operations],
         "index": delta_encode([operation.invoked for operation in operations]),
-        "completed": [_completed(operation) for operation in operations],
-        "call": delta_encode([microseconds(operation.invoke.time) for operation in operations]),
-        "took": [_latency_us(operation) for operation in operations],
+        "completed": [-1 if op.completion is None else op.completion.index - op.invoked for op in operations],
+        "call": delta_encode(called_us),
+        "took": [-1 if op.completion is None else max(0, done - called) for op, called, done in spans],
         "outcome": [NO_COMPLETION if op.completion is None else OUTCOMES[op.outcome] for op in operations],
         "value": [value_text(operation) for operation in operations],
         "log": [_number(operation.completion, "log_index") for operation in operations],
         "min": [_number(operation.completion, "min_index") for operation in operations],
-        "f": [words["f"].number(operation.f) for operation in operations],
-        "key": [words["key"].number(operation.key) for operation in operations],
-        "node": [words["node"].number(operation.node) for operation in operations],
-        "error": _intern_field(operations, words["error"], lambda event: event.error),
-        "read": _intern_field(operations, words["read"], lambda event: event.read),
-        "session": _intern_field(operations, words["session"], lambda event: event.session),
+        "f": words["f"].number_all([operation.f for operation in operations]),
+        "key": words["key"].number_all([operation.key for operation in operations]),
+        "node": words["node"].number_all([operation.node for operation in operations]),
+        **{name: words[name].number_all(_field(operations, name)) for name in ("error", "read", "session")},
         "words": {name: numbered.listed for name, numbered in words.items()},
     }
 
@@ -71,16 +77,9 @@ def delta_encode(values: Sequence[int]) -> list[int]:
     return [value - before for before, value in pairwise([0, *values])]
 
 
-def _completed(operation: Operation) -> int:
-    """Returns the number of events from invocation to completion, or -1 if there is no completion."""
-    return -1 if operation.completion is None else operation.completion.index - operation.invoked
-
-
-def _latency_us(operation: Operation) -> int:
-    """Returns the microseconds from invocation to completion, or -1 if there is no completion."""
-    if operation.completion is None:
-        return -1
-    return max(0, microseconds(operation.completion.time) - microseconds(operation.invoke.time))
+def _microseconds(times_ns: Sequence[int]) -> list[int]:
+    needs_clamping = max(map(abs, times_ns), default=0) > LARGEST_INTEGER
+    return [*map(microseconds, times_ns)] if needs_clamping else [time_ns // 1000 for time_ns in times_ns]
 
 
 def _number(event: Event | None, name: str) -> int:
@@ -88,15 +87,10 @@ def _number(event: Event | None, name: str) -> int:
     return -1 if value is None else min(value, LARGEST_INTEGER)
 
 
-def _intern_field(
-    operations: Sequence[Operation], words: StringTable, field: Callable[[Event], str | None]
-) -> list[int]:
-    """Interns a field of each completion, falling back to the invocation."""
-    numbers = []
-    for operation in operations:
-        text = None if operation.completion is None else field(operation.completion)
-        numbers.append(words.number(field(operation.invoke) if text is None else text))
-    return numbers
+def _field(operations: Sequence[Operation], name: str) -> list[str | None]:
+    """Returns a field of each completion, falling back to the invocation."""
+    field = attrgetter(name)
+    return [field(op.invoke) if (text := field(op.completion or op.invoke)) is None else text for op in operations]
 
 
 def fault_rows(faults: Sequence[Fault], colours: Mapping[str, int], end_ns: int) -> list[dict[str, Any]]:
