@@ -12,12 +12,12 @@ import logging
 import time
 import traceback
 from collections import deque
-from collections.abc import Coroutine, Generator
+from collections.abc import Coroutine, Generator, Mapping
 from contextlib import AbstractAsyncContextManager
 from random import Random
 from typing import Any, Final, Generic, TypeVar, cast
 
-from raftstorm.harness.world import Disconnected, Unreachable
+from raftstorm.harness.world import Disconnected, Future, Unreachable
 from raftstorm.harness.world.random_streams import stream
 
 T = TypeVar("T")
@@ -29,7 +29,9 @@ MAX_LINE_BYTES: Final = 16 * 1024 * 1024
 class RealWorld:
     """A `World` backed by asyncio and TCP. `now()` counts from the moment of construction."""
 
-    def __init__(self, seed: int) -> None:
+    def __init__(self, seed: int, direct_routes: Mapping[tuple[str, int], tuple[str, int]] | None = None) -> None:
+        self._direct_routes = direct_routes or {}
+        """Addresses that `connect` replaces with shorter paths to the same servers."""
         self.seed = seed
         self.mono_base_ns: Final = time.monotonic_ns()
         """CLOCK_MONOTONIC at run time 0."""
@@ -77,14 +79,25 @@ class RealWorld:
     def timeout(self, seconds: float) -> AbstractAsyncContextManager[Any]:
         return asyncio.timeout(seconds)
 
+    async def wait(self, future: Future[Any], seconds: float) -> None:
+        """A timeout would do, but its cancellation and its exceptions would cost a paced load a tenth of its time."""
+        assert isinstance(future, RealFuture)
+        if not future.done():
+            waiter = future.add_waiter()
+            timer = waiter.get_loop().call_later(seconds, _release, waiter)
+            try:
+                await waiter
+            finally:
+                timer.cancel()
+
     def random(self, name: str) -> Random:
         return stream(self.seed, name)
 
     async def connect(self, host: str, port: int, *, timeout_s: float) -> LineConnection:
-        loop = asyncio.get_running_loop()
+        loop, address = asyncio.get_running_loop(), self._direct_routes.get((host, port), (host, port))
         try:
             async with asyncio.timeout(timeout_s):
-                _, connection = await loop.create_connection(LineConnection, host, port)
+                _, connection = await loop.create_connection(LineConnection, *address)
         except TimeoutError:
             raise Unreachable(f"no connection to {host}:{port} within {timeout_s:g} s") from None
         except OSError as error:
@@ -117,18 +130,24 @@ class RealFuture(Generic[T]):
     def _settle(self) -> None:
         self._done = True
         for waiter in self._waiters:
-            if not waiter.done():
-                waiter.set_result(None)
+            _release(waiter)
         self._waiters.clear()
+
+    def add_waiter(self) -> asyncio.Future[None]:
+        self._waiters.append(asyncio.get_running_loop().create_future())
+        return self._waiters[-1]
 
     def __await__(self) -> Generator[Any, Any, T]:
         if not self._done:
-            waiter = asyncio.get_running_loop().create_future()
-            self._waiters.append(waiter)
-            yield from waiter
+            yield from self.add_waiter()
         if self._error is not None:
             raise self._error
         return cast(T, self._result)
+
+
+def _release(waiter: asyncio.Future[None]) -> None:
+    if not waiter.done():
+        waiter.set_result(None)
 
 
 class RealTask(Generic[T]):

@@ -11,14 +11,14 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Coroutine, Generator, Sequence
-from contextlib import AbstractAsyncContextManager
+from contextlib import AbstractAsyncContextManager, suppress
 from functools import partial
 from heapq import heappop, heappush
 from random import Random
 from types import TracebackType
 from typing import Any, Final, Generic, Protocol, TypeVar, cast
 
-from raftstorm.harness.world import Cancelled, Connection, Disconnected, Unreachable
+from raftstorm.harness.world import Cancelled, Connection, Disconnected, Future, Unreachable
 from raftstorm.harness.world.random_streams import Fork, stream
 
 T = TypeVar("T")
@@ -149,6 +149,11 @@ class VirtualWorld:
 
     def timeout(self, seconds: float) -> AbstractAsyncContextManager[Any]:
         return _Timeout(self, seconds)
+
+    async def wait(self, future: Future[Any], seconds: float) -> None:
+        with suppress(TimeoutError):
+            async with self.timeout(seconds):
+                await future
 
     def random(self, name: str) -> Random:
         rng = stream(self.seed, name)

@@ -20,6 +20,7 @@ this. Sets of threads are bit masks, so that a single `&` narrows a context.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
+from functools import partial
 from random import Random
 from typing import Any, Final, NamedTuple, Protocol, TypeAlias, runtime_checkable
 
@@ -50,13 +51,15 @@ class Rng:
     but the first call seeds one, which costs more than running the whole generator.
     """
 
-    __slots__ = ("_random", "_seed", "_state", "_step")
+    __slots__ = ("_random", "_seed", "_state", "_step", "group")
 
     def __init__(self, seed: int, step: int) -> None:
         self._seed = seed
         self._step = step
         self._state = seed ^ step * 0xD1342543DE82EF95
         self._random: Random | None = None
+        self.group: int | None = None
+        """A random number that all operations of a group share, if the load arrives in groups."""
 
     def __getattr__(self, name: str) -> Any:
         if name.startswith("_"):
@@ -71,6 +74,10 @@ class Rng:
     def below(self, bound: int) -> int:
         """Returns a uniform integer in [0, bound)."""
         return self._next() % bound
+
+    def choose_key(self, keys: int) -> int:
+        """Like `below`, but all operations of a group get the same result."""
+        return self.below(keys) if self.group is None else self.group % keys
 
     def fraction(self) -> float:
         """Returns a uniform float in [0, 1)."""
@@ -106,7 +113,10 @@ class Context(NamedTuple):
 
     def narrow(self, threads: int) -> Context:
         """Restricts the context to the threads in a mask."""
-        return Context(self.time, self.free & threads, self.all & threads, self.processes, self.concurrency, self.rng)
+        time, free, every, processes, concurrency, rng = self
+        if not every & ~threads:
+            return self
+        return new_context((time, free & threads, every & threads, processes, concurrency, rng))
 
     def thread_of(self, process: int | str) -> int:
         return self.concurrency if process == NEMESIS else int(process) % self.concurrency
@@ -118,9 +128,11 @@ class Context(NamedTuple):
         assert self.free, "some thread is free"
         first = lowest_bit(self.all)
         start = first + self.rng.below(self.all.bit_length() - first)
-        candidates = self.free >> start << start or self.free
-        return lowest_bit(candidates)
+        return lowest_bit(self.free >> start << start or self.free)
 
+
+new_context: Final = partial(tuple.__new__, Context)
+"""Creates a context from a tuple of its fields, several times as fast. An operation needs about ten."""
 
 Step: TypeAlias = "tuple[Invocation, Generator] | Pending | None"
 

@@ -115,6 +115,7 @@ class Reserve(msgspec.Struct, frozen=True):
         return Reserve(self.counts, (*self.generators[:index], generator, *self.generators[index + 1 :]))
 
 
+@lru_cache(maxsize=4096)
 def _owner(masks: tuple[int, ...], thread: int) -> int:
     """Returns the index of the mask that contains the thread, or else the last index."""
     return next((index for index, mask in enumerate(masks) if mask >> thread & 1), len(masks) - 1)

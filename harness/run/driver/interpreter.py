@@ -4,8 +4,11 @@ Each logical thread is a coroutine that waits for an invocation, calls its clien
 consults the generator: whenever an operation completes or falls due, it issues due operations to free threads. Two
 rules make the history trustworthy:
 
-- An invocation is recorded before its thread receives it, and thus before any request is sent.
+- An invocation is recorded before its thread receives it, and is in the file before the thread calls its client.
 - A completion is recorded when the client's call returns, and thus after the response has arrived.
+
+Every completion wakes `run`, which writes it together with the invocations that follow, before it waits again. A killed
+run may therefore lack the last completions, whose operations then count as indeterminate, but never an invocation.
 
 After an indeterminate outcome or a client exception, process p is retired and its client closed; process p +
 `successor_step`, a multiple of the concurrency, takes over with a new client. Other clients stay open from one `run` to
@@ -24,7 +27,7 @@ from raftstorm.harness.errors import PluginError
 from raftstorm.harness.plugins.client import NULL, Client, ClientFactory, Completion, Invocation, is_read_only, keys_of
 from raftstorm.harness.plugins.forms import CURRENT_CALL, Call, FormChooser
 from raftstorm.harness.plugins.generator import Context, Generator, Rng, Source, lift
-from raftstorm.harness.plugins.generator.base import NS
+from raftstorm.harness.plugins.generator.base import NS, new_context
 from raftstorm.harness.plugins.generator.timing import TimeLimit
 from raftstorm.harness.run.driver.recorder import Recorder
 from raftstorm.harness.world import Future, Task, World
@@ -67,6 +70,7 @@ class Interpreter:
         assert concurrency >= 1
         self._world = world
         self._recorder = recorder
+        self.flush: Final = recorder.flush
         self._forms = forms
         self.concurrency: Final = concurrency
         self.successor_step: Final = successor_step
@@ -134,6 +138,7 @@ class Interpreter:
             self._running, self._stopping = False, False
             for thread in self._threads:
                 thread.cancel()
+            self._recorder.flush()
 
     async def resume(self, seconds: float) -> None:
         """Continues the last run for this long, if a time limit has ended it."""
@@ -242,6 +247,7 @@ class Interpreter:
             read=invocation.read,
             final=invocation.final,
             probe=invocation.process in self._interjected,
+            defer=True,
         )
         if invocation.process not in self._interjected:
             self._generator = self._generator.update(self._context(), event)
@@ -262,6 +268,7 @@ class Interpreter:
         if until is None and not (self.in_flight or self._reserved or self._changed):
             raise GeneratorStuck(f"the generator is pending and nothing is in flight: {self._generator}")
         if not self._changed:
+            self._recorder.flush()
             await self._sleep(until)
         self._changed = False
         if self._failure is not None:
@@ -272,17 +279,14 @@ class Interpreter:
         try:
             if until is None:
                 await self._wake
-                return
-            async with self._world.timeout((until - self._world.now()) / NS):
-                await self._wake
-        except TimeoutError:
-            pass
+            else:
+                await self._world.wait(self._wake, (until - self._world.now()) / NS)
         finally:
             self._wake = None
 
     def _context(self) -> Context:
         rng, free = Rng(self._seed, self._issued), self._free & ~self._reserved
-        return Context(self._world.now(), free, self._all_threads, self._processes, self.concurrency, rng)
+        return new_context((self._world.now(), free, self._all_threads, self._processes, self.concurrency, rng))
 
     # Callbacks from the threads.
 
@@ -307,6 +311,7 @@ class Interpreter:
             refused=completion.refused,
             probe=invocation.process in self._interjected,
             call=call,
+            defer=completion.type is EventType.OK and not completion.back_off_s,
         )
         if completion.type is EventType.OK:
             self._succeeded.add(is_read_only(invocation.f, invocation.value, invocation.read))
@@ -436,6 +441,7 @@ class _Thread:
             self._interpreter.close_error = error
 
     async def _do(self, invocation: Invocation) -> None:
+        self._interpreter.flush()
         if self.call is not None:
             CURRENT_CALL.set(self.call)
         completion, healthy = await self._call(invocation)

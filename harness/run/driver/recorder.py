@@ -1,8 +1,8 @@
 """Appends the events of clients and nemesis to history.jsonl, in one total order.
 
-Each event gets an index and a time, and is written to the kernel before `record` returns. Killing the harness therefore
-loses nothing; at worst the last line is incomplete, which readers detect. The file is not synced, so it does not
-survive a crash of the machine.
+Each event gets an index and a time, and is written to the kernel before `record` returns, or with `defer` at the next
+`flush`. The file is thus always a prefix of the history. If the harness is killed, the last line may be incomplete,
+which readers detect. The file is not synced, so it does not survive a crash of the machine.
 """
 
 from __future__ import annotations
@@ -44,9 +44,10 @@ class Recorder:
         self._index = 0
         self._time = 0
         self._observers: list[Observer] = []
+        self._unwritten: list[bytes] = []
 
     def subscribe(self, observer: Observer) -> None:
-        """Calls `observer` with every event, after it was written and before `record` returns."""
+        """Calls `observer` with every event, before `record` returns."""
         self._observers.append(observer)
 
     def record(
@@ -72,6 +73,7 @@ class Recorder:
         refused: bool = False,
         probe: bool = False,
         call: Call | None = None,
+        defer: bool = False,
     ) -> Event:
         """Appends one event, and returns it with its index and time. Raises CannotRun if it cannot be written. The
         recorder is then closed, since the next line would follow a broken one."""
@@ -103,11 +105,19 @@ class Recorder:
         if call is not None and (call.forms or call.requests):
             fields = msgspec.structs.asdict(event)
             stored = EventWithRequests(**fields, forms=tuple(call.forms), requests=tuple(call.requests))
-        self._append(encode(stored))
+        self._unwritten.append(encode(stored))
         self._index += 1
+        if not defer:
+            self.flush()
         for observe in self._observers:
             observe(event)
         return event
+
+    def flush(self) -> None:
+        """Writes the deferred events with one system call. Raises like `record`."""
+        if self._unwritten:
+            lines, self._unwritten = self._unwritten, []
+            self._append(lines)
 
     def __enter__(self) -> Self:
         return self
@@ -123,14 +133,14 @@ class Recorder:
             os.close(self._file)
             self._file = -1
 
-    def _append(self, line: bytes) -> None:
+    def _append(self, lines: list[bytes]) -> None:
         if self._file < 0:
             raise CannotRun(self._write_error or f"The history {self._path} is closed.")
-        line = mask(line)
+        data = mask(b"".join(lines))
         try:
-            written = os.write(self._file, line)
-            while written < len(line):
-                written += os.write(self._file, line[written:])
+            written = os.write(self._file, data)
+            while written < len(data):
+                written += os.write(self._file, data[written:])
         except OSError as error:
             self.close()
             self._write_error = f"The history {self._path} cannot be written: {error.strerror}."
@@ -141,11 +151,11 @@ class MemoryRecorder(Recorder):
     """A recorder that keeps the history in memory, for runs that do not need to survive a crash."""
 
     def __init__(self, now: Callable[[], int]) -> None:
-        self.lines: list[bytes] = []
         self._begin(now)
+        self.lines = self._unwritten
 
-    def _append(self, line: bytes) -> None:
-        self.lines.append(line)
+    def flush(self) -> None:
+        """Does nothing: every event is in `lines` at once."""
 
     def close(self) -> None:
         """Does nothing: the lines remain available."""

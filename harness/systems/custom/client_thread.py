@@ -13,14 +13,18 @@ from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import Future
 from contextlib import suppress
-from functools import cache
+from functools import cache, lru_cache, partial
 from importlib.machinery import ExtensionFileLoader
 from inspect import isawaitable
 from logging import Logger
+from math import inf
 from queue import SimpleQueue
 from threading import Thread
 from types import BuiltinFunctionType, FrameType, FunctionType, ModuleType
 from typing import Any, Final, NamedTuple
+
+_PLAIN: Final = frozenset({type(None), bool, int, str, list})
+"""Asking whether a value is awaitable is slow, and these are not."""
 
 
 class Outcome(NamedTuple):
@@ -30,11 +34,50 @@ class Outcome(NamedTuple):
     error: BaseException | None = None
 
 
+class Job:
+    """A call that the harness's loop awaits. A concurrent future with `asyncio.timeout` costs several times as much."""
+
+    __slots__ = ("deadline", "function", "is_running", "outcome")
+
+    def __init__(self, function: Callable[[], Any], outcome: asyncio.Future[Outcome], deadline: float) -> None:
+        self.function, self.outcome, self.deadline = function, outcome, deadline
+        self.is_running = False
+
+
+class _Mailbox:
+    """Carries outcomes to one event loop. Waking it takes three system calls, so those that wait share one wake-up."""
+
+    def __init__(self) -> None:
+        self._outcomes: deque[tuple[Job, Outcome]] = deque()
+        self._is_announced = False
+
+    def post(self, job: Job, outcome: Outcome) -> None:
+        self._outcomes.append((job, outcome))
+        if not self._is_announced:
+            self._is_announced = True
+            with suppress(RuntimeError):  # the loop is already closed
+                job.outcome.get_loop().call_soon_threadsafe(self._deliver)
+
+    def _deliver(self) -> None:
+        self._is_announced = False  # first, so that whatever is posted after the last look gets its own wake-up
+        while self._outcomes:
+            job, outcome = self._outcomes.popleft()
+            if not job.outcome.done():
+                job.outcome.set_result(outcome)
+
+
+@lru_cache(maxsize=1)  # a process has one run at a time. With more, they would only share fewer wake-ups.
+def _mailbox_of(loop: asyncio.AbstractEventLoop) -> _Mailbox:
+    return _Mailbox()
+
+
 class ClientThread:
     """Executes functions in the order of submission, and awaits their results if necessary."""
 
     def __init__(self) -> None:
-        self._jobs: SimpleQueue[tuple[Callable[[], Any], Future[Outcome]] | None] = SimpleQueue()
+        self._jobs: SimpleQueue[Callable[[asyncio.Runner], None] | None] = SimpleQueue()
+        self._awaited: deque[Job] = deque()
+        self._timer: asyncio.TimerHandle | None = None
         self._loop: asyncio.AbstractEventLoop | None = None
         self._task: asyncio.Future[Any] | None = None
         self._wake = asyncio.Event()
@@ -42,10 +85,45 @@ class ClientThread:
         self._thread.start()
 
     def submit(self, function: Callable[[], Any]) -> Future[Outcome]:
+        """Executes a function whose result no event loop needs to wait for."""
         future: Future[Outcome] = Future()
-        self._jobs.put((function, future))
-        self._call_in_loop(self._wake.set)
+
+        def run(runner: asyncio.Runner) -> None:
+            if future.set_running_or_notify_cancel():
+                future.set_result(self._execute(function, runner))
+
+        self._put(run)
         return future
+
+    def call(self, function: Callable[[], Any], loop: asyncio.AbstractEventLoop, deadline: float) -> Job:
+        """Executes a function for the running `loop`. Its outcome raises TimeoutError at that loop's time `deadline`.
+
+        One timer serves many calls, so a finite deadline must not precede that of an earlier call."""
+        job = Job(function, loop.create_future(), deadline)
+        while self._awaited and self._awaited[0].outcome.done():
+            self._awaited.popleft()
+        if deadline < inf:
+            self._awaited.append(job)
+            self._timer = self._timer or loop.call_at(deadline, self._expire, loop)
+        self._put(partial(self._run, job, _mailbox_of(loop)))
+        return job
+
+    def _expire(self, loop: asyncio.AbstractEventLoop) -> None:
+        while self._awaited and (self._awaited[0].outcome.done() or self._awaited[0].deadline <= loop.time()):
+            if not (outcome := self._awaited.popleft().outcome).done():
+                outcome.set_exception(TimeoutError())
+        self._timer = loop.call_at(self._awaited[0].deadline, self._expire, loop) if self._awaited else None
+
+    def _run(self, job: Job, mailbox: _Mailbox, runner: asyncio.Runner) -> None:
+        job.is_running = True  # first, so that whoever gives up on the call either sees this, or prevents the call
+        outcome = Outcome() if job.outcome.done() else self._execute(job.function, runner)
+        job.is_running = False
+        mailbox.post(job, outcome)
+
+    def _put(self, job: Callable[[asyncio.Runner], None] | None) -> None:
+        self._jobs.put(job)
+        if self._loop is not None:
+            self._call_in_loop(self._wake.set)
 
     def cancel(self) -> bool:
         """Cancels the current coroutine. Returns False if the client has only made blocking calls."""
@@ -55,8 +133,7 @@ class ClientThread:
 
     def stop(self) -> None:
         """Ends the thread after the jobs submitted so far."""
-        self._jobs.put(None)
-        self._call_in_loop(self._wake.set)
+        self._put(None)
 
     def _call_in_loop(self, callback: Callable[[], object]) -> None:
         if self._loop is not None:
@@ -66,9 +143,7 @@ class ClientThread:
     def _serve(self) -> None:
         runner = asyncio.Runner()  # creates its loop on first use
         while (job := self._jobs.get()) is not None:
-            function, future = job
-            if future.set_running_or_notify_cancel():
-                future.set_result(self._execute(function, runner))
+            job(runner)
             while self._loop is not None and self._jobs.empty():
                 # Libraries run background tasks, such as keep-alives, between calls.
                 self._loop.run_until_complete(self._wake.wait())
@@ -78,7 +153,7 @@ class ClientThread:
     def _execute(self, function: Callable[[], Any], runner: asyncio.Runner) -> Outcome:
         try:
             value = function()
-            if isawaitable(value):
+            if type(value) not in _PLAIN and isawaitable(value):
                 self._loop = runner.get_loop()
                 self._task = asyncio.ensure_future(value, loop=self._loop)
                 value = self._loop.run_until_complete(self._task)

@@ -152,7 +152,7 @@ def to_response(client: type[Any], name: str, result: Any) -> Response:
         value = list(value)
     if not _is_recordable(value, text=name in ("generate", "transact", "watch", "watch_to_newest")):
         raise BadResult(method, value, "values as they were written: decode them with int() or json.loads()")
-    return msgspec.structs.replace(response, value=value)
+    return response if value is response.value else msgspec.structs.replace(response, value=value)
 
 
 def _is_recordable(value: object, *, text: bool) -> bool:

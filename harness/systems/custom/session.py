@@ -9,6 +9,7 @@ import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import Future
 from dataclasses import dataclass, field
+from math import inf
 from traceback import walk_tb
 from typing import Any, Final
 
@@ -22,7 +23,7 @@ from raftstorm.harness.plugins.session import Transactions
 from raftstorm.harness.plugins.system import Definite, Indefinite, NotLeader, Response
 from raftstorm.harness.systems.custom import operations
 from raftstorm.harness.systems.custom.broker_operations import derived_operations
-from raftstorm.harness.systems.custom.client_thread import ClientThread, Outcome, uses_native_code
+from raftstorm.harness.systems.custom.client_thread import ClientThread, Job, Outcome, uses_native_code
 from raftstorm.harness.systems.request_guard import NO_HELLO, TIMEOUT
 from raftstorm.results.storage.masking import mask
 from raftstorm.results.storage.sanitize import encodable
@@ -51,6 +52,8 @@ def error_text(error: BaseException) -> str:
 def shortened(masked: str, limit: int = MAX_MESSAGE_CHARACTERS) -> str:
     """Masking must come first, so that no secret is split."""
     excess = len(masked) - limit
+    if excess <= 0 and masked.isascii():
+        return masked
     return encodable(f"{masked[:limit]} [{excess:,} more characters]" if excess > 0 else masked)
 
 
@@ -73,8 +76,8 @@ class ClientErrors:
     """A programming error in `close`. That method runs in the background, so this is raised when the run ends."""
     nodes: Mapping[str, Node] = field(default_factory=dict)
     """The run's nodes, which every instance of the class can address."""
-    blocked: dict[Future[Outcome], tuple[str, float]] = field(default_factory=dict)
-    """The abandoned calls that have not returned, each with its node and the time at which it was abandoned."""
+    blocked: dict[Job, tuple[str, float]] = field(default_factory=dict)
+    """The calls that were running when they were abandoned, each with its node and that time."""
     forms: FormChooser = field(default_factory=FormChooser)
 
     def describe(self, error: BaseException) -> str:
@@ -104,7 +107,7 @@ class _Connection:
     harness_loop: asyncio.AbstractEventLoop = field(default_factory=asyncio.get_running_loop)
     client: Any = None
     connected: bool = False
-    call: Future[Outcome] | None = None
+    call: Job | None = None
     operation: Call | None = None
 
 
@@ -151,12 +154,12 @@ class ClientSession:
 
     async def _call(self, method: str, invoke: Callable[[Any], Any]) -> Any:
         connection = self._connection = self._connection or _Connection()
+        deadline = connection.harness_loop.time() + self._timeout_s
         try:
-            async with asyncio.timeout(self._timeout_s):
-                if not connection.connected:
-                    await self._run(connection, "connect", lambda: self._create(connection).connect())
-                    connection.connected = True
-                return await self._run(connection, method, lambda: invoke(connection.client))
+            if not connection.connected:
+                await self._run(connection, "connect", lambda: self._create(connection).connect(), deadline)
+                connection.connected = True
+            return await self._run(connection, method, lambda: invoke(connection.client), deadline)
         except TimeoutError:
             self.close()
             raise (Indefinite(TIMEOUT) if connection.connected else NotConnected(NO_HELLO)) from None
@@ -199,15 +202,18 @@ class ClientSession:
             client._nodes = self._node.client_views[self._node.client_group]
         return client
 
-    async def _run(self, connection: _Connection, method: str, function: Callable[[], Any]) -> Any:
+    async def _run(
+        self, connection: _Connection, method: str, function: Callable[[], Any], deadline: float = inf
+    ) -> Any:
         connection.operation = CURRENT_CALL.get() or Call(self._errors.forms)
         if connection.client is not None:
             connection.client._current_call = connection.operation
         if hasattr(getattr(self._errors.client, method, None), ON_HARNESS_LOOP):
-            value, error = await _outcome_of(function)
+            async with asyncio.timeout_at(deadline if deadline < inf else None):
+                value, error = await _outcome_of(function)
         else:
-            connection.call = connection.thread.submit(function)
-            value, error = await asyncio.wrap_future(connection.call)
+            connection.call = connection.thread.call(function, connection.harness_loop, deadline)
+            value, error = await connection.call.outcome
         if error is None:
             return value
         explicit = isinstance(error, Definite | Indefinite)
@@ -230,10 +236,10 @@ class ClientSession:
         if connection is None:
             return
         thread = connection.thread
-        blocked = connection.call is not None and connection.call.running() and not thread.cancel()
+        blocked = connection.call is not None and connection.call.is_running and not thread.cancel()
         if blocked and connection.connected and connection.call is not None:
+            self._errors.blocked = {job: since for job, since in self._errors.blocked.items() if job.is_running}
             self._errors.blocked[connection.call] = self._node.name, time.monotonic()
-            connection.call.add_done_callback(self._errors.blocked.pop)
         if blocked and connection.connected and not uses_native_code(connection.client):
             # Closing a connection from another thread is the only way to interrupt a blocking call.
             thread.stop()

@@ -220,7 +220,7 @@ class ClientSystem(BaseSystem):
 
     def blocked_calls(self) -> dict[str, int]:
         """Counts by node the calls that are still waiting on their connections, well after they timed out."""
-        calls = self._errors.blocked.copy().values()
+        calls = [since for job, since in self._errors.blocked.items() if job.is_running]
         return dict(Counter(node for node, since_s in calls if time.monotonic() - since_s > CLOSE_TIMEOUT_S))
 
     def _membership(self, world: World, nodes: Sequence[Node]) -> ClientMembership:

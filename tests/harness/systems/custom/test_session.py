@@ -251,3 +251,22 @@ def test_a_request_to_a_service_without_clients_is_attributed_to_it_even_if_it_f
         return [each.served_by for each in completions]
 
     assert asyncio.run(main()) == ["sink", "sink", None]
+
+
+def test_each_call_has_the_whole_timeout_although_calls_share_a_timer() -> None:
+    release = threading.Event()
+
+    async def main() -> None:
+        node = Node("n1", "127.0.0.1", 0, "", None)  # type: ignore[arg-type]
+        session = (
+            client(write=lambda *_: release.wait()).as_system().connect(RealWorld(1), node, timeout_s=0.4, session="")
+        )
+        await session.call(*READ)
+        await asyncio.sleep(0.2)
+        began_s = asyncio.get_running_loop().time()
+        with pytest.raises(Indefinite, match="timeout"):
+            await session.call(*WRITE)
+        assert asyncio.get_running_loop().time() - began_s >= 0.4
+
+    asyncio.run(main())
+    release.set()
