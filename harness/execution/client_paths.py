@@ -68,7 +68,8 @@ class ClientProxy:
         owners |= {address: names[host] for (host, _), address in direct.items() if host in names}
         proxied: dict[Address, Address] = {}
         for address, name in owners.items():
-            server = await asyncio.start_server(partial(self._accept, Link(group, name), address), LOOPBACK, 0)
+            target = nodes[0].direct_address(*address)
+            server = await asyncio.start_server(partial(self._accept, Link(group, name), target), LOOPBACK, 0)
             self._servers.append(server)
             proxied[address] = LOOPBACK, server.sockets[0].getsockname()[1]
         routes = proxied | {inside: proxied.get(address, address) for inside, address in direct.items()}

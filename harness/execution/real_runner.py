@@ -325,7 +325,7 @@ class Runner:
         name = self._plan.cluster_name or self._folder.name
         deployment = Deployment(self._plan, name, self._display, self._progress, self._phase, self._folder)
         cluster = self._cluster = await stack.enter_async_context(deploy_cluster(deployment, self._system))
-        world = RealWorld(self._seed)
+        world = RealWorld(self._seed, cluster.nodes[0].direct_routes)
         self._clock = world.now
         guessed, self._plan = (
             self._plan.topology.client_nodes,

@@ -1,7 +1,8 @@
 """The Docker backend: one network per run, and one container per node.
 
 A container runs sshd under a small init process, and the server under test is started over SSH. The SSH and client
-ports are published at ephemeral host ports, because container addresses are unreachable with Docker Desktop. Each run
+ports are published at ephemeral host ports, because container addresses are unreachable with Docker Desktop. Where they
+are reachable, the harness's own clients use them (`Node.direct_address`), which saves a proxy process. Each run
 generates new keys and passes them in the environment, so a container is ready as soon as sshd is.
 """
 
@@ -40,6 +41,7 @@ from raftstorm.harness.backends.docker.published_ports import (
     LOOPBACK,
     check_reachable,
     explain_bind_errors,
+    has_bridge,
     publish_address,
     published_port,
     wait_published,
@@ -124,6 +126,7 @@ class DockerCluster(Cluster):
         self._nodes: tuple[Node, ...] = ()
         self._controls: dict[str, SshControl] = {}
         self._routes: dict[Address, Address] = {}
+        self._direct_routes: dict[Address, Address] = {}
         self._owns_name = False
         """True once this cluster has created the run's network, so that resources with the run's name are its own."""
 
@@ -291,6 +294,9 @@ class DockerCluster(Cluster):
         if not network["IPAddress"] or not container["State"]["Running"]:
             raise _exited_error(self.client, container, name)
         self._add_routes(container, spec.aliases)
+        if has_bridge(network["NetworkID"]):  # a node's container is never restarted, so it keeps its address
+            for port in spec.client_ports:
+                self._direct_routes[self._host, published_port(container, port)] = network["IPAddress"], port
         endpoint = Endpoint(name, self._host, published_port(container, SSH_PORT), (host_key,), (client_key,))
         self._controls[name] = SshControl(endpoint, threads=CONTROL_CHANNELS, reuse_shells=self.runs_only_own_commands)
         return Node(
@@ -301,6 +307,7 @@ class DockerCluster(Cluster):
             control=self._controls[name],
             layout=spec.layout,
             routes=self._routes,
+            direct_routes=self._direct_routes,
         )
 
     def _host_config(self, spec: NodeSpec, labels: dict[str, str]) -> dict[str, Any]:

@@ -52,6 +52,18 @@ def publish_address(client: docker.DockerClient) -> str:
     return _address_of(*ssh_host(find_engine().url) if url.scheme == "ssh" else (url.hostname, url.port or 0))
 
 
+def has_bridge(network_id: str) -> bool:
+    """Returns whether the bridge of a Docker network is an interface of this machine.
+
+    Containers can then be reached at their own addresses, by the path and from the source address that Docker's proxy
+    uses. A remote or rootless engine, and that of Docker Desktop, has its bridges elsewhere. Podman names its own
+    otherwise. Trying an address instead could reach some other machine that happens to have it."""
+    try:
+        return socket.if_nametoindex(f"br-{network_id[:12]}") > 0
+    except OSError:
+        return False
+
+
 @contextmanager
 def explain_bind_errors(host: str) -> Iterator[None]:
     """Adds advice to the error that occurs when the engine's machine does not have the address `host`."""

@@ -122,6 +122,8 @@ class Node:
     """The text of the files that a compose file mounts for the server, followed by its variables and its command."""
     proxy: bool = field(default=False, compare=False, repr=False)
     """True if it is a proxy, so that another connection may lead to another server."""
+    direct_routes: Mapping[Address, Address] = field(default_factory=dict, compare=False, repr=False)
+    """Maps published ports to the containers' own addresses, if this machine can reach those. All nodes share it."""
 
     def seen_by(self, process: int) -> Node:
         """Returns the node as a workload's process reaches it."""
@@ -130,6 +132,12 @@ class Node:
     def client_endpoint(self, port: int) -> Address:
         """Returns the address at which the harness reaches one of the system's `client_ports`. Raises LookupError."""
         return self.resolve(self.name, self.layout.listen_port(port))
+
+    def direct_address(self, host: str, port: int) -> Address:
+        """Returns an address that leads to the same server as this one, if possible without Docker's proxy.
+
+        It need not be on loopback, which matters to a certificate, a Host header or a setting such as NO_PROXY."""
+        return self.direct_routes.get((host, port), (host, port))
 
     def peer_endpoint(self, port: int) -> Address:
         """Returns the address at which other nodes reach one of the system's `peer_ports`."""

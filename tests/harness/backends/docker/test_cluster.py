@@ -15,6 +15,7 @@ from raftstorm.harness.backends.docker.cleanup import CleanupResult, clean_crash
 from raftstorm.harness.backends.docker.cluster import DockerCluster
 from raftstorm.harness.backends.docker.engine import RUN_LABEL, connect
 from raftstorm.harness.backends.docker.image import require
+from raftstorm.harness.backends.docker.published_ports import has_bridge, publish_address
 from raftstorm.harness.errors import BadInput, CannotRun
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.systems.raft import SYSTEM
@@ -67,6 +68,12 @@ def test_up_and_down_leaves_nothing(name: str, node_image: str, client: docker.D
             for host in ("n2", second.peer_address.rpartition(":")[0]):
                 assert await first.control.run(dial + host) == (0, "", "")
             assert cluster.shell_command(first) == f"docker exec -it raftstorm-{name}-n1 bash"
+            # A client keeps its address on loopback. Only an engine with its bridges here offers a shorter path.
+            is_local = has_bridge(client.networks.get(f"raftstorm-{name}-net").id)
+            own = first.peer_address.rpartition(":")[0], first.layout.client_port
+            assert first.host == publish_address(client)
+            assert first.direct_address(first.host, first.port) == (own if is_local else (first.host, first.port))
+            assert not has_bridge(uuid4().hex)
         finally:
             await cluster.down()
         await cluster.down()
