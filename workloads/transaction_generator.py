@@ -87,6 +87,8 @@ class TransactionGenerator(msgspec.Struct, frozen=True):
         slot = rng.below(len(self.keys))
         if self.varies:
             slot = min(slot, rng.below(2 * len(self.keys)))
+        if rng.group is not None:  # two keys, since most anomalies of transactions need that many
+            slot = (rng.choose_key(len(self.keys)) + slot % 2) % len(self.keys)
         key = self.keys[slot]
         name = key_name(self.prefix, key.number)
         if rng.fraction() < 0.5:

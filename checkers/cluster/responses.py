@@ -6,7 +6,7 @@ Recovery, availability, failover times, a search's survey and a schedule's condi
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from enum import Enum, auto
 from functools import lru_cache
 from statistics import median
@@ -100,10 +100,16 @@ def served_writes(operations: Iterable[Operation]) -> list[Operation]:
     return [op for op in writes if evidence.shows_service(op.invoke, op.completion)]
 
 
+def _capped_mean(gaps_ns: Collection[int]) -> float:
+    """Unlike the median, this does not depend on whether the load arrives in groups. The cap discounts stalls."""
+    return sum(min(gap_ns, min(STALL_NS)) for gap_ns in gaps_ns) / len(gaps_ns)
+
+
 class Stalls:
     """Finds the *stalls*: unusually long times in which no write was served. A pause of the load is not one."""
 
-    def __init__(self, now_ns: int) -> None:
+    def __init__(self, now_ns: int, *, is_simulated: bool = False) -> None:
+        self._usual_gap = median if is_simulated else _capped_mean  # stored simulations must replay unchanged
         self.periods: list[tuple[int, int]] = []
         self.total_ns = 0
         self._began_ns = self._last_served_ns = now_ns
@@ -113,7 +119,7 @@ class Stalls:
     def served(self, time_ns: int) -> None:
         gap_ns = time_ns - self._last_served_ns
         self._gaps_ns.append(gap_ns)
-        if gap_ns > min(STALL_NS) and gap_ns > min(STALL_IN_GAPS * median(self._gaps_ns), max(STALL_NS)):
+        if gap_ns > min(STALL_NS) and gap_ns > min(STALL_IN_GAPS * self._usual_gap(self._gaps_ns), max(STALL_NS)):
             self.periods.append((self._last_served_ns, time_ns))
             self.total_ns += gap_ns
         self._last_served_ns = time_ns

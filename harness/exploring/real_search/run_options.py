@@ -21,7 +21,7 @@ from raftstorm.harness.exploring.real_search.space import SearchSpace, effects_o
 from raftstorm.harness.exploring.real_search.timing import Timing
 from raftstorm.harness.exploring.trial import Outcome
 from raftstorm.harness.plugins.system import traits
-from raftstorm.harness.run.config.load_shapes import BURSTS, DELETES, REREADS, supported_load_shapes
+from raftstorm.harness.run.config.load_shapes import BURSTS, DELETES, GROUPS, REREADS, supported_load_shapes
 from raftstorm.harness.run.driver.coordinator import LEADER_AFTER_HEAL_S
 
 T = TypeVar("T")
@@ -62,6 +62,8 @@ LATENCY_SHARES: Final = (1.0, 0.25, 0.0)
 """After each run that latency has kept from serving, later runs get the next share of it."""
 USUAL_SHAPES: Final = (REREADS, DELETES)
 """These load shapes only add operations, so they hide nothing. A run has at most one extra shape."""
+IN_GROUPS: Final = (True, True, True, False)
+"""Requests that arrive together overlap, and cost less. Even spacing suits a fault whose effect is brief."""
 NO_EXTRA_SHAPE: Final = "no extra shape"
 WORKLOADS_PER_RUN: Final = 3
 QUICK_FAILOVER_S: Final = 2.0
@@ -178,17 +180,19 @@ class Usage:
 
 
 def _extra_shapes(shapes: Iterable[str]) -> list[str]:
-    return [shape for shape in shapes if shape not in USUAL_SHAPES]
+    return [shape for shape in shapes if shape not in (*USUAL_SHAPES, GROUPS)]
 
 
-def choose_load_shapes(context: RunContext, usage: Usage, *, is_steady: bool = False) -> list[str]:
+def choose_load_shapes(
+    context: RunContext, usage: Usage, *, is_steady: bool = False, in_groups: bool = False
+) -> list[str]:
     """Returns the usual shapes, and the extra shape that has run with the fewest of this run's families."""
     supported = supported_load_shapes(context.space.plan.system)
     if is_steady or context.background.is_limited or context.background.is_idle:  # those backgrounds set the rate
         supported.remove(BURSTS)
     extras = [NO_EXTRA_SHAPE, *_extra_shapes(supported)]
     extra = min(extras, key=lambda shape: (len(usage.covered_families[shape]), usage.scores[shape]))
-    return [shape for shape in supported if shape in USUAL_SHAPES or shape == extra]
+    return [shape for shape in supported if shape in (*USUAL_SHAPES, extra) or (shape == GROUPS and in_groups)]
 
 
 def choose_workloads(context: RunContext, usage: Usage) -> list[str]:

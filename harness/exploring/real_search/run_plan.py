@@ -116,7 +116,9 @@ class NextRun:
             choices |= self._unless_given({"final-restart": False})
         script = self._compile(episodes, context, limit_s)
 
-        choices |= self._workloads_and_shapes(episodes, context, is_calibration=bool(calibration))
+        choices |= self._workloads_and_shapes(
+            episodes, context, is_calibration=bool(calibration), is_survey=bool(survey)
+        )
         choices |= self._forms(choices, context.avoided, stream(seed, "forms"), self.number)
         choices["nemesis"] = list(script.kinds or self.space.kinds)
         return RealTrial(
@@ -288,7 +290,7 @@ class NextRun:
         return script.with_power_semantics(strict=(self.number + 1) % STRICT_POWER_EVERY == 0)
 
     def _workloads_and_shapes(
-        self, episodes: Sequence[Episode], context: RunContext, *, is_calibration: bool
+        self, episodes: Sequence[Episode], context: RunContext, *, is_calibration: bool, is_survey: bool
     ) -> dict[str, Any]:
         usage = run_options.Usage({episode.family for episode in episodes})
         for outcome in self.finished:
@@ -297,7 +299,9 @@ class NextRun:
         for trial in self.running:
             usage.add_run(trial.choices, {episode.family for episode in trial.episodes})
         # No failover is measured across a pause of the load, and a slow one always meets one.
-        shapes = run_options.choose_load_shapes(context, usage, is_steady=is_calibration)
+        measures_gaps, turns = is_calibration or is_survey, run_options.IN_GROUPS
+        in_groups = turns[self.number % len(turns)] and not measures_gaps
+        shapes = run_options.choose_load_shapes(context, usage, is_steady=is_calibration, in_groups=in_groups)
         return {"workload": run_options.choose_workloads(context, usage), **self._unless_given({"load-shape": shapes})}
 
 

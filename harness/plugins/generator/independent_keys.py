@@ -16,7 +16,7 @@ import msgspec
 
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.harness.plugins.client import Invocation
-from raftstorm.harness.plugins.generator.base import PENDING, Context, Generator, Step, bits, random_rotation, soonest
+from raftstorm.harness.plugins.generator.base import PENDING, Context, Generator, Step, bits, soonest
 from raftstorm.harness.plugins.generator.from_values import Source, lift
 
 KeyFactory: TypeAlias = "Callable[[int], str | None]"
@@ -130,7 +130,8 @@ class Independent(msgspec.Struct, frozen=True):
         """Yields each slot's next step.
 
         If a slot is exhausted, it gets a new key, and the step of the updated generator is yielded last."""
-        for index in random_rotation(len(slots), context.rng):
+        start = context.rng.choose_key(len(slots)) if len(slots) > 1 else 0
+        for index in (*range(start, len(slots)), *range(start)):
             slot = slots[index]
             if not slot.threads & context.free:
                 yield PENDING

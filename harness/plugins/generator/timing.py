@@ -12,11 +12,14 @@ from typing import Final, TypeAlias
 
 import msgspec
 
-from raftstorm.checkers.events import LOAD, NEMESIS, Event
+from raftstorm.checkers.events import LOAD, MAX_TIME_NS, NEMESIS, Event
 from raftstorm.harness.plugins.generator.base import NS, PENDING, Context, Generator, Pending, Step, with_time
 from raftstorm.harness.plugins.generator.from_values import Source, lift, sequence
 
 CATCH_UP_NS: Final = 50_000_000
+MAX_GROUP: Final = 10
+MAX_GROUP_INTERVAL_S: Final = 0.3
+"""A lower rate has smaller groups, since what goes wrong only briefly must still meet a request."""
 
 Interval: TypeAlias = "Callable[[float, Context], float]"
 """Returns the seconds until the next operation, given their mean."""
@@ -106,6 +109,52 @@ class Load(Paced, frozen=True):
 
     def _with(self, generator: Generator, due: int | None) -> Paced:
         return Load(self.interval, self.mean, generator, due)
+
+
+class Arrivals(msgspec.Struct, frozen=True):
+    """Like `load`, but it consults its generator only once an operation is due, and can send operations `in_groups`.
+
+    The operations of a group are due together and prefer the same keys (`Rng.group`). Those that find no free process
+    follow as soon as they can, which does not delay the next group."""
+
+    per_second: float | None
+    generator: Generator
+    in_groups: bool = False
+    due: int = 0
+    """When the next group begins, or 0 before the first."""
+    remaining: int = 0
+    """How many operations of the current group are still to come."""
+
+    def next(self, context: Context) -> Step:
+        if self.per_second == 0 or (context.time < self.due and not self.remaining):
+            return Pending(min(self.due if self.per_second else MAX_TIME_NS, context.time + NS // 4))  # for time limits
+        due, remaining = (self.due, self.remaining) if self.remaining else self._next_group(context)
+        if self.in_groups and self.per_second:
+            context.rng.group = due
+        step = self.generator.next(context)
+        if not isinstance(step, tuple):
+            return step
+        return step[0], Arrivals(self.per_second, step[1], self.in_groups, due, remaining - 1)
+
+    def _next_group(self, context: Context) -> tuple[int, int]:
+        """Returns when the group after the one that begins now is due, and the size of this one."""
+        if not self.per_second:
+            return 0, 1
+        size = min(MAX_GROUP, int(self.per_second * MAX_GROUP_INTERVAL_S)) if self.in_groups else 1
+        if size > 1:
+            mean = size / self.per_second
+            interval, catch_up_ns = mean * (0.5 + context.rng.fraction()), max(CATCH_UP_NS, round(mean * NS))
+        else:
+            size, interval, catch_up_ns = 1, _exponential(1 / self.per_second, context), CATCH_UP_NS
+        return max(self.due or context.time, context.time - catch_up_ns) + round(interval * NS), size
+
+    def update(self, context: Context, event: Event) -> Generator:
+        if event.process == NEMESIS and event.f == LOAD:
+            return Arrivals(event.value["per_second"], self.generator, self.in_groups)
+        generator = self.generator.update(context, event)
+        if generator is self.generator:
+            return self
+        return Arrivals(self.per_second, generator, self.in_groups, self.due, self.remaining)
 
 
 class Idle(msgspec.Struct, frozen=True):

@@ -15,7 +15,8 @@ REREADS: Final = "rereads"
 DELETES: Final = "deletes"
 LARGE_VALUES: Final = "large-values"
 BURSTS: Final = "bursts"
-LOAD_SHAPES: Final = (REREADS, DELETES, LARGE_VALUES, BURSTS)
+GROUPS: Final = "groups"
+LOAD_SHAPES: Final = (REREADS, DELETES, LARGE_VALUES, BURSTS, GROUPS)
 
 BURST_CYCLE: Final = ((5.0, 1), (0.5, 5), (4.0, 1), (0.5, 5), (1.5, 0))
 """Periods, as their seconds and their multiple of the rate. The pause follows a burst, because the nodes then differ

@@ -174,7 +174,7 @@ class ConditionalSchedule:
         self._world, self._monitor, self._put, self._recovers = world, monitor, put, recovers
         self._has_background_work = has_background_work
         self._since_change = _SinceLastChange(world.now())
-        self._stalls = Stalls(world.now())
+        self._stalls = Stalls(world.now(), is_simulated=is_simulated)
         self._pending_writes: dict[int | str, Event] = {}
         self._faults = _FaultTracker()
         self._leaders_before: dict[str, Claims] = {}

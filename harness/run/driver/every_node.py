@@ -63,6 +63,7 @@ class EveryNode(msgspec.Struct, frozen=True):
     def next(self, context: Context) -> Step:
         step: Step = None
         if self.unread is not None:
+            context.rng.group = None  # the group's key may be another
             step = self._draw(context, lambda each: each.key == self.unread and _kind(each).read_only)
         elif self.since_directed >= TURN - 1 and (step := self._direct(context)):
             return step

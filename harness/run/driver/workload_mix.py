@@ -22,10 +22,12 @@ from raftstorm.harness.plugins import generator as gen
 from raftstorm.harness.plugins.client import Client, ClientFactory, Completion, Invocation, keys_of
 from raftstorm.harness.plugins.generator import Generator
 from raftstorm.harness.plugins.generator.base import NS
+from raftstorm.harness.plugins.generator.timing import Arrivals
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.system import System
 from raftstorm.harness.plugins.workload import Workload, WorkloadOptions, owner
 from raftstorm.harness.run.config.experiment import Experiment
+from raftstorm.harness.run.config.load_shapes import GROUPS
 from raftstorm.harness.run.driver.every_node import DueRequests, EveryNode
 from raftstorm.harness.run.driver.rereads import Rereads, Traffic
 from raftstorm.harness.run.driver.turns import BLOCKED_S, InTurn, has_turns
@@ -104,9 +106,12 @@ class WorkloadMix:
                     self._scripted, self.concurrency, leader, begins_ns=begins_ns, ends_ns=ends_ns, blocked_s=blocked_s
                 )
             return gen.play(self._scripted, concurrency=self.concurrency, begins_ns=begins_ns, ends_ns=ends_ns)
-        combined = self._reserve([self._main_operations(workload) for workload in self._workloads])
-        paced = gen.load(self._experiment.rate or None, gen.clients(combined))
-        return gen.time_limit(self._experiment.time_limit, paced)
+        generators = [self._main_operations(workload) for workload in self._workloads]
+        rate, in_groups = self._experiment.rate or None, GROUPS in self._experiment.load_shape
+        if not (self._options.nodes or in_groups):  # a simulation's seed must give the same history in every release
+            return gen.time_limit(self._experiment.time_limit, gen.load(rate, gen.clients(self._reserve(generators))))
+        combined = self._reserve(generators) if len(generators) > 1 else gen.lift(generators[0])
+        return gen.time_limit(self._experiment.time_limit, Arrivals(rate, combined, in_groups))
 
     def _main_operations(self, workload: Workload) -> Generator:
         processes = self._per_workload - self._experiment.rereaders

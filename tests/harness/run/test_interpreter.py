@@ -14,6 +14,7 @@ from raftstorm.checkers.history import decode
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.plugins import generator as gen
 from raftstorm.harness.plugins.client import Client, Completion, Invocation
+from raftstorm.harness.plugins.generator.timing import Arrivals
 from raftstorm.harness.run.driver.interpreter import MAX_REPEATED_ERRORS, GeneratorStuck, Interpreter
 from raftstorm.harness.run.driver.recorder import Recorder
 from raftstorm.harness.world import World
@@ -322,3 +323,39 @@ def test_one_seed_one_history(tmp_path: Path) -> None:
     assert history(1) == history(1)
     assert history(1) != history(2)
     assert len(history(3)) > 100
+
+
+def test_the_file_has_each_invocation_when_it_is_sent_and_each_completion_before_time_passes(tmp_path: Path) -> None:
+    def in_file(kind: str) -> int:
+        return (tmp_path / "history.jsonl").read_text().count(f'"type":"{kind}"')
+
+    sent, answered_ns = [], []
+
+    async def behave(world: World, invocation: Invocation) -> Completion:
+        sent.append(invocation)
+        assert in_file("invoke") >= len(sent)
+        await world.sleep(0.1 * (1 + len(sent) % 3))
+        assert in_file("ok") >= sum(time_ns < world.now() for time_ns in answered_ns)
+        answered_ns.append(world.now())
+        return OK
+
+    lab = Lab(tmp_path, behave, concurrency=4)
+    assert [event.type for event in lab.run(gen.limit(40, WRITES))].count(EventType.OK) == 40
+    assert not lab.logged
+
+
+@pytest.mark.parametrize("in_groups", [False, True])
+@pytest.mark.parametrize(("rate", "size"), [(3, 1), (15, 4), (30, 9), (200, 10)])
+def test_arrivals_deliver_the_rate(tmp_path: Path, rate: int, size: int, in_groups: bool) -> None:
+    """There are fewer processes than a group has operations."""
+    keyed = gen.independent(str, lambda _: gen.repeat({"f": "read"}), processes_per_key=3, keys_at_once=5)
+    load = gen.time_limit(900 / rate, Arrivals(rate, keyed, in_groups))
+    events = Lab(tmp_path, after(0.005, OK), concurrency=3).run(load)
+    invocations = [event for event in events if event.type is EventType.INVOKE]
+    assert len(invocations) == pytest.approx(900, rel=0.08)
+    groups = [invocations[start : start + size] for start in range(0, len(invocations) - size, size)]
+    on_one_key = all(len({event.key for event in group}) == 1 for group in groups)
+    assert on_one_key == (in_groups or size == 1)
+    assert len({event.key for event in invocations}) == 5
+    if in_groups:
+        assert max(group[-1].time - group[0].time for group in groups) <= 20_000_000

@@ -6,6 +6,7 @@ import json
 import pytest
 
 import raftstorm
+from raftstorm.checkers.cluster.responses import Stalls
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.history import History
 from raftstorm.checkers.invariants.outages import Gap, longest_gap
@@ -120,3 +121,11 @@ def test_the_newest_keys_are_finally_read_once_on_each_node_or_under_a_weak_guar
         reads.append((step[0].key, step[0].process % readers))
         generator = step[1]
     assert sorted(reads) == [(key, reader) for key in ("r1", "r2", "rc0", "rc1") for reader in range(readers)]
+
+
+def test_the_pauses_between_groups_are_no_stalls():
+    stalls = Stalls(0)
+    for begin_ms in (*range(0, 6000, 300), *range(9000, 12_000, 300)):
+        for offset_ms in range(3):
+            stalls.served((begin_ms + offset_ms) * 10**6)
+    assert stalls.periods == [(5702 * 10**6, 9000 * 10**6)]

@@ -291,3 +291,10 @@ def test_a_calibration_has_no_bursts_whose_pauses_would_hide_a_slow_failover(mon
 def test_a_run_has_time_for_several_slow_failovers():
     fast, slow = (after(space_of(), 5, failovers_s=(seconds,)).choices["time-limit"] for seconds in (2, 25))
     assert fast <= 120 < 8 * 25 <= slow
+
+
+def test_most_runs_send_their_load_in_groups_but_no_calibration_does():
+    trials, _ = search(space_of(), 12)
+    in_groups = [trial for trial in trials if "groups" in trial.choices["load-shape"]]
+    assert len(trials) / 2 < len(in_groups) < len(trials) - 1
+    assert not any(trial.calibrates for trial in in_groups)

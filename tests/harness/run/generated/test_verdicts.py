@@ -80,7 +80,7 @@ def gaps(verdict):
 @pytest.mark.parametrize(
     ("changes", "kind", "words"),
     [
-        ({}, "no-recovery", " s after 5.2 s, when no fault was active"),
+        ({}, "no-recovery", " s after 5.4 s, when no fault was active"),
         ({"after": 1}, "no-recovery", "the cluster served no register write"),
         ({"node": "n1"}, "stuck-node", "n1 served no register "),
         ({"keys": "one old"}, "no-recovery", "the cluster could not update r"),
@@ -302,7 +302,7 @@ def test_a_load_whose_writers_ask_only_standbys_proves_no_outage(monkeypatch):
     monkeypatch.setattr("raftstorm.harness.run.driver.recovery_wait.RecoveryWait.is_outage_due", False)
     verdict = run_case(case, time_limit=40).verdict
     assert "No write succeeded for 3" in gaps(verdict)["outage"]
-    assert "n2 got no update from 1 s to 41 s" in gaps(verdict)["neglected-nodes"]
+    assert "n2 got no update from 0 s to 41 s" in gaps(verdict)["neglected-nodes"]
     assert verdict["verdict"] == "valid"
 
 
