@@ -72,6 +72,16 @@ class WrongGuess(CannotRun):
         """The services that turned out to be no nodes, with the reasons."""
 
 
+class NameTaken(CannotRun):
+    """Another cluster on this machine has the run's name."""
+
+    def __init__(self, name: str) -> None:
+        super().__init__(
+            f"A cluster for a run named {name!r} already exists: choose another --name, or remove the cluster with "
+            "`raftstorm clean`."
+        )
+
+
 class HelperFailed(CannotRun):
     """A process or container of the harness has failed. `disk_of` names a node that has thereby lost its disk."""
 

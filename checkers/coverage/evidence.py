@@ -312,7 +312,9 @@ def _failovers(recording: Recording, run: RunOutline) -> Iterator[CoverageNote]:
     had_faults = any(event.fault is not None and event.type is EventType.OK for event in recording.history.nemesis)
     remedy = "lengthen your faults" if run.chosen_faults else "raise --nemesis-interval and --time-limit"
     advice = f"Faults must hit the leader for longer than its election timeout: {remedy}."
-    vacancies = _long_vacancies(recording, run, remedy)
+    if run.recovery and not run.simulated:
+        advice += f" If no node can take over, set {withdrawal_line(FAILOVER, [], has_class=run.recovery.has_class)}."
+    vacancies = _long_vacancies(recording, run)
     if not run.simulated and (outage := undecided_failover(track_silences(recording, run))):
         yield outage
     elif is_promised(run.withdrawn, FAILOVER):
@@ -338,7 +340,7 @@ def _failovers(recording: Recording, run: RunOutline) -> Iterator[CoverageNote]:
         yield Gap("undisturbed-leader", text, count=len(unchanged))
 
 
-def _long_vacancies(recording: Recording, run: RunOutline, remedy: str) -> dict[str, Gap]:
+def _long_vacancies(recording: Recording, run: RunOutline) -> dict[str, Gap]:
     """Returns a gap for each group that may be unable to fail over. Only the user knows how long that may take."""
     history, gaps = recording.history, {}
     for vacancy in longest_vacancies(history.operations, injected_faults(history.nemesis), recording.statuses):
@@ -348,7 +350,7 @@ def _long_vacancies(recording: Recording, run: RunOutline, remedy: str) -> dict[
             where = f" in group {vacancy.group}" if vacancy.group else ""
             text = (
                 f"No node was seen to take over{where} while the leader {vacancy.leader} was away for "
-                f"{vacancy.seconds:.0f} s. If one should have, {setting} sets its limit; otherwise {remedy}."
+                f"{vacancy.seconds:.0f} s. If one should have, {setting} sets its limit."
             )
             gaps[vacancy.group] = Gap("undisturbed-leader", text)
     return gaps
@@ -383,7 +385,8 @@ def _unsharded_failovers(group: ReplicationGroup, run: RunOutline, advice: str) 
     begin, end = run.main
     deposed = any(begin <= state.time <= end and state.role != LEADER for state in group.timelines[node].states)
     who_led = f"No node but {node} was seen to lead before healing" if deposed else f"{node} stayed leader throughout"
-    yield Gap("undisturbed-leader", f"{who_led}, so no failover was tested. {advice}")
+    if is_promised(run.withdrawn, FAILOVER):
+        yield Gap("undisturbed-leader", f"{who_led}, so no failover was tested. {advice}")
 
 
 def _key_placement(groups: Sequence[str], groups_with_keys: Sequence[str]) -> Iterator[CoverageNote]:

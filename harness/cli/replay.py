@@ -9,6 +9,7 @@ from typing import Any, Final
 
 import click
 
+from raftstorm.harness.cli.batch_options import require_positive
 from raftstorm.harness.cli.options import debug_option, json_option, verbose_option
 from raftstorm.harness.cli.output import echo
 from raftstorm.harness.cli.run import RunSession, command_again
@@ -29,12 +30,13 @@ _OVERRIDES: Final = OPTIONS.keys() - {*_OWN_OPTIONS, "runs", "steered", "unatten
 @click.command(cls=RunCommand)
 @click.argument("reference", metavar="RUN", default="latest")
 @click.option("--runs", type=int, help="Replay exactly this many times.  [default: until there is an answer]")
+@click.option("--jobs", type=int, help="The most clusters at once.  [default: as many as there is CPU for]")
 @run_options(_OWN_OPTIONS)
 @run_options(_OVERRIDES, hidden=True)
 @verbose_option
 @json_option
 @debug_option
-def replay(reference: str, verbose: bool, as_json: bool, **flags: Any) -> None:
+def replay(reference: str, jobs: int | None, verbose: bool, as_json: bool, **flags: Any) -> None:
     """Run a recorded test again, and report whether the same failure came back.
 
     RUN is a run name, a run directory, or a CI artifact (directory, zip or tar). A simulated run is reproduced exactly.
@@ -49,6 +51,7 @@ def replay(reference: str, verbose: bool, as_json: bool, **flags: Any) -> None:
     A run from elsewhere needs the options that name code, images or hosts again, such as --system. The exit code is
     that of the new verdict.
     """
+    require_positive(jobs=jobs)
     overrides = given_options(flags)
     with TemporaryDirectory(prefix="raftstorm-replay-") as scratch:
         source = locate_run(reference, Path(overrides.get("results", DEFAULT_ROOT)), Path(scratch))
@@ -57,8 +60,8 @@ def replay(reference: str, verbose: bool, as_json: bool, **flags: Any) -> None:
         plan, notice = planner(overrides)
         baselines = [] if plan.backend.simulated else baselines_of(source.folder)
         echo(f"replaying {source.path}\n{notice}".strip(), err=True)
-        session = RunSession(plan, planner, overrides, baselines, as_json=as_json, verbose=verbose)
+        session = RunSession(plan, planner, overrides, baselines, as_json=as_json, verbose=verbose, jobs=jobs)
         verdicts = session.execute()
         scheduled_faults = len(plan.script.faults) if plan.script else 0
         comparison = compare_replays(str(source.path), recorded_run, recorded_verdict, verdicts, scheduled_faults)
-    session.finish(comparison, command_again("replay", source.path, overrides))
+    session.finish(comparison, command_again("replay", source.path, overrides) + (f" --jobs {jobs}" if jobs else ""))

@@ -99,6 +99,7 @@ class RunSession:
         *,
         as_json: bool,
         verbose: bool,
+        jobs: int | None = None,
     ) -> None:
         self._as_json, self._verbose, self._echo = as_json, verbose, partial(echo, err=as_json)
         self._requested, self._was_aborted = plan.experiment.runs, False
@@ -106,6 +107,7 @@ class RunSession:
         self._is_series = self._until_answered or self._requested > 1
         notices = set[str]() if self._is_series and not verbose else None
         self._series = Series(plan, partial(planner, given), self._until_answered and "seed" not in given, notices)
+        self._series.max_jobs = jobs
         self._confirmation = Confirmation(self._series, baselines, planner, given, self._echo) if baselines else None
         self._verdicts: list[dict[str, Any]] = []
 

@@ -12,6 +12,7 @@ import asyncio
 from collections.abc import AsyncIterator, Callable, Collection, Sequence
 from contextlib import AbstractContextManager, AsyncExitStack, asynccontextmanager, closing
 from dataclasses import dataclass, replace
+from secrets import token_hex
 from threading import Event
 from typing import Any, Final
 
@@ -20,7 +21,7 @@ import msgspec
 from raftstorm.checkers.fault_effects import Effect
 from raftstorm.harness import plugins
 from raftstorm.harness.backends.uncancellable_tasks import gather_all
-from raftstorm.harness.errors import CannotRun, FixedClock, StartFailed, WrongGuess
+from raftstorm.harness.errors import CannotRun, FixedClock, NameTaken, StartFailed, WrongGuess
 from raftstorm.harness.execution import tcpdump
 from raftstorm.harness.execution.crash_points import recording_crash_points
 from raftstorm.harness.execution.guesses import ClientProbes, corrected_plan, settled_plan
@@ -150,7 +151,7 @@ async def deploy_cluster(deployment: Deployment, system: System) -> AsyncIterato
     """Starts the cluster on entry and tears it down on exit. Raises BadInput or CannotRun."""
     async with AsyncExitStack() as stack:
         try:
-            cluster = await stack.enter_async_context(_deploy(deployment, system))
+            cluster = await _deploy_under_free_name(deployment, system, stack)
         except WrongGuess as correction:
             deployment.display.echo(f"starting again: {correction}")
             deployment.plan = corrected_plan(deployment.plan, correction.services)
@@ -164,6 +165,18 @@ async def deploy_cluster(deployment: Deployment, system: System) -> AsyncIterato
             sync_delay_s = deployment.plan.experiment.sync_delay or 0.0
             await stack.enter_async_context(recording_crash_points(cluster.nodes, sync_delay_s, deployment.folder))
         yield cluster
+
+
+async def _deploy_under_free_name(deployment: Deployment, system: System, stack: AsyncExitStack) -> Cluster:
+    """A run in another directory may have the same name. A cluster that is kept must be found by its name, though."""
+    try:
+        return await stack.enter_async_context(_deploy(deployment, system))
+    except NameTaken:
+        if deployment.plan.experiment.keep:
+            raise
+    deployment.name = f"{deployment.name}-{token_hex(2)}"
+    deployment.display.echo(f"another cluster has this run's name, so this one is called {deployment.name}")
+    return await stack.enter_async_context(_deploy(deployment, system))
 
 
 @asynccontextmanager

@@ -101,10 +101,11 @@ class ClientFault:
 
     @cached_property
     def variants(self) -> Mapping[str, Variant]:
+        splits = target_variants(MINORITY_WEIGHTS, shape=SPLIT)
         return {
             **target_variants({**WEIGHTS, ALL: 8}, shape=DROP_RESPONSES),
             **target_variants(shape=CUT, stops=True),
-            **target_variants(MINORITY_WEIGHTS, shape=SPLIT),
+            **{name: variant._replace(min_nodes=2) for name, variant in splits.items()},
         }
 
     def plan(self, variant: str, view: ClusterView, rng: Random) -> ClientOutage:

@@ -16,6 +16,7 @@ from starlette.responses import HTMLResponse
 
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.raft_invariants import invariant_title
+from raftstorm.harness.serve.run_store import page_of
 from raftstorm.results.storage.sanitize import for_terminal
 from raftstorm.results.storage.untrusted_values import plain
 from raftstorm.results.views import report
@@ -39,6 +40,7 @@ def render(request: Request, template: str, status: int = 200, **values: Any) ->
 def _environment() -> Environment:
     environment = html_environment(HERE / "templates")
     environment.filters |= {"plain": plain, "lines": for_terminal, "time": format_time, "invariant": invariant_title}
+    environment.filters["page_of"] = page_of
     environment.globals |= {"symbols": SYMBOLS, "highlight": highlight, "plural": plural}
     return environment
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from typing import Final, NamedTuple
@@ -13,12 +14,11 @@ from starlette.responses import Response
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.serve import request_params
 from raftstorm.harness.serve.rendering import render
-from raftstorm.harness.serve.run_store import RunStore, is_running
+from raftstorm.harness.serve.run_store import NotFound, RunStore, is_running
 from raftstorm.results.analysis.failure_signature import ObservedFailure
 from raftstorm.results.index import Entry, Filters
 from raftstorm.results.index.query import terms
 from raftstorm.results.storage.recorded_cluster import display_names
-from raftstorm.results.storage.store import RunFolder
 
 PAGE_SIZE: Final = 60
 
@@ -68,14 +68,13 @@ def run_list(request: Request) -> Response:
 
 def rows(store: RunStore, found: Iterable[Entry], filters: Filters) -> list[Row]:
     words = terms(filters.text)
-    return [
-        Row(
-            run,
-            partial(_best_matches, run, words, filters),
-            run.verdict is None and is_running(RunFolder((store.nights if "/" in run.name else store.runs) / run.name)),
-        )
-        for run in found
-    ]
+    return [Row(run, partial(_best_matches, run, words, filters), _is_running(store, run)) for run in found]
+
+
+def _is_running(store: RunStore, run: Entry) -> bool:
+    with suppress(NotFound):  # it may have been removed since the index was updated
+        return run.verdict is None and is_running(store.locate(run.name))
+    return False
 
 
 def _best_matches(run: Entry, words: list[str], filters: Filters) -> list[tuple[str, ObservedFailure]]:

@@ -44,7 +44,7 @@ class RunStore:
 
     def index(self) -> Index:
         """Raises StoreError."""
-        return Index(self.runs, nightly=self.nights)
+        return Index(self.runs, nightly=self.nights, searches=self.searches)
 
     def refresh(self) -> bool:
         """Updates the index in the background, and returns whether it is up to date after a short wait."""
@@ -112,6 +112,13 @@ class RunStore:
         if (folder := _subdirectory(self.nights, name)) is None:
             raise NotFound(f"There is no nightly result {name!r}.")
         return folder
+
+
+def page_of(location: str) -> str:
+    """Returns the path of a run's page, given a location that `RunStore.locate` accepts."""
+    if location.startswith("/"):
+        return f"searches/{location[1:].replace('/', '/runs/', 1)}"
+    return f"{'nights' if '/' in location else 'runs'}/{location}"
 
 
 def is_running(run: RunFolder) -> bool:

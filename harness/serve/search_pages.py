@@ -9,6 +9,7 @@ from starlette.requests import Request
 from starlette.responses import HTMLResponse, Response
 
 from raftstorm.harness.errors import BadInput
+from raftstorm.harness.exploring.bug_entries import bug_entries, headings_of
 from raftstorm.harness.exploring.search_page import render_search_page, totals_of
 from raftstorm.harness.exploring.search_store import list_searches, open_search
 from raftstorm.harness.serve.failure_pages import SUMMARY_POLICY
@@ -29,7 +30,10 @@ def search_list(request: Request) -> Response:
     searches, errors = [], list[str]()
     for folder in list_searches(store.searches)[:MAX_SEARCHES]:
         with contained(f"the search {folder.name}", errors.append), suppress(BadInput):
-            searches.append((folder.name, totals_of([*open_search(folder).journal.read()])))
+            search = open_search(folder)
+            outcomes = [*search.journal.read()]
+            titles = [heading.example.group.title for heading in headings_of(bug_entries(search, outcomes))]
+            searches.append((folder.name, search.settings.options.get("system") or "raft", totals_of(outcomes), titles))
     return render(request, "searches.html.j2", searches=searches, errors=errors, folder=str(store.searches))
 
 

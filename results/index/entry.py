@@ -62,7 +62,7 @@ class Entry(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, gc=Fa
     """
 
     name: str
-    """The directory name, or RESULT/SUBDIRECTORY/NAME for a run kept by a nightly result."""
+    """The directory name, RESULT/SUBDIRECTORY/NAME for a run that a night has kept, or /SEARCH/NAME."""
     created: str
     """The start time, as ISO 8601 in UTC."""
     verdict: Verdict | None = None

@@ -34,13 +34,15 @@ def _no_progress(done: int, total: int) -> None: ...
 class Index:
     """Indexes the runs in one directory. An instance must stay on one thread.
 
-    `nightly` adds the runs kept by the nightly results in that directory. Methods raise StoreError if the database
-    cannot be stored; `kept=False` holds it in memory instead.
+    `nightly` and `searches` add the runs that the results in those directories have kept. Methods raise StoreError if
+    the database cannot be stored; `kept=False` holds it in memory instead.
     """
 
-    def __init__(self, root: Path, *, kept: bool = True, nightly: Path | None = None) -> None:
+    def __init__(
+        self, root: Path, *, kept: bool = True, nightly: Path | None = None, searches: Path | None = None
+    ) -> None:
         self._root = root
-        self._nightly = nightly
+        self._nightly, self._searches = nightly, searches
         name = "runs" if nightly is None else f"runs-{crc32(bytes(nightly.resolve())):08x}"
         self._database = Database(root, name) if kept else InMemoryDatabase()
 
@@ -58,7 +60,7 @@ class Index:
         with self._database.write_lock():
             try:
                 with self._database.writing() as connection:
-                    update(connection, self._root, progress, self._nightly)
+                    update(connection, self._root, progress, self._nightly, self._searches)
             except Damaged:
                 self._rebuild_and_query(lambda connection: None, progress)
 
@@ -95,6 +97,6 @@ class Index:
         """Rebuilds the index and runs the query, retrying if another program damages the file again."""
         for _ in range(REBUILDS):
             with suppress(Damaged), self._database.rebuilding() as connection:
-                update(connection, self._root, progress, self._nightly)
+                update(connection, self._root, progress, self._nightly, self._searches)
                 return query(connection)
         raise StoreError(f"The index {self._database.path} is still corrupt after being rebuilt: check the disk.")

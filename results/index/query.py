@@ -120,7 +120,7 @@ def find_system_names(connection: sqlite3.Connection) -> list[tuple[str, str]]:
 def find_failures(connection: sqlite3.Connection, filters: Filters) -> list[FailureStats]:
     """Returns statistics for each failure among the selected runs.
 
-    Nightly runs are excluded, because usually only the failing ones are kept, which would distort the rates.
+    Nights and searches are excluded, because they mostly keep only failing runs, which would distort the rates.
     """
     runs, failures = _runs(filters), _failures(filters)
     runs.add(_NOT_NIGHTLY)

@@ -9,7 +9,7 @@ from __future__ import annotations
 import os
 import sqlite3
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -32,21 +32,28 @@ Progress = Callable[[int, int], None]
 """A callback that receives the number of runs read and the total."""
 
 
-def update(connection: sqlite3.Connection, root: Path, progress: Progress, nightly: Path | None = None) -> None:
+def update(
+    connection: sqlite3.Connection,
+    root: Path,
+    progress: Progress,
+    nightly: Path | None = None,
+    searches: Path | None = None,
+) -> None:
     """Indexes the new and changed runs, and drops the removed ones."""
     indexed_change_times = dict(connection.execute("SELECT name, changed_ns FROM runs"))
-    scans = [(root, _change_times(root))]
+    found = [(name, root / name, changed_ns) for name, changed_ns in _change_times(root).items()]
     if nightly:
-        scans.append((nightly, _nightly_change_times(nightly)))
+        found += [(name, nightly / name, changed_ns) for name, changed_ns in _nightly_change_times(nightly).items()]
+    if searches:
+        found += _runs_of_searches(searches)
     run_names = set()
     to_read = []
-    for base, change_times in scans:
-        for name, changed_ns in change_times.items():
-            if changed_ns != _UNSETTLED and changed_ns == indexed_change_times.get(name):
-                run_names.add(name)
-            elif is_run(base / name):
-                run_names.add(name)
-                to_read.append((name, base / name, changed_ns))
+    for name, path, changed_ns in found:
+        if changed_ns != _UNSETTLED and changed_ns == indexed_change_times.get(name):
+            run_names.add(name)
+        elif is_run(path):
+            run_names.add(name)
+            to_read.append((name, path, changed_ns))
 
     if removed_names := indexed_change_times.keys() - run_names:
         _save(connection, old=removed_names, new=())
@@ -69,6 +76,13 @@ def _nightly_change_times(root: Path) -> dict[str, int]:
                     listed_runs.add(run)
                     change_times[f"{result}/{directory}/{run}"] = changed_ns
     return change_times
+
+
+def _runs_of_searches(root: Path) -> Iterator[tuple[str, Path, int]]:
+    """Yields the name, such as "/SEARCH/RUN", the path and the change time of each run that a search has kept."""
+    for search in (name for name in _change_times(root) if "runs" in _change_times(root / name)):
+        for run, changed_ns in _change_times(root / search / "runs").items():
+            yield f"/{search}/{run}", root / search / "runs" / run, changed_ns
 
 
 def _change_times(root: Path) -> dict[str, int]:

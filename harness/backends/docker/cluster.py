@@ -49,7 +49,7 @@ from raftstorm.harness.backends.docker.published_ports import (
 from raftstorm.harness.backends.docker.resource_limits import ContainerLimits
 from raftstorm.harness.backends.owner_process import owner
 from raftstorm.harness.backends.uncancellable_tasks import gather_all, in_thread
-from raftstorm.harness.errors import CannotRun, ControlError, HelperFailed
+from raftstorm.harness.errors import CannotRun, ControlError, HelperFailed, NameTaken
 from raftstorm.harness.plugins.backend import Cluster
 from raftstorm.harness.plugins.node import Address, Node
 from raftstorm.harness.plugins.node.capabilities import Capabilities
@@ -251,10 +251,7 @@ class DockerCluster(Cluster):
                 )
         except CannotRun as error:
             if isinstance(error.__cause__, docker.errors.APIError) and error.__cause__.status_code == 409:
-                raise CannotRun(
-                    f"A cluster for a run named {self._name!r} already exists: choose another --name, or remove "
-                    "the cluster with `raftstorm clean`."
-                ) from error
+                raise NameTaken(self._name) from error
             raise
         self._owns_name = True
 

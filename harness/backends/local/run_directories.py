@@ -18,7 +18,7 @@ from raftstorm.harness.backends.private_temp_directory import (
     ensure_private_directory,
     private_directory_path,
 )
-from raftstorm.harness.errors import CannotRun
+from raftstorm.harness.errors import CannotRun, NameTaken
 
 _OWNER: Final = "owner"
 _KEPT: Final = "kept"
@@ -59,10 +59,7 @@ def claim(name: str, *, keep: bool) -> Path:
         new.rename(folder)  # fails if the target directory is not empty
     except OSError as error:
         shutil.rmtree(new, ignore_errors=True)
-        raise CannotRun(
-            f"A cluster for a run named {name!r} already exists: choose another --name, or remove the cluster "
-            "with `raftstorm clean`."
-        ) from error
+        raise NameTaken(name) from error
     return folder
 
 

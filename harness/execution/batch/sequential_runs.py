@@ -60,6 +60,7 @@ class Series:
     cache: dict[str, Any] = field(default_factory=dict)
     started: int = 0
     jobs: int = 1
+    max_jobs: int | None = None
     is_interrupted: bool = False
 
     def run(self, wanted: int = 1) -> Iterator[dict[str, Any]]:
@@ -79,6 +80,7 @@ class Series:
         has_one_cluster = self.plan.experiment.inventory or self.plan.backend.has_fixed_addresses
         if meter.elapsed_s > MIN_PARALLEL_S and not has_one_cluster:
             self.jobs = affordable_jobs(meter.read(), 1 + len(others), available_cpus())
+            self.jobs = min(self.jobs, self.max_jobs or self.jobs)
 
     def _create(self) -> SeriesRun:
         plan = self.plan

@@ -7,6 +7,7 @@ from typing import Final
 
 import msgspec
 
+from raftstorm.checkers.cluster.responses import ResponseClass, classify
 from raftstorm.checkers.events import NEMESIS, Event, EventType
 from raftstorm.checkers.operations.operation import is_read_only
 from raftstorm.harness.plugins.generator.base import NS
@@ -20,7 +21,7 @@ class SecondStats(msgspec.Struct):
     at_s: int
     ok: int = 0
     failed: int = 0
-    """Counts both failed and indeterminate operations."""
+    """Counts both failed and indeterminate operations, but no redirects."""
     p50_ms: float | None = None
     p99_ms: float | None = None
 
@@ -47,8 +48,10 @@ class ClientStats:
             self._invoked_ns[event.process] = event.time
             return
         self._move_to(event.time)
-        self.total += 1
         began = self._invoked_ns.pop(event.process, event.time)
+        if classify(event) is ResponseClass.REDIRECTED:  # a healthy standby does that all the time
+            return
+        self.total += 1
         if event.type is EventType.OK:
             self.ok += 1
             self.last_ok_ns = event.time

@@ -46,6 +46,13 @@ _SYNONYMS: Final = {
     RANDOM: "random chaos nemesis auto",
 }
 _VERBS: Final = EARLIER_VERBS | {word: verb for verb, words in _SYNONYMS.items() for word in (verb, *words.split())}
+_RELATED: Final = {
+    "wait": ("run",),
+    "failover": ("switchover", "kill leader"),
+    "bgsave": ("snapshot",),
+    "bgrewriteaof": ("rewrite-log",),
+}
+"""Words of other tools, with the commands that come closest. They differ too much to be executed unasked."""
 _UNDOES: Final = {"start": Effect.STOPS_PROCESS, "resume": Effect.PAUSES_PROCESS, "reconnect": Effect.CUTS_LINKS}
 _FILLER: Final = re.compile("the|of|by|to|and|is|are|set|inject|nodes?|faults?|rest|others|ahead|forward|ops/s|ops")
 _NOTATION: Final = {
@@ -190,6 +197,8 @@ class Phrasing:
     def alternatives(self, typed: Sequence[str], verbs: Collection[str]) -> Iterator[list[str]]:
         """Yields commands that may have been meant, the nearest first. They need not be valid."""
         known = [*verbs, *_VERBS]
+        rest = [word for word in typed[1:] if word != FOR]
+        yield from ([*command.split(), *rest] for command in _RELATED.get(typed[0].lower(), ()))
         if typed[0] not in known:
             yield from ([*typed[at:]] for at in range(1, len(typed)) if typed[at] in known)
         for verb in [typed[0]] if typed[0] in known else get_close_matches(typed[0].lower(), known, cutoff=0.65):

@@ -51,7 +51,7 @@ _ELECTED: Final = re.compile(
     re.I,
 )
 _ERROR: Final = re.compile(r"\b(?:err|error|fatal|ftl)\b", re.I)
-_ERROR_OR_EXCEPTION: Final = re.compile(rf"(?i:{_ERROR.pattern})|^[\w.$]+(?:Error|Exception)\b")
+_FAILURE: Final = re.compile(rf"(?i:{_ERROR.pattern})|^[\w.$]+(?:Error|Exception)\b")
 _NUMBER: Final = re.compile(r"(?<![^\W_])-?\d+")
 NETWORK_ERROR: Final = re.compile(
     r"connection (?:refused|reset)|broken pipe|i/o timeout|deadline exceeded|no route|\bEOF\b|dial tcp|closed network",
@@ -183,7 +183,7 @@ def lasting_error(nodes: Sequence[str], begin: int, end: int, evidence: Evidence
         return evidence.log_templates[line.log][line.number - 1]
 
     earliest = -end  # lines from the servers' start-up have negative times
-    errors = [line for log in evidence.logs for line in lines_between(log, _ERROR_OR_EXCEPTION, earliest, end, evidence)]
+    errors = [each for log in evidence.logs for each in lines_between(log, _FAILURE, earliest, end, evidence)]
     own = [line for line in errors if line.log in nodes and line.time >= begin]
     familiar = {template(line) for line in errors if line.log not in nodes or line.time < begin}
     repeats = Counter(map(template, own))

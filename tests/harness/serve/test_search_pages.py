@@ -11,6 +11,7 @@ import pytest
 from raftstorm.harness.exploring.search_page import render_search_page, write_search_page
 from raftstorm.harness.exploring.search_store import open_search
 from raftstorm.harness.exploring.trial import findings_in
+from raftstorm.harness.serve.run_store import RunStore
 from raftstorm.results.storage.store import RunFolder
 from tests.command import command
 from tests.harness.serve.serving import served
@@ -74,7 +75,9 @@ def test_serve_links_from_the_list_to_the_failing_run():
     Path("results/nights/one").mkdir(parents=True)
     Path("results/nights/one/cell.html").write_text("stored")
     with served(Path("results/runs").resolve()) as server:
-        assert 'href="it/"' in server.get("/searches/").text
+        assert all(text in server.get("/searches/").text for text in ('href="it/"', "etcd, ", "Vote persistence"))
+        RunStore(Path("results/runs").resolve(), Path("results/nights").resolve())._update()
+        assert f'href="./searches/it/runs/{FAILED_RUN}/"'.replace("./", "") in server.get("/").text.replace("./", "")
         assert f'href="runs/{FAILED_RUN}/"' in server.get("/searches/it/").text
         assert server.get(f"/searches/it/runs/{FAILED_RUN}/").status == 200
         assert server.get(f"/compare?run=/it/{FAILED_RUN}&run=/it/{FAILED_RUN}").status == 200

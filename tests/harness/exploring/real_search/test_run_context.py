@@ -1,10 +1,12 @@
 """What the episodes of a run know about its cluster, and which faults they may use."""
 
 from dataclasses import replace
+from random import Random
 from types import SimpleNamespace
 
 import pytest
 
+from raftstorm.harness.nemesis.client_network import FAULT as CLIENT_NETWORK
 from raftstorm.harness.exploring.real_search.run_context import Background, exact, single_fault
 from raftstorm.harness.exploring.real_search.schedule import Episode, Fault
 from tests.harness.exploring.real_search.contexts import cluster
@@ -31,6 +33,12 @@ def test_the_duration_of_a_single_fault_depends_on_its_variant(brief, long, seco
     variant = SimpleNamespace(brief=brief, long=long, min_duration_s=0, min_nodes=1, weight=1)
     context = cluster(kinds={"kill": SimpleNamespace(variants={"one": variant})})
     assert single_fault("kill", context) == [Fault("kill", "one"), seconds]
+
+
+def test_the_clients_of_a_single_node_are_never_split():
+    context = cluster(followers=0, kinds={"client-network": CLIENT_NETWORK})
+    context = replace(context, replicas=["n1"], rng=Random(1))
+    assert not any("split" in single_fault("client-network", context)[0].variant for _ in range(100))
 
 
 @pytest.mark.parametrize(("variant", "is_allowed"), [("leader", False), ("one", True)])

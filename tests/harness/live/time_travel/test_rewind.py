@@ -79,6 +79,7 @@ def test_refused_commands_change_nothing(tmp_path: Path) -> None:
             "undo": "No fault is active.",
             "undo 3": "No fault is active.",
             "kill ledaer": "Unknown argument 'ledaer': did you mean 'leader'? Try `kill leader`.",
+            "wait 5s": "Unknown command 'wait': `help` lists the commands. Try `run 5s`.",
             "rnu 5s": "Unknown command 'rnu': `help` lists the commands. Try `run 5s`.",
             "run": "run takes a duration or a condition: run 5s; run until leader changes, response, commit, message, "
             "violation.",

@@ -191,6 +191,7 @@ def test_a_fault_on_an_unreachable_node_counts_as_active() -> None:
     [
         ("", "No command was given"),
         ("stauts", "Try `status`"),
+        ("failover", "Try `kill leader`"),
         *((words, "'.*': `help` lists the commands") for words in ("klil leader", "save", "verdict", "top")),
         ("wait", "wait takes a duration"),
         ("wait -1s", "wait takes a duration"),
