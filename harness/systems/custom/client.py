@@ -81,6 +81,24 @@ class Client:
     join_environment: Mapping[str, str] = {}
     """The variables that a compose service needs in order to rejoin empty, instead of forming a new cluster."""
 
+    # These have their defaults in `Traits` or in the system that wraps a client, and are declared only for editors.
+    durable: bool
+    """False if servers may keep nothing on disk. Faults that stop them, and the final restart, are then opt-in."""
+    data_directory: str
+    """Where the servers store their data, if the volumes in the compose file do not make that clear."""
+    startup_timeout_s: float
+    """How long a server may take to start or to recover. The default is 60."""
+    stop_signal: str
+    """The signal that shuts a server down gracefully."""
+    stop_grace_period_s: float
+    """How long a server may take to exit after that signal, before it is killed."""
+    strict_logs: bool
+    """True if servers never log an error that they have handled, so that every suspicious line is an anomaly."""
+    at_least_once: bool
+    """True if a queue may deliver a message more than once."""
+    workloads: Sequence[str]
+    """The workloads that run by default."""
+
     node: Node
     """The node that this client talks to; `node.name` is its service name."""
     host: str

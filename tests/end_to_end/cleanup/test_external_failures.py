@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import shutil
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
@@ -65,3 +66,16 @@ def test_results_disk_is_full(tmp_path: Path, name: str, small_disk: Path, capsy
     assert not (run_directories.base() / name).exists()
     assert command("check", str(small_disk / name)) in (2, 3)
     assert "Traceback" not in capsys.readouterr().err
+
+
+@pytest.mark.processes
+def test_a_run_in_another_directory_may_have_the_same_name(tmp_path: Path, name: str) -> None:
+    taken = run_directories.claim(name, keep=False)
+    try:
+        options = ("--cluster=local", "--nodes=1", "--nemesis=none", "--time-limit=1", "--no-final-restart")
+        code, _, err = run(tmp_path, "run", *options, f"--name={name}")
+        assert code in (0, 2), err
+        assert f"is called {name}-" in err
+        assert taken.exists()
+    finally:
+        shutil.rmtree(taken)

@@ -6,9 +6,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from raftstorm.harness.nemesis.client_network import FAULT as CLIENT_NETWORK
 from raftstorm.harness.exploring.real_search.run_context import Background, exact, single_fault
 from raftstorm.harness.exploring.real_search.schedule import Episode, Fault
+from raftstorm.harness.nemesis.client_network import FAULT as CLIENT_NETWORK
 from tests.harness.exploring.real_search.contexts import cluster
 from tests.harness.exploring.real_search.test_roles import context_of
 
