@@ -296,6 +296,8 @@ def _restarted_reader(miss: Miss, evidence: Evidence) -> Circumstance | None:
     node = miss.reader.node
     recovered = node in _nodes_showing(miss, after_ns=miss.reader.invoke.time)
     faults = [fault for fault in _crashes_of(node, evidence) if recovered or fault.from_ns <= miss.written + NEAR_NS]
+    if not (miss.sightings or miss.by_index):  # nothing shows that a write after the restart ever took effect
+        faults = [fault for fault in faults if miss.write.invoke.time <= fault.release(evidence.end_ns).earliest]
     return _read_just_after_fault(RESTARTED_NODE, "restarted", faults, miss, evidence)
 
 
