@@ -56,8 +56,10 @@ from raftstorm.harness.exploring.real_shrink.request_trials import CALL_TIMEOUT_
 from raftstorm.harness.exploring.real_shrink.settings import Setting, options_without
 from raftstorm.harness.exploring.real_shrink.timeline_search import TimelineCandidates
 from raftstorm.harness.exploring.real_shrink.trials import FinishedTrial, Rate, Target, keep_as_test
+from raftstorm.harness.exploring.trial import Outcome
 from raftstorm.harness.run.driver.turns import forms_in
 from raftstorm.results.analysis.cause.preceding_faults import ON_DISK
+from raftstorm.results.analysis.failure_signature import Harm, harm_of
 from raftstorm.results.analysis.transcript import Standalone
 from raftstorm.results.storage.store import RunFolder
 
@@ -131,6 +133,12 @@ def _passes_needed(rate: Rate) -> int:
     """Returns how many trials must pass without a part of a candidate with this rate, to show that it is needed."""
     # The rule of succession, over the measured runs and the one that found the candidate.
     return floor(log(MAX_LUCK) / log(1 - (rate.failed + 2) / (rate.runs + 3)) + 1e-9) + 1
+
+
+def _could_show_any_failure(outcome: Outcome) -> bool:
+    """A run that was down because of another bug has not passed. One with merely few operations has."""
+    was_down = any(harm_of(each.failure) is not Harm.WRONG_DATA for each in (*outcome.findings, *outcome.expected))
+    return not was_down and (outcome.verdict is not Verdict.UNKNOWN or bool(outcome.shortfalls))
 
 
 def _conclusive(trials: Iterable[FinishedTrial]) -> list[FinishedTrial]:
@@ -564,8 +572,7 @@ class RealShrinker:
         if any(any_class.reproductions(each.outcome) for each in controls):
             return inf
         alike = [each for each in controls if {*each.schedule.forms} >= {*schedule.forms}]
-        usable = [each for each in alike if each.outcome.verdict is not Verdict.UNKNOWN or each.outcome.shortfalls]
-        passed_s = sum(each.schedule.time_limit_s for each in usable)
+        passed_s = sum(each.schedule.time_limit_s for each in alike if _could_show_any_failure(each.outcome))
         return _passes_needed(self._rate(candidate)) * schedule.time_limit_s - passed_s
 
     def _confirm_faults(self) -> None:

@@ -78,7 +78,14 @@ from raftstorm.results.analysis.cause.misapplied_commands import (
     executed_twice,
     response_of_another_command,
 )
-from raftstorm.results.analysis.cause.missed_writes import DUPLICATES, Miss, find_miss, lost_additions, missed_delete
+from raftstorm.results.analysis.cause.missed_writes import (
+    DUPLICATES,
+    Miss,
+    find_miss,
+    is_gone,
+    lost_additions,
+    missed_delete,
+)
 from raftstorm.results.analysis.cause.node_failures import crash_cause, outage_cause
 from raftstorm.results.analysis.cause.polled_violations import consequences_of, poll_events
 from raftstorm.results.analysis.cause.related_faults import (
@@ -139,6 +146,11 @@ class _Case:
         """Returns the read that failed to see a write, with that write, if the anomaly has one."""
         return find_miss(self.anomaly.kind, self.operations, self.shard)
 
+    @property
+    def symptom(self) -> tuple[str, str, bool]:
+        miss = self.miss() if self.anomaly.kind == "stale-read" else None
+        return self.anomaly.checker, self.anomaly.kind, miss is not None and is_gone(miss, self.shard)
+
     def suspects(self, write: Operation | None = None) -> Suspects:
         """Returns the nodes that served it or that it names, each with the period in which it went wrong."""
         if self.operations:
@@ -174,14 +186,16 @@ def causes(
     result = polled + _causes_from_violations(violations, anomalies, related, evidence)
     unexplained = [case for case in unexplained if case not in violations]
 
-    circumstances = _find_circumstances(unexplained, evidence)
+    # If a check failed even before the first fault, a fault near its later anomalies may be a coincidence.
+    early = [case for case in unexplained if case.operations and not evidence.during(0, case.related.end_ns)]
+    symptoms = {case.symptom for case in early}
+    suspect = [case for case in unexplained if case in early or case.symptom not in symptoms]
+    circumstances = _find_circumstances(suspect, evidence)
     for name, group in _group_by_circumstance(circumstances).items():
         result.append(_cause_from_circumstance(name, group, evidence, stale))
     unexplained = [case for case in unexplained if case not in circumstances]
 
     if unexplained:
-        # If a check failed even before the first fault, a fault near its later anomalies may be a coincidence.
-        early = [case for case in unexplained if case.operations and not evidence.during(0, case.related.end_ns)]
         checkers = {case.anomaly.checker for case in early}
         by_events = {case: _cause_from_events(case, evidence, case.anomaly.checker in checkers) for case in unexplained}
         clearest, merged = _merge_into_clearest(by_events)
@@ -216,7 +230,10 @@ def _example_rank(claims: Sequence[Claim], case: _Case) -> _ExampleRank:
 
 def _merge_into_clearest(explained: Mapping[_Case, Cause]) -> tuple[_Case, Cause]:
     """Returns the clearest of several anomalies, and its cause, extended to them all."""
-    cases = sorted(explained, key=lambda case: (_example_rank(explained[case].claims, case), case.position))
+    cases = sorted(
+        explained,
+        key=lambda case: (_example_rank(explained[case].claims, case), bool(case.related.faults), case.position),
+    )
     return cases[0], replace(explained[cases[0]], anomalies=tuple(case.position for case in cases))
 
 

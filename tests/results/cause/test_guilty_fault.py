@@ -95,6 +95,14 @@ def test_the_first_wrong_read_ends_the_interval_on_whichever_node():
     assert (details["candidates"], details["failed_by"]) == (["pause@2000"], 3_010_000_000)
 
 
+def test_an_anomaly_that_came_before_any_fault_is_the_example_for_those_beside_one():
+    early, late = (op(500, "add", 1), op(900, "read", [])), (op(5000, "add", 2), op(8000, "read", []))
+    evidence = run(*early, *late, hit("kill", 5100, 6000, "n1"))
+    anomalies = [anomaly("lost", evidence.operations[2:]), anomaly("lost", evidence.operations[:2])]
+    [found] = headlines(with_causes(msgspec.to_builtins({"verdict": "invalid", "anomalies": anomalies}), evidence))
+    assert (found.cause_text, found.context) == ("not known: no fault had been injected", ())
+
+
 def test_overlapping_updates_are_mentioned_before_a_fault_that_had_ended():
     evidence = run(op(2500, "add", 7), op(2505, "add", 8), op(2600, "read", [8]), hit("power", 1000, 2000, "n1"))
     _, found, _ = explained("lost-element", evidence, 0, 2)

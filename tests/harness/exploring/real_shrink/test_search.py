@@ -209,6 +209,7 @@ def test_a_race_is_seldom_said_to_need_a_fault_and_a_fault_that_is_needed_always
     races = [claims_fault(lambda each: 1 - 0.93**each.time_limit_s, seed) for seed in range(40)]
     assert sum(map(bool, races)) <= 2
     assert all(claims_fault(needs("c", 0.8), seed) for seed in range(10))
+    assert not claims_fault(lambda each: needs("c")(each) or CRASH, 0)  # without faults, another bug took it down
 
 
 def test_only_the_necessary_settings_remain():
