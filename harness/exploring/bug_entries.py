@@ -112,7 +112,7 @@ class BugEntry(msgspec.Struct, frozen=True, kw_only=True):
     def trigger(self) -> str:
         """Says what the schedule does."""
         if self.schedule is None:
-            return "not established"
+            return "none: it appeared before any fault" if self.preceded_all_faults else "not established"
         recipe = plain(self.schedule.recipe, MAX_RECIPE_CHARACTERS)
         if self.schedule.unconfirmed:
             return f"{recipe} ({UNCONFIRMED})"
