@@ -22,6 +22,7 @@ import msgspec
 from msgspec.structs import replace
 
 from raftstorm.checkers.formatting.plural import plural
+from raftstorm.checkers.limits import Limit
 from raftstorm.harness.execution.replay.planning import SCHEDULE
 from raftstorm.harness.exploring.bugs import CARRIED_OVER, Bug, Occurrence, Reduction, list_bugs
 from raftstorm.harness.exploring.real_shrink.search import STRICT_ONLY, UNCONFIRMED
@@ -84,6 +85,8 @@ class BugEntry(msgspec.Struct, frozen=True, kw_only=True):
     """True if a run has shown it before any fault, which establishes its class without a reduction."""
     error: str = ""
     """Says which part of the entry is missing because of an error in raftstorm."""
+    limit: Limit | None = None
+    """The limit of the servers' settings that explains it."""
 
     @property
     def sightings(self) -> list[ObservedFailure]:
@@ -140,6 +143,8 @@ class BugEntry(msgspec.Struct, frozen=True, kw_only=True):
         if self.obscured_by:
             again = f"This may be failure {self.obscured_by} again, which came without a fault"
             explanation["Context"] = f"{again}. Fix that one first"
+        if self.limit:
+            explanation["By design"] = plain(str(self.limit), 600)
         return explanation
 
     @property
@@ -221,6 +226,7 @@ class BugEntry(msgspec.Struct, frozen=True, kw_only=True):
             "cause": ". ".join(self.explanation.values()) or None,
             "established_cause": self.explanation.get("Cause"),
             "class_is_established": bool(self.group.primary.trigger) and not self.group.evidence[0].suspected,
+            "limit": msgspec.to_builtins(self.limit),
             "possibly_same_as": self.possibly_same_as,
             "patterns": self.patterns,
             "also_covers": self.also_covers,
@@ -235,14 +241,17 @@ class BugEntry(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def headings_of(entries: Sequence[BugEntry]) -> list[Heading[BugEntry]]:
-    return by_heading(entries, lambda entry: entry.group, has_reproducer=lambda entry: entry.schedule)
+    return by_heading(
+        entries, lambda entry: entry.group, lambda entry: entry.limit, has_reproducer=lambda entry: entry.schedule
+    )
 
 
 def list_lines(entries: Sequence[BugEntry], store: SearchStore, *, verbose: bool = False) -> Iterator[str]:
     """Yields the list for the terminal. `verbose` shows every entry in full, with its patterns."""
     for heading in headings_of(entries):
         if heading.title:
-            yield heading.title + (" (these may be one bug)" if heading.further else "")
+            by_design = ", by design" if heading.example.limit else ""
+            yield heading.title + by_design + (" (these may be one bug)" if heading.further else "")
         for entry in (heading.example, *heading.further):
             lines: list[str] = []
             with contained(f"failure {entry.number}", lines.append):
@@ -377,6 +386,7 @@ def _bare_entry(number: int, bug: Bug, store: SearchStore, runs: int) -> BugEntr
         preceded_all_faults=any(each.preceded_all_faults for each in occurrences),
         found_in=next((name for name in run_names if store.kept_run(name)), ""),
         reduced_run=bug.reductions[0].run if bug.reductions else "",
+        limit=bug.limit,
     )
 
 

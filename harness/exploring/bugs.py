@@ -30,6 +30,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
+from raftstorm.checkers.limits import Limit
 from raftstorm.checkers.traces.polled_invariants import NAME as RAFT_POLLS
 from raftstorm.harness.exploring.trial import Outcome, groups_of
 from raftstorm.results.analysis import triggers
@@ -217,6 +218,15 @@ class Bug:
         return msgspec.structs.replace(self.occurrences[0].failure, trigger=key.trigger)
 
     @property
+    def limit(self) -> Limit | None:
+        """The limit that explains all its occurrences, unless its schedule needs none of that limit's faults."""
+        limits = [each.listed.limit for each in self.occurrences]
+        if not limits or not all(limits) or (limit := limits[0]) is None:
+            return None
+        classes = {triggers.harshest_class([fault]) for fault in limit.faults}
+        return None if self.schedule and classes and self.schedule.trigger not in classes else limit
+
+    @property
     def outcomes(self) -> list[Outcome]:
         """The runs that showed the bug, each once."""
         by_identity = {id(each.outcome): each.outcome for each in self.occurrences}  # an outcome is not hashable
@@ -224,7 +234,7 @@ class Bug:
 
 
 def list_bugs(outcomes: Iterable[Outcome], reductions: Sequence[Reduction] = ()) -> list[Bug]:
-    """Returns the bugs by `rank`, and those of equal rank by their number of runs.
+    """Returns the bugs by `rank`, and those of equal rank by their number of runs. Those that a limit explains go last.
 
     A bug that was carried over from an earlier night is included even if it has no occurrence."""
     bugs = _reduced_bugs(reductions)
@@ -235,7 +245,8 @@ def list_bugs(outcomes: Iterable[Outcome], reductions: Sequence[Reduction] = ())
             bugs.append(Bug({key}, [occurrence]))
         else:
             bug.occurrences.append(occurrence)
-    return sorted(bugs, key=lambda bug: (rank(bug.failure, bug.schedule), -len(bug.outcomes), min(bug.keys)))
+    bugs.sort(key=lambda bug: (rank(bug.failure, bug.schedule), -len(bug.outcomes), min(bug.keys)))
+    return sorted(bugs, key=lambda bug: bug.limit is not None)
 
 
 def _reduced_bugs(reductions: Sequence[Reduction]) -> list[Bug]:
@@ -341,4 +352,4 @@ def _urgency(occurrence: Occurrence, reductions: Sequence[Reduction]) -> tuple[o
     turn = reductions_in(occurrence.area, reductions)
     has_known_forms = any(each.kept_forms and {*each.kept_forms} <= {*occurrence.forms} for each in reductions)
     obscurity = sighting.is_vague, is_unknown, was_tried, sighting.obscurity, not occurrence.listed.has_one_suspect
-    return has_known_forms, turn, not occurrence.may_fail_any_run, obscurity
+    return occurrence.listed.limit is not None, has_known_forms, turn, not occurrence.may_fail_any_run, obscurity

@@ -20,6 +20,7 @@ from raftstorm.checkers.coverage.fault_coverage import FaultCoverage
 from raftstorm.checkers.coverage.form_coverage import FormCoverage
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import History, decode
+from raftstorm.checkers.limits import Limit
 from raftstorm.checkers.verdict import Result, Verdict, merge
 from raftstorm.harness.errors import BadInput, RaftstormError
 from raftstorm.harness.execution.batch.runner import BatchRunner, Executor, WorkerDied
@@ -99,6 +100,8 @@ class Finding(msgspec.Struct, frozen=True, omit_defaults=True):
     errors: tuple[str, ...] | None = None
     forms: tuple[tuple[tuple[str, ...], tuple[str, ...]], ...] = ()
     """If the client has forms: the different pairs of an anomaly's circumstances and the forms that it used."""
+    limits: tuple[tuple[tuple[str, ...], Limit], ...] = ()
+    """The circumstances under which a limit of the servers' settings explains it, each with that limit."""
 
     def observed(self) -> Iterator[ObservedFailure]:
         """Yields a record for each of its circumstances and sets of forms. A simulated failure has neither."""
@@ -119,6 +122,7 @@ class Finding(msgspec.Struct, frozen=True, omit_defaults=True):
                     episode=suspect.episode if suspect else None if self.suspects else self.episode,
                     has_one_suspect=bool(suspect and suspect.is_alone),
                     hides_others=self.hides_others,
+                    limit=dict(self.limits).get(after),
                 )
 
     def __post_init__(self) -> None:

@@ -32,6 +32,7 @@ from msgspec.structs import replace
 
 from raftstorm.checkers.cluster.progress import STALLED
 from raftstorm.checkers.cluster.silences import NO_RECOVERY, STUCK_NODE
+from raftstorm.checkers.limits import Limit
 from raftstorm.checkers.raft_invariants import invariant_title
 from raftstorm.checkers.servers.stack_traces import innermost, short_error
 from raftstorm.results.analysis.cause.direct_violations import (
@@ -259,6 +260,8 @@ class ObservedFailure(msgspec.Struct, frozen=True, omit_defaults=True):
     """True if one of its anomalies has related faults in just one episode."""
     hides_others: bool = False
     """True if it kept its run from showing other failures."""
+    limit: Limit | None = None
+    """The limit of the servers' settings that explains it."""
 
     @property
     def sighting(self) -> ObservedFailure:

@@ -9,9 +9,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
+import msgspec
 from msgspec.structs import replace
 
 from raftstorm.checkers.cluster.silences import HAS_LEADER
+from raftstorm.checkers.limits import Limit
 from raftstorm.checkers.traces.polled_invariants import NAME as RAFT_POLLS
 from raftstorm.results.analysis.cause.direct_violations import (
     CANNOT_RESTART,
@@ -46,6 +48,8 @@ from raftstorm.results.storage.stored_verdict import (
 from raftstorm.results.storage.untrusted_values import listing, mapping, plain, whole
 
 QUEUE_CHECKER: Final = "total-queue"
+SETTINGS_LIMIT: Final = "settings_limit"
+"""The key of an anomaly's details for the limit that explains it."""
 _NO_CAUSE: Final = Cause(rule="", text="", claims=())
 
 
@@ -129,7 +133,15 @@ def _with_texts(signature: Failure, position: int, verdict: StoredVerdict, cause
         else None,
         established=plain("".join(claim.text for claim in cause.established), 4000) if explanation else "",
         names_forms=FORMS in anomaly.details,
+        limit=limit_of(anomaly),
     )
+
+
+def limit_of(anomaly: StoredAnomaly) -> Limit | None:
+    try:
+        return msgspec.convert(anomaly.details[SETTINGS_LIMIT], Limit)
+    except (KeyError, msgspec.ValidationError):
+        return None
 
 
 def brief_text(anomaly: StoredAnomaly) -> str:
@@ -269,7 +281,7 @@ def failure_groups(run: Mapping[str, Any], verdict: AnyVerdict) -> list[FailureG
     for anomalies in by_pattern.values():
         groups = [FailureGroup((anomaly.observed,)) for anomaly in anomalies if anomaly.observed.failure.rule]
         groups += _group_related([anomaly for anomaly in anomalies if not anomaly.observed.failure.rule])
-        result += _fold_consequences(merge_groups(groups))
+        result += sorted(_fold_consequences(merge_groups(groups)), key=lambda group: bool(group.evidence[0].limit))
     return result
 
 

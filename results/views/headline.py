@@ -17,7 +17,7 @@ from raftstorm.results.analysis.cause.direct_violations import (
 )
 from raftstorm.results.analysis.cause.log_messages import log_message
 from raftstorm.results.analysis.failure_signature import kind_title
-from raftstorm.results.analysis.same_failure import amount_of, brief_text, failure_groups, titles
+from raftstorm.results.analysis.same_failure import amount_of, brief_text, failure_groups, limit_of, titles
 from raftstorm.results.analysis.sent_requests import forms_of, request_lines
 from raftstorm.results.analysis.triggers import MISSED_DELETE, NEVER_RETURNED, UNACKNOWLEDGED
 from raftstorm.results.storage.claims import CAVEAT, FRAME, LIMITATION, REDUCED, Cause, Claim
@@ -52,6 +52,8 @@ class Headline:
     """How often it happened, such as " (one of 226)"."""
     forms: Sequence[str] = ()
     requests: Sequence[str] = ()
+    limit: str = ""
+    """The limit of the servers' settings that explains it."""
 
     @property
     def sentence(self) -> str:
@@ -96,6 +98,7 @@ def headline(verdict: StoredVerdict, position: int, causes: Sequence[Cause]) -> 
         amount=amount_of(anomaly, verdict, cause),
         forms=forms_of(anomaly),
         requests=request_lines(anomaly),
+        limit=plain(str(limit_of(anomaly) or ""), 600),
     )
 
     if cause is None:

@@ -68,7 +68,10 @@ def raftstorm(tmp_path):
 def test_a_search_of_a_default_redis_states_its_limit_first_and_marks_what_that_explains(raftstorm):
     result = raftstorm("plain-redis", f"explore {COMPOSE} --system redis --runs 1 --jobs 1 --seed 1 --nemesis kill")
     assert result.code == 1
-    assert result.text.index(f"{LIMIT}Without `appendonly yes`") < result.text.index("INVALID")
+    before, _, failures = result.text.partition("INVALID")
+    assert f"{LIMIT}Without `appendonly yes`" in before
+    assert "by design: Without `appendonly yes`" in failures
+    assert "pass --not-promised durability,register,set,counter" in failures
 
 
 def test_a_run_through_pgbouncer_is_valid_in_every_form(raftstorm):
@@ -183,6 +186,7 @@ def test_several_primaries_of_a_group_are_a_limit_that_a_weaker_level_lifts(raft
     several = {"EXTRA": "--group-replication-single-primary-mode=OFF"}
     result = raftstorm("group-replication", command, **several)
     assert (result.code, f"{LIMIT}Multi-primary Group Replication is not" in result.text) == (1, True)
+    assert "By design Multi-primary" in result.text
     result = raftstorm("group-replication", f"{command} --param level=repeatable-read", **several)
     assert (result.code, LIMIT in result.text) == (0, False)
 
@@ -194,8 +198,8 @@ def test_several_primaries_of_a_group_are_a_limit_that_a_weaker_level_lifts(raft
         ("postgres", "postgres --nemesis none --workload append --forms tid-range --rate 300", "ctid > '(0,0)'"),
         pytest.param(
             "mysql-9",
-            "mysql --nemesis none --workload append --forms unique-key,changed-key,pauses --rate 300",
-            "_by_id set id",
+            "mysql --nemesis none --workload register --forms unique-key,replace-into,pauses --rate 300 --keys 2",
+            "replace into",
             marks=needs_mysql,
         ),
         pytest.param(

@@ -393,6 +393,7 @@ def _findings(trial: RealTrial, verdict: Mapping[str, Any], results: Sequence[Re
             suspects=tuple(_suspects(anomalies, trial.script)),
             has_leader=next((each.has_leader for each in observed if each.has_leader is not None), None),
             forms=tuple(dict.fromkeys((each.after, each.forms) for each in observed if each.names_forms)),
+            limits=tuple({each.after: each.limit for each in observed if each.limit}.items()),
             hides_others=a_checker_gave_up or _has_lasting_effect(bare_finding.failure, positions, stored),
         )
         findings.append(finding)

@@ -20,6 +20,7 @@ from raftstorm.checkers.cluster.replica_values import ReplicaReads
 from raftstorm.checkers.cluster.silences import RecoveryTerms
 from raftstorm.checkers.coverage.form_coverage import FormCoverage
 from raftstorm.checkers.coverage.run_outline import PlannedStep, RunOutline, SchedulingDelay
+from raftstorm.checkers.limits import Limit
 from raftstorm.checkers.servers.server_exits import ServerExit
 from raftstorm.checkers.verdict import Result, Verdict
 from raftstorm.harness import plugins
@@ -116,6 +117,7 @@ class RunMetadata(msgspec.Struct):
     omitted_faults: dict[str, list[str]] = {}
     clients_moved_from: list[str] = []
     """The nodes that were guessed to serve clients, but did not."""
+    limits: list[Limit] = []
     connections: list[tuple[str, str]] = []
     """The pairs of roles of which the first was seen to connect to the second."""
     manual_faults: dict[str, dict[str, Any] | None] = {}

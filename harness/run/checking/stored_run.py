@@ -64,6 +64,7 @@ from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.expected import with_expected
 from raftstorm.results.analysis.cause.preceding_faults import with_circumstances
 from raftstorm.results.analysis.cause.related_faults import intervals
+from raftstorm.results.analysis.cause.settings_limits import with_limits
 from raftstorm.results.analysis.cause.verdict_json import with_causes
 from raftstorm.results.analysis.failure_signature import KINDS_BY_HARM, LOST, STALE
 from raftstorm.results.analysis.sent_requests import with_requests, with_update
@@ -322,6 +323,7 @@ def _explain(stored: _StoredRun, results: Sequence[Result], verdict: dict[str, A
         verdict = verdict | {"remark": " ".join(remarks)}
     if not experiment.simulated:
         verdict = _with_requests(with_circumstances(verdict, evidence, related), stored, evidence)
+        verdict = with_limits(verdict, stored.metadata.limits)
     return with_expected(verdict, experiment.expected, experiment.system, evidence)
 
 

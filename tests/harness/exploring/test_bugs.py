@@ -10,6 +10,7 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 
+from raftstorm.checkers.limits import Limit
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.exploring import bug_entries as stored_list
 from raftstorm.harness.exploring.bug_entries import bug_entries, headings_of, list_lines
@@ -417,3 +418,13 @@ def test_a_polled_violation_is_listed_as_itself_and_not_as_its_consequence():
     loss = Finding(text="loss", **SYMPTOMS["lost"], **shared)
     (occurrence,) = occurrences_in([msgspec.structs.replace(outcome(0, ()), findings=(violation, loss))])
     assert occurrence.failure == violation.failure
+
+
+def test_a_failure_that_a_limit_explains_is_listed_and_reduced_last():
+    limit = Limit("There is no log.", ("set",), ("power failure",))
+    explained = finding("lost", "power", "cut", limits=((AFTER["power"], limit),))
+    outcomes = [outcome(0, [explained]), outcome(1, [finding("stuck", "disk")])]
+    outcomes = msgspec.json.decode(msgspec.json.encode(outcomes), type=list[Outcome])
+    bugs = [(bug.failure.kind, SHORT[bug.failure.trigger], bug.limit) for bug in list_bugs(outcomes)]
+    assert bugs == [("lost", "net", None), ("stuck-node", "disk", None), ("lost", "power", limit)]
+    assert [each.listed.limit for each in waiting_for_reduction(outcomes, [])] == [None, None, limit]
