@@ -10,18 +10,19 @@ through `CURRENT_CALL`, so that workloads need not know about forms.
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextvars import ContextVar
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
-from functools import partial
+from functools import cached_property, partial
 from string import digits
 from typing import Any, Final, Self, overload
+from zlib import crc32
 
 from raftstorm.checkers.events import Request
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.plugins.client import Invocation, Part
+from raftstorm.harness.plugins.client import Invocation, Part, is_read_only
 from raftstorm.harness.plugins.declarations import members
 from raftstorm.harness.plugins.generator import Rng
 from raftstorm.harness.plugins.system import Indefinite
@@ -49,7 +50,8 @@ class Forms:
     """Declares a family of equivalent forms as a class attribute. Calling it on an instance returns one of them.
 
     `table` maps names to whatever the client needs, or is a list of names. The first is the plain form. With `per_key`,
-    the call takes a key, and always returns the same form for it. `when(client, form)` says whether a form applies
+    the call takes a key, and always returns the same form for it. If `alike(form)` has the same true result for several
+    forms, half of their keys are instead updated through all of them. `when(client, form)` says whether a form applies
     under the client's parameters. A subclass adds forms with `family = Base.family | {"name": form}`."""
 
     def __init__(
@@ -58,10 +60,12 @@ class Forms:
         *,
         per_key: bool = False,
         when: Callable[[Any, Any], bool] | None = None,
+        alike: Callable[[Any], object] = lambda form: None,
     ) -> None:
         if isinstance(table, str) or not isinstance(table, Iterable) or not table:
             raise BadInput(f"Forms takes a dict of forms by name, or a list of names, not {table!r:.60}.")
         self.table: dict[str, Any] = dict(table) if isinstance(table, Mapping) else {name: name for name in table}
+        self.alike = alike
         self.per_key, self.when = per_key, when
         for position, name in enumerate(self.table):
             if not isinstance(name, str) or not re.fullmatch(r"\w[\w.-]{,59}", name):
@@ -70,7 +74,7 @@ class Forms:
                 raise BadInput(f"Only the first form of a family may be named {PLAIN!r}.")
 
     def __or__(self, more: Mapping[str, Any] | Iterable[str]) -> Forms:
-        return Forms(self.table | Forms(more).table, per_key=self.per_key, when=self.when)
+        return Forms(self.table | Forms(more).table, per_key=self.per_key, when=self.when, alike=self.alike)
 
     def __set_name__(self, owner: type, name: str) -> None:
         self.name = name
@@ -85,7 +89,13 @@ class Forms:
     def _choose(self, client: Any, key: str | None = None) -> Any:
         if self.per_key != (key is not None):
             raise TypeError(f"{self.name}() takes a key if, and only if, its Forms have per_key=True")
-        return self.table[client._current_call.choose(self.name, None if key is None else str(key))]
+        return self.table[client._current_call.choose(self.name, None if key is None else str(key), self._alternatives)]
+
+    @cached_property
+    def _alternatives(self) -> dict[str, set[str]]:
+        """For each form that may share a key with others, all forms that may do so with it."""
+        kinds = {name: kind for name, form in self.table.items() if (kind := self.alike(form))}
+        return {name: {other for other in kinds if kinds[other] == kinds[name]} for name in kinds}
 
 
 def families_of(system: object) -> dict[str, Forms]:
@@ -198,20 +208,35 @@ class Call:
         self._unsent_forms = ()
         return self.requests[-1]
 
-    def choose(self, family: str, key: str | None) -> str:
+    def choose(self, family: str, key: str | None, alternatives: Mapping[str, Collection[str]] | None = None) -> str:
         names = self.chooser.names[family]
         name = None if self.pins is None else self.pins.get(family, names[0])
         if name is None and self.chooser.is_plain:
             name = next((each for each in self._scripted().forms if each in names), names[0])
         if key is not None:
-            name = self.chooser.of_key(family, key, name)
+            own = self.chooser.of_key(family, key, name)
+            alike = alternatives.get(own, ()) if alternatives else ()
+            if name is None and alike and len(names) > 1 and self._alternates(key):
+                name = self._random([each for each in names if each in alike] or [own])
+            elif name is None or name not in alike:  # a script may name another form for each operation
+                name = own
         elif name is None:
-            self._rng = self._rng or Rng(self.chooser.seed, self.number)
-            name = names[self._rng.below(len(names))]
+            name = self._random(names) if len(names) > 1 else names[0]
         self.families[family] = self.forms[name] = None
         if name != names[0]:
             self._unsent_forms += (name,)
         return name
+
+    def _alternates(self, key: str) -> bool:
+        """A read keeps the key's own form, so that a failure names no form whose update was never sent."""
+        sent = self.invocation
+        if sent is None or is_read_only(sent.f, sent.value, sent.read):
+            return False
+        return crc32(f"{self.chooser.seed} {key}".encode()) >> 8 & 1 == 1
+
+    def _random(self, names: Sequence[str]) -> str:
+        self._rng = self._rng or Rng(self.chooser.seed, self.number)
+        return names[self._rng.below(len(names))]
 
 
 CURRENT_CALL: Final[ContextVar[Call | None]] = ContextVar("call", default=None)
