@@ -16,6 +16,7 @@ from raftstorm.checkers.cluster.progress import NS, ReplicaLag
 from raftstorm.checkers.cluster.responses import ResponseClass, is_served
 from raftstorm.checkers.cluster.service_columns import service_columns
 from raftstorm.checkers.cluster.silences import Silences
+from raftstorm.checkers.cold_data import COLD_DATA
 from raftstorm.checkers.counterexample import join_and
 from raftstorm.checkers.coverage.failover_evidence import FailoverEvidence
 from raftstorm.checkers.coverage.run_outline import RunOutline
@@ -228,6 +229,14 @@ def no_crashes(checked: CheckedRun) -> Witness | str:
     return Witness(f"{read} showed no crash{where}", count=sum(each.operations for each in results))
 
 
+def cold_data(checked: CheckedRun) -> Witness | str:
+    [result] = checked.results_for(COLD_DATA)
+    if not (nodes := result.details["nodes"]):
+        return NOTHING
+    text = f"{result.operations:,} entries were intact on {join_and(nodes)}"
+    return Witness(text, nodes=nodes, count=result.operations)
+
+
 def availability(checked: CheckedRun) -> Witness | str:
     rows = [row for result in checked.results_for(promises.AVAILABILITY) for row in result.details["workloads"]]
     if not (count := sum(row["served"] for row in rows)):
@@ -269,6 +278,7 @@ FINDERS: Final[Mapping[str, Callable[[CheckedRun], Witness | str]]] = {
     promises.REPLICATION: replication,
     promises.ACCEPTED_WORK: accepted_work,
     promises.NO_CRASHES: no_crashes,
+    COLD_DATA: cold_data,
     promises.AVAILABILITY: availability,
     promises.RAFT_INVARIANTS: raft_invariants,
 }

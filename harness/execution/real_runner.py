@@ -579,6 +579,8 @@ class Runner:
     def _save_results_of(self, coordinator: Coordinator) -> None:
         self._run_file.save(steps=msgspec.to_builtins([*coordinator.steps.values()]))
         self._save_forms()
+        if coordinator.cold_data is not None:
+            self._run_file.save(cold_data=msgspec.to_builtins(coordinator.cold_data.result))
         if coordinator.replica_reads is not None:
             self._run_file.save(replica_reads=msgspec.to_builtins(coordinator.replica_reads))
         if (length_s := coordinator.extended_to_s or coordinator.stopped_after_s) is not None:

@@ -393,6 +393,8 @@ class Traits:
     """True if sessions have `change_keys`, with which the watch workload deletes keys and runs transactions."""
     renews_leases: bool = False
     """True if sessions have `renew_for`, with which the leases workload keeps some leases for several TTLs."""
+    has_cold_data: bool = False
+    """True if the client has `load_cold_data` and `count_cold_data`."""
     deletes_keys: bool = False
     """True if sessions have `delete(key)`, after which a register reads as None."""
     max_value_bytes: int = 0

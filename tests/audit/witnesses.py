@@ -36,6 +36,15 @@ def workload(witness, requests, promise, run):
     return {"so many operations succeeded": count == served if is_alone else 0 < count <= served}
 
 
+def cold_data(witness, requests, promise, run):
+    counts = run.run["cold_data"]["counts"]
+    return {
+        "every entry was intact": all(each["intact"] == each["expected"] for each in counts),
+        "so many were counted": witness["count"] == sum(each["intact"] for each in counts),
+        "those nodes were counted": {*witness["nodes"]} == {each["node"] for each in counts},
+    }
+
+
 def changes(request, key):
     if request.call["f"] == "txn":
         return any(f in ("w", "append", "add") and key in (None, str(own)) for f, own, _ in request.call["value"])
@@ -202,6 +211,6 @@ CHECKS = {
     check.__name__.replace("_", "-"): check
     for check in (
         *(durability, convergence, recovery, node_recovery, failover),
-        *(replication, accepted_work, no_crashes, availability, raft_invariants),
+        *(replication, accepted_work, no_crashes, availability, raft_invariants, cold_data),
     )
 }

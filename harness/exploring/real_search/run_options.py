@@ -12,6 +12,7 @@ from random import Random
 from typing import Any, Final, TypeVar
 
 from raftstorm.checkers.cluster.roles import Has
+from raftstorm.checkers.cold_data import COLD_DATA
 from raftstorm.checkers.fault_effects import CRASHES
 from raftstorm.harness import plugins
 from raftstorm.harness.exploring.real_search.avoidance import workload_label
@@ -126,6 +127,18 @@ def choose_contention(turn: int) -> dict[str, Any]:
     }
 
 
+def choose_maintenance(turn: int) -> dict[str, Any]:
+    """Returns the load beside cold data: a few keys, each of which is updated throughout several rebuilds."""
+    return {
+        "rate": 0.0,
+        "concurrency": "4",
+        "keys": _in_turn((2, 2, 5), turn),
+        "ops-per-key": 3000,
+        "call-timeout": 10.0,
+        "load-shape": [COLD_DATA],
+    }
+
+
 def _call_timeout_s(timing: Timing, factor: int) -> float:
     base_s = max(MIN_TIMEOUT_S, 4 * timing.latency_s, min(timing.failover_s, 3.0) * 0.4)
     return round(factor * base_s, 2)
@@ -180,7 +193,7 @@ class Usage:
 
 
 def _extra_shapes(shapes: Iterable[str]) -> list[str]:
-    return [shape for shape in shapes if shape not in (*USUAL_SHAPES, GROUPS)]
+    return [shape for shape in shapes if shape not in (*USUAL_SHAPES, GROUPS, COLD_DATA)]
 
 
 def choose_load_shapes(

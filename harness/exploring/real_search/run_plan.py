@@ -10,6 +10,10 @@ failover takes. It has full load and fast links, and avoids nothing.
 
 A system that declares an isolation level also gets *contention* runs: one transactional workload at full load, without
 faults. Its bugs need transactions that collide, which a run with faults has few of.
+
+A system with cold data gets *maintenance* runs too: its own harmless faults, such as rebuilding an index, follow each
+other without a pause, while a few keys among that data are updated at full load. On small tables, these faults are over
+before any update can meet them.
 """
 
 from __future__ import annotations
@@ -29,9 +33,9 @@ from raftstorm.harness.exploring.real_search.avoidance import UNRESTRICTED_EVERY
 from raftstorm.harness.exploring.real_search.compositions import compositions
 from raftstorm.harness.exploring.real_search.connections import connection_rows
 from raftstorm.harness.exploring.real_search.episodes import FAILOVER
-from raftstorm.harness.exploring.real_search.planner import RECENT_RUNS, Planner
+from raftstorm.harness.exploring.real_search.planner import MIN_EPISODE_S, RECENT_RUNS, Planner
 from raftstorm.harness.exploring.real_search.reach import Cell
-from raftstorm.harness.exploring.real_search.run_context import RunContext
+from raftstorm.harness.exploring.real_search.run_context import RunContext, single_fault
 from raftstorm.harness.exploring.real_search.schedule import Episode, compile_episodes
 from raftstorm.harness.exploring.real_search.space import SearchSpace
 from raftstorm.harness.exploring.real_search.survey import survey_rows
@@ -41,12 +45,14 @@ from raftstorm.harness.exploring.real_search.timing import (
     Timing,
     calibration_s,
     estimate_timing,
+    has_cold_data,
     is_contention,
     observed,
     setting_names,
 )
 from raftstorm.harness.exploring.real_search.worker import RealTrial
 from raftstorm.harness.exploring.trial import Outcome
+from raftstorm.harness.nemesis.schedule import Condition
 from raftstorm.harness.plugins.forms import narrowed, ops_per_key, select_forms
 from raftstorm.harness.plugins.topology import numbered_nodes
 from raftstorm.harness.run.config.plugin_selection import NONE
@@ -69,6 +75,11 @@ LENGTH_IN_OVERHEADS: Final = (2, 5)
 LIMIT_IN_LENGTHS: Final = 1.5
 """A run whose episodes are slower than expected ends after this many times its planned length."""
 MIN_LENGTH_S: Final = 5.0
+MAINTENANCE: Final = "maintenance"
+MAINTENANCE_SHARE: Final = 0.25
+MAINTENANCE_S: Final = 30.0
+MAINTENANCE_FORMS: Final = 3
+"""With many forms, some would soon replace a hot row, and so repair what maintenance has done to it."""
 CALIBRATION_EPISODES: Final = 4
 CALIBRATION_LIMIT_IN_LENGTHS: Final = 3
 """Until a failover has been measured, the length of an episode is only a guess."""
@@ -99,6 +110,8 @@ class NextRun:
     def plan(self, seed: int, services: Sequence[str]) -> RealTrial:
         """`services` are the nodes of a compose file, if an earlier run has identified them."""
         unrestricted, choices = self._choose_options(services, stream(seed, "search"))
+        if self._is_maintenance_due() and (trial := self._maintenance_run(seed, choices, unrestricted)):
+            return trial
         if self._is_contention_due(unrestricted):
             return self._contention_run(seed, choices, unrestricted.rng)
         context, planner = self._create_planner(unrestricted, setting_names(choices["param"]))
@@ -154,11 +167,49 @@ class NextRun:
         """On one node, where no replicas can differ, they get the first run and half of the time. Otherwise a third."""
         if not self.space.transactional_workloads:
             return False
+        spent_s, total_s = self._spent_s(is_contention), self._spent_s(lambda choices: not has_cold_data(choices))
+        return 2 * spent_s <= total_s if len(context.replicas) == 1 else 3 * spent_s < total_s
+
+    def _spent_s(self, is_counted: Callable[[Mapping[str, Any]], bool]) -> float:
         seconds = [(run.choices, run.wall_s) for run in self.finished]
         seconds += [(trial.choices, trial.choices.get("time-limit", 0) + self.overhead_s) for trial in self.running]
-        spent_s = sum(each for choices, each in seconds if is_contention(choices))
-        total_s = sum(each for _, each in seconds)
-        return 2 * spent_s <= total_s if len(context.replicas) == 1 else 3 * spent_s < total_s
+        return sum(each for choices, each in seconds if is_counted(choices))
+
+    def _is_maintenance_due(self) -> bool:
+        """They begin once a run with faults has ended."""
+        if not (self.space.maintenance_kinds and self.space.hot_key_workloads and observed(self.finished)):
+            return False
+        return self._spent_s(has_cold_data) <= MAINTENANCE_SHARE * self._spent_s(lambda _: True)
+
+    def _maintenance_run(self, seed: int, choices: Mapping[str, Any], context: RunContext) -> RealTrial | None:
+        """Returns None if there is no time, or no kind of maintenance that the servers have and that is not avoided."""
+        context, space, rng = replace(context, avoided=self.avoided), self.space, context.rng
+        episodes = [
+            Episode(MAINTENANCE, f"inject {kind} beside cold data", single_fault(kind, context)[:1])
+            for kind in space.maintenance_kinds
+        ]
+        episodes = [each for each in episodes if context.allows(each)]
+        if not episodes or self.time_left_s() < MAINTENANCE_S + self.overhead_s:
+            return None
+        earlier = [*(run.choices for run in self.finished), *(trial.choices for trial in self.running)]
+        turn = sum(map(has_cold_data, earlier))
+        own = {**choices, **self._unless_given({**run_options.choose_maintenance(turn), "time-limit": MAINTENANCE_S})}
+        own.pop("sync-delay", None)
+        own |= self._forms_beside_cold_data(rng)
+        limit_s = {**space.options, **own}["time-limit"]
+        episodes = [*islice(cycle(episodes), ceil(limit_s / MIN_EPISODE_S))]
+        script = compile_episodes(episodes, Condition(writes=1, timeout_s=context.timing.timeout_s), limit_s)
+        own |= {"workload": [space.hot_key_workloads[turn % len(space.hot_key_workloads)]], "nemesis": [*script.kinds]}
+        experiment, avoided = msgspec.structs.replace(space.plan.experiment, seed=seed), tuple(sorted(self.avoided))
+        return RealTrial(experiment, space.options, self.number, own, script, episodes, avoided=avoided)
+
+    def _forms_beside_cold_data(self, rng: Random) -> dict[str, Any]:
+        system, entries = self.space.plan.system, self.space.plan.experiment.forms
+        stated = getattr(system, "client").cold_data_forms  # noqa: B009 - only such a system has cold data
+        names = [name for family in select_forms(system, entries).values() for name in family[1:]]
+        allowed = [name for name in names if f"-{name}" not in stated and form_label(name) not in self.avoided]
+        chosen = {*rng.sample(allowed, min(len(allowed), MAINTENANCE_FORMS)), *set(allowed).intersection(stated)}
+        return {"forms": narrowed(entries, sorted(chosen))} if names else {}
 
     def _contention_run(self, seed: int, choices: Mapping[str, Any], rng: Random) -> RealTrial:
         earlier = [*(run.choices for run in self.finished), *(trial.choices for trial in self.running)]

@@ -29,8 +29,8 @@ from raftstorm.harness.plugins import session
 from raftstorm.harness.plugins.declarations import Parameter, setting_text
 from raftstorm.harness.plugins.fault import IN_ROLE, FaultKind, declared_by, stage_of
 from raftstorm.harness.plugins.node.trigger_steps import CALL_ACTIONS
-from raftstorm.harness.plugins.session import Claims, Transactions
-from raftstorm.harness.plugins.system import System, traits
+from raftstorm.harness.plugins.session import Claims, Counters, Transactions
+from raftstorm.harness.plugins.system import Registers, System, traits
 from raftstorm.harness.plugins.topology import AssignsRoles
 from raftstorm.harness.run.config.experiment import OPTIONS
 from raftstorm.harness.run.config.plan import Plan
@@ -93,6 +93,19 @@ class SearchSpace:
         """It is empty unless the test states an isolation level."""
         needs = {name: getattr(plugins.load("workload", name), "needs", ()) for name in self.workloads}
         return [name for name in needs if self.plan.experiment.expect and {Transactions, Claims} & {*needs[name]}]
+
+    @cached_property
+    def maintenance_kinds(self) -> list[str]:
+        """The system's own kinds of fault that disturb nothing, such as a vacuum, if runs may have cold data."""
+        if "load-shape" in self.options or not traits(self.plan.system).has_cold_data:
+            return []
+        return sorted(name for name in self.own_kinds if declared_by(self.kinds[name]) == frozenset())
+
+    @cached_property
+    def hot_key_workloads(self) -> list[str]:
+        """The workloads whose keys stay small, however often they are updated."""
+        needs = {name: getattr(plugins.load("workload", name), "needs", ()) for name in self.workloads}
+        return [name for name in needs if {Counters, Registers} & {*needs[name]}]
 
     @cached_property
     def is_durable(self) -> bool:

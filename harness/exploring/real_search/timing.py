@@ -12,6 +12,7 @@ from math import inf
 from statistics import median, median_high
 from typing import Any, Final, NamedTuple
 
+from raftstorm.checkers.cold_data import COLD_DATA
 from raftstorm.harness.exploring.real_search.reach import Reach
 from raftstorm.harness.exploring.trial import Outcome
 from raftstorm.harness.nemesis.schedule import Condition
@@ -46,11 +47,16 @@ def is_contention(choices: Mapping[str, Any]) -> bool:
     return list(choices.get("nemesis", ())) == [NONE]
 
 
+def has_cold_data(choices: Mapping[str, Any]) -> bool:
+    """Returns True for a maintenance run, whose timing says nothing about others either."""
+    return COLD_DATA in choices.get("load-shape", ())
+
+
 def observed(outcomes: Iterable[Outcome]) -> list[Observed]:
     return [
         Observed(setting_names(run.choices.get("param", ())), run.reach, run.faults)
         for run in outcomes
-        if run.reach and not is_contention(run.choices)
+        if run.reach and not (is_contention(run.choices) or has_cold_data(run.choices))
     ]
 
 

@@ -18,6 +18,7 @@ import msgspec
 from raftstorm.checkers.checker import Recording
 from raftstorm.checkers.cluster.replica_values import ReplicaReads
 from raftstorm.checkers.cluster.silences import RecoveryTerms
+from raftstorm.checkers.cold_data import ColdData
 from raftstorm.checkers.coverage.form_coverage import FormCoverage
 from raftstorm.checkers.coverage.run_outline import PlannedStep, RunOutline, SchedulingDelay
 from raftstorm.checkers.limits import Limit
@@ -110,6 +111,7 @@ class RunMetadata(msgspec.Struct):
     states: dict[str, dict[str, ReplicaSummary] | None] | None = None
     """Each node's final state, if the system reports it."""
     replica_reads: ReplicaReads | None = None
+    cold_data: ColdData | None = None
     forms: FormCoverage | None = None
     operations_in_turn: int = 0
     exits: list[ServerExit] | None = None

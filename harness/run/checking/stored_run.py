@@ -20,6 +20,7 @@ from raftstorm.checkers.checker import Budget, Checker, Recording
 from raftstorm.checkers.cluster.progress import ReplicaLag
 from raftstorm.checkers.cluster.silences import NO_RECOVERY
 from raftstorm.checkers.cluster.version_changes import describe_changes, version_changes
+from raftstorm.checkers.cold_data import COLD_DATA, check_cold_data
 from raftstorm.checkers.coverage.evidence import assess_run
 from raftstorm.checkers.coverage.fault_coverage import FaultCoverage
 from raftstorm.checkers.coverage.promise_records import PromiseAssessment, without_withdrawn
@@ -28,6 +29,7 @@ from raftstorm.checkers.coverage.stats import waive_minimums
 from raftstorm.checkers.durability import Durability
 from raftstorm.checkers.errors import describe_validation_error
 from raftstorm.checkers.events import FINAL_RESTART
+from raftstorm.checkers.fault_effects import CRASHES, effects_of
 from raftstorm.checkers.history import History, HistoryError, Operation
 from raftstorm.checkers.invariants import Availability, UnhandledExceptions
 from raftstorm.checkers.invariants.final_recovery import PROMISES as RECOVERY_PROMISES
@@ -164,6 +166,7 @@ def _check(stored: _StoredRun, time_limit_s: float, jobs: int | None) -> tuple[l
         results.append(compare_states(metadata.states))
     if metadata.replica_reads is not None and not accident:
         results.append(check_replica_reads(metadata.replica_reads, trusted.history))
+    results += _check_cold_data(stored) if not accident else ()
     failed_disk = accident.disk_of if accident else None
     if assertions := [output for output in stored.folder.assertions() if output.node != failed_disk]:
         results.append(check_assertions(assertions, trusted.history.nemesis))
@@ -185,6 +188,15 @@ def _check_polls(stored: _StoredRun, trusted: Recording) -> Iterator[Result]:
     """What the system stated when the run was made decides, since only then were its polls extended."""
     if mapping(stored.run.get("system")).get("implements_raft") and (terms := stored.metadata.recovery):
         yield runner.run_checker(PolledInvariants(terms.withdrawn), trusted, Budget(), time.monotonic)
+
+
+def _check_cold_data(stored: _StoredRun) -> Iterator[Result]:
+    """A system that does not promise durability may lose all of it in a crash."""
+    terms, nemesis = stored.metadata.recovery, stored.recording.history.nemesis
+    if stored.metadata.cold_data is not None:
+        has_crashed = any(event.f == FINAL_RESTART or effects_of(event) & CRASHES for event in nemesis)
+        is_excused = has_crashed and terms is not None and DURABILITY in terms.withdrawn
+        yield check_cold_data(stored.metadata.cold_data, DURABILITY if is_excused else COLD_DATA)
 
 
 def _check_exits(

@@ -145,7 +145,7 @@ class Experiment(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_field
         LOAD, "Number of operations on a key before the workload moves to a new key.", metavar="N", limits=Limits(1),
     )] = 300
     load_shape: Annotated[tuple[str, ...], Option(
-        LOAD, "Vary the load, comma-separated: rereads, deletes, large-values, bursts, groups.",
+        LOAD, "Vary the load, comma-separated: rereads, deletes, large-values, bursts, groups, cold-data.",
         metavar="NAMES", shown_default="none", choices=("load shape", LOAD_SHAPES),
     )] = ()
     forms: Annotated[tuple[str, ...], Option(

@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 from itertools import cycle
 from typing import Final
 
+from raftstorm.checkers.cold_data import COLD_DATA
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.commands import Load
 from raftstorm.harness.nemesis.schedule import ScheduledCommand
@@ -16,7 +17,7 @@ DELETES: Final = "deletes"
 LARGE_VALUES: Final = "large-values"
 BURSTS: Final = "bursts"
 GROUPS: Final = "groups"
-LOAD_SHAPES: Final = (REREADS, DELETES, LARGE_VALUES, BURSTS, GROUPS)
+LOAD_SHAPES: Final = (REREADS, DELETES, LARGE_VALUES, BURSTS, GROUPS, COLD_DATA)
 
 BURST_CYCLE: Final = ((5.0, 1), (0.5, 5), (4.0, 1), (0.5, 5), (1.5, 0))
 """Periods, as their seconds and their multiple of the rate. The pause follows a burst, because the nodes then differ
@@ -40,6 +41,8 @@ def _missing_support(system: System) -> dict[str, str]:
         missing[DELETES] = "a delete(key) method"
     if not traits(system).max_value_bytes:
         missing[LARGE_VALUES] = "the attribute max_value_bytes"
+    if not traits(system).has_cold_data:
+        missing[COLD_DATA] = "the methods load_cold_data() and count_cold_data()"
     return missing
 
 

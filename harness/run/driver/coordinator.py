@@ -25,6 +25,7 @@ from typing import Any, Final
 import msgspec
 
 from raftstorm.checkers.cluster.replica_values import ReplicaReads
+from raftstorm.checkers.cold_data import COLD_DATA
 from raftstorm.checkers.coverage.run_outline import PlannedStep
 from raftstorm.checkers.events import LOAD, NEMESIS, Event
 from raftstorm.checkers.fault_effects import Effect
@@ -45,6 +46,7 @@ from raftstorm.harness.run.config.load_shapes import BURSTS, burst_schedule
 from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.run.config.stated_promises import unawaited_nodes, volatile_roles
 from raftstorm.harness.run.driver import final_restart
+from raftstorm.harness.run.driver.cold_data import COUNTING, LOADING, ColdDataSteps
 from raftstorm.harness.run.driver.conditions import ConditionalSchedule
 from raftstorm.harness.run.driver.convergence import convergent_mode
 from raftstorm.harness.run.driver.form_trials import FormTrials
@@ -190,6 +192,8 @@ class Coordinator:
         self.extended_to_s: float | None = None
         """Its length, if it went on for the kinds of fault that were missing."""
         self.recovery_terms = recovery_terms(plan, LEADER_AFTER_HEAL_S)
+        has_cold_data = COLD_DATA in self._experiment.load_shape
+        self.cold_data = ColdDataSteps(plan, self._world, self._client_nodes) if has_cold_data else None
 
         # The parts that do the work.
         self._commands: Queue[Any] = Queue(self._world)
@@ -321,6 +325,9 @@ class Coordinator:
             await self._nemesis.abandon()
 
     async def _run_phases(self, before_restart: Callable[[], Awaitable[bool]] | None) -> None:
+        if self.cold_data is not None and not self._is_stopped():
+            with self._phase(LOADING):
+                await self.cold_data.load()
         if self._real is not None and not self._is_stopped():
             await self._real.recovery.without_load(partial(self._real.recovery.before_faults, self._is_stopped))
             await self._try_forms(self._real)
@@ -583,6 +590,9 @@ class Coordinator:
                 if self._real.old_snapshots is not None and self.restarted:
                     await self._real.old_snapshots.wait()
         self.steps[phase].done = True
+        if self.cold_data is not None and self.interrupted is None and not self._exceeds_recovery_limit():
+            with self._phase(COUNTING):
+                await self.cold_data.check(after_restart=self.restarted)
 
     async def _update_keys(self, *, only_failing: bool) -> None:
         if self._real is not None and self.interrupted is None:

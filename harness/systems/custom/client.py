@@ -58,6 +58,8 @@ class Client:
     """The promises that the system does not make, such as "replication@n3". See `raftstorm docs running`."""
     excluded_forms: Sequence[str] = ()
     """The names of the `Forms` that runs leave out, unless `--forms` names them. They may contain `*`."""
+    cold_data_forms: Sequence[str] = ()
+    """The forms that a search always uses beside cold data, and as -NAME those that scan all of it."""
     max_value_bytes: int = 0
     """If it is set, `write` may also get ASCII strings of up to this size, which `read` must return unchanged."""
     isolation: str | None = None

@@ -88,6 +88,7 @@ class ClientSystem(BaseSystem):
         self.broker_operations = [name for name in BROKER_OPERATIONS if hasattr(self.session_class, name)]
         if "abandon" in self.broker_operations:
             self.at_least_once = True
+        self.has_cold_data = {"load_cold_data", "count_cold_data"}.issubset(dir(client))
         self.deletes_keys = operations.deletes_keys(client)
         if self.deletes_keys:
             self.session_class = type(self.session_class.__name__, (self.session_class,), {"delete": _delete})

@@ -1,0 +1,67 @@
+"""Checks *cold data*: many rows that are loaded before the faults, and that the load never touches.
+
+They are not in the history. The client counts on each node how much of them is intact, and run.json has those counts.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+import msgspec
+
+from raftstorm.checkers.verdict import Anomaly, Result, Verdict
+
+COLD_DATA: Final = "cold-data"
+"""The name of the load shape, of its checker and of its promise."""
+MAX_DESCRIBED: Final = 3
+
+
+class Count(msgspec.Struct, frozen=True):
+    """How many entries a node has intact in one `part`, such as a table, or a table as seen through an index."""
+
+    node: str
+    part: str
+    intact: int
+    expected: int
+
+
+class ColdData(msgspec.Struct, kw_only=True):
+    """The member `cold_data` of run.json. `counts` are those of the first check that found a loss, or of the last."""
+
+    counts: list[Count] = []
+    after_restart: bool = False
+    error: str = ""
+    """Why the data could not be loaded or counted."""
+    is_unsupported: bool = False
+
+    @property
+    def losses(self) -> list[Count]:
+        return [each for each in self.counts if each.intact != each.expected]
+
+
+def check_cold_data(data: ColdData, promise: str = COLD_DATA) -> Result:
+    anomalies = []
+    for node in dict.fromkeys(each.node for each in data.losses):
+        own = [each for each in data.losses if each.node == node]
+        parts = [f"{each.intact:,} of {each.expected:,} entries intact in {each.part}" for each in own]
+        if len(parts) > MAX_DESCRIBED:
+            parts[MAX_DESCRIBED:] = [f"and losses in {len(parts) - MAX_DESCRIBED} more parts"]
+        when = "the final restart" if data.after_restart else "all faults and writes"
+        text = f"after {when}, {node} had {', '.join(parts)}"
+        details = {"node": node, "counts": msgspec.to_builtins(own)}
+        anomalies.append(Anomaly(kind="lost-entries", text=text, details=details))
+    reason = data.error or ("" if data.counts else "the cold data was not checked")
+    is_unknown = bool(reason) and not anomalies and not data.is_unsupported
+    return Result(
+        checker=COLD_DATA,
+        verdict=Verdict.INVALID if anomalies else Verdict.UNKNOWN if is_unknown else Verdict.VALID,
+        anomalies=anomalies,
+        reason=reason if is_unknown else None,
+        operations=sum(each.expected for each in data.counts),
+        details={
+            "promise": "Data that the load never touched stays intact on every node, and every index finds it.",
+            "nodes": sorted({each.node for each in data.counts}),
+            "warnings": [f"The run had no cold data: {data.error}."] if data.is_unsupported else [],
+        },
+        promises=(promise,),
+    )

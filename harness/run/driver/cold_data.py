@@ -1,0 +1,83 @@
+"""Has a client load its cold data before the faults, and count it on every node after each round of final reads."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import closing
+from typing import Any, Final
+
+from raftstorm.checkers.cold_data import ColdData, Count
+from raftstorm.checkers.promises import CONVERGENCE, is_promised
+from raftstorm.harness.plugins.forms import Unsupported
+from raftstorm.harness.plugins.generator.base import NS
+from raftstorm.harness.plugins.node import Node
+from raftstorm.harness.plugins.system import Definite, Indefinite, NotLeader, traits
+from raftstorm.harness.run.config.plan import Plan
+from raftstorm.harness.run.config.stated_promises import withdrawals
+from raftstorm.harness.world import World
+from raftstorm.harness.world.sync import gather
+from raftstorm.results.storage.masking import mask
+
+LOADING: Final = "loading cold data"
+COUNTING: Final = "checking cold data"
+CALL_TIMEOUT_S: Final = 300.0
+CONNECT_TIMEOUT_S: Final = 10.0
+RETRY_S: Final = 1.0
+
+
+class ColdDataSteps:
+    def __init__(self, plan: Plan, world: World, nodes: Sequence[Node]) -> None:
+        self._system, self._world, self._nodes = plan.system, world, nodes
+        self._replicas = [node for node in nodes if is_promised(withdrawals(plan), CONVERGENCE, node.name)]
+        self._limit_ns = traits(plan.system).convergence_timeout_s * NS
+        self._is_loaded = False
+        self.result = ColdData()
+
+    async def load(self) -> None:
+        """Also waits until the replicas have it, since a failover may by design lose what they lack."""
+        for node in self._nodes:
+            try:
+                await self._call(node, "load_cold_data")
+                self._replicas = self._replicas or [node]
+                break
+            except (Definite, Indefinite) as error:
+                text = mask(f"loading the cold data through {node.name} failed with {error}", foreign=True)
+                if not isinstance(error, NotLeader) or node is self._nodes[-1]:
+                    self.result = ColdData(error=text, is_unsupported=isinstance(error, Unsupported))
+                    return
+        found = await self._count_until_intact() if len(self._nodes) > 1 else ColdData()
+        if found.losses:
+            self.result = ColdData(error=f"{found.losses[0].node} lacked cold data even before the faults")
+        self._is_loaded = not found.losses
+
+    async def check(self, *, after_restart: bool) -> None:
+        if self._is_loaded and not self.result.losses:
+            self.result = await self._count_until_intact()
+            self.result.after_restart = after_restart
+
+    async def _count_until_intact(self) -> ColdData:
+        """A replica may lag, or serve an old snapshot after a restart. A single node gets time only after an error."""
+        began_ns = self._world.now()
+        while True:
+            waited_ns = self._world.now() - began_ns
+            counting = {node.name: self._count(node) for node in self._replicas}
+            by_node = (await gather(self._world, counting, name="cold data")).values()
+            errors = "; ".join(each.error for each in by_node if each.error)
+            found = ColdData(counts=[count for each in by_node for count in each.counts], error=errors)
+            if waited_ns >= self._limit_ns or not (errors or (found.losses and len(self._nodes) > 1)):
+                return found
+            await self._world.sleep(RETRY_S)
+
+    async def _count(self, node: Node) -> ColdData:
+        try:
+            parts = await self._call(node, "count_cold_data")
+        except NotLeader:  # it serves no reads
+            return ColdData()
+        except (Definite, Indefinite) as error:
+            return ColdData(error=mask(f"the cold data of {node.name} could not be read: {error}", foreign=True))
+        return ColdData(counts=[Count(node.name, str(part), *map(int, numbers)) for part, numbers in parts.items()])
+
+    async def _call(self, node: Node, method: str) -> Any:
+        session: Any = self._system.connect(self._world, node, timeout_s=CONNECT_TIMEOUT_S, session=method)
+        with closing(session):
+            return await session.call_hook(method, CALL_TIMEOUT_S)

@@ -1,0 +1,88 @@
+"""Cold data is loaded before the faults and counted on every node after them, here in the test's own memory."""
+
+from collections import Counter
+
+import pytest
+
+import raftstorm
+from raftstorm.checkers.cold_data import ColdData, Count, check_cold_data
+from raftstorm.client import Client, Definite, NotLeader, Unsupported
+from raftstorm.harness.errors import BadInput
+from raftstorm.harness.run.driver import cold_data
+from tests.harness.systems.custom.dictionary import OPTIONS, Dictionary
+from tests.main_phase import extend_main_phase
+
+
+def store(count, load=lambda node: None):
+    """`count` takes a node and the number of its call. The first call is before the faults."""
+    data, calls = {}, Counter()
+
+    class Store(Client):
+        convergence_timeout_s = 0.2
+
+        def read(self, key):
+            return data.get(key)
+
+        def write(self, key, value):
+            data[key] = value
+
+        def load_cold_data(self):
+            assert not data
+            load(self.node.name)
+
+        def count_cold_data(self):
+            calls[self.node.name] += 1
+            return {"the table": (count(self.node.name, calls[self.node.name]), 1000)}
+
+    return Store
+
+
+def fail(error):
+    raise error
+
+
+@pytest.mark.processes
+@pytest.mark.parametrize(
+    ("client", "verdict", "words"),
+    [
+        (
+            store(
+                lambda node, call: 990 if (node, call) == ("n2", 2) else 1000,
+                lambda node: node == "n2" or fail(NotLeader()),
+            ),
+            "valid",
+            "2,000 entries were intact on n1 and n2",
+        ),
+        (
+            store(lambda node, call: 990 if node == "n2" and call > 1 else 1000),
+            "invalid",
+            "n2 had 990 of 1,000 entries",
+        ),
+        (store(lambda node, call: 0), "unknown", "n1 lacked cold data even before the faults"),
+        (store(lambda node, call: 1000 if call == 1 else fail(Definite("busy"))), "unknown", "could not be read: busy"),
+        (store(None, lambda node: fail(Unsupported("no MSET"))), "valid", "The run had no cold data"),
+    ],
+    ids=["lagging", "lost", "never-replicated", "unreadable", "unsupported"],
+)
+def test_the_counts_decide(client, verdict, words, tmp_path, monkeypatch):
+    extend_main_phase(monkeypatch.setattr)
+    monkeypatch.setattr(cold_data, "RETRY_S", 0.05)
+    options = OPTIONS | {"nodes": 2, "load_shape": "cold-data"}
+    found = raftstorm.run(system=Dictionary(client), results=str(tmp_path), **options).verdict()
+    assert found["verdict"] == verdict
+    assert words in str(found)
+
+
+def test_the_shape_needs_both_methods(tmp_path):
+    client = store(None)
+    del client.count_cold_data
+    with pytest.raises(BadInput, match="needs a client with the methods load_cold_data"):
+        raftstorm.run(system=Dictionary(client), results=str(tmp_path), load_shape="cold-data", **OPTIONS)
+
+
+def test_a_run_that_never_counted_is_unknown_and_many_losses_are_summarized():
+    assert check_cold_data(ColdData()).verdict == "unknown"
+    counts = [Count("n1", f"index {number}", 9, 10) for number in range(5)]
+    [anomaly] = check_cold_data(ColdData(counts=counts, after_restart=True)).anomalies
+    assert anomaly.text.startswith("after the final restart, n1 had 9 of 10 entries intact in index 0")
+    assert anomaly.text.endswith("and losses in 2 more parts")
