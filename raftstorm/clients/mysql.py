@@ -15,6 +15,7 @@ from pymysql.constants import CLIENT
 from raftstorm.client import BadInput, Denied, Forms, Limit, NotLeader, Refused, Status, Unsupported
 from raftstorm.clients import sql_forms as forms
 from raftstorm.clients.sql import SCHEMA, SQL, LockTimeout, Rejected, at_level
+from raftstorm.clients.sql_cold_data import FILL_COLUMN
 from raftstorm.clients.sql_forms import (
     INSERT,
     REPEATABLE_READ,
@@ -98,7 +99,11 @@ class MySQL(SQL):
     maintenance: ClassVar[Mapping[str, Sequence[str]]] = {
         "vacuum": ["optimize table {table}"],
         "reindex": ["create index {column} on {table} (k)", "drop index {column} on {table}"],
-        "alter-table": ["alter table {table} add {column} int default 1", "alter table {table} drop {column}"],
+        "alter-table": [
+            "alter table {table} add {column} int default 1{position}",
+            FILL_COLUMN,
+            "alter table {table} drop {old}",
+        ],
         "checkpoint": ["flush local engine logs", "flush local tables {table}"],
     }
 
@@ -119,7 +124,9 @@ class MySQL(SQL):
             "connect_timeout": self.timeout,
             "read_timeout": max(self.timeout, 60),
         }
-        return pymysql.connect(host=self.host, port=self.port, user=user, autocommit=True, **defaults | options)
+        # A subclass's options may name a certificate for `host`.
+        host, port = (self.host, self.port) if options else self.node.direct_address(self.host, self.port)
+        return pymysql.connect(host=host, port=port, user=user, autocommit=True, **defaults | options)
 
     def driver_code(self) -> tuple[str, str]:
         return _CONNECT.format(os.fsdecode(self.db.user)), self.db.password.decode()

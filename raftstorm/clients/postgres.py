@@ -29,6 +29,7 @@ from raftstorm.client import (
 )
 from raftstorm.clients import sql_forms as forms
 from raftstorm.clients.sql import SQL, LockTimeout, Rejected, at_level
+from raftstorm.clients.sql_cold_data import FILL_COLUMN
 from raftstorm.clients.sql_forms import INSERT, REPEATABLE_READ, SELECT, Duplicate, Form, Reply, Table
 from raftstorm.clients.sql_settings import POSTGRES_PORTS, postgres_limits
 
@@ -106,6 +107,8 @@ class Postgres(SQL):
         when=at_level,
     )
 
+    cold_data_forms = (*SQL.cold_data_forms, "-brin-index", "-tid-range", "-sample-scan")
+
     guarantees: ClassVar[Mapping[str, str]] = {
         "read-committed": "read-committed",
         "repeatable-read": "snapshot-isolation",
@@ -131,7 +134,11 @@ class Postgres(SQL):
         "vacuum": ["vacuum (freeze, analyze) {table}"],
         "reindex": ["reindex table concurrently {table}"],
         # A change that rewrites the table would, by design, make it look empty to older snapshots.
-        "alter-table": ["alter table {table} add {column} int default 1", "alter table {table} drop {column}"],
+        "alter-table": [
+            "alter table {table} add {column} int default 1",
+            FILL_COLUMN,
+            "alter table {table} drop {old}",
+        ],
         "checkpoint": ["checkpoint"],
     }
 
@@ -155,9 +162,10 @@ class Postgres(SQL):
             "client_encoding": "utf8",  # with SQL_ASCII, the driver would return bytes
             "connect_timeout": ceil(self.timeout),
         }
-        return psycopg.connect(
-            host=self.host, port=self.port, autocommit=True, prepare_threshold=2**31, **login | options
-        )
+        address, port = self.node.direct_address(self.host, self.port)
+        if address != self.host:
+            login["hostaddr"] = address  # a certificate is still compared with `host`
+        return psycopg.connect(host=self.host, port=port, autocommit=True, prepare_threshold=2**31, **login | options)
 
     def driver_code(self) -> tuple[str, str]:
         return _CONNECT.format(self.db.info.user, self.db.info.dbname), self.db.info.password

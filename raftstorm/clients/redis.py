@@ -9,11 +9,12 @@ from __future__ import annotations
 import re
 import shlex
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections import Counter
+from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import suppress
 from functools import cache
-from secrets import token_hex
-from typing import Any, Final
+from random import Random
+from typing import Any, ClassVar, Final
 
 from redis import Connection, exceptions
 from redis.crc import key_slot
@@ -32,8 +33,9 @@ from raftstorm.client import (
     fault,
     parameter,
 )
+from raftstorm.clients import redis_cold_data
 from raftstorm.clients.ready_made import ReadyMade
-from raftstorm.clients.redis_forms import COUNTERS, REGISTERS, SETS, Form
+from raftstorm.clients.redis_forms import COUNTERS, REGISTERS, SETS, Form, data_type
 from raftstorm.clients.redis_settings import PORTS, expected_losses
 
 __all__ = ["Form", "Redis"]
@@ -45,6 +47,8 @@ CONSTANTS: Final = {"PAD": PAD, "LONG": str(5 * 365 * 86_400), "FAR": "410244480
 DELETED: Final = "deleted"
 """Stands for a deleted register on a server without DEL."""
 SLEEP_S: Final = 0.03
+_random: Final = Random()
+"""Unlike the module's functions, this is not affected by a client that seeds them."""
 _REJECTIONS: Final = (
     *(exceptions.BusyLoadingError, exceptions.ClusterDownError, exceptions.TryAgainError),
     *(exceptions.OutOfMemoryError, exceptions.AskError, exceptions.ReadOnlyError),
@@ -94,9 +98,9 @@ class Redis(ReadyMade):
     sentinel_password = parameter("")
     prefix = parameter("raftstorm:")
 
-    registers = Forms(REGISTERS, per_key=True)
-    sets = Forms(SETS, per_key=True)
-    counters = Forms(COUNTERS, per_key=True)
+    registers = Forms(REGISTERS, per_key=True, alike=data_type)
+    sets = Forms(SETS, per_key=True, alike=data_type)
+    counters = Forms(COUNTERS, per_key=True, alike=data_type)
 
     # Connections
 
@@ -180,6 +184,8 @@ class Redis(ReadyMade):
     def _log_in(self, address: Address, password: str) -> Any:
         login = {"username": None if address == self._sentinel else self.username or None, "password": password or None}
         options = {"protocol": 2, "decode_responses": True, "encoding_errors": "backslashreplace"}
+        if type(self).open_connection is Redis.open_connection:  # a subclass's may have a certificate for the address
+            address = self.node.direct_address(*address)
         connection = self.open_connection(*address, socket_timeout=self.timeout, **login, **options)
         connection.lib_name = connection.lib_version = connection.driver_info = None  # a proxy may not know SETINFO
         connection.connect()
@@ -198,6 +204,7 @@ class Redis(ReadyMade):
 
     def setup_cluster(self) -> None:
         """Only checks the login. A subclass's `after_start` may be what creates it."""
+        type(self)._cold_types = ()
         if not hasattr(self, "after_start"):
             self.connect()
             with suppress(exceptions.ResponseError):  # such as a cluster's redirect
@@ -312,7 +319,8 @@ class Redis(ReadyMade):
 
     def _send(self, address: Address, commands: str, key: str, value: object = "") -> Any:
         name = self._key(key)
-        names = {**CONSTANTS, "K": name, "T": f"{name}:{token_hex(6)}", "V": str(value), "WIDE": f"{value:<100}"}
+        scratch = f"{name}:{_random.getrandbits(48):012x}"
+        names = {**CONSTANTS, "K": name, "T": scratch, "V": str(value), "WIDE": f"{value:<100}"}
         replies: list[Any] = []
         self._connection(address)
         for step, expected in _parse(commands):
@@ -342,6 +350,52 @@ class Redis(ReadyMade):
         keys = dict.fromkeys(word for each in requests for word in each.split() if re.fullmatch(pattern, word))
         code = _DRIVER.format(self.username or None)
         return Standalone([f"DEL {key}" for key in keys], program=code), {"PASSWORD": self._password()}
+
+    # Cold data
+
+    _cold_types: ClassVar[Collection[str]] = ()
+    """Those that the server has accepted in this run."""
+
+    def load_cold_data(self) -> None:
+        stored, unsupported = set(), set()
+        for group in self._cold_groups():
+            for name, piece in redis_cold_data.pieces(group):
+                try:
+                    self._send_to_owner(*piece.write)
+                    stored.add(name)
+                except Unsupported:
+                    unsupported.add(name)
+        if not stored - unsupported:
+            raise Unsupported("the server accepts none of its commands, such as MSET")
+        type(self)._cold_types = stored - unsupported
+
+    def count_cold_data(self) -> dict[str, tuple[int, int]]:
+        intact, expected = Counter[str](), Counter[str]()
+        if self._is_cluster:
+            self.command("READONLY")
+        for group in self._cold_groups():
+            with suppress(exceptions.MovedError):  # another shard has it
+                for name, piece in redis_cold_data.pieces(group):
+                    if name in self._cold_types:
+                        intact[name] += piece.intact(self.command(*piece.read))
+                        expected[name] += len(piece.expected)
+        return {f"the cold {name}": (intact[name], expected[name]) for name in expected}
+
+    def _cold_groups(self) -> list[str]:
+        return [self._key(f"cold{number}") for number in range(redis_cold_data.GROUPS)]
+
+    def _delete_some_cold_data(self) -> None:
+        if self._cold_types:
+            with suppress(Definite, Unsupported):  # as on a replica
+                self._send_to_owner("DEL", *redis_cold_data.expendable_keys(_random.choice(self._cold_groups())))
+
+    def _send_to_owner(self, *words: object) -> None:
+        try:
+            self._administer(*words, address=self._leader())
+        except Definite as error:
+            if not isinstance(moved := error.__cause__, exceptions.MovedError):
+                raise
+            self._administer(*words, address=self.resolve(moved.host or self.node.name, moved.port))
 
     # Roles
 
@@ -392,10 +446,12 @@ class Redis(ReadyMade):
 
     @fault(effects=[], opt_in=True)
     def snapshot(self) -> Any:
+        self._delete_some_cold_data()
         return self._administer("BGSAVE")
 
     @fault(effects=[], opt_in=True)
     def rewrite_log(self) -> Any:
+        self._delete_some_cold_data()
         return self._administer("BGREWRITEAOF")
 
     @fault(effects=[], target="leader", opt_in=True)

@@ -27,13 +27,20 @@ class Form(NamedTuple):
     remove: str = "DEL K"
 
 
+_SCRIPT: Final = (
+    "redis.call('SET', KEYS[2], 0) redis.call('{}', KEYS[1], unpack(ARGV)) return redis.call('DEL', KEYS[2])"
+)
+
+
 def _forms(read: str, updates: dict[str, str], remove: str = "DEL K") -> dict[str, Form]:
-    """Returns the forms of one data type. The first is also sent in MULTI, in a script, and with a later expiry."""
+    """Returns the forms of one data type. The first is also sent in MULTI, in a script, and with a later expiry.
+
+    A server logs and replicates those two as transactions only if they have several writes."""
     name, first = next(iter(updates.items()))
     command, _, arguments = first.split(maxsplit=2)
     updates |= {
-        f"{name}-multi": f"MULTI; {first}; EXEC",
-        f"{name}-script": f"""EVAL "return redis.call('{command}', KEYS[1], unpack(ARGV))" 1 K {arguments}""",
+        f"{name}-multi": f"MULTI; SET T 0; {first}; DEL T; EXEC",
+        f"{name}-script": f'EVAL "{_SCRIPT.format(command)}" 2 K T {arguments}',
         f"{name}-expire": f"{first}; EXPIRE K LONG",
         f"{name}-expireat-persist": f"{first}; EXPIREAT K FAR; PERSIST K",
     }
@@ -150,3 +157,11 @@ COUNTERS: Final = {
     }),
 }
 # fmt: on
+
+
+def data_type(form: Form) -> tuple[str, str] | None:
+    """Forms that read and remove in the same way can share a key. Nothing is known about those of a subclass.
+
+    Not every server stores the result of a floating-point increment so that it can be read as an integer again."""
+    is_ours = any(form in family.values() for family in (REGISTERS, SETS, COUNTERS))
+    return (form.read, form.remove) if is_ours and "FLOAT" not in form.update else None

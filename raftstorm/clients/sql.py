@@ -11,6 +11,7 @@ import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from itertools import chain
+from random import choice, randint
 from secrets import token_hex
 from threading import Lock
 from typing import Any, ClassVar, Final
@@ -29,7 +30,7 @@ from raftstorm.client import (
     fault,
     parameter,
 )
-from raftstorm.clients import sql_forms
+from raftstorm.clients import sql_cold_data, sql_forms
 from raftstorm.clients.ready_made import ReadyMade
 from raftstorm.clients.sql_forms import LEVELS, SERIALIZABLE, Form, Reply, Row, Table, literal_of
 from raftstorm.clients.sql_settings import WORKLOADS
@@ -98,6 +99,7 @@ class SQL(ReadyMade):
     member_conditions = Forms(sql_forms.MEMBER_CONDITIONS, when=at_level)
     sending = Forms({"literal": False, "prepared": True})
     pacing = Forms({"no-pauses": 0.0, "pauses": MAX_PAUSE_S})
+    cold_data_forms: Sequence[str] = ("secondary-index", "-full-scan", "-key-range")
 
     # What a dialect defines
 
@@ -110,6 +112,8 @@ class SQL(ReadyMade):
     lock_timeout: ClassVar[str]
     """Maintenance sends this first. MySQL does not detect a deadlock of table locks with row locks."""
     maintenance: ClassVar[Mapping[str, Sequence[str]]]
+    """The statements for each {table}. {column} is a new name, and {position} a random place for it in MySQL's syntax.
+    {old} is a column that was added earlier, and its statement is sometimes left out."""
 
     drop_schema: ClassVar[str]
 
@@ -143,6 +147,8 @@ class SQL(ReadyMade):
     _cursor: Any = None
     _has_session = _is_prepared = False
     _pause_s = 0.0
+    _cold_rows: ClassVar[Mapping[str, int]] = {}
+    """How many each table was given in this run."""
     _missing: ClassVar[Mapping[str, str]] = {}
     """The tables and indexes that the server has refused to create, with its errors."""
     _first_primary: ClassVar[str] = ""
@@ -281,6 +287,7 @@ class SQL(ReadyMade):
                     self._define(statement)
             except Unsupported as error:
                 missing[name] = str(error.args[0])
+        type(self)._cold_rows = {}
         type(self)._missing, type(self)._first_primary = missing, self.node.name
 
     def _define(self, statement: str) -> None:
@@ -391,6 +398,17 @@ class SQL(ReadyMade):
     def _add_member(self, key: str, element: int) -> None:
         self.send(f"insert into members (k, n, unindexed) values ('{key}', {int(element)}, '{key}')", literal_of(key))
 
+    # Cold data
+
+    def load_cold_data(self) -> None:
+        type(self)._cold_rows = sql_cold_data.load(self)
+        # This updates the statistics, and leaves gaps in full pages, which the rows of the load then fill.
+        with suppress(Unsupported, Denied, Rejected):
+            self._maintain("vacuum")
+
+    def count_cold_data(self) -> dict[str, tuple[int, int]]:
+        return dict(sql_cold_data.count(self, self._cold_rows, self._missing))
+
     # Faults. Not every server has these statements, so only searches use them unasked.
 
     @fault(effects=[], target="leader", timeout=30, opt_in=True)
@@ -411,7 +429,7 @@ class SQL(ReadyMade):
 
     def _maintain(self, name: str) -> list[str] | bool:
         """Returns the statements that have run. One that loses a conflict with the load is left out."""
-        lock, done, column = _maintenance.setdefault((self.host, self.port, name), Lock()), [], f"c{token_hex(4)}"
+        lock, done = _maintenance.setdefault((self.host, self.port, name), Lock()), []
         if not lock.acquire(blocking=False):
             return False
         tables = [each.name for each in self.all_tables() if each.name not in self._missing]
@@ -419,8 +437,10 @@ class SQL(ReadyMade):
             self.start_session()
             with suppress(Unsupported, Denied):
                 self._set(self.lock_timeout)
-            targets = map(self._qualified, ["members", *tables])
-            statements = (each.format(table=t, column=column) for t in targets for each in self.maintenance[name])
+            for table, rows in self._cold_rows.items():
+                with suppress(Refused, LockTimeout):
+                    self.query(sql_cold_data.some_deletion(self._qualified(table), rows))
+            statements = [each for table in ("members", *tables) for each in self._maintenance_of(table, name)]
             for statement in dict.fromkeys(statements):
                 with suppress(Refused, LockTimeout):
                     # MySQL's OPTIMIZE TABLE returns its errors as rows.
@@ -432,6 +452,14 @@ class SQL(ReadyMade):
         finally:
             lock.release()
         return done or False
+
+    def _maintenance_of(self, table: str, name: str) -> list[str]:
+        templates = self.maintenance[name]
+        added = sql_cold_data.added_columns(self, table) if any("{old}" in each for each in templates) else []
+        old = choice(added) if len(added) >= randint(1, sql_cold_data.MAX_ADDED_COLUMNS) else ""
+        position = choice(["", " first", *(f" after {each}" for each in ("k", "unindexed", *added))])
+        fields = {"table": self._qualified(table), "column": f"added{token_hex(4)}", "position": position, "old": old}
+        return [each.format(**fields) for each in templates if old or "{old}" not in each]
 
     def _qualified(self, table: str) -> str:
         """Returns the name of a table for a statement outside a transaction."""

@@ -12,6 +12,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from functools import lru_cache
 from hashlib import sha256
 from typing import Any, Final, NamedTuple
 
@@ -55,12 +56,14 @@ class Duplicate(Refused):
     """An insert has met an existing row."""
 
 
+@lru_cache(maxsize=1024)
 def literal_of(key: str) -> str:
     if not re.fullmatch(r"[\w/.:-]{1,64}", key):  # a schedule can name any key
         raise ValueError(f"a key has up to 64 letters, digits and characters of _/.:-, not {key!r:.80}")
     return f"'{key}'"
 
 
+@lru_cache(maxsize=1024)
 def _hash(text: str) -> int:
     return int(sha256(text.encode()).hexdigest(), 16)
 

@@ -1,6 +1,7 @@
 """The Redis client against scripted replies, and briefly against real servers."""
 
 import shutil
+from itertools import count
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -9,10 +10,11 @@ from redis import exceptions
 
 import raftstorm
 from raftstorm.client import ClientSystem, Definite, Indefinite, NotLeader, Unsupported, start_server
-from raftstorm.clients.redis import Redis, _parse
+from raftstorm.clients.redis import Form, Redis, _parse
 from raftstorm.clients.redis_forms import COUNTERS, REGISTERS, SETS
 from raftstorm.clients.redis_settings import expected_losses
 from raftstorm.harness import plugins
+from raftstorm.harness.plugins.client import Invocation
 from raftstorm.harness.plugins.forms import Call, FormChooser, select_forms
 from raftstorm.harness.plugins.node.layout import IMAGE
 from tests.end_to_end.processes import run
@@ -181,3 +183,26 @@ def test_a_real_server_is_valid_with_the_commands_that_it_has(commands, workload
     assert (folder.verdict()["verdict"], forms["failing"]) == ("valid", {})
     assert len(folder.run()["options"]["workload"]) == workloads
     assert len(forms["tested"]) + len(forms["unsupported"]) == len(FORMS if workloads == 3 else REGISTERS) - 1
+
+
+def test_transactions_and_scripts_have_several_writes():
+    assert all(FORMS[name].update.count(";") >= 4 for name in FORMS if name.endswith("-multi"))
+    assert all(FORMS[name].update.count("redis.call") > 1 for name in FORMS if name.endswith("-script"))
+
+
+def test_half_of_the_keys_are_updated_through_all_forms_of_their_type():
+    class Own(Redis):
+        registers = Redis.registers | {"own": Form("GET K", "SET K V NX")}
+
+    client, chooser, numbers = Own(), FormChooser(select_forms(Own.as_system()), seed=1), count()
+
+    def forms(key, f):
+        for _ in range(30):
+            client._current_call = Call(chooser, next(numbers), invocation=Invocation(f=f, key=key, value=1))
+            yield client.registers(key)
+
+    updates = [{*forms(f"r{number}", "write")} for number in range(200)]
+    assert 60 < sum(len(each) > 1 for each in updates) < 120
+    assert all(len({(form.read, form.remove) for form in each}) == 1 for each in updates)
+    assert {len(each) for each in updates if Own.registers.table["own"] in each} == {1}
+    assert all(len({*forms(f"r{number}", "read")}) == 1 for number in range(20))

@@ -33,7 +33,7 @@ class FakeRun:
         self.trial, self.followers, self.total_crash_s = trial, followers, total_crash_s
         self.seen, self.fired, self.armed = defaultdict(Counter), [], {}
         self.missed_writes = Counter()
-        self.episodes, self.elections, self.rate = [], 0, trial.choices.get("rate", 100)
+        self.episodes, self.elections, self.rate = [], 0, trial.choices.get("rate") or 100
 
     def occur(self, situation):
         for event in EVENTS[situation]:
@@ -80,7 +80,7 @@ class FakeRun:
                 self.occur(ELECTION)
             name = entry.command.fault
             (self.begin if isinstance(entry.command, Begin) else self.end)(name, faults[name])
-        assert self.rate == self.trial.choices.get("rate", 100), "the load was not restored"
+        assert self.rate == (self.trial.choices.get("rate") or 100), "the load was not restored"
         return self.outcome()
 
     def outcome(self):

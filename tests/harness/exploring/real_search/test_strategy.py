@@ -17,7 +17,13 @@ from raftstorm.harness.exploring.real_search.run_context import exact, strike, t
 from raftstorm.harness.exploring.real_search.schedule import Episode, Fault
 from raftstorm.harness.exploring.real_search.space import read_space
 from raftstorm.harness.exploring.real_search.strategy import RealStrategy
-from raftstorm.harness.exploring.real_search.timing import Observed, calibration_failure, calibration_s, estimate_timing
+from raftstorm.harness.exploring.real_search.timing import (
+    Observed,
+    calibration_failure,
+    calibration_s,
+    estimate_timing,
+    observed,
+)
 from raftstorm.harness.exploring.search_store import open_search
 from raftstorm.harness.exploring.trial import Outcome
 from raftstorm.harness.run.config.loading import normalize
@@ -298,3 +304,19 @@ def test_most_runs_send_their_load_in_groups_but_no_calibration_does():
     in_groups = [trial for trial in trials if "groups" in trial.choices["load-shape"]]
     assert len(trials) / 2 < len(in_groups) < len(trials) - 1
     assert not any(trial.calibrates for trial in in_groups)
+
+
+@pytest.mark.docker
+def test_some_runs_have_only_maintenance_beside_cold_data(tmp_path):
+    (compose := tmp_path / "compose.yml").write_text("services: {db: {image: postgres, volumes: [/data]}}")
+    space = read_space(normalize({"system": "postgres", "compose": str(compose), "workload": "counter,set"}))[0]
+    trials, outcomes = search(space, 8, followers=0)
+    cold = [trial for trial in trials if "cold-data" in trial.choices.get("load-shape", ())]
+    assert 1 <= len(cold) <= 4
+    assert trials[0] not in cold
+    for trial in cold:
+        assert (trial.choices["rate"], trial.choices["workload"]) == (0, ["counter"])
+        assert {*trial.choices["nemesis"]} == {"vacuum", "reindex", "alter-table", "checkpoint"}
+        assert "secondary-index" in trial.choices["forms"]
+        assert {"full-scan", "brin-index", "sample-scan"}.isdisjoint(trial.choices["forms"])
+    assert len(observed(outcomes)) == sum(bool(trial.episodes) for trial in trials) - len(cold)

@@ -1,0 +1,79 @@
+"""The cold data of the ready-made clients, on real servers from which the tests remove some of it."""
+
+import shutil
+
+import pytest
+
+import raftstorm
+from raftstorm.clients import redis_cold_data, sql_cold_data
+from raftstorm.clients.mysql import MySQL
+from raftstorm.clients.postgres import Postgres
+from raftstorm.clients.redis import Redis
+from tests.clients.sql_servers import MariaDBServer, PostgresServer
+from tests.clients.test_redis import Servers
+from tests.clients.test_sql import needs_mariadb, needs_postgres
+from tests.main_phase import extend_main_phase
+
+pytestmark = pytest.mark.processes
+
+
+def losses(system, faults, directory, **options):
+    schedule = directory / "faults.toml"
+    entry = '[[fault]]\nat = {}\nfor = 0.3\nkind = "{}"\nnodes = ["n1"]\n'
+    schedule.write_text("".join(entry.format(turn / 2, kind) for turn, kind in enumerate(faults)))
+    options |= {"cluster": "local", "nodes": 1, "workload": "counter", "time_limit": len(faults) / 2 + 1, "seed": 1}
+    folder = raftstorm.run(
+        system=system,
+        results=str(directory),
+        schedule=str(schedule),
+        load_shape="cold-data",
+        call_timeout=20,
+        **options,
+    )
+    assert {anomaly["kind"] for anomaly in folder.verdict()["anomalies"]} == {"lost-entries"}
+    return {each["part"]: each["expected"] - each["intact"] for each in folder.run()["cold_data"]["counts"]}
+
+
+@pytest.mark.parametrize(
+    ("server", "dialect", "indexes"),
+    [
+        pytest.param(PostgresServer, Postgres, ["secondary-index", "hash-index"], marks=needs_postgres),
+        pytest.param(MariaDBServer, MySQL, ["secondary-index"], marks=needs_mariadb),
+    ],
+)
+def test_maintenance_leaves_cold_rows_intact_and_damage_is_counted(server, dialect, indexes, tmp_path, monkeypatch):
+    extend_main_phase(monkeypatch.setattr)
+    monkeypatch.setattr(sql_cold_data, "ROWS", sql_cold_data.BATCH)
+
+    class Damaged(dialect):
+        def before_final_reads(self):
+            columns = sql_cold_data.added_columns(self, "items")
+            assert 1 <= len(columns) <= sql_cold_data.MAX_ADDED_COLUMNS
+            with self.transaction():
+                assert self.query("select count(*) from items").rows[0][0] < sql_cold_data.BATCH
+                self.query("delete from items where k = 'e100000~'")
+                self.query("update items set sk = 'elsewhere' where k = 'o100010~'")
+                self.query(f"update items set {columns[0]} = 7 where k = 'i100004~'")
+
+    found = losses(server(Damaged), ["alter-table", "reindex", "alter-table"], tmp_path, forms=indexes)
+    through = {f"items as read with the form {name}": 1 for name in indexes}
+    assert found == {"the table items": 3, "items as read with the form by-key": 0, **through}
+
+
+@pytest.mark.skipif(not shutil.which("redis-server"), reason="needs redis-server")
+def test_each_type_of_redis_is_counted(tmp_path, monkeypatch):
+    extend_main_phase(monkeypatch.setattr)
+    monkeypatch.setattr(redis_cold_data, "GROUPS", 1)
+
+    class Damaged(Redis):
+        def before_final_reads(self):
+            group = "raftstorm:{cold0}"
+            assert self.command("EXISTS", *redis_cold_data.expendable_keys(group)) == 0
+            self.command("DEL", f"{group}:1", f"{group}:2")
+            self.command("HSET", f"{group}:hash", "e5", "6")
+            self.command("SADD", f"{group}:set", "stranger")
+
+    system = Servers(Damaged)
+    system.flags = ["--rename-command", "ZADD", ""]
+    found = losses(system, ["snapshot"], tmp_path, forms="plain")
+    assert found == {"the cold strings": 2, "the cold hashes": 1, "the cold sets": 1, "the cold lists": 0}
