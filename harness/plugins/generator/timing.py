@@ -11,15 +11,21 @@ from math import log
 from typing import Final, TypeAlias
 
 import msgspec
+from msgspec.structs import replace
 
-from raftstorm.checkers.events import LOAD, MAX_TIME_NS, NEMESIS, Event
+from raftstorm.checkers.cluster.responses import is_answer
+from raftstorm.checkers.events import LOAD, MAX_TIME_NS, NEMESIS, Event, EventType
+from raftstorm.harness.plugins.client import is_read_only
 from raftstorm.harness.plugins.generator.base import NS, PENDING, Context, Generator, Pending, Step, with_time
 from raftstorm.harness.plugins.generator.from_values import Source, lift, sequence
 
 CATCH_UP_NS: Final = 50_000_000
-MAX_GROUP: Final = 10
-MAX_GROUP_INTERVAL_S: Final = 0.3
-"""A lower rate has smaller groups, since what goes wrong only briefly must still meet a request."""
+GROUP_SIZE: Final = 10
+GROUPED_SHARE: Final = 2 / 3
+"""The other operations arrive singly, since what goes wrong only briefly must still meet a request."""
+OUTAGE_NS: Final = NS // 10
+AFTER_OUTAGE_NS: Final = NS // 2
+"""Once no update has been answered for OUTAGE_NS, all arrive singly until this long afterwards. Leaders change then."""
 
 Interval: TypeAlias = "Callable[[float, Context], float]"
 """Returns the seconds until the next operation, given their mean."""
@@ -115,46 +121,55 @@ class Arrivals(msgspec.Struct, frozen=True):
     """Like `load`, but it consults its generator only once an operation is due, and can send operations `in_groups`.
 
     The operations of a group are due together and prefer the same keys (`Rng.group`). Those that find no free process
-    follow as soon as they can, which does not delay the next group."""
+    follow as soon as they can, which does not delay later arrivals."""
 
     per_second: float | None
     generator: Generator
     in_groups: bool = False
     due: int = 0
-    """When the next group begins, or 0 before the first."""
+    """The time of the next arrival, or 0 before the first."""
     remaining: int = 0
     """How many operations of the current group are still to come."""
+    unanswered_since: int = MAX_TIME_NS
+    single_until: int = 0
 
     def next(self, context: Context) -> Step:
         if self.per_second == 0 or (context.time < self.due and not self.remaining):
             return Pending(min(self.due if self.per_second else MAX_TIME_NS, context.time + NS // 4))  # for time limits
-        due, remaining = (self.due, self.remaining) if self.remaining else self._next_group(context)
-        if self.in_groups and self.per_second:
+        due, remaining = (self.due, self.remaining) if self.remaining else self._arrival(context)
+        if remaining > 1 or self.remaining:
             context.rng.group = due
         step = self.generator.next(context)
         if not isinstance(step, tuple):
             return step
-        return step[0], Arrivals(self.per_second, step[1], self.in_groups, due, remaining - 1)
+        return step[0], replace(self, generator=step[1], due=due, remaining=remaining - 1)
 
-    def _next_group(self, context: Context) -> tuple[int, int]:
-        """Returns when the group after the one that begins now is due, and the size of this one."""
+    def _arrival(self, context: Context) -> tuple[int, int]:
+        """Returns the time of the arrival after the one that is due now, and the number of operations of this one."""
         if not self.per_second:
             return 0, 1
-        size = min(MAX_GROUP, int(self.per_second * MAX_GROUP_INTERVAL_S)) if self.in_groups else 1
-        if size > 1:
-            mean = size / self.per_second
-            interval, catch_up_ns = mean * (0.5 + context.rng.fraction()), max(CATCH_UP_NS, round(mean * NS))
-        else:
-            size, interval, catch_up_ns = 1, _exponential(1 / self.per_second, context), CATCH_UP_NS
-        return max(self.due or context.time, context.time - catch_up_ns) + round(interval * NS), size
+        size, mean_size, catch_up_ns = 1, 1.0, CATCH_UP_NS
+        if self.in_groups and self.single_until <= context.time < self.unanswered_since + OUTAGE_NS:
+            mean_size = 1 / (1 - GROUPED_SHARE + GROUPED_SHARE / GROUP_SIZE)
+            size = GROUP_SIZE if context.rng.fraction() < mean_size * GROUPED_SHARE / GROUP_SIZE else 1
+            catch_up_ns = max(CATCH_UP_NS, round(GROUP_SIZE / self.per_second * NS))
+        interval_ns = round(_exponential(mean_size / self.per_second, context) * NS)
+        return max(self.due or context.time, context.time - catch_up_ns) + interval_ns, size
 
     def update(self, context: Context, event: Event) -> Generator:
         if event.process == NEMESIS and event.f == LOAD:
             return Arrivals(event.value["per_second"], self.generator, self.in_groups)
         generator = self.generator.update(context, event)
-        if generator is self.generator:
-            return self
-        return Arrivals(self.per_second, generator, self.in_groups, self.due, self.remaining)
+        after = self if generator is self.generator else replace(self, generator=generator)
+        if not self.in_groups or is_read_only(event.f, event.value, event.read):
+            return after
+        if event.type is EventType.INVOKE:
+            return replace(after, unanswered_since=min(self.unanswered_since, event.time))
+        if not is_answer(event):
+            return after
+        was_outage = event.time >= self.unanswered_since + OUTAGE_NS
+        single_until = event.time + AFTER_OUTAGE_NS if was_outage else self.single_until
+        return replace(after, unanswered_since=MAX_TIME_NS, single_until=single_until)
 
 
 class Idle(msgspec.Struct, frozen=True):

@@ -344,18 +344,31 @@ def test_the_file_has_each_invocation_when_it_is_sent_and_each_completion_before
     assert not lab.logged
 
 
-@pytest.mark.parametrize("in_groups", [False, True])
-@pytest.mark.parametrize(("rate", "size"), [(3, 1), (15, 4), (30, 9), (200, 10)])
-def test_arrivals_deliver_the_rate(tmp_path: Path, rate: int, size: int, in_groups: bool) -> None:
-    """There are fewer processes than a group has operations."""
-    keyed = gen.independent(str, lambda _: gen.repeat({"f": "read"}), processes_per_key=3, keys_at_once=5)
-    load = gen.time_limit(900 / rate, Arrivals(rate, keyed, in_groups))
-    events = Lab(tmp_path, after(0.005, OK), concurrency=3).run(load)
-    invocations = [event for event in events if event.type is EventType.INVOKE]
-    assert len(invocations) == pytest.approx(900, rel=0.08)
-    groups = [invocations[start : start + size] for start in range(0, len(invocations) - size, size)]
-    on_one_key = all(len({event.key for event in group}) == 1 for group in groups)
-    assert on_one_key == (in_groups or size == 1)
-    assert len({event.key for event in invocations}) == 5
-    if in_groups:
-        assert max(group[-1].time - group[0].time for group in groups) <= 20_000_000
+def arrivals(path: Path, behaviour: Behaviour, rate: int, *, in_groups: bool) -> tuple[list[Event], list[Event]]:
+    """Returns about 3,000 invocations, and those that begin ten within 20 ms on one key. Three processes send them."""
+    keyed = gen.independent(str, lambda _: gen.repeat({"f": "write", "value": 1}), processes_per_key=3, keys_at_once=5)
+    events = Lab(path, behaviour, concurrency=3).run(gen.time_limit(3000 / rate, Arrivals(rate, keyed, in_groups)))
+    sent, groups, start = [event for event in events if event.type is EventType.INVOKE], [], 0
+    while len(ten := sent[start : start + 10]) == 10:
+        is_group = ten[-1].time - ten[0].time <= 20_000_000 and len({event.key for event in ten}) == 1
+        groups += ten[:1] if is_group else []
+        start += 10 if is_group else 1
+    return sent, groups
+
+
+@pytest.mark.parametrize(("rate", "in_groups"), [(3, True), (30, True), (200, True), (30, False)])
+def test_arrivals_deliver_the_rate(tmp_path: Path, rate: int, in_groups: bool) -> None:
+    sent, groups = arrivals(tmp_path, after(0.003, OK), rate, in_groups=in_groups)
+    assert len(sent) == pytest.approx(3000, rel=0.12)
+    assert 10 * len(groups) / len(sent) == pytest.approx(2 / 3 if in_groups else 0, abs=0.08)
+    assert len({event.key for event in groups}) == (5 if in_groups else 0)
+
+
+def test_nothing_arrives_in_groups_during_an_outage(tmp_path: Path) -> None:
+    async def behave(world: World, invocation: Invocation) -> Completion:
+        await world.sleep(0.003)
+        return FAIL if 20 <= world.now() / 1e9 < 60 else OK
+
+    sent, groups = arrivals(tmp_path, behave, 30, in_groups=True)
+    assert {int(event.time // 20e9) for event in groups if not 20e9 <= event.time < 20.5e9} == {0, 3, 4}
+    assert sum(20e9 <= event.time < 60e9 for event in sent) == pytest.approx(1200, rel=0.1)
