@@ -51,8 +51,8 @@ class Forms:
 
     `table` maps names to whatever the client needs, or is a list of names. The first is the plain form. With `per_key`,
     the call takes a key, and always returns the same form for it. If `alike(form)` has the same true result for several
-    forms, half of their keys are instead updated through all of them. `when(client, form)` says whether a form applies
-    under the client's parameters. A subclass adds forms with `family = Base.family | {"name": form}`."""
+    forms, half of their keys are instead updated through two of them in turn. `when(client, form)` says whether a
+    form applies under the client's parameters. A subclass adds forms with `family = Base.family | {"name": form}`."""
 
     def __init__(
         self,
@@ -168,6 +168,8 @@ class FormChooser:
     """The forms that an operation of the history has used with success."""
     is_plain: bool = False
     """True if operations use plain forms, except those that a script names."""
+    shared_keys: dict[tuple[str, str], tuple[str, str]] = field(default_factory=dict)
+    """By family and key, the two forms of each key that has been updated through a second one."""
     _of_key: dict[tuple[str, str], str] = field(default_factory=dict)
 
     def of_key(self, family: str, key: str, pinned: str | None) -> str:
@@ -178,6 +180,12 @@ class FormChooser:
             order = stream(self.seed, f"forms {family} {prefix} {rounds}").sample(names, len(names))
             self._of_key.setdefault((family, key), pinned or order[turn])
         return self._of_key[family, key]
+
+    def second_of_key(self, family: str, key: str, alike: Collection[str]) -> str:
+        """Returns the form that alternates with a key's own. For half of the keys, it is that form itself."""
+        own, number = self._of_key[family, key], crc32(f"{self.seed} {key}".encode()) >> 8
+        others = [name for name in self.names[family] if name in alike and name != own] if number & 1 else ()
+        return others[(number >> 1) % len(others)] if others else own
 
 
 @dataclass(slots=True)
@@ -214,12 +222,7 @@ class Call:
         if name is None and self.chooser.is_plain:
             name = next((each for each in self._scripted().forms if each in names), names[0])
         if key is not None:
-            own = self.chooser.of_key(family, key, name)
-            alike = alternatives.get(own, ()) if alternatives else ()
-            if name is None and alike and len(names) > 1 and self._alternates(key):
-                name = self._random([each for each in names if each in alike] or [own])
-            elif name is None or name not in alike:  # a script may name another form for each operation
-                name = own
+            name = self._for_key(family, key, name, alternatives or {})
         elif name is None:
             name = self._random(names) if len(names) > 1 else names[0]
         self.families[family] = self.forms[name] = None
@@ -227,12 +230,19 @@ class Call:
             self._unsent_forms += (name,)
         return name
 
-    def _alternates(self, key: str) -> bool:
-        """A read keeps the key's own form, so that a failure names no form whose update was never sent."""
-        sent = self.invocation
-        if sent is None or is_read_only(sent.f, sent.value, sent.read):
-            return False
-        return crc32(f"{self.chooser.seed} {key}".encode()) >> 8 & 1 == 1
+    def _for_key(self, family: str, key: str, named: str | None, alternatives: Mapping[str, Collection[str]]) -> str:
+        """A key has at most two forms, unless a script names more. Either may be to blame for what a read returns,
+        so every operation lists both, once the second has been used."""
+        chooser, sent = self.chooser, self.invocation
+        name = own = chooser.of_key(family, key, named)
+        if named is not None:
+            name = named if named in alternatives.get(own, ()) else own
+        elif own in alternatives and sent is not None and not is_read_only(sent.f, sent.value, sent.read):
+            name = self._random([own, chooser.second_of_key(family, key, alternatives[own])])
+        if name != own:
+            chooser.shared_keys[family, key] = own, name
+        self.forms.update(dict.fromkeys(chooser.shared_keys.get((family, key), ())))
+        return name
 
     def _random(self, names: Sequence[str]) -> str:
         self._rng = self._rng or Rng(self.chooser.seed, self.number)

@@ -190,7 +190,7 @@ def test_transactions_and_scripts_have_several_writes():
     assert all(FORMS[name].update.count("redis.call") > 1 for name in FORMS if name.endswith("-script"))
 
 
-def test_half_of_the_keys_are_updated_through_all_forms_of_their_type():
+def test_half_of_the_keys_are_updated_through_two_forms_of_their_type():
     class Own(Redis):
         registers = Redis.registers | {"own": Form("GET K", "SET K V NX")}
 
@@ -202,7 +202,9 @@ def test_half_of_the_keys_are_updated_through_all_forms_of_their_type():
             yield client.registers(key)
 
     updates = [{*forms(f"r{number}", "write")} for number in range(200)]
-    assert 60 < sum(len(each) > 1 for each in updates) < 120
+    assert 60 < sum(len(each) == 2 for each in updates) < 120
     assert all(len({(form.read, form.remove) for form in each}) == 1 for each in updates)
     assert {len(each) for each in updates if Own.registers.table["own"] in each} == {1}
-    assert all(len({*forms(f"r{number}", "read")}) == 1 for number in range(20))
+    for number, used in enumerate(updates):  # a read lists every form that may have caused its result
+        assert len({*forms(f"r{number}", "read")}) == 1
+        assert {Own.registers.table[name] for name in client._current_call.forms} == used
