@@ -137,7 +137,9 @@ def test_failover_is_required_only_if_it_is_declared(fault):
     assert (undeclared["verdict"], "set failover_timeout_s" in printed(undeclared)) == ("valid", True)
     declared = run_case(case, NeedsAll, failover_timeout=6, explain=True).verdict
     assert named(declared, "violated") == {"failover"}
-    assert declared["cause"]["text"].startswith("Writes last succeeded at ")
+    assert declared["cause"]["text"].startswith(
+        "Requests kept failing with: not enough replicas. Writes last succeeded"
+    )
     assert "failover" in named(run_case(case, NeedsAll, failover_timeout=20).verdict, "not checked")
     assert "failover" in named(run_case(case, failover_timeout=6).verdict, "held")
 
