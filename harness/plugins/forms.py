@@ -168,9 +168,9 @@ class FormChooser:
     """The forms that an operation of the history has used with success."""
     is_plain: bool = False
     """True if operations use plain forms, except those that a script names."""
+    _of_key: dict[tuple[str, str], str] = field(default_factory=dict)
     shared_keys: dict[tuple[str, str], tuple[str, str]] = field(default_factory=dict)
     """By family and key, the two forms of each key that has been updated through a second one."""
-    _of_key: dict[tuple[str, str], str] = field(default_factory=dict)
 
     def of_key(self, family: str, key: str, pinned: str | None) -> str:
         """Numbered keys take all forms in turn. Each round has another order, so that families combine freely."""
