@@ -20,10 +20,16 @@ class Limit(msgspec.Struct, frozen=True):
     """If it is set, the limit explains only the anomalies that have this text."""
     withdrawal: str = ""
     """The option with which a test accepts the limit. By default, that is `--not-promised` with the promises."""
+    level: str = ""
+    """For a limit of isolation, the level that still holds. The limit explains nothing that this level forbids."""
 
     @property
     def option(self) -> str:
         return self.withdrawal or withdrawal_line(",".join(self.promises), has_class=False)
+
+    def __contains__(self, words: str) -> bool:
+        """The ready-made clients used to yield sentences, which a subclass may filter."""
+        return words in str(self)
 
     def __str__(self) -> str:
         return f"{self.text} To accept that, pass {self.option}" if self.promises else self.text

@@ -310,10 +310,7 @@ def _failovers(recording: Recording, run: RunOutline) -> Iterator[CoverageNote]:
     """Reports whether the faults caused a failover, in the cluster or in each of its replication groups."""
     groups = polled_groups(recording.statuses, recording.history.nemesis)
     had_faults = any(event.fault is not None and event.type is EventType.OK for event in recording.history.nemesis)
-    remedy = "lengthen your faults" if run.chosen_faults else "raise --nemesis-interval and --time-limit"
-    advice = f"Faults must hit the leader for longer than its election timeout: {remedy}."
-    if run.recovery and not run.simulated:
-        advice += f" If no node can take over, set {withdrawal_line(FAILOVER, [], has_class=run.recovery.has_class)}."
+    advice = _failover_advice(run)
     vacancies = _long_vacancies(recording, run)
     if not run.simulated and (outage := undecided_failover(track_silences(recording, run))):
         yield outage
@@ -338,6 +335,14 @@ def _failovers(recording: Recording, run: RunOutline) -> Iterator[CoverageNote]:
     if unchanged:
         text = f"No failover was tested in {_listed(unchanged)}. {advice}"
         yield Gap("undisturbed-leader", text, count=len(unchanged))
+
+
+def _failover_advice(run: RunOutline) -> str:
+    remedy = "lengthen your faults" if run.chosen_faults else "raise --nemesis-interval and --time-limit"
+    advice = f"Faults must hit the leader for longer than its election timeout: {remedy}."
+    if run.recovery and not run.simulated:
+        advice += f" If no node can take over, set {withdrawal_line(FAILOVER, [], has_class=run.recovery.has_class)}."
+    return advice
 
 
 def _long_vacancies(recording: Recording, run: RunOutline) -> dict[str, Gap]:

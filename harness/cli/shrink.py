@@ -28,9 +28,9 @@ from raftstorm.harness.exploring.real_search.trials import open_trials
 from raftstorm.harness.exploring.real_search.worker import RealTrial
 from raftstorm.harness.exploring.real_shrink.candidate import Schedule
 from raftstorm.harness.exploring.real_shrink.recording import main_failure, read_recording
-from raftstorm.harness.exploring.real_shrink.search import STRICT_ONLY, UNCONFIRMED, RealShrinker, Shrunk
+from raftstorm.harness.exploring.real_shrink.search import STRICT_ONLY, RealShrinker, Shrunk
 from raftstorm.harness.exploring.real_shrink.settings import settings_of
-from raftstorm.harness.exploring.real_shrink.trials import Target, copy_as_run
+from raftstorm.harness.exploring.real_shrink.trials import UNCONFIRMED, Target, copy_as_run
 from raftstorm.harness.exploring.scenario import Scenario
 from raftstorm.harness.exploring.shrink import FailingRun, Shrinker, candidate_runner, capture_failing_run
 from raftstorm.harness.exploring.stored_plan import load_plan

@@ -25,8 +25,8 @@ from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.limits import Limit
 from raftstorm.harness.execution.replay.planning import SCHEDULE
 from raftstorm.harness.exploring.bugs import CARRIED_OVER, Bug, Occurrence, Reduction, list_bugs
-from raftstorm.harness.exploring.real_shrink.search import STRICT_ONLY, UNCONFIRMED
-from raftstorm.harness.exploring.real_shrink.trials import Rate, Target
+from raftstorm.harness.exploring.real_shrink.search import STRICT_ONLY
+from raftstorm.harness.exploring.real_shrink.trials import UNCONFIRMED, Rate, Target
 from raftstorm.harness.exploring.search_store import SearchStore
 from raftstorm.harness.exploring.trial import Outcome
 from raftstorm.results.analysis import triggers
@@ -144,7 +144,7 @@ class BugEntry(msgspec.Struct, frozen=True, kw_only=True):
             again = f"This may be failure {self.obscured_by} again, which came without a fault"
             explanation["Context"] = f"{again}. Fix that one first"
         if self.limit:
-            explanation["By design"] = plain(str(self.limit), 600)
+            explanation["May be by design"] = plain(str(self.limit), 600)
         return explanation
 
     @property
@@ -250,7 +250,7 @@ def list_lines(entries: Sequence[BugEntry], store: SearchStore, *, verbose: bool
     """Yields the list for the terminal. `verbose` shows every entry in full, with its patterns."""
     for heading in headings_of(entries):
         if heading.title:
-            by_design = ", by design" if heading.example.limit else ""
+            by_design = ", may be by design" if heading.example.limit else ""
             yield heading.title + by_design + (" (these may be one bug)" if heading.further else "")
         for entry in (heading.example, *heading.further):
             lines: list[str] = []

@@ -223,8 +223,8 @@ class Bug:
         limits = [each.listed.limit for each in self.occurrences]
         if not limits or not all(limits) or (limit := limits[0]) is None:
             return None
-        classes = {triggers.harshest_class([fault]) for fault in limit.faults}
-        return None if self.schedule and classes and self.schedule.trigger not in classes else limit
+        is_refuted = self.schedule and limit.faults and {*limit.faults}.isdisjoint(self.schedule.circumstances)
+        return None if is_refuted else limit
 
     @property
     def outcomes(self) -> list[Outcome]:

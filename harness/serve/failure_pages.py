@@ -195,7 +195,9 @@ def _searched_bugs(store: RunStore, report: Callable[[str], object]) -> list[Sea
                 forms = entry.schedule.forms if entry.schedule else ()
                 row = bugs.setdefault((system, *entry.group.primary.group_key, *forms), SearchedBug(system, []))
                 row.searches.append((folder.name, entry))
-    return sorted(bugs.values(), key=lambda bug: rank(bug.entry.group.primary, bug.entry.schedule))
+    return sorted(
+        bugs.values(), key=lambda bug: (bool(bug.entry.limit), rank(bug.entry.group.primary, bug.entry.schedule))
+    )
 
 
 def failure_page(request: Request) -> Response:

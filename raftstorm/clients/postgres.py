@@ -195,7 +195,7 @@ class Postgres(SQL):
         else:
             local = re.sub(r"(?i)^\s*set\s+(session\s+|local\s+)?", "set local ", statement)
             self.query(f"{local}; select 1")  # several statements form a transaction
-            self._local_settings.append(local)
+            self._local_settings = [*(each for each in self._local_settings if each != local), local]
 
     def _define(self, statement: str) -> None:
         self.query("; ".join([*(self._local_settings or ()), statement]))

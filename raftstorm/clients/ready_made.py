@@ -31,6 +31,7 @@ class ReadyMade(Client):
                 if value := node.environment.get(name):
                     return value
                 if path := node.environment.get(f"{name}_FILE"):
-                    node.environment[name] = self.run_command(["cat", path], node=node).rstrip("\n")
+                    text = self.run_command(["cat", path], node=node)
+                    node.environment[name] = node.conceal(name, text.rstrip("\n"))
                     return node.environment[name]
         return ""

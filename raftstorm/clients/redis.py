@@ -162,7 +162,10 @@ class Redis(ReadyMade):
         for node in filter(None, [self._sentinel_node] if of_sentinel else [self.node, *self.nodes.values()]):
             if found := _REQUIREPASS.findall(node.configuration):
                 text = "".join(found[-1])
-                return self.variable(text.strip("${}")) if text.startswith("$") else text
+                if not (variable := re.match(r"\$(?:\{(\w+)|([A-Z_\d]+)$|\()", text)):
+                    return node.conceal("REDIS_PASSWORD", text)
+                if value := self.variable(variable[1] or variable[2] or ""):
+                    return value
         name = "SENTINEL_PASSWORD" if of_sentinel else "PASSWORD"
         return self.variable(f"REDIS_{name}", f"VALKEY_{name}")
 

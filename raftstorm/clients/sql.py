@@ -316,7 +316,7 @@ class SQL(ReadyMade):
 
     def standalone(self, requests: Sequence[str]) -> tuple[Standalone, dict[str, str]]:
         words, forms = set(re.findall(r"\w+", " ".join(requests))), type(self).conditions.table.values()
-        schema, (use, *optional) = f"{self.schema[:50]}_reproduce", self.session_statements()
+        schema, (use, *optional) = f"{self.schema[:50].replace('-', '_')}_reproduce", self.session_statements()
         session = [schema.join(use.rsplit(self.schema, 1))]
         for statement in optional:
             with suppress(Unsupported, Denied, Rejected):

@@ -39,9 +39,10 @@ def mysql_limits(setting: Setting, is_replicated: bool) -> Iterator[Limit]:
         fault, faults = ("a crash", ("restart", *_POWER)) if flush == "0" else ("a power failure", _POWER)
         yield Limit(f"With innodb_flush_log_at_trx_commit={flush}, {fault} may lose commits.", _DATA, faults)
     is_galera, is_group = setting("wsrep_on") not in (None, *OFF), bool(setting("group_replication_group_name"))
-    is_semisynchronous = any(setting(f"rpl_semi_sync_{name}_enabled") in ("1", "on") for name in ("master", "source"))
+    roles = ("master", "source", "slave", "replica")
+    is_semisynchronous = any(setting(f"rpl_semi_sync_{role}_enabled") in ("1", "on") for role in roles)
     if is_galera or (is_group and setting("group_replication_single_primary_mode") in OFF):
         text = f"{'Galera' if is_galera else 'Multi-primary Group Replication'} is not serializable across nodes."
-        yield Limit(text, ("append", "rw-register", "claims"), withdrawal=WEAKER_LEVEL)
+        yield Limit(text, ("append", "rw-register", "claims"), withdrawal=WEAKER_LEVEL, level="read-committed")
     elif is_replicated and not is_group and not is_semisynchronous:
         yield _asynchronous("semisynchronous replication")

@@ -290,7 +290,7 @@ class ObservedFailure(msgspec.Struct, frozen=True, omit_defaults=True):
         )
         if second.pattern and not first.pattern:  # an expected failure cannot stand in for an unexpected one
             return False
-        if self.classes and other.classes and set(self.classes).isdisjoint(other.classes):
+        if self._has_other_classes_than(other):
             return False
         if first.forms and second.forms and first.forms != second.forms:
             return False
@@ -302,13 +302,16 @@ class ObservedFailure(msgspec.Struct, frozen=True, omit_defaults=True):
             return self.harm == other.harm and {self.has_leader, other.has_leader} != {True, False}
         return first.symptom == second.symptom or first.is_listed_with(second)
 
+    def _has_other_classes_than(self, other: ObservedFailure) -> bool:
+        return bool(self.classes and other.classes) and set(self.classes).isdisjoint(other.classes)
+
     def may_recur_as(self, other: ObservedFailure) -> bool:
         """Returns True if a run with `other` may show this bug in another form."""
         mine, theirs = self.failure, other.failure
         is_clearer = self.is_vague and harm_of(theirs) is Harm.WRONG_DATA
         is_less_clear = other.is_vague and theirs.workload == mine.workload
         is_alike = is_less_clear or {self.harm, other.harm} == {LOST, STALE}  # a lost value may soon be overwritten
-        if is_clearer or (is_alike and not set(self.classes).isdisjoint(other.classes)):
+        if is_clearer or (is_alike and not self._has_other_classes_than(other)):
             return True
         is_reworded = mine.site and theirs.site and not mine._is_other_crash_than(theirs)
         alike = replace(self, failure=theirs if is_reworded else mine, has_leader=None)
@@ -405,12 +408,17 @@ class FailureGroup:
         A failure with a trigger comes from a search, which has already separated its bugs. Its key must be equal."""
         if self.primary.trigger or other.primary.trigger:
             return self.primary.group_key == other.primary.group_key
-        return self.primary.pattern == other.primary.pattern and self.matches(other)
+        differs_in_fate = self.primary.id == other.primary.id and self.primary.lost != other.primary.lost
+        return self.primary.pattern == other.primary.pattern and not differs_in_fate and self.matches(other)
 
     def includes(self, symptom: Failure) -> bool:
         """Two bugs may share a kind of anomaly, so a further symptom counts only if the same checker reported it."""
         alike = (each for each in self.symptoms if each.checker == symptom.checker)
-        return any(map(symptom.is_listed_with, (self.primary, *alike)))
+        # Whether a stale read counts as a loss depends on timing, and earlier releases did not record it.
+        pairs = ((symptom, each) for each in (self.primary, *alike))
+        return any(
+            a.is_listed_with(b) or replace(a, lost=False).is_listed_with(replace(b, lost=False)) for a, b in pairs
+        )
 
 
 def failure_title(signature: Failure, *, suspected: bool = False) -> str:

@@ -143,7 +143,7 @@ def _findings(verdict: StoredVerdict, *, verbose: bool = False) -> Iterator[Fiel
         is_first = rank == 0
         yield Field("Anomaly", failure.sentence, _Priority.ESSENTIAL if is_first else _Priority.VERY_HIGH)
         if failure.limit:
-            yield Field("By design", failure.limit, _Priority.ESSENTIAL if is_first else _Priority.VERY_HIGH)
+            yield Field("By design?", failure.limit, _Priority.ESSENTIAL if is_first else _Priority.VERY_HIGH)
         for label, text in (("Cause", failure.cause_text), ("Context", failure.context_text)):
             if text and not verdict.source:  # a history file alone never reveals a cause
                 yield Field(label, text, _Priority.ESSENTIAL if is_first else _Priority.LOW)

@@ -1,6 +1,7 @@
 """The Redis client against scripted replies, and briefly against real servers."""
 
 import shutil
+from functools import partial
 from itertools import count
 from pathlib import Path
 from types import SimpleNamespace
@@ -9,14 +10,16 @@ import pytest
 from redis import exceptions
 
 import raftstorm
-from raftstorm.client import ClientSystem, Definite, Indefinite, NotLeader, Unsupported, start_server
+from raftstorm.client import ClientSystem, Definite, Indefinite, Node, NotLeader, Unsupported, start_server
 from raftstorm.clients.redis import Form, Redis, _parse
 from raftstorm.clients.redis_forms import COUNTERS, REGISTERS, SETS
 from raftstorm.clients.redis_settings import expected_losses
 from raftstorm.harness import plugins
+from raftstorm.harness.backends.compose.software import configuration
 from raftstorm.harness.plugins.client import Invocation
 from raftstorm.harness.plugins.forms import Call, FormChooser, select_forms
 from raftstorm.harness.plugins.node.layout import IMAGE
+from raftstorm.results.storage.masking import mask
 from tests.end_to_end.processes import run
 from tests.main_phase import extend_main_phase
 from tests.paths import manual_page
@@ -34,6 +37,7 @@ class Scripted(Redis):
         self.host, self.port, self.timeout, self.sent = "a", 1, 1, []
         self.node = SimpleNamespace(name="a", resolve=lambda *address: address, client_endpoint={}.__getitem__)
         vars(self.node).update(configuration=configuration, environment=environment, layout=IMAGE, proxy=False)
+        self.node.conceal = lambda name, value: value
         self.nodes = dict.fromkeys("abc"[:nodes], self.node)
         self.replies = [*(info if isinstance(info, list) else [info]), *replies]
         self._current_call = Call(FormChooser(select_forms(Redis.as_system(), ["plain"])))
@@ -208,3 +212,25 @@ def test_half_of_the_keys_are_updated_through_two_forms_of_their_type():
     for number, used in enumerate(updates):  # a read lists every form that may have caused its result
         assert len({*forms(f"r{number}", "read")}) == 1
         assert {Own.registers.table[name] for name in client._current_call.forms} == used
+
+
+@pytest.mark.parametrize(
+    ("command", "password"),
+    [
+        *(
+            (["--requirepass", each, "--save", ""], each)
+            for each in ("pa;ss-W0rd", "tw0 Words!", "it's-L0ng", "$ecret99")
+        ),
+        (["sh", "-c", 'redis-server --requirepass "${SECRET:?required}"'], "from-variable"),
+        (["sh", "-c", 'redis-server --requirepass "$(cat /run/secrets/redis)"'], "by-convention"),
+    ],
+)
+def test_the_password_comes_from_the_command_and_is_masked(command, password):
+    environment = {"SECRET": "from-variable", "REDIS_PASSWORD": "by-convention"}
+    service = SimpleNamespace(volumes=[], environment=environment, entrypoint=None, command=command)
+    client = Redis()
+    client.node = SimpleNamespace(configuration=configuration(service), environment=environment)
+    client.node.conceal = partial(Node.conceal, client.node)
+    client.nodes = {}
+    assert client._password() == password
+    assert password in environment.values() or password not in mask(f"AUTH {password}")

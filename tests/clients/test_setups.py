@@ -186,7 +186,7 @@ def test_several_primaries_of_a_group_are_a_limit_that_a_weaker_level_lifts(raft
     several = {"EXTRA": "--group-replication-single-primary-mode=OFF"}
     result = raftstorm("group-replication", command, **several)
     assert (result.code, f"{LIMIT}Multi-primary Group Replication is not" in result.text) == (1, True)
-    assert "By design Multi-primary" in result.text
+    assert "By design? Multi-primary" in result.text
     result = raftstorm("group-replication", f"{command} --param level=repeatable-read", **several)
     assert (result.code, LIMIT in result.text) == (0, False)
 

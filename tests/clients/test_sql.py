@@ -173,6 +173,7 @@ def test_the_login_may_be_in_a_file_of_another_node():
     client = Postgres()
     client.node, client.run_command = SimpleNamespace(environment={}), lambda command, node: f"in {command[1]}\n"
     client.nodes = {"primary": SimpleNamespace(environment={"POSTGRES_PASSWORD_FILE": "/secret"})}
+    client.nodes["primary"].conceal = lambda name, value: value
     assert (client.variable("POSTGRES_PASSWORD"), client.variable("POSTGRES_USER")) == ("in /secret", "")
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 import pytest
 
-from raftstorm.results.analysis.failure_signature import Failure
+from raftstorm.results.analysis.failure_signature import Failure, FailureGroup, ObservedFailure
 from raftstorm.results.analysis.same_failure import failure, texts_by_failure
 from raftstorm.results.storage.stored_verdict import StoredAnomaly
 
@@ -47,3 +47,11 @@ def test_clearest_anomaly_comes_first() -> None:
         (one.rule, texts[0]) for one, texts in texts_by_failure({}, {"cause": cause, "anomalies": anomalies}).items()
     ]
     assert found == [("reads-are-confirmed", "clear"), ("", "other")]
+
+
+def test_a_stale_read_that_is_now_called_lost_is_not_new_but_has_its_own_entry():
+    stale, lost = (
+        FailureGroup((ObservedFailure(Failure("s", "register", "linearizable", "stale-read", lost=lost)),))
+        for lost in (False, True)
+    )
+    assert (stale.matches(lost), lost.matches(stale), stale.is_same(lost)) == (True, True, False)

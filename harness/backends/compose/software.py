@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace
 from enum import IntEnum
-from itertools import dropwhile, takewhile
+from itertools import dropwhile, pairwise, takewhile
 from pathlib import Path
 from posixpath import basename, dirname
 from typing import Final, NamedTuple
@@ -146,7 +146,15 @@ def configuration(service: Service) -> str:
             files = [path for path in sorted(source.glob("*.c*nf")) or [source] if path.is_file()]
             texts = (path.read_text("utf-8", "replace") for path in files if path.stat().st_size < MAX_CONFIG_BYTES)
             parts += [re.sub(r"(^|\s)#.*", "", text) for text in texts]
-    return "\n".join([*parts, *map("=".join, service.environment.items()), " ".join(arguments(service))])
+    words = [*(service.entrypoint or ()), *(service.command or ())]
+    quoted = (_quoted(word) if before.startswith("--") else word for before, word in pairwise(["", *words]))
+    return "\n".join([*parts, *map("=".join, service.environment.items()), " ".join(" ".join(quoted).split())])
+
+
+def _quoted(value: str) -> str:
+    if not re.search(r"""[\s;'"]""", value):
+        return value
+    return f"'{value}'" if '"' in value else f'"{value}"'
 
 
 def _dockerfile(service: Service) -> str:

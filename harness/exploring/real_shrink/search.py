@@ -22,6 +22,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import KW_ONLY, dataclass, field, replace
+from functools import partial
 from itertools import takewhile, zip_longest
 from math import ceil, floor, inf, log
 from pathlib import Path
@@ -84,7 +85,6 @@ WATCHED_S: Final = 15.0
 """A longer trial is checked while it runs, and ends once it has failed. In a shorter one, that saves nothing."""
 
 STRICT_ONLY: Final = "only with strict POSIX power failures: it passed with those of ext4 and XFS"
-UNCONFIRMED: Final = "no experiment has shown that it needs these faults"
 INTERRUPTED: Final = "the search was interrupted"
 OUT_OF_TIME: Final = "the time limit (--minutes) left no room for some trials"
 
@@ -110,10 +110,8 @@ class Shrunk(NamedTuple):
     """True if it may need no fault, or only one of the classes of fault that it has."""
 
     def keep_as_test(self, folder: RunFolder, target: Target, caveat: str | None = None) -> None:
-        example, rate, forms = self.example, self.rate, self.needed_forms
-        keep_as_test(
-            folder, example, target, rate, caveat, best_of=self.best_of, forms=forms, standalone=self.standalone
-        )
+        keep = partial(keep_as_test, folder, self.example, target, self.rate, caveat, unconfirmed=self.unconfirmed)
+        keep(best_of=self.best_of, forms=self.needed_forms, standalone=self.standalone)
 
 
 def _complexity(result: CandidateTrial) -> tuple[int, bool]:

@@ -27,6 +27,7 @@ from raftstorm.results.nightly.bug_report import write_bug_report
 from raftstorm.results.storage.replay_command import replay_command
 from raftstorm.results.storage.store import BUG_REPORT, SOURCES, RunFolder, write_atomically
 
+UNCONFIRMED: Final = "no experiment has shown that it needs these faults"
 NOT_IN_REPRODUCER: Final = (*BOOKKEEPING_OPTIONS, "schedule", "nemesis", "expected", "swarm")
 ALWAYS_IN_REPRODUCER: Final = ("workload", "nodes")
 """A system or a backend has its own defaults for these."""
@@ -119,6 +120,7 @@ def keep_as_test(
     best_of: int = 1,
     forms: tuple[str, ...] = (),
     standalone: Standalone | None = None,
+    unconfirmed: bool = False,
 ) -> None:
     """Writes a single file that repeats a failing trial, into the `folder` that has the trial's files."""
     run, schedule = folder.run(), trial.schedule
@@ -126,7 +128,8 @@ def keep_as_test(
     tally = Tally(rate.failed, rate.runs)
     unmeasured = baseline_of(sighting, folder)
     baseline = msgspec.to_builtins(msgspec.structs.replace(unmeasured, rate=tally, best_of=best_of))
-    head = [f"Reproduces: {sighting.description}. Trigger: {schedule.recipe}. It {rate}."]
+    recipe = f"{schedule.recipe} ({UNCONFIRMED})" if unconfirmed else schedule.recipe
+    head = [f"Reproduces: {sighting.description}. Trigger: {recipe}. It {rate}."]
     if caveat:
         head.append(f"It may not be minimal: {caveat}.")
     head.append("To keep it as a regression test, copy this file, and pass it to `raftstorm run`.")
@@ -141,12 +144,12 @@ def keep_as_test(
     nested_tables += f"\n[{REPRODUCES}]  # lets a run tell this failure from others, and a fix from luck\n"
     nested_tables += "".join(f"{key} = {toml(value)}\n" for key, value in baseline.items())
     write_atomically(folder.path / REPRODUCER, f"{comment.strip()}\n\n{''.join(options)}{nested_tables}".encode())
-    facts = {"command": repeat_command(folder.path), "name": folder.name, "shrunk": f"{schedule.recipe}: {rate}"}
+    facts = {"command": repeat_command(folder.path), "name": folder.name, "shrunk": f"{recipe}: {rate}"}
     if standalone:
         run = run | {STANDALONE: msgspec.to_builtins(standalone)}
         if standalone.program:
             write_atomically(folder.path / PROGRAM, standalone.program.encode())
-    folder.save_run(run | facts | {REPRODUCES: baseline, "failure_rate": str(rate)})
+    folder.save_run(run | facts | {REPRODUCES: baseline, "failure_rate": str(rate), "unconfirmed": unconfirmed})
     write_bug_report(folder, sighting.failure)
 
 

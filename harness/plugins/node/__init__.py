@@ -11,6 +11,7 @@ from raftstorm.checkers.servers.server_exits import ServerExit
 from raftstorm.harness.plugins.node.capabilities import Version
 from raftstorm.harness.plugins.node.client_access import CLIENT_GROUPS, ClientService
 from raftstorm.harness.plugins.node.layout import IMAGE, Layout
+from raftstorm.results.storage.masking import known_secrets
 
 Address = tuple[str, int]
 
@@ -132,6 +133,11 @@ class Node:
     def client_endpoint(self, port: int) -> Address:
         """Returns the address at which the harness reaches one of the system's `client_ports`. Raises LookupError."""
         return self.resolve(self.name, self.layout.listen_port(port))
+
+    def conceal(self, name: str, value: str) -> str:
+        """Returns a value that a client has read from the node's files, and masks it if its name looks secret."""
+        known_secrets().add_variables({name: value})
+        return value
 
     def direct_address(self, host: str, port: int) -> Address:
         """Returns an address that leads to the same server as this one, if possible without Docker's proxy.

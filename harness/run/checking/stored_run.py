@@ -335,7 +335,7 @@ def _explain(stored: _StoredRun, results: Sequence[Result], verdict: dict[str, A
         verdict = verdict | {"remark": " ".join(remarks)}
     if not experiment.simulated:
         verdict = _with_requests(with_circumstances(verdict, evidence, related), stored, evidence)
-        verdict = with_limits(verdict, stored.metadata.limits)
+        verdict = with_limits(verdict, stored.metadata.limits, related)
     return with_expected(verdict, experiment.expected, experiment.system, evidence)
 
 

@@ -463,7 +463,7 @@ def _cause_from_events(case: _Case, evidence: Evidence, needs_no_fault: bool) ->
     claims, schedule = explanation(suspects, related, case.shard), evidence.run.get("shrunk")
     if race := overlapping_update(miss, related, case.shard) if miss else []:
         claims = [*race, *explanation(suspects, related, case.shard, ". ")]
-    if not claims and schedule and isinstance(schedule, str):
+    if not claims and schedule and isinstance(schedule, str) and not evidence.run.get("unconfirmed"):
         claims = [Claim(text=f"This run is reduced to: {plain(schedule, 2000)}", fact=REDUCED)]
     elif not claims:
         claims = [not_known(suspects.end_ns or evidence.end_ns, evidence)]

@@ -212,15 +212,23 @@ def is_gone(miss: Miss, evidence: Evidence) -> bool:
     reader, node = miss.reader, miss.reader.node
     if miss.by_index or reader.invoke.read in LOCAL_READS or evidence.isolation_at(node or "", reader.done_ns):
         return False
-    on_key = evidence.on_key(reader.key)
-    missed = [op for op in on_key if op.returned >= miss.write.invoked and op.invoked < reader.invoked]
-    later = [op for op in on_key if op.f in READS and op.returned > reader.returned and op.value != reader.value]
-    if any(shows(read, write) for read in later for write in missed):
+    if _shows_again(miss, evidence.on_key(reader.key)):
         return False
     had_it = node == miss.write.node or any(read.node == node for read in miss.sightings)
     stops = evidence.during(miss.written, reader.invoke.time, crashes(evidence))
     had_time = reader.invoke.time - miss.written > NEAR_NS or any(fault.from_ns > miss.written for fault in stops)
     return had_time and (had_it or _is_served_by_leader(reader, evidence))
+
+
+def _shows_again(miss: Miss, on_key: Sequence[Operation]) -> bool:
+    """Returns True if a later read or compare-and-set finds a value that the reader has missed."""
+    reader = miss.reader
+    missed = [op for op in on_key if op.returned >= miss.write.invoked and op.invoked < reader.invoked]
+    later = [op for op in on_key if op.outcome is EventType.OK and op.returned > reader.returned]
+    if any(shows(op, write) for op in later if op.value != reader.value for write in missed):
+        return True
+    compared = [op.invoke.value[0] for op in later if op.f == "cas" and op.matched]
+    return any(writes(write, value) for value in compared if value != reader.value for write in missed)
 
 
 def _processed_ns(write: Operation, evidence: Evidence) -> int:

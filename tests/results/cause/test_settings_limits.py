@@ -3,8 +3,11 @@
 import pytest
 
 from raftstorm.clients.redis_settings import expected_losses
+from raftstorm.clients.sql_settings import mysql_limits
+from raftstorm.results.analysis.cause.related_faults import in_interval
 from raftstorm.results.analysis.cause.settings_limits import with_limits
 from raftstorm.results.views.headline import headlines
+from tests.results.cause.short_runs import MS, hit, run
 
 LIMITS = list(expected_losses({"appendonly": "yes"}.get, is_replicated=True))
 
@@ -13,8 +16,11 @@ def anomaly(kind, promise, after, text="wrong"):
     return {"checker": f"{promise}: c", "kind": kind, "promise": promise, "text": text, "details": {"after": [after]}}
 
 
-def limits_shown(*anomalies):
-    return [each.limit for each in headlines(with_limits({"verdict": "invalid", "anomalies": anomalies}, LIMITS))]
+def limits_shown(*anomalies, limits=LIMITS, fault_ms=(10_500, 10_600)):
+    """The interval of each anomaly lasts from 10 s to 11 s."""
+    related = [in_interval(10_000 * MS, 11_000 * MS, [], run(hit("power", *fault_ms, "n1")))] * len(anomalies)
+    verdict = with_limits({"verdict": "invalid", "anomalies": anomalies}, limits, related)
+    return [each.limit for each in headlines(verdict)]
 
 
 @pytest.mark.parametrize(
@@ -27,6 +33,7 @@ def limits_shown(*anomalies):
         (anomaly("lost", "set", "restart"), ""),
         (anomaly("lost", "set", "no fault"), ""),
         (anomaly("duplicated", "set", "failover"), ""),
+        (anomaly("invented-value", "register", "power failure"), ""),
         (anomaly("no-recovery", "recovery", "failover"), ""),
     ],
 )
@@ -40,3 +47,26 @@ def test_a_limit_explains_only_its_promises_after_its_faults(found, words):
 def test_a_run_lists_what_a_limit_explains_last():
     shown = limits_shown(anomaly("lost", "set", "failover"), anomaly("stale-read", "register", "restart", "old"))
     assert [*map(bool, shown)] == [False, True]
+
+
+@pytest.mark.parametrize("fault_ms", [(1000, 2000), (9000, 9500)])
+def test_a_crash_does_not_explain_the_loss_of_what_came_after_it(fault_ms):
+    assert limits_shown(anomaly("lost", "set", "power failure"), fault_ms=fault_ms) == [""]
+
+
+def test_a_crash_does_not_explain_a_value_that_returned():
+    found = anomaly("lost-element", "set", "power failure")
+    found["details"]["returned_ns"] = 12_000 * MS
+    assert limits_shown(found) == [""]
+
+
+@pytest.mark.parametrize("kind", ["G2-item", "lost-update", "G0", "G1a", "G1c", "incompatible-order", "lost-write"])
+def test_a_limit_of_isolation_explains_only_what_the_weaker_level_allows(kind):
+    galera = list(mysql_limits({"wsrep_on": "on"}.get, is_replicated=True))
+    [shown] = limits_shown(anomaly(kind, "append", "no fault"), limits=galera)
+    assert bool(shown) == (kind in ("G2-item", "lost-update"))
+
+
+@pytest.mark.parametrize("role", ["master", "source", "slave", "replica"])
+def test_no_node_of_a_semisynchronous_pair_has_a_limit(role):
+    assert not list(mysql_limits({f"rpl_semi_sync_{role}_enabled": "1"}.get, is_replicated=True))

@@ -72,6 +72,7 @@ def test_a_quoted_line_links_to_its_log():
     [
         ({}, NO_FAULT),
         ({"shrunk": "kill n1"}, "This run is reduced to: kill n1"),
+        ({"shrunk": "kill n1", "unconfirmed": True}, NO_FAULT),
         ({"shrunk": ""}, NO_FAULT),
         ({"shrunk": True}, NO_FAULT),
         ({"nodes": []}, "not known: the history does not show what the nodes did"),
@@ -116,3 +117,13 @@ def test_a_loss_is_listed_first_and_with_its_caveat():
     found = causes([anomaly("stale-read", evidence.on_key("r1")), anomaly("lost", evidence.on_key("s"))], evidence)
     notes = [(each.circumstance, [note.fact for note in each.notes]) for each in found]
     assert notes == [("lost-in-power-loss", ["caveat"]), ("isolated-node", [])]
+
+
+@pytest.mark.parametrize(
+    ("later", "is_lost"),
+    [(op(13_500, "read", 2), False), (op(13_500, "cas", [2, 3]), False), (op(13_500, "read", 1), True)],
+)
+def test_a_missed_write_is_lost_only_if_nothing_shows_it_again(later, is_lost):
+    evidence = run(op(9000, "write", 1), op(10_000, "write", 2), op(13_000, "read", 1), later)
+    found = explain(evidence, {"kind": "stale-read", "operations": [each.invoked for each in evidence.operations[1:3]]})
+    assert ("never_returned" in found["anomalies"][0]["details"]) == is_lost
