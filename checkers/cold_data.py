@@ -49,7 +49,7 @@ def check_cold_data(data: ColdData, promise: str = COLD_DATA) -> Result:
         when = "the final restart" if data.after_restart else "all faults and writes"
         text = f"after {when}, {node} had {', '.join(parts)}"
         details = {"node": node, "counts": msgspec.to_builtins(own)}
-        anomalies.append(Anomaly(kind="lost-entries", text=text, details=details))
+        anomalies.append(Anomaly(kind="lost-cold-data", text=text, details=details))
     reason = data.error or ("" if data.counts else "the cold data was not checked")
     is_unknown = bool(reason) and not anomalies and not data.is_unsupported
     return Result(

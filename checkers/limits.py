@@ -32,4 +32,5 @@ class Limit(msgspec.Struct, frozen=True):
         return words in str(self)
 
     def __str__(self) -> str:
-        return f"{self.text} To accept that, pass {self.option}" if self.promises else self.text
+        effect = "accept that" if self.withdrawal else "stop all checks of that data"
+        return f"{self.text} To {effect}, pass {self.option}" if self.promises else self.text

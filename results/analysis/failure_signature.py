@@ -82,7 +82,7 @@ STALE: Final = "stale"
 OUTAGE: Final = "outage"
 KINDS_BY_HARM: Final[dict[str, Collection[str]]] = {
     DELETED_VALUE: (DELETED_VALUE,),
-    LOST: ("lost", "lost-element", "lost-write", "lost-message"),
+    LOST: ("lost", "lost-element", "lost-write", "lost-message", "lost-cold-data"),
     "refused": (*FAILED_WRITES, "failed-send-read"),
     "duplicated": ("duplicated", "duplicate-elements", "duplicate-message", "took-effect-twice", "seen-twice"),
     STALE: ("stale", "stale-read", "stale-cas"),

@@ -17,7 +17,7 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from raftstorm.checkers.cluster.fault_intervals import PRECISE_NS
+from raftstorm.checkers.cluster.fault_intervals import FORCED, PRECISE_NS
 from raftstorm.checkers.counterexample import join_and
 from raftstorm.checkers.events import LOAD, EventType
 from raftstorm.checkers.fault_effects import Effect
@@ -33,7 +33,7 @@ from raftstorm.results.analysis.cause.formatting import describe_operation, form
 from raftstorm.results.analysis.cause.log_excerpt import log_excerpt
 from raftstorm.results.analysis.cause.verdict_json import find_causes
 from raftstorm.results.analysis.failure_signature import Failure, Harm, harm_of
-from raftstorm.results.analysis.same_failure import examples_of
+from raftstorm.results.analysis.same_failure import examples_of, limit_of
 from raftstorm.results.analysis.sent_requests import describe_forms, forms_of, request_lines, with_forms_text
 from raftstorm.results.analysis.transcript import (
     IN_TURN,
@@ -122,6 +122,7 @@ def report_blocks(folder: RunFolder, failure: Failure, used_forms: tuple[str, ..
     return [
         "# " + escape(f"{system}: {title} {triggers.describe(circumstance) if circumstance else ''}"),
         "Found by raftstorm, a test tool that sends requests to a system, injects faults, and checks the responses.",
+        *([escape(f"This may be by design. {limit.text}")] if (limit := limit_of(anomaly)) else []),
         *_section("Setup", [_bullets(_setup(evidence))]),
         *_section("Steps", _script_steps(lines, evidence) if lines else _steps(anomaly, evidence)),
         *_section("Expected behaviour", _expected(failure, verdict, evidence)),
@@ -299,7 +300,8 @@ def _fault_step(fault: Fault, failed_ns: int, evidence: Evidence, when: str = ""
         action = f"cut the power of {who}, and restore it after {lasted}"
     elif fault.effects == {Effect.STOPS_PROCESS}:
         how = f"{'it' if len(nodes) == 1 else 'they'} {crash_verb(fault, nodes)}"
-        action = f"stop {who} ({how}), and restart after {lasted}"
+        is_kill = all("pid" in report and FORCED not in report for report in map(fault.evidence_on, nodes))
+        action = (f"kill {who} with SIGKILL" if is_kill else f"stop {who} ({how})") + f", and restart after {lasted}"
     elif fault.effects == {Effect.PAUSES_PROCESS}:
         action = f"freeze {who}, as with SIGSTOP, for {lasted}"
     else:

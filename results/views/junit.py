@@ -16,7 +16,7 @@ from typing import Any, Final
 from xml.etree import ElementTree
 
 from raftstorm.checkers.verdict import Verdict
-from raftstorm.results.analysis.same_failure import titles
+from raftstorm.results.analysis.same_failure import limit_of, titles
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.recorded_cluster import system_name
 from raftstorm.results.storage.replay_command import replay_command
@@ -114,6 +114,9 @@ def _causes_by_checker(verdict: StoredVerdict) -> dict[str, str]:
                 texts = ("".join(claim.text for claim in claims) for claims in cause.divide(cause.claims))
                 lines = (f"{label}: {text}" for label, text in zip(("Cause", "Context"), texts, strict=True) if text)
                 found.setdefault(verdict.anomalies[position].checker, "\n".join(lines))
+    for anomaly in verdict.anomalies:
+        if (limit := limit_of(anomaly)) and limit.text not in (text := found.get(anomaly.checker, "")):
+            found[anomaly.checker] = f"{text}\nMay be by design: {limit.text}".lstrip()
     return found
 
 

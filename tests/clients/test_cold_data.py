@@ -30,7 +30,7 @@ def losses(system, faults, directory, **options):
         call_timeout=20,
         **options,
     )
-    assert {anomaly["kind"] for anomaly in folder.verdict()["anomalies"]} == {"lost-entries"}
+    assert {anomaly["kind"] for anomaly in folder.verdict()["anomalies"]} == {"lost-cold-data"}
     return {each["part"]: each["expected"] - each["intact"] for each in folder.run()["cold_data"]["counts"]}
 
 

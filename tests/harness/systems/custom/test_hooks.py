@@ -136,6 +136,8 @@ DictionaryClient.settings_warnings = lambda self: [Limit(f"{len(reasons)} left."
 def test_a_run_waits_until_its_nodes_have_joined_and_then_records_their_limits(tmp_path):
     write_system(tmp_path, client=JOINING)
     _, _, err = run(tmp_path, *RUN, *QUIET, "--nodes=2", "--name=limited")
-    assert "limit of the servers' settings: 0 left. To accept that, pass --not-promised register\n" in err
+    assert (
+        "limit of the servers' settings: 0 left. To stop all checks of that data, pass --not-promised register\n" in err
+    )
     stored = json.loads(next(tmp_path.glob("**/limited/run.json")).read_text())["limits"]
     assert [(each["text"], each["faults"]) for each in stored] == [("0 left.", ["restart"]), ("Hm.", [])]
