@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 import time
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager, nullcontext, suppress
 from itertools import chain
 from random import choice, randint
 from secrets import token_hex
@@ -401,7 +401,7 @@ class SQL(ReadyMade):
     # Cold data
 
     def load_cold_data(self) -> None:
-        type(self)._cold_rows = sql_cold_data.load(self)
+        type(self)._cold_rows = sql_cold_data.load(self, self._missing)
         # This updates the statistics, and leaves gaps in full pages, which the rows of the load then fill.
         with suppress(Unsupported, Denied, Rejected):
             self._maintain("vacuum")
@@ -443,8 +443,10 @@ class SQL(ReadyMade):
             statements = [each for table in ("members", *tables) for each in self._maintenance_of(table, name)]
             for statement in dict.fromkeys(statements):
                 with suppress(Refused, LockTimeout):
-                    # MySQL's OPTIMIZE TABLE returns its errors as rows.
-                    if not any("error" in row[2:3] for row in self.query(statement).rows):
+                    # An update at a weaker level would hide conflicts between PostgreSQL's serializable transactions.
+                    with self.transaction() if statement.startswith("update ") else nullcontext():
+                        result = self.query(statement)
+                    if not any("error" in row[2:3] for row in result.rows):  # as MySQL's OPTIMIZE TABLE reports them
                         done.append(statement)
         except (Definite, Unsupported):
             if not done:

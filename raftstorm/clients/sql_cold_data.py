@@ -31,7 +31,7 @@ DRAWS: Final = 1000
 BATCH: Final = 10_000
 MAX_ADDED_COLUMNS: Final = 3
 ADDED_VALUE: Final = "length(k) + 100"
-FILL_COLUMN: Final = f"update {{table}} set {{column}} = {ADDED_VALUE} where k like '%1' or k like '%11~'"
+FILL_COLUMN: Final = f"update {{table}} set {{column}} = {ADDED_VALUE} where k like '%1' or k like '%12~'"
 
 _DIGITS: Final = " union all ".join(f"select {digit} as d" for digit in range(10))
 _INSERT: Final = (
@@ -50,9 +50,10 @@ _COUNT_FOUND: Final = (
 _ALWAYS_INDEXED: Final = ("by-key", "secondary-index")
 
 
-def load(client: SQL) -> dict[str, int]:
+def load(client: SQL, missing: Container[str]) -> dict[str, int]:
     """Fills the tables that the run's keys use, and returns the number of rows of each."""
-    tables = sorted({client.table_of(f"cold{number}").name for number in range(DRAWS)})
+    names = (client.table_of(f"cold{number}").name for number in range(DRAWS))
+    tables = sorted({name for name in names if name not in missing})
     rows = max(1, 2 * ROWS // max(2, len(tables)) // BATCH) * BATCH
     unused = {form.setup for form in type(client).conditions.table.values()} - _used_indexes(client)
     for table, setup in product(tables, unused):  # they would take most of the time of loading and of maintenance

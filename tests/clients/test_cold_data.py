@@ -5,6 +5,7 @@ import shutil
 import pytest
 
 import raftstorm
+from raftstorm.client import Definite, Refused
 from raftstorm.clients import redis_cold_data, sql_cold_data
 from raftstorm.clients.mysql import MySQL
 from raftstorm.clients.postgres import Postgres
@@ -58,6 +59,43 @@ def test_maintenance_leaves_cold_rows_intact_and_damage_is_counted(server, diale
     found = losses(server(Damaged), ["alter-table", "reindex", "alter-table"], tmp_path, forms=indexes)
     through = {f"items as read with the form {name}": 1 for name in indexes}
     assert found == {"the table items": 3, "items as read with the form by-key": 0, **through}
+
+
+@needs_postgres
+def test_filling_a_column_hides_no_conflict_of_serializable_transactions(tmp_path):
+    """PostgreSQL does not carry a reader's predicate lock across an update at a weaker level."""
+    outcomes = []
+
+    class Skewed(Postgres):
+        startup_timeout_s = 15
+
+        def setup_cluster(self):
+            super().setup_cluster()
+            writer, maintainer = Postgres(), Postgres()
+            for each in (writer, maintainer):
+                each.open_connection = self.open_connection
+                vars(each).update({name: getattr(self, name) for name in ("node", "host", "port", "_current_call")})
+                each.connect()
+                each.maintenance = {"alter-table": [sql_cold_data.FILL_COLUMN.format(table="items", column="extra")]}
+            self.transact([["append", "x1", 1], ["append", "y2", 1]])
+            self.query("alter table items add extra int")
+            try:
+                with self.transaction():
+                    self._step("r", "x1", None)
+                    outcomes.append(bool(maintainer.alter_table()))
+                    writer.transact([["r", "y2", None], ["append", "x1", 2]])
+                    self._step("append", "y2", 2)
+            except (Definite, Refused) as error:
+                outcomes.append(repr(error))
+            for each in (writer, maintainer):
+                each.close()
+
+    options = {"cluster": "local", "nodes": 1, "workload": "counter", "time_limit": 1, "nemesis": "none"}
+    raftstorm.run(
+        system=PostgresServer(Skewed), results=str(tmp_path), forms="plain", not_promised="durability", **options
+    )
+    has_filled, error = outcomes
+    assert (has_filled, "could not serialize access due to read/write" in error) == (True, True)
 
 
 @pytest.mark.skipif(not shutil.which("redis-server"), reason="needs redis-server")

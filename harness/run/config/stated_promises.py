@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Iterator
 from math import inf
 
+from raftstorm.checkers.cold_data import COLD_DATA
 from raftstorm.checkers.promises import (
     CATALOGUE,
     CONVERGENCE,
@@ -88,6 +89,7 @@ def _expand(entry: str, plan: Plan) -> Iterator[str]:
     own = [each.name for each in plan.system.checkers() if not hasattr(each, "judges")]
     names = [
         *CATALOGUE,
+        COLD_DATA,
         *map(own_promise, [*plugins.names("workload"), *own, *plugins.names("checker"), assertions.NAME]),
         *(RULES if traits(plan.system).implements_raft else ()),
     ]

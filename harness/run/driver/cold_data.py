@@ -7,13 +7,12 @@ from contextlib import closing
 from typing import Any, Final
 
 from raftstorm.checkers.cold_data import ColdData, Count
-from raftstorm.checkers.promises import CONVERGENCE, is_promised
 from raftstorm.harness.plugins.forms import Unsupported
 from raftstorm.harness.plugins.generator.base import NS
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.system import Definite, Indefinite, NotLeader, traits
 from raftstorm.harness.run.config.plan import Plan
-from raftstorm.harness.run.config.stated_promises import withdrawals
+from raftstorm.harness.run.config.stated_promises import unawaited_nodes
 from raftstorm.harness.world import World
 from raftstorm.harness.world.sync import gather
 from raftstorm.results.storage.masking import mask
@@ -28,7 +27,8 @@ RETRY_S: Final = 1.0
 class ColdDataSteps:
     def __init__(self, plan: Plan, world: World, nodes: Sequence[Node]) -> None:
         self._system, self._world, self._nodes = plan.system, world, nodes
-        self._replicas = [node for node in nodes if is_promised(withdrawals(plan), CONVERGENCE, node.name)]
+        self._replicas = [node for node in nodes if node.name not in unawaited_nodes(plan)]
+        self._may_lag = len(plan.topology) > 1  # a single node for clients may be a proxy
         self._limit_ns = traits(plan.system).convergence_timeout_s * NS
         self._is_loaded = False
         self.result = ColdData()
@@ -38,14 +38,13 @@ class ColdDataSteps:
         for node in self._nodes:
             try:
                 await self._call(node, "load_cold_data")
-                self._replicas = self._replicas or [node]
                 break
             except (Definite, Indefinite) as error:
                 text = mask(f"loading the cold data through {node.name} failed with {error}", foreign=True)
                 if not isinstance(error, NotLeader) or node is self._nodes[-1]:
                     self.result = ColdData(error=text, is_unsupported=isinstance(error, Unsupported))
                     return
-        found = await self._count_until_intact() if len(self._nodes) > 1 else ColdData()
+        found = await self._count_until_intact() if self._may_lag else ColdData()
         if found.losses:
             self.result = ColdData(error=f"{found.losses[0].node} lacked cold data even before the faults")
         self._is_loaded = not found.losses
@@ -60,11 +59,13 @@ class ColdDataSteps:
         began_ns = self._world.now()
         while True:
             waited_ns = self._world.now() - began_ns
-            counting = {node.name: self._count(node) for node in self._replicas}
-            by_node = (await gather(self._world, counting, name="cold data")).values()
+            counting = {node.name: self._count(node) for node in self._replicas or self._nodes}
+            by_node = [*(await gather(self._world, counting, name="cold data")).values()]
+            if not self._replicas:  # no node need catch up, so one that has the data is enough
+                by_node = [each for each in by_node if each.counts and not each.losses] or by_node
             errors = "; ".join(each.error for each in by_node if each.error)
             found = ColdData(counts=[count for each in by_node for count in each.counts], error=errors)
-            if waited_ns >= self._limit_ns or not (errors or (found.losses and len(self._nodes) > 1)):
+            if waited_ns >= self._limit_ns or not (errors or (found.losses and self._may_lag)):
                 return found
             await self._world.sleep(RETRY_S)
 

@@ -7,8 +7,10 @@ from typing import Any, Final
 
 import msgspec
 
+from raftstorm.checkers.cold_data import COLD_DATA
 from raftstorm.checkers.isolation_levels import IMPLIES, ruled_out
 from raftstorm.checkers.limits import Limit
+from raftstorm.checkers.promises import DURABILITY
 from raftstorm.results.analysis.cause.related_faults import Related
 from raftstorm.results.analysis.cause.verdict_json import with_failures
 from raftstorm.results.analysis.failure_signature import KINDS_BY_HARM, LOST
@@ -33,7 +35,9 @@ def with_limits(verdict: dict[str, Any], limits: Sequence[Limit], related: Seque
 
 
 def _explains(limit: Limit, anomaly: StoredAnomaly, interval: Related) -> bool:
-    if anomaly.promise not in limit.promises or anomaly.kind in _NO_LOSSES:
+    # Cold data has reached the replicas before the faults, so only a crash can lose it.
+    promise = DURABILITY if anomaly.promise == COLD_DATA and FAILOVER not in limit.faults else anomaly.promise
+    if promise not in limit.promises or anomaly.kind in _NO_LOSSES:
         return False
     if limit.level and (anomaly.kind in KINDS_BY_HARM[LOST] or _is_forbidden(anomaly.kind, limit.level)):
         return False

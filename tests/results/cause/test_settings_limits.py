@@ -30,6 +30,8 @@ def limits_shown(*anomalies, limits=LIMITS, fault_ms=(10_500, 10_600)):
         (anomaly("stale-read", "register", "failover"), "asynchronous"),
         (anomaly("node-failed", "no-crashes", "power failure", "Bad file format reading"), "--expected"),
         (anomaly("node-failed", "no-crashes", "power failure", "Segmentation fault"), ""),
+        (anomaly("lost-cold-data", "cold-data", "power failure"), "appendfsync"),
+        (anomaly("lost-cold-data", "cold-data", "failover"), ""),
         (anomaly("lost", "set", "restart"), ""),
         (anomaly("lost", "set", "no fault"), ""),
         (anomaly("duplicated", "set", "failover"), ""),

@@ -73,6 +73,16 @@ def test_the_counts_decide(client, verdict, words, tmp_path, monkeypatch):
     assert words in str(found)
 
 
+@pytest.mark.processes
+@pytest.mark.parametrize("withdrawn", ["replication@n1", "convergence", "cold-data"])
+def test_a_node_that_need_not_catch_up_may_lack_the_data(withdrawn, tmp_path, monkeypatch):
+    extend_main_phase(monkeypatch.setattr)
+    monkeypatch.setattr(cold_data, "RETRY_S", 0.05)
+    client = store(lambda node, call: 0 if node == "n1" and call > 1 else 1000)
+    options = OPTIONS | {"nodes": 2, "load_shape": "cold-data", "not_promised": withdrawn}
+    assert raftstorm.run(system=Dictionary(client), results=str(tmp_path), **options).verdict()["verdict"] == "valid"
+
+
 def test_the_shape_needs_both_methods(tmp_path):
     client = store(None)
     del client.count_cold_data
