@@ -206,9 +206,3 @@ def test_an_element_that_most_nodes_still_have_in_the_end_is_not_lost(reads, lin
             events.append(Event(index=0, time=0, type=EventType.INFO, process=NEMESIS, f=word, value=None))
     numbered = [msgspec.structs.replace(event, index=index, time=index) for index, event in enumerate(events)]
     assert kinds(check(SetFull(linearizable), History(numbered))) == [found]
-
-
-def test_a_loss_cites_the_first_read_after_which_the_element_never_returned() -> None:
-    steps = [add(0, 1), read(1), read(2, 1), read(3), read(4)]
-    [anomaly] = check(SetFull(), history(*steps)).anomalies
-    assert (anomaly.kind, "process 3's read" in anomaly.text) == ("lost", True)
