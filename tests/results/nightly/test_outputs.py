@@ -281,7 +281,7 @@ def test_junit_gives_each_cell_its_own_cause(tmp_path: Path) -> None:
         failure = ElementTree.parse(folder / "junit.xml").find(
             f".//*[@classname='raftstorm.{cell}'][@name!='runs']/failure"
         )
-        assert re.findall("Cause: (.*)", failure.text) == [cause]
+        assert re.findall("Context: (.*)", failure.text) == [cause]
 
 
 @pytest.mark.processes
