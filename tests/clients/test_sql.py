@@ -52,7 +52,7 @@ def scripted(dialect, on_statement, *, pid=7, **environment):
         ("57P01", Definite, Indefinite),
         ("25006", NotLeader, Indefinite),
         ("42601", Unsupported, Indefinite),
-        ("42P01", Rejected, Indefinite),  # a table that is gone says nothing about a form
+        ("42P01", Rejected, Indefinite),  # a missing table does not make a form unsupported
         (1213, Refused, Refused),
         (2013, Definite, Indefinite),
         (1180, Definite, Indefinite),

@@ -48,7 +48,7 @@ def is_contention(choices: Mapping[str, Any]) -> bool:
 
 
 def has_cold_data(choices: Mapping[str, Any]) -> bool:
-    """Returns True for a maintenance run, whose timing says nothing about others either."""
+    """Returns True for a maintenance run. Its timing does not predict that of other runs."""
     return COLD_DATA in choices.get("load-shape", ())
 
 

@@ -117,7 +117,7 @@ def outage_cause(position: int, anomaly: StoredAnomaly, related: Related, eviden
 
 
 def _repeated_errors(outage: StoredAnomaly, related: Related, evidence: Evidence) -> list[Claim]:
-    """Returns a sentence with the errors of an outage. A timeout or a lost connection says nothing about why."""
+    """Returns a sentence with the errors of an outage. A timeout or a lost connection does not explain it."""
     until_ns = whole(outage.details.get("until")) or evidence.end_ns
     since_ns = min([related.begin_ns - REPLICATION_NS, *(fault.from_ns for fault in related.faults)])
     claims = []
