@@ -255,11 +255,13 @@ def list_lines(entries: Sequence[BugEntry], store: SearchStore, *, verbose: bool
         for entry in (heading.example, *heading.further):
             lines: list[str] = []
             with contained(f"failure {entry.number}", lines.append):
-                if verbose or entry.error or entry is heading.example:
+                is_example = entry is heading.example
+                has_details = entry.group.brief or entry.explanation or entry.schedule or entry.bug_report(store)
+                if verbose or entry.error or (is_example and has_details):
                     lines += entry.lines(store)
                 else:
-                    has_reproducer = store.kept_run(entry.reduced_run)
-                    lines.append(f"{entry.name}: {entry.command(store)}" if has_reproducer else entry.name)
+                    command = (is_example or store.kept_run(entry.reduced_run)) and entry.command(store)
+                    lines.append(f"{entry.name}: {command}" if command else entry.name)
                 if verbose and entry.patterns:
                     lines.append(f"   to pass over it: {entry.expected_flags}")
             yield from (f"  {line}" for line in lines)
