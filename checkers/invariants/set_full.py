@@ -196,7 +196,7 @@ class _Reporter:
     def report_all(self, linearizable: bool, is_settled: bool) -> None:
         if is_settled:
             for element_id in np.flatnonzero(self._outcomes.lost):
-                self._report_missing("lost", int(element_id))
+                self._report_missing("lost", int(element_id), dates_loss=linearizable)
         if linearizable:
             for element_id in np.flatnonzero(self._outcomes.stale):
                 self._report_missing("stale", int(element_id))
@@ -209,17 +209,21 @@ class _Reporter:
             self._findings.report("unexpected", text, read, key=self._key, element=element)
         self._report_duplicates()
 
-    def _report_missing(self, kind: str, element_id: int) -> None:
+    def _report_missing(self, kind: str, element_id: int, *, dates_loss: bool = False) -> None:
         element = self._elements[element_id]
 
         def describe() -> Description:
-            read = self._read_invoked_at(int(self._observations.last_missing[element_id]))
+            read = last = self._read_invoked_at(int(self._observations.last_missing[element_id]))
+            if dates_loss and not self._observations.removes:
+                read = self._first_read_without(element_id) or last
             evidence = self._evidence_of_presence(element_id, read)
             late_ms = (read.invoke.time - evidence.done_ns) / 1e6
             reader = f"process {read.process}'s read, which began {at(read.invoke.time)}"
             text = f"{_describe_evidence(evidence, element)}, and {reader}"
             if kind == "lost":
-                return f"{text}, did not see it, nor did any later read", (evidence, read)
+                # The last read shows that it never returned, and joins this anomaly with that of linearizability.
+                operations = (evidence, read) if read.invoked == last.invoked else (evidence, read, last)
+                return f"{text}, did not see it, nor did any later read", operations
             return f"{text}, {late_ms:.1f} ms later, did not see it", (evidence, read)
 
         self._findings.add(kind, describe, key=self._key, element=as_scalar(element))
@@ -253,6 +257,14 @@ class _Reporter:
 
     def _read_invoked_at(self, invoked: int) -> Operation:
         return next(op for op in self._observations.operations if op.invoked == invoked)
+
+    def _first_read_without(self, element_id: int) -> Operation | None:
+        """Returns the earliest response that lacked an element for good."""
+        observations, element = self._observations, self._elements[element_id]
+        since = max(observations.known[element_id], observations.last_seen[element_id])
+        later = (op for op in observations.operations if op.invoked > since and op.outcome is EventType.OK)
+        in_order = sorted(later, key=lambda op: op.returned)
+        return next((op for op in in_order if _presence(element, op) is False), None)
 
     def _evidence_of_presence(self, element_id: int, read: Operation) -> Operation:
         """Returns the latest operation that proves the element existed before the read.

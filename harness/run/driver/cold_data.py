@@ -45,9 +45,8 @@ class ColdDataSteps:
                     self.result = ColdData(error=text, is_unsupported=isinstance(error, Unsupported))
                     return
         found = await self._count_until_intact() if self._may_lag else ColdData()
-        if found.losses:
-            self.result = ColdData(error=f"{found.losses[0].node} lacked cold data even before the faults")
-        self._is_loaded = not found.losses
+        error = f"{found.losses[0].node} lacked cold data even before the faults" if found.losses else found.error
+        self.result, self._is_loaded = ColdData(error=error), not error
 
     async def check(self, *, after_restart: bool) -> None:
         if self._is_loaded and not self.result.losses:
@@ -76,7 +75,10 @@ class ColdDataSteps:
             return ColdData()
         except (Definite, Indefinite) as error:
             return ColdData(error=mask(f"the cold data of {node.name} could not be read: {error}", foreign=True))
-        return ColdData(counts=[Count(node.name, str(part), *map(int, numbers)) for part, numbers in parts.items()])
+        try:
+            return ColdData(counts=[Count(node.name, str(part), *map(int, pair)) for part, pair in parts.items()])
+        except (AttributeError, TypeError, ValueError):
+            return ColdData(error="count_cold_data() must return a dictionary of pairs (intact, expected)")
 
     async def _call(self, node: Node, method: str) -> Any:
         session: Any = self._system.connect(self._world, node, timeout_s=CONNECT_TIMEOUT_S, session=method)

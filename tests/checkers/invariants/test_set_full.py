@@ -206,3 +206,10 @@ def test_an_element_that_most_nodes_still_have_in_the_end_is_not_lost(reads, lin
             events.append(Event(index=0, time=0, type=EventType.INFO, process=NEMESIS, f=word, value=None))
     numbered = [msgspec.structs.replace(event, index=index, time=index) for index, event in enumerate(events)]
     assert kinds(check(SetFull(linearizable), History(numbered))) == [found]
+
+
+def test_a_loss_names_the_first_read_after_which_the_element_never_returned_and_cites_the_last_too() -> None:
+    recorded = history(add(0, 1), read(1), read(2, 1), read(3), read(4), read(5))
+    [anomaly] = check(SetFull(), recorded).anomalies
+    assert (anomaly.kind, "process 3's read" in anomaly.text) == ("lost", True)
+    assert [op.process for op in recorded.operations if op.invoked in anomaly.operations] == [0, 3, 5]

@@ -60,9 +60,10 @@ def fail(error):
         ),
         (store(lambda node, call: 0), "unknown", "n1 lacked cold data even before the faults"),
         (store(lambda node, call: 1000 if call == 1 else fail(Definite("busy"))), "unknown", "could not be read: busy"),
+        (store(lambda node, call: "many"), "unknown", "must return a dictionary of pairs"),
         (store(None, lambda node: fail(Unsupported("no MSET"))), "valid", "The run had no cold data"),
     ],
-    ids=["lagging", "lost", "never-replicated", "unreadable", "unsupported"],
+    ids=["lagging", "lost", "never-replicated", "unreadable", "malformed", "unsupported"],
 )
 def test_the_counts_decide(client, verdict, words, tmp_path, monkeypatch):
     extend_main_phase(monkeypatch.setattr)
@@ -81,6 +82,16 @@ def test_a_node_that_need_not_catch_up_may_lack_the_data(withdrawn, tmp_path, mo
     client = store(lambda node, call: 0 if node == "n1" and call > 1 else 1000)
     options = OPTIONS | {"nodes": 2, "load_shape": "cold-data", "not_promised": withdrawn}
     assert raftstorm.run(system=Dictionary(client), results=str(tmp_path), **options).verdict()["verdict"] == "valid"
+
+
+@pytest.mark.processes
+def test_no_loss_is_claimed_of_a_replica_that_was_never_seen_with_the_data(tmp_path, monkeypatch):
+    extend_main_phase(monkeypatch.setattr)
+    client = store(lambda node, call: 1000 if node == "n1" else 0 if call > 1 else fail(Definite("loading")))
+    monkeypatch.setattr(cold_data, "NS", 0)  # one attempt
+    options = OPTIONS | {"nodes": 2, "load_shape": "cold-data"}
+    found = raftstorm.run(system=Dictionary(client), results=str(tmp_path), **options).verdict()
+    assert (found["verdict"], "n2 could not be read: loading" in str(found)) == ("unknown", True)
 
 
 def test_the_shape_needs_both_methods(tmp_path):
