@@ -384,6 +384,9 @@ def _unsharded_failovers(group: ReplicationGroup, run: RunOutline, advice: str) 
     if len(leaders) != 1:
         return
     [node] = leaders
+    if node in run.proxies:
+        yield f"Only the proxy {node} was polled, so it is unknown whether the servers behind it failed over."
+        return
     if len({leadership.term for leadership in leaderships}) > 1:
         yield f"{node} was elected again, and no other node was seen to lead."
         return

@@ -78,6 +78,7 @@ class RunOutline:
     recovery: RecoveryTerms | None = None
     """None if the run did not wait for its nodes, as in releases before 0.7."""
     roles: Mapping[str, str] = field(default_factory=dict)
+    proxies: Sequence[str] = ()
     unused_proxies: Sequence[str] = ()
     """The proxies to which, as far as is known, neither the clients nor another role connect."""
     owners: Owners = field(default_factory=dict)

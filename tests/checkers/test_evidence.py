@@ -130,6 +130,15 @@ def test_a_leader_that_returns_without_terms_did_not_stay(role, text):
     assert [gap.text.startswith(text) for gap in findings if getattr(gap, "kind", "") == "undisturbed-leader"] == [True]
 
 
+@pytest.mark.parametrize("term", [1, 2])
+def test_a_proxy_is_not_called_the_leader(term):
+    polls = [poll(0, "n1", "leader", term=1), poll(9, "n1", "leader", term=term)]
+    said = str(assess(FAULT, statuses=polls, proxies=["n1"]))
+    assert "Only the proxy n1 was polled" in said
+    assert "stayed leader" not in said
+    assert "elected" not in said
+
+
 @pytest.mark.parametrize(
     ("faults", "later", "expected"),
     [

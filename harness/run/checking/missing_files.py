@@ -149,6 +149,7 @@ class RunMetadata(msgspec.Struct):
             steps=self._steps(experiment),
             recovery=self._recovery_terms(experiment),
             roles={node.name: node.role for node in self.topology},
+            proxies=[node.name for node in self.topology if node.proxy],
             unused_proxies=[node.name for node in self.topology if node.proxy and node.role not in called],
             owners={name: plugins.load("workload", name).owns for name in experiment.workload},
             has_short_timeout=experiment.call_timeout < FINAL_CALL_TIMEOUT_S,
