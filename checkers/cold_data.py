@@ -30,6 +30,8 @@ class ColdData(msgspec.Struct, kw_only=True):
 
     counts: list[Count] = []
     after_restart: bool = False
+    at_ns: int = 0
+    """When that check ended. No later fault can have caused its losses."""
     error: str = ""
     """Why the data could not be loaded or counted."""
     is_unsupported: bool = False
@@ -48,7 +50,7 @@ def check_cold_data(data: ColdData, promise: str = COLD_DATA) -> Result:
             parts[MAX_DESCRIBED:] = [f"and losses in {len(parts) - MAX_DESCRIBED} more parts"]
         when = "the final restart" if data.after_restart else "all faults and writes"
         text = f"after {when}, {node} had {', '.join(parts)}"
-        details = {"node": node, "counts": msgspec.to_builtins(own)}
+        details = {"node": node, "counts": msgspec.to_builtins(own), "at_ns": data.at_ns or None}
         anomalies.append(Anomaly(kind="lost-cold-data", text=text, details=details))
     reason = data.error or ("" if data.counts else "the cold data was not checked")
     is_unknown = bool(reason) and not anomalies and not data.is_unsupported

@@ -98,6 +98,11 @@ def declared_effects(event: Event) -> Effects | None:
     return frozenset(_UNRECORDED[event.f]) - ({Effect.DAMAGES_FILES} if intact else set())
 
 
+def is_maintenance(kind: str, effects: Effects) -> bool:
+    """Returns True for a system's own fault that disturbs nothing, unlike the built-in ones that have no effects."""
+    return not effects and kind not in _UNRECORDED
+
+
 def declaration_advice(kind: str) -> str:
     """Explains that a check is weaker because a fault declares no effects, and how to declare them."""
     return f"The fault {kind} declares no effects, so the worst is assumed: set its `effects` attribute."

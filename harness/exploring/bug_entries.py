@@ -90,7 +90,7 @@ class BugEntry(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def sightings(self) -> list[ObservedFailure]:
-        classes = tuple({self.group.primary.trigger}.intersection(triggers.CLASSES))
+        classes = triggers.classes_in({self.group.primary.trigger}.intersection(triggers.CLASSES))
         sightings = [
             replace(each.sighting, classes=classes, has_leader=None, forms=self.used_forms) for each in self.evidence
         ]

@@ -42,6 +42,7 @@ from raftstorm.results.analysis.cause.direct_violations import (
 from raftstorm.results.analysis.sent_requests import with_forms_text
 from raftstorm.results.analysis.triggers import (
     CLASSES,
+    MAINTENANCE,
     NETWORK_OR_PROCESS,
     NO_FAULT,
     RARITY,
@@ -185,8 +186,8 @@ def _agree(one: str, other: str) -> bool:
 def _triggers_agree(one: str, other: str) -> bool:
     if _agree(one, other) or UNKNOWN in (one, other):
         return True
-    # For a network or process fault, earlier releases stored a term such as "failover" instead of the class.
-    has_earlier_term = one not in CLASSES or other not in CLASSES
+    # Earlier releases stored a term such as "failover" instead of this class, and included maintenance in it.
+    has_earlier_term = one not in CLASSES or other not in CLASSES or MAINTENANCE in (one, other)
     return has_earlier_term and NETWORK_OR_PROCESS in (one, other)
 
 

@@ -4,7 +4,7 @@ cause/preceding_faults.py gives each anomaly a list of such terms, which are cal
 kinds of fault that may have caused it, such as "kill", and general terms, such as "failover". A pattern of `--expected`
 may name any of them, as in "lost after a failover".
 
-The trigger of a bug is the set of faults that is enough to cause it. It belongs to one of the four `CLASSES`, by which
+The trigger of a bug is the set of faults that is enough to cause it. It belongs to one of the `CLASSES`, by which
 a search tells apart bugs that have the same symptom.
 
 The terms are ordered in three ways, each for one purpose:
@@ -45,16 +45,18 @@ FAILOVER: Final = "failover"
 POWER_FAILURE: Final = "power failure"
 DISK_FAULT: Final = "disk fault"
 NETWORK_OR_PROCESS: Final = "network or process fault"
+MAINTENANCE: Final = "maintenance operation"
+"""It comes with NETWORK_OR_PROCESS, under which the patterns and the records of earlier releases have it."""
 UNKNOWN: Final = "unknown trigger"
-CLASSES: Final = (DISK_FAULT, POWER_FAILURE, NO_FAULT, NETWORK_OR_PROCESS)
+CLASSES: Final = (DISK_FAULT, POWER_FAILURE, NO_FAULT, MAINTENANCE, NETWORK_OR_PROCESS)
 """In order of precedence. NETWORK_OR_PROCESS is the default."""
 _MOST_SPECIFIC: Final = (DISK_FAULT, POWER_FAILURE, FAILOVER, RESTART)
 """The general terms that say more than a kind of fault does, in order of precedence."""
-_LEAST_SPECIFIC: Final = (NETWORK_OR_PROCESS, FAULT)
+_LEAST_SPECIFIC: Final = (MAINTENANCE, NETWORK_OR_PROCESS, FAULT)
 _GENERAL_TERMS: Final = frozenset({*_MOST_SPECIFIC, *_LEAST_SPECIFIC})
 _ONLY_POWER: Final = frozenset({"power", FINAL_RESTART})
 """In a run with power faults, the final restart is a power failure too."""
-RARITY: Final = {NO_FAULT: 0, NETWORK_OR_PROCESS: 1, POWER_FAILURE: 2, DISK_FAULT: 3, UNKNOWN: 4}
+RARITY: Final = {NO_FAULT: 0, MAINTENANCE: 1, NETWORK_OR_PROCESS: 1, POWER_FAILURE: 2, DISK_FAULT: 3, UNKNOWN: 4}
 """Orders the classes from the most common in production to the rarest."""
 
 
@@ -92,7 +94,7 @@ def class_of(circumstances: Collection[str]) -> str:
 
 def classes_in(circumstances: Collection[str]) -> tuple[str, ...]:
     """Returns the classes of the faults that are related to an anomaly with these circumstances."""
-    may_be_mild = class_of(circumstances) in (UNKNOWN, NETWORK_OR_PROCESS)
+    may_be_mild = class_of(circumstances) in (UNKNOWN, MAINTENANCE, NETWORK_OR_PROCESS)
     named = {*circumstances, NETWORK_OR_PROCESS} if may_be_mild else circumstances
     return tuple(each for each in CLASSES if each in named)
 

@@ -51,7 +51,7 @@ class ColdDataSteps:
     async def check(self, *, after_restart: bool) -> None:
         if self._is_loaded and not self.result.losses:
             self.result = await self._count_until_intact()
-            self.result.after_restart = after_restart
+            self.result.after_restart, self.result.at_ns = after_restart, self._world.now()
 
     async def _count_until_intact(self) -> ColdData:
         """A replica may lag, or serve an old snapshot after a restart. A single node gets time only after an error."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any, Final
 
-from raftstorm.checkers.fault_effects import CRASHES, Effect
+from raftstorm.checkers.fault_effects import CRASHES, Effect, is_maintenance
 from raftstorm.results.analysis import triggers
 from raftstorm.results.analysis.cause.circumstances import DEPOSED_LEADER, LOST_IN_POWER_LOSS, TWO_LEADERS
 from raftstorm.results.analysis.cause.disruptions import NEAR_NS
@@ -51,6 +51,8 @@ def _fault_details(anomaly: StoredAnomaly, related: Related, circumstance: str, 
     faults = [fault for fault in related.faults if not _is_background(fault, evidence)] or related.faults
     by_effect = {_TERMS[effect] for fault in faults for effect in fault.effects & _TERMS.keys()}
     terms = {triggers.FAULT, *(fault.kind for fault in faults), *by_effect, triggers.harshest_class(by_effect)}
+    if all(is_maintenance(fault.kind, fault.effects) for fault in faults):
+        terms.add(triggers.MAINTENANCE)
     if _followed_failover(related._replace(faults=faults), circumstance, written_ns, evidence):
         terms.add(triggers.FAILOVER)
     is_mixed = len({fault.effects.isdisjoint(ON_DISK) for fault in faults}) > 1

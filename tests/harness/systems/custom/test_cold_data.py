@@ -6,9 +6,11 @@ import pytest
 
 import raftstorm
 from raftstorm.checkers.cold_data import ColdData, Count, check_cold_data
-from raftstorm.client import Client, Definite, NotLeader, Unsupported
+from raftstorm.client import Client, Definite, NotLeader, Unsupported, fault
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.run.driver import cold_data
+from raftstorm.results.analysis import triggers
+from raftstorm.results.analysis.same_failure import failure_groups
 from tests.harness.systems.custom.dictionary import OPTIONS, Dictionary
 from tests.main_phase import extend_main_phase
 
@@ -92,6 +94,30 @@ def test_no_loss_is_claimed_of_a_replica_that_was_never_seen_with_the_data(tmp_p
     options = OPTIONS | {"nodes": 2, "load_shape": "cold-data"}
     found = raftstorm.run(system=Dictionary(client), results=str(tmp_path), **options).verdict()
     assert (found["verdict"], "n2 could not be read: loading" in str(found)) == ("unknown", True)
+
+
+@pytest.mark.processes
+def test_a_loss_after_maintenance_is_not_put_down_to_a_later_restart(tmp_path):
+    vacuums = []
+
+    class Vacuumed(store(lambda node, call: 990 if vacuums else 1000)):
+        @fault(effects=[], opt_in=True)
+        def vacuum(self):
+            vacuums.append(self.node.name)
+
+    schedule = tmp_path / "schedule.toml"
+    schedule.write_text('[[fault]]\nat = 0.2\nfor = 0.2\nvariant = "one"\nkind = "vacuum"\n')
+    options = OPTIONS | {
+        "nemesis": "vacuum",
+        "load_shape": "cold-data",
+        "schedule": str(schedule),
+        "final_restart": True,
+    }
+    found = raftstorm.run(system=Dictionary(Vacuumed), results=str(tmp_path), **options).verdict()
+    [after] = [each.after for group in failure_groups({}, found) for each in group.evidence]
+    assert "restart" not in after
+    assert triggers.class_of(after) == triggers.MAINTENANCE
+    assert triggers.NETWORK_OR_PROCESS in triggers.classes_in(after)  # the class that earlier releases stored
 
 
 def test_the_shape_needs_both_methods(tmp_path):
