@@ -35,7 +35,8 @@ from raftstorm.harness.plugins.node.capabilities import Capabilities
 from raftstorm.harness.plugins.system import Status
 from raftstorm.harness.run.checking.stored_run import stored_experiment
 from raftstorm.harness.run.config.loading import read_plan
-from raftstorm.harness.run.driver.coordinator import Coordinator, Environment
+from raftstorm.harness.run.driver.coordinator import Coordinator
+from raftstorm.harness.run.driver.parts import Environment
 from raftstorm.harness.run.driver.recorder import MemoryRecorder
 from raftstorm.harness.run.driver.status_monitor import Monitor
 from raftstorm.harness.run.progress import Progress
@@ -81,8 +82,8 @@ async def observe(folder: RunFolder) -> None:
             await watcher._report_exits(on_crash)
             for server in watcher._servers:
                 watcher._is_due(server)
-            coordinator._real.progress._observe_polls()
-            coordinator.steering.status()
+            coordinator.backend_steps.progress._observe_polls()
+            coordinator.main.steering.status()
 
 
 def check_online(folder: RunFolder) -> dict | None:

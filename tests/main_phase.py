@@ -20,7 +20,7 @@ from raftstorm.harness.plugins.generator.base import NS, Context, Generator, Ste
 from raftstorm.harness.plugins.generator.timing import TimeLimit
 from raftstorm.harness.plugins.system import traits
 from raftstorm.harness.run.config.plan import Plan
-from raftstorm.harness.run.driver.coordinator import Coordinator
+from raftstorm.harness.run.driver.main_phase import MainPhase
 
 MIN_OPERATIONS = 50
 """In all workloads together, because some require only one operation of each kind."""
@@ -30,18 +30,18 @@ MAX_EXTENSION_S = 60
 
 def extend_main_phase(patch: Callable[[object, str, object], None] = setattr) -> None:
     """In the test's own process, pass `monkeypatch.setattr`. For a subprocess, use `processes.run_extended`."""
-    patch(Coordinator, "_operations", _operations)
+    patch(MainPhase, "operations", _operations)
 
 
-def _operations(coordinator: Coordinator) -> Generator:
-    plan, mix = coordinator._plan, coordinator._workload_mix
+def _operations(main: MainPhase) -> Generator:
+    plan, mix = main._plan, main._parts.mix
     assert not (plan.script and plan.script.operations), "scripted operations cannot be extended"
     evidence = Evidence(plan, mix.owner)
-    coordinator._recorder.subscribe(evidence.observe)
+    main._parts.recorder.subscribe(evidence.observe)
     timed = mix.main()
     assert isinstance(timed, TimeLimit)
     extended = gen.time_limit(plan.experiment.time_limit + MAX_EXTENSION_S, timed.generator)
-    ends_ns = coordinator._world.now() + plan.experiment.time_limit * NS
+    ends_ns = main._world.now() + plan.experiment.time_limit * NS
     return Until(lambda now_ns: now_ns >= ends_ns and evidence.is_enough(), extended)
 
 

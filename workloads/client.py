@@ -31,6 +31,7 @@ from raftstorm.harness.plugins.system import (
     Response,
     Session,
     System,
+    traits,
 )
 from raftstorm.harness.world import World
 from raftstorm.workloads.guarantees import SEQUENTIAL
@@ -227,7 +228,7 @@ class SessionClient:
         """Reports an error to the search for the leader, and returns the operation's completion."""
         if isinstance(error, Refused):
             completion = self._failure(node, str(error))
-            is_unmarked = str(error) in REJECTIONS or getattr(self._system, "simulated", False)
+            is_unmarked = str(error) in REJECTIONS or traits(self._system).simulated
             return completion if is_unmarked else msgspec.structs.replace(completion, refused=True)
         if isinstance(error, NotLeader):
             self._search.rejected(node, kind)
@@ -238,7 +239,7 @@ class SessionClient:
 
         # An indefinite error can come at once too, because a container's port accepts connections for a dead server.
         # Stored simulations were recorded without this back-off.
-        back_off_s = 0 if getattr(self._system, "simulated", False) else BACK_OFF_S
+        back_off_s = 0 if traits(self._system).simulated else BACK_OFF_S
         completion = self._failure(node, str(error), back_off_s)
         if not kind.read_only:
             completion = msgspec.structs.replace(completion, type=EventType.INFO)

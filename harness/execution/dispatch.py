@@ -86,10 +86,10 @@ def _requested_backend(options: Mapping[str, Any], *, has_image: bool) -> str:
 
 def _unused_attributes(plan: Plan) -> Iterator[str]:
     """Yields a warning for each attribute of a client class that none of the selected workloads uses."""
-    client = getattr(plan.system, "client", None)
     needed = {protocol for workload in plan.workloads for protocol in getattr(workload, "needs", ())}
     users = dict(ATTRIBUTE_USERS)
     declared = traits(plan.system)
+    client = declared.client
     # Otherwise the final reads of every workload use this timeout, or it sets the recovery limit.
     longest_s = max(declared.convergence_timeout_s, Traits.convergence_timeout_s)  # a lower one replaces the default
     if not (convergent_mode(plan) or replica_mode(plan)) and longest_s <= declared.startup_timeout_s:

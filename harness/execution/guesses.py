@@ -15,7 +15,7 @@ from raftstorm.harness.errors import BadInput
 from raftstorm.harness.plugins.backend import ProbeResult
 from raftstorm.harness.plugins.fault import kind_names
 from raftstorm.harness.plugins.node import Node
-from raftstorm.harness.plugins.system import UNAVAILABLE, System
+from raftstorm.harness.plugins.system import UNAVAILABLE, System, traits
 from raftstorm.harness.run.config.plan import Plan, create_plan, find_limitations
 from raftstorm.harness.run.config.plugin_selection import ALL, USUAL, resolve_faults
 from raftstorm.harness.run.config.validation import check_faults
@@ -39,7 +39,7 @@ class ClientProbes:
             status = await system.status(world, node, timeout_s=TIMEOUT_S)
         except Exception:  # the reply of another protocol can cause any error; the run reports those that persist
             return ProbeResult.BROKEN
-        if hasattr(system, "denies_login") and system.denies_login(world, node):
+        if (denies_login := traits(system).denies_login) and denies_login(world, node):
             return ProbeResult.WORKS  # the port is right, and the set-up reports the login
         return ProbeResult.FAILS if status is None else _RESULTS.get(status.role, ProbeResult.WORKS)
 

@@ -59,15 +59,16 @@ from raftstorm.harness.nemesis.variant_subset import restrict_variants
 from raftstorm.harness.plugins.backend import Cluster
 from raftstorm.harness.plugins.fault import any_declares
 from raftstorm.harness.plugins.node import Node
-from raftstorm.harness.plugins.system import ReportsVersion, System
+from raftstorm.harness.plugins.system import ReportsVersion, System, traits
 from raftstorm.harness.run.checking.missing_files import HISTORY, file_sizes
 from raftstorm.harness.run.checking.recorded_system import record_system
 from raftstorm.harness.run.config.clock_drift import verify_drift
 from raftstorm.harness.run.config.plan import Plan, supported_variants
 from raftstorm.harness.run.config.stated_promises import unawaited_nodes, withdrawals
-from raftstorm.harness.run.driver.coordinator import Coordinator, Environment
+from raftstorm.harness.run.driver.coordinator import Coordinator
 from raftstorm.harness.run.driver.final_restart import RestartFailed
 from raftstorm.harness.run.driver.form_trials import FormTrials
+from raftstorm.harness.run.driver.parts import Environment
 from raftstorm.harness.run.driver.readiness import wait_leader
 from raftstorm.harness.run.driver.recorder import Recorder
 from raftstorm.harness.run.driver.status_monitor import Monitor
@@ -247,7 +248,7 @@ class Runner:
         In a later phase, it cuts the run short, and what has been recorded is checked."""
         self.stopped = True
         if self._coordinator is not None:
-            self._coordinator.stop()
+            self._coordinator.main.stop()
         if self._cutoff is not None and self._phases[-1]["name"] != "main":
             self._cutoff.reschedule(asyncio.get_running_loop().time() + INTERRUPT_GRACE_S)
 
@@ -263,8 +264,8 @@ class Runner:
         command_handler = None
         if name == "main":
             self._control.cancel_startup = None
-            if self._coordinator is not None and self._coordinator.steering is not None:
-                command_handler = self._coordinator.steering.execute
+            if self._coordinator is not None and self._coordinator.main.steering is not None:
+                command_handler = self._coordinator.main.steering.execute
         phase = {"name": name, "begin": self._clock()}
         self._phases.append(phase)
         self._control.set_handler(command_handler)
@@ -318,7 +319,7 @@ class Runner:
             if self._progress.is_out_of_time and self._coordinator is not None:
                 phase = self._phases[-1]
                 if phase["name"] == "main" and self._clock() - phase["begin"] > MIN_MAIN_NS:
-                    self._coordinator.interpreter.stop()
+                    self._coordinator.parts.interpreter.stop()
             await asyncio.sleep(REFRESH_S)
 
     async def _deploy_and_run(self, stack: AsyncExitStack) -> None:
@@ -415,10 +416,10 @@ class Runner:
                 self._display.echo(f"limit of the servers' settings: {mask(str(limit), foreign=True)}")
 
     async def _find_forms(self, world: RealWorld, cluster: Cluster) -> None:
-        if hasattr(self._system, "use_forms"):
+        if use_forms := traits(self._system).use_forms:
             self._forms = FormTrials(self._plan, world)
             self._plan = await self._forms.find_supported(cluster.nodes, startup_timeout_s(self._system))
-            self._system.use_forms(world, self._forms.chooser)
+            use_forms(world, self._forms.chooser)
             if self._plan.script and has_turns(self._plan.script.operations):
                 threads = self._plan.experiment.processes * len(self._plan.workloads)
                 require_playable(self._plan.script, self._forms.chooser, threads)
@@ -451,17 +452,17 @@ class Runner:
         manual_faults = restrict_variants(kinds_for(environment.capabilities), variants)
         coordinator = Coordinator(self._plan, environment, servers.monitor, recorder, self._phase, manual_faults)
         self._run_file.save(recovery=msgspec.to_builtins(coordinator.recovery_terms))
-        if coordinator.steering is not None:
-            coordinator.steering.listen(self._control.publish)
-            coordinator.steering.read_log = servers.read_log
+        if coordinator.main.steering is not None:
+            coordinator.main.steering.listen(self._control.publish)
+            coordinator.main.steering.read_log = servers.read_log
         if self.stopped:
-            coordinator.stop()
+            coordinator.main.stop()
         return coordinator
 
     async def _run_watching_exits(self, coordinator: Coordinator, servers: _Servers) -> None:
         def end_main_phase() -> None:
             if not self._plan.experiment.steered:
-                coordinator.end_main_phase()
+                coordinator.main.end()
 
         with self._recording_errors():
             work = self._run_coordinator(coordinator, servers)
@@ -500,8 +501,8 @@ class Runner:
             background.append(world.spawn(self._watch_connections(world, cluster), name="connections"))
         try:
             await self._verify_drift(world, cluster)
-            if self._plan.experiment.steered and coordinator.steering is not None:
-                background.append(world.spawn(self._stop_when_idle(coordinator.steering), name="idle"))
+            if self._plan.experiment.steered and coordinator.main.steering is not None:
+                background.append(world.spawn(self._stop_when_idle(coordinator.main.steering), name="idle"))
                 background.append(world.spawn(run_online_checker(self._folder, self._control.publish), name="checker"))
             elif self._plan.experiment.time_limit >= LONG_RUN_S:
                 background.append(world.spawn(run_online_checker(self._folder, self._announce), name="checker"))
@@ -581,17 +582,17 @@ class Runner:
         self._save_forms()
         if coordinator.cold_data is not None:
             self._run_file.save(cold_data=msgspec.to_builtins(coordinator.cold_data.result))
-        if coordinator.replica_reads is not None:
-            self._run_file.save(replica_reads=msgspec.to_builtins(coordinator.replica_reads))
-        if (length_s := coordinator.extended_to_s or coordinator.stopped_after_s) is not None:
+        if coordinator.backend_steps.replica_reads is not None:
+            self._run_file.save(replica_reads=msgspec.to_builtins(coordinator.backend_steps.replica_reads))
+        if (length_s := coordinator.main.extended_to_s or coordinator.main.stopped_after_s) is not None:
             as_run = msgspec.structs.replace(self._plan.experiment, time_limit=length_s)
             self._run_file.save(options=as_run.stored_options())
-        if coordinator.manual_requests:
-            self._run_file.save(manual_faults=coordinator.manual_requests)
+        if coordinator.main.manual_requests:
+            self._run_file.save(manual_faults=coordinator.main.manual_requests)
         if coordinator.states is not None:
             self._run_file.save(states=msgspec.to_builtins(coordinator.states))
-        if coordinator.interrupted is not None:
-            self._run_file.save(interrupted=msgspec.to_builtins(coordinator.interrupted))
+        if coordinator.main.interrupted is not None:
+            self._run_file.save(interrupted=msgspec.to_builtins(coordinator.main.interrupted))
 
     # Step 4: collect logs and traces.
 
@@ -610,7 +611,7 @@ class Runner:
         self._run_file.save(phases=self._phases, run_seconds=world.now() / 1e9, evidence=evidence)
 
     def _is_stuck(self) -> bool:
-        return self._failed_to_recover or (self._coordinator is not None and self._coordinator.is_stuck)
+        return self._failed_to_recover or (self._coordinator is not None and self._coordinator.backend_steps.is_stuck)
 
     async def _before_final_restart(self) -> bool:
         """Takes the stacks that a restart would lose. If that has to wait until the end, the restart is skipped."""
@@ -624,8 +625,8 @@ class Runner:
         stacks, self._stacks = self._stacks, None
         if stacks is None or self.run.get("accident"):
             return
-        if hasattr(self._system, "blocked_calls"):
-            self._run_file.save(blocked_calls=self._system.blocked_calls())
+        if blocked_calls := traits(self._system).blocked_calls:
+            self._run_file.save(blocked_calls=blocked_calls())
         await stacks.take(may_end_servers=may_end_servers)
         if any(self._folder.path.glob(f"nodes/*/{STACKS}")):
             self._echo_detail(f"the servers' stacks are in {self._folder.node_folder('*') / STACKS}")

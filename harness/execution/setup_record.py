@@ -22,6 +22,7 @@ from raftstorm.harness.plugins import system_loader
 from raftstorm.harness.plugins.backend import Cluster, ProvidesServers, ServerSetup
 from raftstorm.harness.plugins.declarations import members
 from raftstorm.harness.plugins.node import Node
+from raftstorm.harness.plugins.system import traits
 from raftstorm.harness.run.config.plan import Plan
 from raftstorm.results.nightly.artifacts import portable_path
 from raftstorm.results.storage.masking import looks_secret, mask_settings
@@ -87,7 +88,7 @@ def _is_configuration(path: str, text: str) -> bool:
 
 def _client_code(plan: Plan, secrets: dict[str, str]) -> dict[str, list[str]]:
     """Returns the source of the client's methods by workload. Those that concern every workload are under ""."""
-    client: Any = getattr(plan.system, "client", None)
+    client = traits(plan.system).client
     with suppress(NameError, TypeError):
         client = client or get_type_hints(plan.system.connect).get("return")
     if not isinstance(client, type):

@@ -56,8 +56,9 @@ async def _wait_joined(world: World, system: System, nodes: Sequence[Node], moni
     """A server may respond, and report no position, long before it replicates."""
     deadline_ns = world.now() + startup_timeout_s(system) * 1e9
     servers = [node for node in _servers(system, nodes) if node.name not in monitor.unawaited]
+    why_not_joined = traits(system).why_not_joined
     for node in servers if len(servers) > 1 else ():
-        while hasattr(system, "why_not_joined") and (reason := await system.why_not_joined(world, node, nodes)):
+        while why_not_joined and (reason := await why_not_joined(world, node, nodes)):
             if world.now() > deadline_ns:
                 return f"{node.name} has not joined ({reason})"
             await world.sleep(JOIN_INTERVAL_S)
@@ -66,9 +67,9 @@ async def _wait_joined(world: World, system: System, nodes: Sequence[Node], moni
 
 async def find_limits(world: World, system: System, nodes: Sequence[Node]) -> list[Limit]:
     """Asks each server what its settings give up."""
-    if not hasattr(system, "limits"):
+    if (limits := traits(system).limits) is None:
         return []
-    return [*{limit: None for node in _servers(system, nodes) for limit in await system.limits(world, node)}]
+    return [*{limit: None for node in _servers(system, nodes) for limit in await limits(world, node)}]
 
 
 def require_formed(cluster: Cluster, monitor: Monitor, timeout_s: float) -> None:

@@ -35,7 +35,7 @@ from raftstorm.harness.nemesis.schedule import ScheduledCommand
 from raftstorm.harness.plugins.generator import Context, Generator
 from raftstorm.harness.plugins.generator.base import Step
 from raftstorm.harness.plugins.generator.scripted import Play, play
-from raftstorm.harness.run.driver.coordinator import Coordinator
+from raftstorm.harness.run.driver.main_phase import MainPhase
 from raftstorm.harness.simulation.forking import fork
 
 
@@ -92,14 +92,14 @@ class _Operations(msgspec.Struct, frozen=True):
         return self
 
 
-class _ResumableCoordinator(Coordinator):
+class _ResumableMainPhase(MainPhase):
     reader: _ScriptReader
 
-    def _schedule(self) -> Iterable[ScheduledCommand]:
+    def schedule(self) -> Iterable[ScheduledCommand]:
         return self.reader.commands()
 
-    def _operations(self) -> Generator:
-        scripted = super()._operations()
+    def operations(self) -> Generator:
+        scripted = super().operations()
         assert isinstance(scripted, Play)
         return _Operations(self.reader, scripted)
 
@@ -114,9 +114,9 @@ class _CheckpointSimulation(CandidateSimulation):
 
     def _phase(self, name: str, seconds: float | None = None) -> AbstractContextManager[None]:  # type: ignore[override]
         if name == "main" and self.coordinator is not None:
-            self.coordinator.__class__ = _ResumableCoordinator
-            assert isinstance(self.coordinator, _ResumableCoordinator)
-            self.coordinator.reader = self._reader
+            self.coordinator.main.__class__ = _ResumableMainPhase
+            assert isinstance(self.coordinator.main, _ResumableMainPhase)
+            self.coordinator.main.reader = self._reader
         return super()._phase(name, seconds)
 
     def _fork_candidate(self) -> None:

@@ -28,7 +28,7 @@ from raftstorm.harness.nemesis.commands import Command
 from raftstorm.harness.nemesis.schedule import ScheduledCommand, splice_schedules
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.config.plan import Plan, create_plan
-from raftstorm.harness.run.driver.coordinator import Coordinator
+from raftstorm.harness.run.driver.main_phase import MainPhase
 from raftstorm.harness.schedules import Script
 from raftstorm.harness.simulation.forking import fork
 from raftstorm.harness.simulation.simulate import Simulated, Simulation
@@ -66,33 +66,33 @@ class _ForkableWorld(VirtualWorld):
         self._fork(fork)
 
 
-class _ForkableCoordinator(Coordinator):
-    """A coordinator whose random fault schedule can be replaced during the run."""
+class _ForkableMainPhase(MainPhase):
+    """A main phase whose random fault schedule can be replaced during the run."""
 
-    _began_ns: int
+    _schedule_began_ns: int
     _timetable: list[ScheduledCommand]
     _issued: int = 0
     """The number of scheduled commands issued so far."""
     _forked: bool = False
 
-    def _schedule(self) -> Iterable[ScheduledCommand]:
-        self._began_ns = self._world.now()
-        self._timetable = [*super()._schedule()]
+    def schedule(self) -> Iterable[ScheduledCommand]:
+        self._schedule_began_ns = self._world.now()
+        self._timetable = [*super().schedule()]
         return self._timetable
 
-    def _put_scheduled(self, command: Command) -> None:
+    def put_scheduled(self, command: Command) -> None:
         if not self._forked:
             self._issued += 1
-            super()._put_scheduled(command)
+            super().put_scheduled(command)
 
     def apply_fork(self, fork: Fork) -> None:
         """Switches to the remaining schedule of a run configured with this fork. Can be called only once."""
         assert not self._forked
         if self._plan.script is not None:
             return
-        others = self._random_schedule(fork.stream(self._experiment.seed or 0, "nemesis"))
-        mark = f"-{len(self._experiment.forks) + 1}"
-        timetable = splice_schedules(self._timetable, others, fork.at_s - self._began_ns / NS, mark)
+        others = self._random_schedule(fork.stream(self._plan.experiment.seed or 0, "nemesis"))
+        mark = f"-{len(self._plan.experiment.forks) + 1}"
+        timetable = splice_schedules(self._timetable, others, fork.at_s - self._schedule_began_ns / NS, mark)
         self._forked = True
         self._world.spawn(self._feed(timetable[self._issued :]), name="schedule")
 
@@ -100,10 +100,10 @@ class _ForkableCoordinator(Coordinator):
         """Sends the commands to the nemesis with exactly the timing of `play_schedule`, because the order of
         simultaneous commands affects the run."""
         for timed in rest:
-            ahead_s = timed.at_s - (self._world.now() - self._began_ns) / NS
+            ahead_s = timed.at_s - (self._world.now() - self._schedule_began_ns) / NS
             if ahead_s > 0:
                 await self._world.sleep(ahead_s)
-            super()._put_scheduled(timed.command)
+            super().put_scheduled(timed.command)
 
 
 class ForkableSimulation(Simulation):
@@ -116,14 +116,14 @@ class ForkableSimulation(Simulation):
 
     def _phase(self, name: str, seconds: float | None = None) -> Any:
         if name == "main" and self.coordinator is not None:
-            self.coordinator.__class__ = _ForkableCoordinator
+            self.coordinator.main.__class__ = _ForkableMainPhase
         return super()._phase(name, seconds)
 
     def apply_fork(self, fork: Fork) -> None:
         """Switches to the fork's random choices before the next event."""
         self._own_world.apply_fork(fork)
-        if isinstance(self.coordinator, _ForkableCoordinator):
-            self.coordinator.apply_fork(fork)
+        if self.coordinator is not None and isinstance(self.coordinator.main, _ForkableMainPhase):
+            self.coordinator.main.apply_fork(fork)
 
     def partial_result(self) -> Simulated:
         return self._collect()

@@ -40,7 +40,7 @@ class Leadership:
         self, world: World, system: System, nodes: Sequence[Node], statuses: Callable[[], Mapping[str, Status | None]]
     ) -> None:
         self._world = world
-        self._system = system
+        self._system, self._group_of = system, traits(system).group_of
         self._nodes = nodes
         self._statuses = statuses
         self._healthy_polls: deque[Mapping[str, Any]] = deque(maxlen=POLLS_KEPT_PER_NODE * len(nodes))
@@ -127,9 +127,8 @@ class Leadership:
     def groups(self) -> dict[str, Group]:
         horizon = max(self._key_used_ns.values(), default=0) - RECENT_USE_NS
         used = {self.key_groups.get(key) for key, time_ns in self._key_used_ns.items() if time_ns >= horizon}
-        can_locate = hasattr(self._system, "group_of")
         for key, time_ns in [*self._key_used_ns.items()]:
-            if time_ns < horizon and (key in self.key_groups or not can_locate):
+            if time_ns < horizon and (key in self.key_groups or self._group_of is None):
                 del self._key_used_ns[key]
         return {name: self._group(name, members, name in used) for name, members in self.group_statuses().items()}
 

@@ -83,7 +83,9 @@ def _loading(what: str) -> Iterator[None]:
 
 def contributions(system: object) -> list[tuple[str, Any]]:
     """Returns the workloads, checkers and kinds of fault that a system defines itself, each with its kind."""
-    return list(system.contributions()) if hasattr(system, "contributions") else []
+    from raftstorm.harness.plugins.system import traits  # checking a history file does not need it
+
+    return list(own()) if (own := traits(system).contributions) else []
 
 
 def contributed(system: object, kind: str) -> list[Any]:

@@ -25,7 +25,7 @@ from raftstorm.harness.errors import BadInput
 from raftstorm.harness.plugins.client import Invocation, Part, is_read_only
 from raftstorm.harness.plugins.declarations import members
 from raftstorm.harness.plugins.generator import Rng
-from raftstorm.harness.plugins.system import Indefinite
+from raftstorm.harness.plugins.system import Indefinite, traits
 from raftstorm.harness.world.random_streams import stream
 
 PLAIN: Final = "plain"
@@ -99,7 +99,7 @@ class Forms:
 
 
 def families_of(system: object) -> dict[str, Forms]:
-    client = getattr(system, "client", None)
+    client = traits(system).client
     declared = members(client) if isinstance(client, type) else {}
     return {name: member for name, member in declared.items() if isinstance(member, Forms)}
 

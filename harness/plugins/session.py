@@ -242,7 +242,7 @@ _BASIC_WORKLOADS: Final[dict[type, str]] = {
 
 def supports(system: System, capability: type) -> bool:
     """Returns whether the system's session class has all methods of a protocol."""
-    session = getattr(system, "session_class", None) or get_type_hints(type(system).connect).get("return", KeyValue)
+    session = traits(system).session_class or get_type_hints(type(system).connect).get("return", KeyValue)
     return isinstance(session, type) and issubclass(session, capability)
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field, fields
 from pathlib import Path
 from typing import Any, Final, Protocol, runtime_checkable
@@ -10,6 +10,7 @@ from typing import Any, Final, Protocol, runtime_checkable
 import msgspec
 
 from raftstorm.checkers.checker import Checker
+from raftstorm.checkers.limits import Limit
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.node.capabilities import FileKind, Membership, Processes, Replacements
 from raftstorm.harness.world import World
@@ -305,7 +306,30 @@ class ReplacesNodes(Protocol):
 
 
 @dataclass(frozen=True, kw_only=True)
-class Traits:
+class ClientTraits:
+    """The members of a system that wraps a client class. `ClientSystem` describes them; any system may have some."""
+
+    client: Any = None
+    session_class: type | None = None
+    settings: Sequence[str] = ()
+    parameters: Callable[[], Mapping[str, Any]] | None = None
+    with_parameters: Callable[[Sequence[str]], System] | None = None
+    contributions: Callable[[], Sequence[tuple[str, Any]]] | None = None
+    use_forms: Callable[[World, Any], None] | None = None
+    denies_login: Callable[[World, Node], bool] | None = None
+    why_not_joined: Callable[[World, Node, Sequence[Node]], Awaitable[str | None]] | None = None
+    limits: Callable[[World, Node], Awaitable[Sequence[Limit]]] | None = None
+    group_of: Callable[..., Awaitable[str | None]] | None = None
+    blocked_calls: Callable[[], Mapping[str, int]] | None = None
+    wait_closed: Callable[[], Awaitable[None]] | None = None
+
+    def declared_parameters(self) -> Mapping[str, Any]:
+        """Returns the parameters that `--param` can set."""
+        return self.parameters() if self.with_parameters and self.parameters else {}
+
+
+@dataclass(frozen=True, kw_only=True)
+class Traits(ClientTraits):
     """The optional attributes of a system, with their defaults. A system sets only those that differ."""
 
     workloads: Sequence[str] = ()

@@ -28,13 +28,10 @@ from raftstorm.harness.nemesis.trigger import is_triggered
 from raftstorm.harness.run.checking.missing_files import SimulatorViolation
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.config.plan import Plan
-from raftstorm.harness.run.driver.coordinator import (
-    LEADER_DEADLINE_S,
-    Coordinator,
-    Environment,
-    Interrupted,
-)
+from raftstorm.harness.run.driver.coordinator import LEADER_DEADLINE_S, Coordinator
 from raftstorm.harness.run.driver.final_restart import RestartFailed, wants_final_restart
+from raftstorm.harness.run.driver.main_phase import Interrupted
+from raftstorm.harness.run.driver.parts import Environment
 from raftstorm.harness.run.driver.readiness import wait_leader
 from raftstorm.harness.run.driver.recorder import MemoryRecorder
 from raftstorm.harness.run.driver.replica_comparison import States
@@ -294,14 +291,14 @@ class Simulation:
 
     def _busy_nodes(self) -> frozenset[str]:
         assert self.coordinator is not None
-        return self.coordinator.busy_nodes()
+        return self.coordinator.parts.nemesis.busy_nodes()
 
     def _on_status(self, status: bytes) -> None:
         """Records a polled node status and reports progress."""
         self.outcome.statuses.append(status)
         stop = self._tick(self.outcome.phases[-1]["name"], self._world.now())
-        if stop and self.coordinator is not None and self.coordinator.interrupted is None:
-            self.coordinator.stop()
+        if stop and self.coordinator is not None and self.coordinator.main.interrupted is None:
+            self.coordinator.main.stop()
 
     async def _check_quiet_period(self) -> None:
         before = self._terms()
@@ -366,12 +363,12 @@ class Simulation:
             outcome.traces[name] = machine.traces
             outcome.logs[name] = machine.log
         if self.coordinator is not None:
-            outcome.interrupted = self.coordinator.interrupted
+            outcome.interrupted = self.coordinator.main.interrupted
             outcome.states = self.coordinator.states
             outcome.planned_steps = [*self.coordinator.steps.values()]
-            if self.coordinator.stopped_after_s is not None:
+            if self.coordinator.main.stopped_after_s is not None:
                 outcome.experiment = msgspec.structs.replace(
-                    outcome.experiment, time_limit=self.coordinator.stopped_after_s
+                    outcome.experiment, time_limit=self.coordinator.main.stopped_after_s
                 )
         outcome.end = self._world.now()
         outcome.messages = self.cluster.network.sent

@@ -142,7 +142,7 @@ async def check_forms(plan: Plan, world: World, nodes: Sequence[Node]) -> list[C
 
 async def check_settings(world: World, system: Any, node: Node) -> list[Check]:
     """Asks a client which faults the servers' settings cannot survive."""
-    if not hasattr(getattr(system, "client", None), "settings_warnings"):
+    if not hasattr(traits(system).client, "settings_warnings"):
         return []
     with closing(system.connect(world, node, timeout_s=TIMEOUT_S, session="settings")) as client:
         try:
@@ -249,7 +249,7 @@ def _check_result(call_text: str, result: Any, expected: Any) -> Check:
 
 def _describe_call(system: System, method: str, arguments: str) -> str:
     """Formats a call. If the harness builds the operation from other methods of the user's client, it names those."""
-    client = getattr(system, "client", None)
+    client = traits(system).client
     if isinstance(client, type) and not hasattr(client, method):
         if method == "dequeue":
             return f"receive({arguments}) and acknowledge"

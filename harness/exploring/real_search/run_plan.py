@@ -54,6 +54,7 @@ from raftstorm.harness.exploring.real_search.worker import RealTrial
 from raftstorm.harness.exploring.trial import Outcome
 from raftstorm.harness.nemesis.schedule import Condition
 from raftstorm.harness.plugins.forms import narrowed, ops_per_key, select_forms
+from raftstorm.harness.plugins.system import traits
 from raftstorm.harness.plugins.topology import numbered_nodes
 from raftstorm.harness.run.config.plugin_selection import NONE
 from raftstorm.harness.schedules import Script
@@ -205,7 +206,7 @@ class NextRun:
 
     def _forms_beside_cold_data(self, rng: Random) -> dict[str, Any]:
         system, entries = self.space.plan.system, self.space.plan.experiment.forms
-        stated = getattr(system, "client").cold_data_forms  # noqa: B009 - only such a system has cold data
+        stated = traits(system).client.cold_data_forms  # only a system with a client has cold data
         names = [name for family in select_forms(system, entries).values() for name in family[1:]]
         allowed = [name for name in names if f"-{name}" not in stated and form_label(name) not in self.avoided]
         chosen = {*rng.sample(allowed, min(len(allowed), MAINTENANCE_FORMS)), *set(allowed).intersection(stated)}

@@ -141,7 +141,8 @@ class SearchSpace:
     @property
     def reports_status(self) -> bool:
         """False if the system cannot say that a node with clients leads."""
-        return hasattr(getattr(self.plan.system, "client", self.plan.system), "status")
+        client = traits(self.plan.system).client
+        return client is None or hasattr(client, "status")
 
     def can_target(self, kind: str, role: str) -> bool:
         """Returns whether the pool has this kind of fault for a role."""
@@ -310,7 +311,7 @@ def _default_faults(plan: Plan, excluded: Effects) -> list[str]:
 def _safe_settings(system: System, given: Sequence[str]) -> dict[str, list[str]]:
     """Returns the NAME=VALUE settings that the system declares safe, for each parameter that is not `given`."""
     fixed = {setting.partition("=")[0] for setting in given}
-    declared = system.parameters() if hasattr(system, "with_parameters") and hasattr(system, "parameters") else {}
+    declared = traits(system).declared_parameters()
     settings = {
         name: [f"{name}={setting_text(value)}" for value in _safe_values(parameter)]
         for name, parameter in declared.items()

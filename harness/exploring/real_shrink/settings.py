@@ -6,7 +6,7 @@ from collections.abc import Collection
 from typing import Any, Final, NamedTuple
 
 from raftstorm.harness.plugins.forms import ops_per_key
-from raftstorm.harness.plugins.system import System
+from raftstorm.harness.plugins.system import System, traits
 from raftstorm.harness.run.config.experiment import FAULTS, LOAD, OPTIONS, Experiment, option_flags
 
 FIXED: Final = frozenset(
@@ -27,7 +27,7 @@ class Setting(NamedTuple):
 def settings_of(experiment: Experiment, system: System, workload: str) -> list[Setting]:
     """Lists what shrinking may remove. `workload` shows the failure, and is empty if that concerns the whole run."""
     # Only parameters with safe values tune the server. Others, such as a password, may be needed to reach it.
-    declared = system.parameters() if hasattr(system, "with_parameters") and hasattr(system, "parameters") else {}
+    declared = traits(system).declared_parameters()
     tunable = {name for name, parameter in declared.items() if parameter.safe}
     unchanged = {f"{name}={parameter.default}".lower() for name, parameter in declared.items()}
     changed = [each for each in experiment.param if each.lower() not in unchanged]

@@ -194,7 +194,7 @@ class Debugger:
     @property
     def _controller(self) -> Controller | None:
         coordinator = self.simulation.coordinator
-        return None if coordinator is None else coordinator.steering
+        return None if coordinator is None else coordinator.main.steering
 
     # Commands.
 

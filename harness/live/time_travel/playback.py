@@ -63,7 +63,7 @@ class _Playback:
     @property
     def _steering(self) -> Controller | None:
         coordinator = self.simulation.coordinator
-        return None if coordinator is None else coordinator.steering
+        return None if coordinator is None else coordinator.main.steering
 
     def _execute(self, words: Sequence[str]) -> None:
         verb, *arguments = words

@@ -30,8 +30,8 @@ from raftstorm.harness.plugins.generator.base import NS
 from raftstorm.harness.plugins.system import ReplicaSummary
 from raftstorm.harness.run.checking.accident import Accident
 from raftstorm.harness.run.config.experiment import Experiment
-from raftstorm.harness.run.driver.coordinator import Interrupted
 from raftstorm.harness.run.driver.final_restart import PHASE, READS_PHASE
+from raftstorm.harness.run.driver.main_phase import Interrupted
 from raftstorm.harness.run.driver.recovery_wait import FINAL_CALL_TIMEOUT_S
 from raftstorm.results.storage.recorded_cluster import RecordedBackend
 from raftstorm.results.storage.store import RunFolder

@@ -59,7 +59,7 @@ from raftstorm.harness.run.checking.verdict_json import verdict_object
 from raftstorm.harness.run.config.experiment import OPTION_NAMES, OPTIONS, STORED_DEFAULTS, Experiment
 from raftstorm.harness.run.config.loading import select_plugins
 from raftstorm.harness.run.config.validation import check_isolation_level
-from raftstorm.harness.run.driver.coordinator import Interrupted
+from raftstorm.harness.run.driver.main_phase import Interrupted
 from raftstorm.harness.run.driver.replica_comparison import compare_states
 from raftstorm.results.analysis.cause.direct_violations import CANNOT_RESTART
 from raftstorm.results.analysis.cause.evidence import Evidence

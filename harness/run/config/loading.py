@@ -188,7 +188,7 @@ def select_plugins(options: dict[str, Any]) -> System:
         options[key] = [name_of(OWN_PLUGINS[key], entry, locations) for entry in getattr(given, key)]
     options["plugin"] = sorted(set(locations))
     system = select_system(given.system, given.param, options["plugin"])
-    options["param"] = getattr(system, "settings", ())  # the system's validated form of its parameters
+    options["param"] = traits(system).settings  # the system's validated form of its parameters
     return system
 
 

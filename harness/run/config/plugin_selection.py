@@ -34,9 +34,9 @@ def select_system(name: str, settings: Sequence[str], locations: Sequence[str]) 
     """Loads a system with its parameters, and selects its plug-ins and those at `locations`. Raises BadInput."""
     system = plugins.load("system", name)
     if settings:
-        if not hasattr(system, "with_parameters"):
+        if (with_parameters := traits(system).with_parameters) is None:
             raise BadInput(f"--system {name} has no parameters, so --param does not apply.")
-        system = system.with_parameters(settings)
+        system = with_parameters(settings)
     plugins.select(system, locations)
     return cast(System, system)
 

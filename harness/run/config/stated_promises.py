@@ -61,7 +61,7 @@ def withdrawals(plan: Plan) -> dict[str, str]:
 
 def assistance(system: System) -> str:
     """Names the hook or attribute which says that a system may not recover before the main phase is over."""
-    if hasattr(getattr(system, "client", None), "before_final_reads"):
+    if hasattr(traits(system).client, "before_final_reads"):
         return "before_final_reads()"
     return "expected_exit_codes" if traits(system).expected_exit_codes else ""
 

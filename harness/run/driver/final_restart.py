@@ -23,6 +23,8 @@ from raftstorm.results.storage.untrusted_values import mapping
 
 PHASE: Final = "restarting all nodes"
 READS_PHASE: Final = "reads after restart"
+NOT_RECOVERED: Final = "a node had not recovered"
+VIOLATED: Final = "an invariant was already violated"
 
 
 class RestartFailed(CannotRun):

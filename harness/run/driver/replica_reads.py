@@ -36,7 +36,7 @@ MAX_ERRORS: Final = 3
 
 def replica_mode(plan: Plan) -> str | None:
     """Returns the mode in which a client's replicas are to be compared, unless its final reads do that already."""
-    if not hasattr(plan.system, "client") or convergent_mode(plan) is not None:
+    if traits(plan.system).client is None or convergent_mode(plan) is not None:
         return None
     weak = READ_MODES[READ_MODES.index("sequential") :]
     return next((mode for mode in reversed(weak) if mode in plan.system.read_modes), None)

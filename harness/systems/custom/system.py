@@ -8,7 +8,6 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from contextlib import closing, suppress
 from copy import copy
-from dataclasses import fields
 from typing import Any, Final, Self
 
 from raftstorm.checkers.limits import Limit
@@ -58,7 +57,7 @@ class ClientSystem(BaseSystem):
         operations.validate(client)
         self._contributions = contributed_by(client)
         self.name = getattr(self, "name", client.__name__.lower())
-        for name in ("name", "read_modes", "unsupported", *(item.name for item in fields(Traits))):
+        for name in ("name", "read_modes", "unsupported", *Traits.__annotations__):  # not those of `ClientTraits`
             value, default = getattr(client, name, None), getattr(Traits, name, None)
             # The defaults that a client inherits must not replace the attributes of a subclass of this one.
             is_set = (value or value == 0) and not (value == default and hasattr(self, name))

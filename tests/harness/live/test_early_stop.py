@@ -16,7 +16,7 @@ def test_it_has_no_main_phase(monkeypatch: pytest.MonkeyPatch) -> None:
     run = Coordinator.run
 
     async def stopped(coordinator: Coordinator, *arguments: Any) -> None:
-        coordinator.stop()
+        coordinator.main.stop()
         await run(coordinator, *arguments)
 
     monkeypatch.setattr(Coordinator, "run", stopped)
@@ -24,5 +24,5 @@ def test_it_has_no_main_phase(monkeypatch: pytest.MonkeyPatch) -> None:
     simulation = Simulation(plan, steered=True)
     simulation.run()
     assert simulation.coordinator is not None
-    assert simulation.coordinator.stopped_after_s == 0
-    assert simulation.coordinator.interpreter.issued == 0
+    assert simulation.coordinator.main.stopped_after_s == 0
+    assert simulation.coordinator.parts.interpreter.issued == 0

@@ -19,7 +19,8 @@ from raftstorm.harness.plugins.topology import Topology, TopologyNode
 from raftstorm.harness.run.checking import stored_run
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.config.plan import Plan
-from raftstorm.harness.run.driver.coordinator import Coordinator, Environment
+from raftstorm.harness.run.driver.coordinator import Coordinator
+from raftstorm.harness.run.driver.parts import Environment
 from raftstorm.harness.run.driver.readiness import wait_leader
 from raftstorm.harness.run.driver.recorder import MemoryRecorder
 from raftstorm.harness.run.driver.status_monitor import Monitor
@@ -123,7 +124,7 @@ async def _record(case, plan, world, folder):
     capabilities = Capabilities(processes=system, network=Network(system), disks=getattr(system, "disks", None))
     coordinator = Coordinator(plan, Environment(world, system, nodes, capabilities), monitor, recorder, phase)
     if case.interrupted_s is not None:
-        world.call_at(world.now() + round(case.interrupted_s * 1e9), coordinator.stop)
+        world.call_at(world.now() + round(case.interrupted_s * 1e9), coordinator.main.stop)
     trouble = None
     try:
         await coordinator.run()
@@ -138,7 +139,7 @@ async def _record(case, plan, world, folder):
         "phases": phases,
         "steps": list(coordinator.steps.values()),
         "recovery": coordinator.recovery_terms,
-        "interrupted": coordinator.interrupted,
+        "interrupted": coordinator.main.interrupted,
         "run_seconds": world.now() / 1e9,
         "evidence": {},
         "trouble": trouble,
