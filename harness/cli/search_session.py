@@ -395,6 +395,8 @@ class RealSession(Session):
         if unchecked := never_checked([run.promises for run in self.explorer.totals.real]):
             yield f"promises that no run checked: {plain(', '.join(unchecked), 600)}"
         if self.verdict is Verdict.INVALID:
+            if not all(bug.schedule for bug in self._save_and_list_bugs()):
+                yield "confirming a fix needs a rate: shrink or replay a failure before you change anything"
             return
         if coverage := add_up(self.explorer.totals.real).coverage():
             yield f"tried: {coverage}"

@@ -119,7 +119,11 @@ class Answer(msgspec.Struct):
             old, new = (plain("; ".join(each), 600) or "no repeated error" for each in self.errors or ((), ()))
             other = f"\n  Its errors have changed, so this may be another bug.\n    Before: {old}\n    Now: {new}"
             return text + other if self.errors else text
-        return f"Reproduced: {title}\n  It has occurred in {self.before} so far."
+        text = f"Reproduced: {title}\n  It has occurred in {self.before} so far."
+        if _is_measured(self.before):
+            return text
+        more = (ENOUGH_FAILURES - self.before.failed) * self.before.runs // max(1, self.before.failed)
+        return f"{text} Confirming a fix needs a rate, so repeat this with --runs {more} before you change anything."
 
 
 def stored_baseline(content: Mapping[str, Any], name: str) -> Baseline | None:
@@ -260,6 +264,10 @@ def _without_change(result: Answer, *, is_uncommitted: bool) -> Answer:
     return replace(result, reason=reason, runs_needed=max(int(is_weak), MEASURED_RUNS - result.before.runs))
 
 
+def _is_measured(rate: Tally) -> bool:
+    return rate.failed >= ENOUGH_FAILURES or rate.failed == rate.runs > 1
+
+
 def _needs_measuring(rate: Tally) -> bool:
     return rate.failed < ENOUGH_FAILURES and rate.runs < (MAX_CONTROL_RUNS if rate.failed else MEASURED_RUNS)
 
@@ -268,7 +276,7 @@ def _after_change(result: Answer, baseline: Baseline, runs: Sequence[Attempt], o
     """Judges `runs` without the failure. `others` are its rates after incomplete fixes, which may have made it rare."""
     before, passes = result.before, result.after.runs
     result = replace(result, needs_control=_needs_measuring(before))
-    if before.failed < ENOUGH_FAILURES and not before.failed == before.runs > 1:
+    if not _is_measured(before):
         rate = f"too uncertain ({before})" if before.runs else "unknown"
         advice = "shrink the run to get a more reliable test"
         if result.needs_control:

@@ -106,7 +106,8 @@ class Confirmation:
         planner = partial(self.planner, options | {"results": str(self._results / REPLAYS), "keep": False})
         plan, _ = planner()
         settings = fingerprint_of({"options": plan.experiment.stored_options()}).settings
-        build = replace(now, settings=settings, **digests_of(plan))
+        digests = {name: digest for name, digest in digests_of(plan).items() if name in Fingerprint.__struct_fields__}
+        build = replace(now, settings=settings, **digests)
         if images := trusted_images(self.baselines[0].build) if plan.experiment.compose else {}:
             build = replace(build, program=recorded.program, built=recorded.built, sources=recorded.sources)
         if changes := build.changes_since(recorded):

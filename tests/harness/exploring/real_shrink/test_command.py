@@ -23,6 +23,7 @@ from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.execution import dispatch
 from raftstorm.harness.execution.batch import sequential_runs
 from raftstorm.harness.execution.batch.local_executors import InlineExecutor
+from raftstorm.harness.execution.replay import recorded_build
 from raftstorm.harness.execution.replay.recorded_timing import roles_in
 from raftstorm.harness.exploring.real_search.worker import RealTrial, execute_trial
 from raftstorm.harness.exploring.real_shrink import timeline_search
@@ -193,8 +194,18 @@ def test_a_weak_reproducer_has_a_control_only_if_its_settings_can_be_restored(cl
 
 
 @pytest.mark.heavy
-def test_one_replay_confirms_a_fix_in_turn_with_the_recorded_settings(cluster, conclusive, capsys):
+def test_a_replay_asks_for_the_runs_that_confirming_a_fix_needs(cluster, capsys):
+    command("replay", "it", "--system=system.py")
+    assert "repeat this with --runs 2 before you change anything" in capsys.readouterr().out
+    command("replay", "it", "--system=system.py", "--runs=2")
+    assert "It has occurred in 3 of 3 runs so far.\n" in capsys.readouterr().out
+
+
+@pytest.mark.heavy
+def test_one_replay_confirms_a_fix_in_turn_with_the_recorded_settings(cluster, conclusive, capsys, monkeypatch):
     conclusive()
+    digests_of = recorded_build.digests_of  # with Compose, they include one that is no part of a fingerprint
+    monkeypatch.setattr(recorded_build, "digests_of", lambda plan: digests_of(plan) | {"mounted": "1"})
     command("replay", "latest", "--param=bug=false")
     assert "3 of 3 runs before a change of a setting, and in 0 of 3 runs since" in capsys.readouterr().out
     assert [plan.experiment.param[0] for plan in cluster.plans] == ["bug=false", "bug=true"] * 3
