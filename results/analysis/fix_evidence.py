@@ -13,11 +13,12 @@ import msgspec
 
 from raftstorm.checkers.cluster.silences import NO_RECOVERY
 from raftstorm.checkers.formatting.plural import plural
-from raftstorm.checkers.promises import AWAY
+from raftstorm.checkers.promises import AWAY, NODE_RECOVERY, RECOVERY
 from raftstorm.checkers.raft_invariants import invariant_title
 from raftstorm.checkers.traces.polled_invariants import NAME as RAFT_POLLS
 from raftstorm.old_names.promise_names import violated_promise
 from raftstorm.results.analysis.failure_signature import ObservedFailure
+from raftstorm.results.analysis.triggers import NO_FAULT
 from raftstorm.results.storage.untrusted_values import plain
 
 MIN_FAULT_SHARE: Final = 0.75
@@ -61,6 +62,15 @@ class Witness(msgspec.Struct, frozen=True, omit_defaults=True):
     """The client's forms that it tested."""
     overtaken: tuple[tuple[int, int], ...] = ()
     """The requests of a script that were so slow that others went first, by their operation's and their own number."""
+    works_at_end: bool = False
+    """True if it did all of its final steps, and nothing still failed then."""
+
+    def has_checked(self, promise: str, needs: Needs) -> bool:
+        """An outage that needs no fault violates recovery, which a run without faults never records as held."""
+        needs_no_fault = needs.sighting.classes == (NO_FAULT,) and not needs.faults and not needs.needs_restart
+        if promise in (RECOVERY, NODE_RECOVERY) and needs_no_fault and self.works_at_end and not self.faults:
+            return promise in (self.promises or ())
+        return bool(self.promises and self.promises.get(promise))
 
 
 def missing_evidence(needs: Needs, run: Witness) -> str:
@@ -81,7 +91,7 @@ def missing_evidence(needs: Needs, run: Witness) -> str:
         return "the final restart was skipped"
     withdrawn = {entry.partition("@")[0] for entry in run.withdrawn if entry not in needs.withdrawn}
     for name in needs.promises_among(run.promises):
-        if name in withdrawn or not run.promises.get(name):
+        if name in withdrawn or not run.has_checked(name, needs):
             return f'the promise "{plain(name, 60)}" was {"withdrawn" if name in withdrawn else "not checked"}'
     if (failure := needs.sighting.failure).checker == RAFT_POLLS and failure.rule not in run.promises:
         return f'the invariant "{plain(invariant_title(failure.rule), 60)}" was not checked'

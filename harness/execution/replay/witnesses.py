@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 from itertools import pairwise
 from typing import Final, NamedTuple
 
+from raftstorm.checkers.coverage.recovery_gaps import UNRECOVERED
 from raftstorm.checkers.events import EventType, EventWithRequests
 from raftstorm.checkers.promises import were_checked
 from raftstorm.checkers.verdict import Verdict
@@ -33,6 +34,7 @@ def witness_of(verdict: AnyVerdict, folder: RunFolder | None) -> Witness:
     if stored.interrupted:
         unknown.append("it was interrupted")
     steps, overtaken = mappings(run.get("steps")), tuple[tuple[int, int], ...]()
+    is_complete = bool(steps) and all(each.get("done") for each in steps)
     if folder and (scripted := whole(run.get(IN_TURN))):
         completions = read_completions(folder.history_path, folder.history().operations[:scripted])
         overtaken = tuple(overtaken_requests([event for _, event in sorted(completions.items())]))
@@ -44,6 +46,7 @@ def witness_of(verdict: AnyVerdict, folder: RunFolder | None) -> Witness:
         skipped_restart=any(each.get("name") == final_restart.READS_PHASE and not each.get("done") for each in steps),
         forms=tuple(listing(mapping(run.get("forms")).get("tested"))),
         overtaken=overtaken,
+        works_at_end=is_complete and all(gap.kind != UNRECOVERED for gap in stored.gaps),
     )
 
 

@@ -122,6 +122,24 @@ def test_replays_searches_and_nights_agree(failure, change, obstacle, tmp_path):
     assert passes_in_next_search(short, failing, clean) == (0 if obstacle else MAX_RUNS)
 
 
+@pytest.mark.parametrize(
+    ("failure", "done", "gaps", "counts"),
+    [
+        ("stuck/none", True, [], True),
+        ("stuck/none", False, [], False),
+        ("stuck/none", True, [{"kind": "unrecovered-node", "text": "", "harmless": True}], False),
+        ("stuck/power", True, [], False),
+    ],
+)
+def test_a_run_that_works_to_its_end_counts_against_an_outage_without_a_fault(failure, done, gaps, counts, tmp_path):
+    [sighting] = sightings_in(verdict_of(failure))
+    clean = create(tmp_path, "clean")
+    clean.save_run({"steps": [{"name": "final reads", "done": done}]})
+    verdict = verdict_of() | {"gaps": gaps, "promises": [{"name": "node-recovery", "outcome": "not checked"}]}
+    needs = Baseline(sighting, {}, promises=("node-recovery",), needs_restart=False, fingerprint=OLD)
+    assert (missing_evidence(needs, witness_of(verdict, clean)) == "") == counts
+
+
 def test_the_passes_that_an_earlier_release_remembers_do_not_count():
     stored = {"fingerprint": msgspec.to_builtins(FIXED), "sightings": [], "faults": {}, "promises": {"set": True}}
     assert "earlier release" in msgspec.convert(stored, Attempt).obstacle(Baseline(LOST, {}, fingerprint=OLD))
