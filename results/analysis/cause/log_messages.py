@@ -10,7 +10,7 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from itertools import islice
+from itertools import dropwhile, islice, takewhile
 from typing import Final, NamedTuple
 
 import msgspec
@@ -18,7 +18,7 @@ import msgspec
 from raftstorm.checkers.cluster.node_timelines import Leadership
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.operations.operation import OBSERVING
-from raftstorm.checkers.servers.stack_traces import FATAL_SEVERITY, severity
+from raftstorm.checkers.servers.stack_traces import FATAL_SEVERITY, MAX_LINES, parse_crash, severity
 from raftstorm.results.analysis.cause.disruptions import NEAR_NS, POLL_NS
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.model.logs.lines import ARRIVAL_NS, WARNING, Line, find_timestamp
@@ -196,10 +196,12 @@ def lasting_error(nodes: Sequence[str], begin: int, end: int, evidence: Evidence
 
 
 def exception_after(following: Sequence[Line]) -> str:
-    """If these lines begin with a Python traceback, returns its last line in parentheses."""
-    if not following or not following[0].text.startswith("Traceback"):
-        return ""
-    return next((f" ({plain(line.text, 120)})" for line in following[1:] if not line.text.startswith(" ")), "")
+    """If these lines continue a message with a Python traceback, returns its error and location in parentheses."""
+    texts = [line.text for line in takewhile(lambda line: not line.timestamp, following[:MAX_LINES])]
+    traceback = [*dropwhile(lambda text: not text.startswith("Traceback"), texts)]  # asyncio first names the callback
+    if traceback and (raised := parse_crash(traceback)):
+        return f" ({plain(raised.error, 120)}, at {plain(raised.location, 120)})"
+    return next((f" ({plain(text, 120)})" for text in traceback[1:] if not text.startswith(" ")), "")
 
 
 def last_error(log: str) -> str:

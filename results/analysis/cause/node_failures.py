@@ -11,6 +11,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from raftstorm.checkers.cluster.node_timelines import LEADER
 from raftstorm.checkers.cluster.responses import NOT_CONNECTED, TIMEOUTS, error_code, served_writes
 from raftstorm.checkers.counterexample import join_and
 from raftstorm.checkers.events import NOT_LEADER
@@ -109,11 +110,31 @@ def outage_cause(position: int, anomaly: StoredAnomaly, related: Related, eviden
         )
         claims = [Claim(text=text, fact=LAST_RESPONSE, time=served_ns, until=outage_ns, node=node)]
     claims += describe_candidates(related, evidence, ". ")
+    claims += _polled_during(anomaly, related.nodes, evidence)
     if errors := _repeated_errors(anomaly, related, evidence):
         claims = [*errors, replace(claims[0], text=f". {claims[0].text}"), *claims[1:]]
     suspects = Suspects(dict.fromkeys(related.nodes or evidence.nodes, (served_ns - NEAR_NS, related.end_ns)))
     explained = replace(cause(UNKNOWN, claims, [position]), notes=blocked_calls(evidence))
     return with_account(explained, suspects, related, evidence)
+
+
+def _polled_during(outage: StoredAnomaly, nodes: Sequence[str], evidence: Evidence) -> list[Claim]:
+    """Says what nodes with terms reported, which tells failing elections from a leader that commits nothing."""
+    since_ns, until_ns = (whole(outage.details.get(name)) or 0 for name in ("time", "until"))
+    asked = {*(nodes or evidence.timelines)} - {plain(outage.details.get(AWAY), 200)}
+    states = [each for each in evidence.group.states if each.node in asked and since_ns < each.time <= until_ns]
+    if not (terms := [state.term for state in states if state.term]):
+        return []
+    leaders = sorted({state.node for state in states if state.role == LEADER})
+    facts = [_span("term", terms), f"{join_and(leaders)} as leader" if leaders else "no leader"]
+    if commits := [state.commit for state in states if state.commit]:
+        facts.append(_span("commit index", commits))
+    polled = join_and(sorted({state.node for state in states}))
+    return [Claim(text=plain(f". During the outage, polls of {polled} showed {'; '.join(facts)}", 400))]
+
+
+def _span(name: str, values: Sequence[int]) -> str:
+    return f"only {name} {values[0]}" if min(values) == max(values) else f"{name} {min(values)} to {max(values)}"
 
 
 def _repeated_errors(outage: StoredAnomaly, related: Related, evidence: Evidence) -> list[Claim]:

@@ -340,3 +340,24 @@ def test_a_fault_that_was_never_confirmed_is_no_fact():
 def test_kills_are_no_crash_loop():
     found = crash_story([read(500)], [], "bye", [(0, 1000, 137), (5000, 6000, 137)])
     assert (found.title, found.events[-1].as_event()) == ("Crash on n1", "6.00 s n1 crashed")
+
+
+@pytest.mark.parametrize(
+    ("details", "text"),
+    [
+        ({}, "n1 and n2 showed term 2 to 6; n2 as leader; only commit index 20"),
+        ({"away": "n2"}, "n1 showed term 2 to 6; no leader; only commit index 20"),
+        ({"time": 8500 * MS}, "n1 and n2 showed only term 6; n2 as leader; only commit index 20"),
+    ],
+)
+def test_an_outage_has_what_the_nodes_reported_during_it(details, text):
+    polls = [(1000, "n1", "leader", 1, 9), (4000, "n1", "candidate", 2, 20), (9000, "n1", "follower", 6, 20)]
+    polls += [(9000, "n2", "leader", 6, 20), (25000, "n2", "leader", 7, 30)]
+    statuses = [
+        dict(zip(("time", "node", "role", "term", "commit"), (at * MS, *rest), strict=True)) for at, *rest in polls
+    ]
+    evidence = replace(story([read(1000), read(25000, "n2")]), statuses=statuses)
+    details = {"time": 3000 * MS, "until": 24000 * MS, **details}
+    anomaly = {"kind": "no-recovery", "text": "", "checker": "recovery", "operations": [], "details": details}
+    [headline] = headlines(with_causes({"verdict": "invalid", "anomalies": [anomaly]}, evidence))
+    assert headline.context_text.endswith(f". During the outage, polls of {text}")

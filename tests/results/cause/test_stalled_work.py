@@ -23,6 +23,7 @@ KILL = hit("kill", 4000, 6000, "n4")
 KILLED = "At 4.0 s, n4 was stopped"
 BOTH = "2 faults may be related: at 4.0 s, n4 was stopped; "
 TRACEBACK = '\nTraceback (most recent call last):\n  File "worker.py", line 1\nKeyError: 7'
+FRAMES = TRACEBACK.replace("line 1", 'line 1, in run\n  File "/srv/app/w.py", line 2, in get')
 
 
 def explain(*events, stopped=5000, logs=None, **details):
@@ -82,6 +83,8 @@ def test_an_error_counts_from_the_fault_or_from_just_before_a_later_stall(stoppe
         ("n3", ["WARN retrying after an error", "ERROR gave up"], ". n3 logged: gave up"),
         ("n3", ["ERROR connection refused", "ERROR gave up"], ". n3 logged: gave up"),
         ("n3", [f"ERROR job failed{TRACEBACK}"], ". n3 logged: job failed (KeyError: 7)"),
+        ("n3", [f"ERROR callback\nhandle: <run>{FRAMES}"], ". n3 logged: callback (KeyError: 7, at app/w.py:2 in get)"),
+        ("n3", ["ERROR job failed", f"WARN another{FRAMES}"], ". n3 logged: job failed"),
         ("n3", ["INFO started", "INFO waiting\nwithout a timestamp"], ". n3 last logged: waiting"),
         ("n1", ["ERROR in a front end"], ""),
         ("n4", ["ERROR in the database"], ""),
