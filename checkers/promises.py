@@ -32,7 +32,7 @@ IGNORED: Final = "not_promised"
 """The detail of a result that lists the withdrawn promises whose anomalies were left out."""
 UNCLEAR: Final = "unclear"
 """The detail of a result that describes data which may or may not have survived the final restart."""
-RECOVERY_LIMIT: Final = "startup_timeout_s"
+RECOVERY_LIMIT: Final = "recovery_timeout_s"
 
 
 class Promise(NamedTuple):

@@ -249,7 +249,9 @@ def _find_leaderless_groups(
         if group != _UNSHARDED:
             operations = operations_by_group(operations, all_polls).get(group, ())
         if not _requests_prove_quorum(operations, start.time, min(recovered_ns, end_ns)):
-            occasion = "all faults were healed" if start.f == HEAL else "the final restart"
+            has_faults = injected_faults(recording.history.nemesis)
+            healing = "all faults were healed" if has_faults else "the main phase ended"
+            occasion = healing if start.f == HEAL else "the final restart"
             text = (
                 f"no node{_in_group(group)} led or served in the {max(polled_s, limit_s):.0f} s after {occasion} at "
                 f"{start.time / NS:.1f} s: {_describe_roles(leaderless_polls)}; the limit is {limit_s:g} s"

@@ -92,7 +92,8 @@ def _unused_attributes(plan: Plan) -> Iterator[str]:
     client = declared.client
     # Otherwise the final reads of every workload use this timeout, or it sets the recovery limit.
     longest_s = max(declared.convergence_timeout_s, Traits.convergence_timeout_s)  # a lower one replaces the default
-    if not (convergent_mode(plan) or replica_mode(plan)) and longest_s <= declared.startup_timeout_s:
+    sets_limit = longest_s > declared.startup_timeout_s and not declared.recovery_timeout_s
+    if not (convergent_mode(plan) or replica_mode(plan) or sets_limit):
         users["convergence_timeout_s"] = (session.Queues,)
     for name, protocols in users.items():
         default = getattr(Traits(), name)

@@ -395,6 +395,8 @@ class Traits(ClientTraits):
     convergence_timeout_s: float = 30.0
     """How long accepted work may pause, and nodes may take to agree, if the system has no linearizable reads. Also
     how long a queue may take to redeliver a message."""
+    recovery_timeout_s: float | None = None
+    """If it is set, whatever worked before a fault works again within this time after it, restarts included."""
     failover_timeout_s: float | None = None
     """If it is set, writes resume within this time while any one node of a replicated role is away."""
     needs_majority: bool = False

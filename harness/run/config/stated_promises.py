@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator
 from math import inf
+from typing import Final
 
 from raftstorm.checkers.cold_data import COLD_DATA
 from raftstorm.checkers.promises import (
@@ -25,6 +26,9 @@ from raftstorm.harness.plugins.fault import IN_ROLE
 from raftstorm.harness.plugins.system import System, traits
 from raftstorm.harness.run.config.plan import Plan
 
+MIN_RECOVERY_S: Final = 5
+"""Under a shorter limit, one request that a fault left hanging until its timeout would pass for an outage."""
+
 
 def check_promises(plan: Plan) -> None:
     """Raises BadInput for an attribute of the wrong type, or a name that does not exist."""
@@ -34,6 +38,9 @@ def check_promises(plan: Plan) -> None:
         raise BadInput(f'not_promised must be a list of names, such as ["replication@n3"], not {entries!r}.')
     if seconds is not None and (type(seconds) not in (int, float) or not 0 < seconds < inf):
         raise BadInput(f"failover_timeout_s must be a positive number of seconds, not {seconds!r}.")
+    limit_s = declared.recovery_timeout_s
+    if limit_s is not None and (type(limit_s) not in (int, float) or not MIN_RECOVERY_S <= limit_s < inf):
+        raise BadInput(f"recovery_timeout_s must be a number of at least {MIN_RECOVERY_S} seconds, not {limit_s!r}.")
     if not isinstance(declared.implements_raft, bool):
         raise BadInput(f"implements_raft must be True or False, not {declared.implements_raft!r}.")
     if plan.backend.simulated and (plan.experiment.not_promised or plan.experiment.failover_timeout is not None):

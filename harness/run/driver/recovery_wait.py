@@ -20,7 +20,7 @@ from raftstorm.checkers.cluster.silences import (
     Silences,
 )
 from raftstorm.checkers.events import LOAD, NEMESIS, Event
-from raftstorm.checkers.promises import NODE_RECOVERY, RECOVERY
+from raftstorm.checkers.promises import NODE_RECOVERY, RECOVERY, RECOVERY_LIMIT
 from raftstorm.harness import plugins
 from raftstorm.harness.plugins import generator as gen
 from raftstorm.harness.plugins.generator.base import NS
@@ -58,7 +58,8 @@ SAMPLED_KEYS: Final = 30
 def recovery_terms(plan: Plan, min_limit_s: float) -> RecoveryTerms:
     """Returns how long a system may take to recover, and whether it needs help for that.
 
-    Recovery may take as long as a start, because a supervisor such as Patroni restarts its server after a failover."""
+    Unless the system states that, recovery may take as long as a start, because a supervisor such as Patroni restarts
+    its server after a failover."""
     system, declared = plan.system, traits(plan.system)
     limits = {
         "startup_timeout_s": declared.startup_timeout_s or 0,
@@ -66,6 +67,8 @@ def recovery_terms(plan: Plan, min_limit_s: float) -> RecoveryTerms:
         "--max-recovery": plan.experiment.longest_recovery or 0,
         "the default": min_limit_s,
     }
+    if declared.recovery_timeout_s:
+        limits = {RECOVERY_LIMIT: declared.recovery_timeout_s, "--max-recovery": limits["--max-recovery"]}
     source, option_s = max(limits, key=limits.__getitem__), plan.experiment.failover_timeout
     return RecoveryTerms(
         limit_s=limits[source],
@@ -82,8 +85,10 @@ def recovery_terms(plan: Plan, min_limit_s: float) -> RecoveryTerms:
     )
 
 
-def _keeps_timing_out(silence: Silence) -> bool:
-    return silence.length_s >= SHORT_TIMEOUTS_S and any(error_code(error) in TIMEOUTS for error in silence.errors)
+def _keeps_timing_out(silence: Silence, limit_s: float) -> bool:
+    """Most of a short limit must remain for requests with the longer timeout."""
+    is_long = silence.length_s >= min(SHORT_TIMEOUTS_S, limit_s / 4)
+    return is_long and any(error_code(error) in TIMEOUTS for error in silence.errors)
 
 
 def _is_overdue(service: Service, silent: Mapping[Service, Silence], limit_s: float) -> bool:
@@ -270,8 +275,12 @@ class RecoveryWait:
         return True
 
     async def ask_every_node(self) -> None:
-        """Sends a read to each node, and waits for the responses."""
+        """Sends a read to each node, and waits for the responses.
+
+        Overdue operations follow, because the checker may count their outage only if it outlasts the healing."""
         await self.without_load(lambda: self._probe([CLUSTER], (), only_reads=True))
+        if overdue := [*filter(_is_general, self.unrecovered)]:
+            await self.without_load(lambda: self._wait(overdue, self._world.now()))
 
     @property
     def outage_since_ns(self) -> int | None:
@@ -327,7 +336,7 @@ class RecoveryWait:
             self._observe_polls()
             on_any_node = (each._replace(node=None) for each in remaining)
             silent = self.silences.current([*remaining, *on_any_node, *self.unrecovered])
-            if any(_keeps_timing_out(silent[each]) for each in remaining if each in silent):
+            if any(_keeps_timing_out(silent[each], self._terms.limit_s) for each in remaining if each in silent):
                 await self._interpreter.extend_timeout(FINAL_CALL_TIMEOUT_S)
             call_timeout_s = self._interpreter.extended_timeout_s or self._call_timeout_s
             confirmed = {each for each in silent if silent[each].until_ns >= began_ns + CONFIRMATION_S * NS}

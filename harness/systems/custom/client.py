@@ -50,6 +50,8 @@ class Client:
     """The guarantees that reads offer. With more than one, read methods need a `mode` parameter."""
     convergence_timeout_s: float = 30.0
     """How long accepted work may pause, and nodes may take to agree, if `read_modes` has no linearizable mode."""
+    recovery_timeout_s: float | None = None
+    """How long the cluster may take to work again after a fault, restarts included. A run waits out each outage."""
     failover_timeout_s: float | None = None
     """If it is set, writes must resume within this time while any one node of a replicated role is away."""
     implements_raft: bool = False
@@ -89,7 +91,7 @@ class Client:
     data_directory: str
     """Where the servers store their data, if the volumes in the compose file do not make that clear."""
     startup_timeout_s: float
-    """How long a server may take to start or to recover. The default is 60."""
+    """How long a server may take to start, and by default to recover. The default is 60."""
     stop_signal: str
     """The signal that shuts a server down gracefully."""
     stop_grace_period_s: float

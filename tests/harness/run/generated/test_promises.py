@@ -23,7 +23,7 @@ from raftstorm.harness.plugins.system import Definite, Status
 from raftstorm.harness.run.checking.stored_run import _without_consequences
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.config.loading import read_plan
-from raftstorm.harness.run.config.stated_promises import withdrawals
+from raftstorm.harness.run.config.stated_promises import check_promises, withdrawals
 from raftstorm.results.views.summary import summary
 from tests.harness.run.generated.cases import Case, Fault, Misbehaviour, draw
 from tests.harness.run.generated.dimensions import Dimension, IdleReplica
@@ -174,6 +174,47 @@ def test_the_summary_gives_the_limit_and_its_source():
     assert "node-recovery (limit 30 s, from convergence_timeout_s)" in printed(
         run_case(HEALTHY, slow, longest_recovery=20).verdict
     )
+
+
+@pytest.mark.heavy
+@pytest.mark.parametrize(("outage_s", "violated"), [(2, set()), (12, {"recovery"})])
+def test_a_stated_recovery_limit_replaces_the_longer_defaults(outage_s, violated):
+    quick = type("Quick", (System,), {"recovery_timeout_s": 5, "startup_timeout_s": 60})
+    verdict = run_case(
+        replace(HEALTHY, misbehaviour=replace(READ_ONLY, ends="in time", seconds=outage_s)), quick
+    ).verdict
+    assert named(verdict, "violated") == violated
+    assert "(limit 5 s, from recovery_timeout_s)" in printed(verdict)
+
+
+@pytest.mark.heavy
+@pytest.mark.parametrize(("leads_until_s", "words"), [(15, "the cluster served no"), (0, "the main phase ended")])
+def test_an_outage_that_ends_in_the_loss_of_the_leader_is_a_failure(leads_until_s, words):
+    class Abdicating(System):
+        """Without any fault, no node leads any more. If that is early, writes have hung since 3 s."""
+
+        def misbehaves(self, node, method, key):
+            is_stuck = leads_until_s and self.now_s > 3 and method not in READ_METHODS
+            return "hang" if is_stuck or self.has_abdicated() else None
+
+        def has_abdicated(self):
+            return self.now_s > (leads_until_s or 29)
+
+        async def status(self, world, node, *, timeout_s):
+            return Status(role="leader" if node.name == "n1" and not self.has_abdicated() else "follower")
+
+    case = replace(HEALTHY, shape="primary", faults=())
+    verdict = run_case(case, Abdicating, nemesis=(), time_limit=30, call_timeout=1).verdict
+    assert (named(verdict, "violated"), words in printed(verdict)) == ({"recovery"}, True), printed(verdict)
+
+
+@pytest.mark.parametrize("seconds", [0, 4, "10"])
+def test_a_recovery_limit_must_outlast_a_request(seconds):
+    methods = {"read": lambda self, key: None, "write": lambda self, key, value: None}
+    plan = read_plan({"cluster": "local"})
+    system = ClientSystem(type("Hasty", (Client,), {"recovery_timeout_s": seconds, **methods}))
+    with pytest.raises(BadInput, match="recovery_timeout_s must be a number of at least 5"):
+        check_promises(replace(plan, system=system))
 
 
 @pytest.mark.heavy
