@@ -55,7 +55,7 @@ def replay(reference: str, jobs: int | None, verbose: bool, as_json: bool, **fla
     overrides = given_options(flags)
     with TemporaryDirectory(prefix="raftstorm-replay-") as scratch:
         source = locate_run(reference, Path(overrides.get("results", DEFAULT_ROOT)), Path(scratch))
-        recorded_run, recorded_verdict = source.folder.run(), source.folder.verdict() or {}
+        recorded_run, recorded_verdict = source.folder.info(), source.folder.verdict() or {}
         planner = partial(plan_replay, source.folder, scratch=Path(scratch))
         plan, notice = planner(overrides)
         baselines = [] if plan.backend.simulated else baselines_of(source.folder)

@@ -33,6 +33,7 @@ from raftstorm.harness.run.config.loading import normalize, override, read_exper
 from raftstorm.harness.run.config.plan import Plan
 from raftstorm.results.analysis.failure_signature import ObservedFailure
 from raftstorm.results.storage.errors import StoreError
+from raftstorm.results.storage.run_info import RunInfo
 from raftstorm.results.storage.store import RunFolder
 
 USUAL_OPTIONS: Final = (
@@ -71,7 +72,7 @@ def run(experiment: str | None, verbose: bool, as_json: bool, **flags: Any) -> N
         echo(notice, err=True)
     session = RunSession(plan, planner, given, [baseline] if baseline else [], as_json=as_json, verbose=verbose)
     verdicts = session.execute()
-    comparison = compare_replays(str(experiment), {}, {}, verdicts) if baseline else None
+    comparison = compare_replays(str(experiment), RunInfo(), {}, verdicts) if baseline else None
     session.finish(comparison, command_again("run", str(experiment), given) if baseline else "")
 
 

@@ -63,12 +63,12 @@ def schedule(
     if experiment.plugin and not plugin and set(experiment.fault_kinds) - set(plugins.names("fault")):
         locations = shlex.quote(",".join(experiment.plugin))
         raise BadInput(f"This run used plug-ins that are imported only if you name them: add --plugin {locations}.")
-    begins_ns, ends_ns = main_phase(stored, history, experiment.time_limit)
-    _, faults_end_ns = fault_period(stored, history, experiment)
+    metadata = parse_metadata(stored)
+    begins_ns, ends_ns = main_phase(metadata, history, experiment.time_limit)
+    _, faults_end_ns = fault_period(metadata, history, experiment)
     if faults_end_ns > ends_ns:  # a random fault began after the time limit, so the replay needs a longer one
         ends_ns = faults_end_ns
         experiment = msgspec.structs.replace(experiment, time_limit=ceil((ends_ns - begins_ns) / 1e6) / 1000)
-    metadata = parse_metadata(stored)
     if not experiment.simulated and metadata.phase(final_restart.PHASE) is not None:
         experiment = msgspec.structs.replace(experiment, final_restart=True)  # a schedule turns it off by default
     script = script_from_history(

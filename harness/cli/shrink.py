@@ -100,8 +100,8 @@ def shrink(
     """
     require_positive(minutes=minutes, jobs=jobs)
     source = find(results, run)
-    stored = source.run()
-    is_real_run = stored.get("options") and stored.get("simulation") is None
+    stored = source.info()
+    is_real_run = stored.options and stored.simulation is None
     if is_real_run:
         main_failure(source)  # raises for a run without a failure, before `load_plan` asks the user for its options
     plan = load_plan(source, given_options({**flags, "node_command": node_command}))
@@ -201,7 +201,7 @@ def _report_simulated(
                 "verdict": Verdict(verdict["verdict"]).value,
                 "source": str(source.path),
                 "run": str(folder.path),
-                "command": folder.run()["command"],
+                "command": folder.info().command,
                 "seed": scenario.experiment.seed,
                 "runs": shrinker.totals.runs,
                 "incomplete": shrinker.caveat,
@@ -330,7 +330,7 @@ def _real_summary(
         yield f"  {portable_path(folder.path / PROGRAM)}"
     yield f"  {portable_path(folder.report_path)}"
     yield f"This {shrunk.rate}:"
-    yield f"  {folder.run()['command']}"
+    yield f"  {folder.info().command}"
     if not shrunk.rate.failed:
         yield f"Confirming a fix needs a rate, so run that with --runs {MEASURED_RUNS} before you change anything."
 
@@ -351,7 +351,7 @@ def _real_json(
         "verdict": verdict["verdict"],
         "source": str(source.path),
         "run": str(folder.path),
-        "command": folder.run()["command"],
+        "command": folder.info().command,
         "schedule": None if shrunk.schedule.script == Script() else str(folder.path / SCHEDULE),
         "experiment": str(folder.path / REPRODUCER),
         "seed": shrinker.template.experiment.seed,

@@ -65,7 +65,7 @@ async def _collect(node: Node, folder: RunFolder) -> None:
     """Failures are only logged, because no verdict depends on these files."""
     try:
         [response] = await request_disk(node, {"do": "points"})
-        received_ns, points = time.time_ns() - folder.run().get("wall_base_ns", 0), []
+        received_ns, points = time.time_ns() - (folder.info().wall_base_ns or 0), []
         for seen in response["points"]:
             times_ns = tuple(received_ns - round(age_s * 1e9) for age_s in seen["ages_s"])
             point = crash_points.read_crash_point(seen["point"])

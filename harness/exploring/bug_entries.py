@@ -278,7 +278,7 @@ def _command(run: Path) -> str:
     is_reduced = run.parent.parent.name == "reduced"
     if is_reduced and not (run / REPRODUCER).exists():
         with suppress(StoreError):
-            return plain(RunFolder(run).run().get("command"), 4000)
+            return plain(RunFolder(run).info().command, 4000)
     return repeat_command(run)
 
 

@@ -17,6 +17,7 @@ from raftstorm.harness.run.checking.stored_run import simulation_result, workloa
 from raftstorm.harness.run.checking.time_budgets import budgets
 from raftstorm.results.analysis.failure_signature import Failure
 from raftstorm.results.analysis.same_failure import failure
+from raftstorm.results.storage.run_info import RunInfo
 from raftstorm.results.storage.stored_verdict import StoredAnomaly, decode_verdict
 
 if TYPE_CHECKING:
@@ -33,11 +34,11 @@ class TimedFailure(NamedTuple):
     failure: Failure
 
 
-def find_first_failure(run: Mapping[str, Any], verdict: Mapping[str, Any], history: History) -> TimedFailure | None:
+def find_first_failure(run: RunInfo, verdict: Mapping[str, Any], history: History) -> TimedFailure | None:
     """Returns the earliest failure, if any. An anomaly without operations counts as occurring at the end of the run.
 
     Expected failures count only if there is no other."""
-    ends_ns = round(run["run_seconds"] * NS)
+    ends_ns = round((run.run_seconds or 0) * NS)
     anomalies = decode_verdict(verdict).anomalies
     expected = {anomaly.text for anomaly in anomalies if anomaly.expected}
     skipped = set() if all(anomaly.expected for anomaly in anomalies) else expected
@@ -51,11 +52,11 @@ def find_first_failure(run: Mapping[str, Any], verdict: Mapping[str, Any], histo
     return min(candidates, key=lambda each: each.at_ns, default=None)
 
 
-def _invariant_violations(run: Mapping[str, Any], skipped_texts: Set[str]) -> Iterator[TimedFailure]:
-    for finding in run["simulation"]["findings"]:
-        result = simulation_result({"findings": [{"rule": "", "details": {}, **finding}]})
+def _invariant_violations(run: RunInfo, skipped_texts: Set[str]) -> Iterator[TimedFailure]:
+    for finding in run.simulation.findings if run.simulation else ():
+        result = simulation_result({"findings": [msgspec.structs.asdict(finding)]})
         if result.anomalies[0].text not in skipped_texts:
-            yield from (TimedFailure(finding["time"], found) for found in _failures([result]))
+            yield from (TimedFailure(finding.time, found) for found in _failures([result]))
 
 
 def _evidence_time_ns(operation: Operation) -> int:

@@ -27,6 +27,7 @@ from raftstorm.harness.run.config.plan import Plan
 from raftstorm.results.storage.failure_curve import Curve, Point, Step
 from raftstorm.results.storage.format_versions import written_by
 from raftstorm.results.storage.replay_command import command_for
+from raftstorm.results.storage.run_info import RunInfo
 from raftstorm.results.storage.store import RunFolder
 
 GRACE_NS: Final = 500_000_000
@@ -40,7 +41,7 @@ LOOKBACK_NS: Final = 100_000_000
 @dataclass(frozen=True)
 class FailedRun:
     folder: RunFolder
-    metadata: Mapping[str, Any]
+    metadata: RunInfo
     plan: Plan
     history: History
     first: TimedFailure
@@ -48,8 +49,8 @@ class FailedRun:
     @property
     def main_ns(self) -> tuple[int, int] | None:
         """The start and end of the main phase, if the run reached it."""
-        phase = next((phase for phase in self.metadata["phases"] if phase["name"] == "main"), None)
-        return None if phase is None else (phase["begin"], phase["end"])
+        phase = self.metadata.main_phase
+        return None if phase is None or phase.end is None else (phase.begin, phase.end)
 
 
 def load_failed_run(folder: RunFolder, overrides: Mapping[str, Any]) -> FailedRun:
@@ -60,7 +61,7 @@ def load_failed_run(folder: RunFolder, overrides: Mapping[str, Any]) -> FailedRu
         raise BadInput(f"{folder.name} has no verdict: run `{command_for('check', folder.path)}` first.")
     if verdict["verdict"] != "invalid":
         raise BadInput(f"{folder.name} is {verdict['verdict']}, so there is no failure to analyse.")
-    metadata, history = folder.run(), folder.history()
+    metadata, history = folder.info(), folder.history()
     first = find_first_failure(metadata, verdict, history)
     assert first is not None, "an invalid run has a failure"
     return FailedRun(folder, metadata, plan, history, first)
@@ -121,7 +122,7 @@ class Pinpoint:
         self._until_ns = None if after_main else self._failed_at_ns + GRACE_NS
         baseline = self._baseline()
         if baseline.same_history and not baseline.reproduced and self._until_ns is not None:
-            self._failed_at_ns, self._until_ns = round(self._run.metadata["run_seconds"] * NS), None
+            self._failed_at_ns, self._until_ns = round((self._run.metadata.run_seconds or 0) * NS), None
             baseline = self._baseline()
         if not (baseline.same_history and baseline.reproduced):
             raise BadInput(f"{self._run.folder.name} no longer replays as recorded: {self._divergence_reason()}.")
@@ -133,7 +134,7 @@ class Pinpoint:
         raise CannotRun(f"{self._run.folder.name} could not be replayed: the replay process died.")
 
     def _divergence_reason(self) -> str:
-        current, recorded = version("raftstorm"), self._run.metadata.get("version")
+        current, recorded = version("raftstorm"), self._run.metadata.version
         if (source := self._run.plan.experiment.node_source) is not None:
             return f"the node in {source} or raftstorm has changed"
         if (command := self._run.plan.experiment.node_command) is not None:

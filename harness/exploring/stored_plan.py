@@ -17,14 +17,13 @@ from raftstorm.harness.run.config.plan import Plan, create_plan
 from raftstorm.harness.run.stored_code import Origin, require_trusted
 from raftstorm.results.storage.replay_command import command_for, explicit_options
 from raftstorm.results.storage.store import RunFolder
-from raftstorm.results.storage.untrusted_values import mapping
 
 
 def load_plan(folder: RunFolder, overrides: Mapping[str, Any]) -> Plan:
     """Returns the plan that repeats a run, with the user's options in place of the recorded ones. Raises BadInput."""
-    run = folder.run()
-    own_code = explicit_options(mapping(run.get("options"))).keys() - {"node-command", "node-source"}
-    if run.get("simulation") is not None and not own_code and overrides.keys() <= {"node-command"}:
+    run = folder.info()
+    own_code = explicit_options(run.options).keys() - {"node-command", "node-source"}
+    if run.simulation is not None and not own_code and overrides.keys() <= {"node-command"}:
         return load_simulation_plan(folder, overrides.get("node-command"))
     with TemporaryDirectory(prefix="raftstorm-plan-") as scratch:
         plan, _ = plan_replay(folder, overrides, Path(scratch))
@@ -34,20 +33,19 @@ def load_plan(folder: RunFolder, overrides: Mapping[str, Any]) -> Plan:
 
 
 def require_simulated(folder: RunFolder) -> None:
-    if folder.run().get("simulation") is None:
+    if folder.info().simulation is None:
         raise BadInput(f"{folder.name} ran on real nodes: only simulated runs (--cluster sim) can be repeated exactly.")
 
 
 def load_simulation_plan(folder: RunFolder, node_command: str | None = None) -> Plan:
     """Rebuilds the plan of a simulated run, with the schedule in its directory. Raises BadInput."""
-    run = folder.run()
-    simulation = mapping(run.get("simulation"))
-    if simulation.get("by_hand"):
+    run = folder.info()
+    if run.simulation and run.simulation.by_hand:
         raise _interactive(folder)
-    if "asked" not in simulation:
+    if not (run.simulation and (asked := run.simulation.asked)):
         raise BadInput(f"{folder.name} cannot be repeated: its run.json does not contain the options.")
-    require_trusted(mapping(simulation["asked"]), {"node-command": node_command}, Origin.of_run(folder))
-    experiment = with_node_command(stored_experiment(run | {"options": simulation["asked"]}), node_command)
+    require_trusted(asked, {"node-command": node_command}, Origin.of_run(folder))
+    experiment = with_node_command(stored_experiment(run.content | {"options": asked}), node_command)
     if experiment.schedule is not None:
         experiment = msgspec.structs.replace(experiment, schedule=str(folder.path / SCHEDULE))
     return create_plan(experiment, read_schedule(experiment))

@@ -206,12 +206,12 @@ def _start_failure_entry(run: PlannedRun, child: ChildResult) -> JournalEntry | 
     if not is_users_own:
         return None
     with suppress(StoreError):
-        metadata = RunFolder(run.folder).run()
-        stage, message = metadata.get("start_failure"), str(metadata.get("trouble"))
+        metadata = RunFolder(run.folder).info()
+        stage, message = metadata.start_failure, str(metadata.trouble)
         is_starved = stage == "ready" and child.lag_ms > STARVED_MS
         is_machine_to_blame = is_starved or MACHINE_PROBLEM.search(message)
         if stage in START_FAILURES and not is_machine_to_blame:
-            run = _with_recorded_version(run, metadata)
+            run = _with_recorded_version(run, metadata.tested)
             return build_failure_entry(run, plain(message, MAX_REASON_LENGTH), START_FAILURES[stage])
     return None
 
@@ -221,15 +221,15 @@ def stored_entry(
 ) -> JournalEntry:
     """Creates the entry for a checked run in its directory, or in `path`. Raises StoreError."""
     folder = RunFolder(path or run.folder)
-    metadata = folder.run()
+    metadata = folder.info()
     # After a crash loop or a violation, `trouble` describes the system's failure, and not an error of the harness.
-    error = "" if metadata.get("crash_loop") or metadata.get("violated") else plain(metadata.get("trouble") or "", 600)
-    return verdict_entry(_with_recorded_version(run, metadata), verdict, folder, lag_ms=lag_ms, error=error)
+    error = "" if metadata.crash_loop or metadata.violated else plain(metadata.trouble or "", 600)
+    return verdict_entry(_with_recorded_version(run, metadata.tested), verdict, folder, lag_ms=lag_ms, error=error)
 
 
-def _with_recorded_version(run: PlannedRun, metadata: Mapping[str, Any]) -> PlannedRun:
+def _with_recorded_version(run: PlannedRun, tested: Mapping[str, Any]) -> PlannedRun:
     """Adds the version that the run has recorded. The recorded commit is ignored, since a worker runs from a copy."""
-    recorded = {name: mapping(metadata.get("tested")).get(name) for name in ("version", "digest", "built", "mounted")}
+    recorded = {name: tested.get(name) for name in ("version", "digest", "built", "mounted")}
     return replace(run, tested=msgspec.structs.replace(run.tested, **recorded))
 
 
@@ -328,7 +328,7 @@ def _search_entries(
         return [msgspec.structs.replace(each, **whole_search) for each in _store_kept_runs(run, kept, child.lag_ms)]
     checkers = [{"checker": "search", "reason": totals.inconclusive_reason}]
     verdict = {"verdict": totals.verdict.value, "checkers": checkers, "anomalies": []}  # as in a run's verdict.json
-    entry = verdict_entry(_with_recorded_version(run, summary), verdict)
+    entry = verdict_entry(_with_recorded_version(run, mapping(summary.get("tested"))), verdict)
     command, reason = _search_command_for_user(run, search), "".join(errors) or entry.reason
     return [msgspec.structs.replace(entry, command=command, reason=reason, **whole_search)]
 

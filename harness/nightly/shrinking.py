@@ -65,7 +65,7 @@ def _shrink(folder: Path, entry: JournalEntry, progress: BatchProgress) -> Journ
     child = _run_shrink(RunFolder(folder / entry.run), target, minutes, progress)
     if child.exit_code != 0:
         return msgspec.structs.replace(entry, shrink_error=_why_not_shrunk(child))
-    shrunk_groups = failure_groups(target.run(), target.verdict() or {})
+    shrunk_groups = failure_groups(target.info(), target.verdict() or {})
     for original in entry.groups:
         if not any(original.matches(group) for group in shrunk_groups):
             return msgspec.structs.replace(entry, shrink_error="the shrunk run lacks one of its failures")
@@ -82,7 +82,7 @@ def _run_shrink(
         return progress.interrupted()
 
     options = {"results": str(target.path.parent), "name": target.name, "minutes": f"{minutes:.3f}"}
-    options |= explicit_options(source.run()["options"])
+    options |= explicit_options(source.info().options)
     flags = [word for name, value in options.items() for word in (f"--{name}", value)]
     return run_child(["shrink", str(source.path), *flags, *more], should_abort)
 
@@ -98,7 +98,7 @@ def find_short_schedule(
         return "`raftstorm shrink` would keep another failure of its run"
     target = RunFolder(run.folder)
     minutes = min(MAX_MINUTES_PER_REAL_RUN, progress.time_left_s() / 2 / 60)  # the other half is left for bisection
-    child = _run_shrink(source, target, minutes, progress, *secret_flags(source.run()["options"], run))
+    child = _run_shrink(source, target, minutes, progress, *secret_flags(source.info().options, run))
     if child.exit_code != 0:
         return _why_not_shrunk(child)
     response = msgspec.json.decode(child.last_output, type=dict[str, Any])
@@ -140,7 +140,7 @@ def record_shrink_error(folder: Path, entry: JournalEntry, reason: str) -> None:
 def options_of(shrunk: RunFolder, run: PlannedRun) -> dict[str, Any]:
     """Returns the seed of a shrunk run, and its options that differ from those of a cell's run."""
     cell_options = run.experiment.stored_options()
-    options = msgspec.convert(shrunk.run()["options"], Experiment).stored_options()
+    options = msgspec.convert(shrunk.info().options, Experiment).stored_options()
     if _parameters(options, run) == tuple(run.experiment.param):  # a mask is no difference
         del options["param"]
     changed = {name: value for name, value in options.items() if value != cell_options[name]}

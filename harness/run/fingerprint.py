@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Any, Final, Protocol, runtime_checkable
+from typing import Final, Protocol, runtime_checkable
 
 import msgspec
 
@@ -18,7 +18,7 @@ from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.schedules import Script, write_script
 from raftstorm.results.storage.replay_command import NOT_REPLAYED, explicit_options
-from raftstorm.results.storage.untrusted_values import mapping
+from raftstorm.results.storage.run_info import RunInfo
 
 FINGERPRINT: Final = "fingerprint"
 SETTINGS: Final = ("param", "bug", "read-mode", "node-settings")
@@ -83,9 +83,9 @@ def digests_of(plan: Plan) -> dict[str, str]:
     return digests
 
 
-def fingerprint_of(run: Mapping[str, Any]) -> Fingerprint:
+def fingerprint_of(run: RunInfo) -> Fingerprint:
     """Reads the fingerprint of a run from its run.json."""
-    tested, options, stored = (mapping(run.get(name)) for name in ("tested", "options", FINGERPRINT))
+    tested, options, stored = run.tested, run.options, run.fingerprint
     has_artifact = tested.get("digest") or tested.get("built")
     known = {
         "settings": [options.get(name) or None for name in SETTINGS],

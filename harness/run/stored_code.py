@@ -28,8 +28,8 @@ from typing import Any, Final
 from raftstorm.harness.errors import UntrustedCode
 from raftstorm.harness.plugins.system_loader import is_location, split
 from raftstorm.results.storage.replay_command import explicit_options
+from raftstorm.results.storage.run_info import AnyRun, decode_run
 from raftstorm.results.storage.store import RunFolder
-from raftstorm.results.storage.untrusted_values import mapping
 
 SIGNATURES: Final = "signatures"
 IMAGES_SIGNATURE: Final = "images_signature"
@@ -51,8 +51,8 @@ class Origin:
 
     @classmethod
     def of_run(cls, folder: RunFolder) -> Origin:
-        run = folder.run()
-        return cls(folder.path / "run.json", run.get(SIGNATURES), run.get("created"))
+        run = folder.info()
+        return cls(folder.path / "run.json", run.signatures, run.created)
 
     def vouches_for(self, name: str, value: str) -> bool:
         """Returns whether this user, on this machine, gave an option this value."""
@@ -79,10 +79,10 @@ def sign_images(ids: Mapping[str, str]) -> str | None:
     return _signature("images", repr(sorted(ids.items())))
 
 
-def trusted_images(run: Mapping[str, Any]) -> dict[str, str]:
+def trusted_images(run: AnyRun) -> dict[str, str]:
     """Returns the id of each service's image, if this user ran them from this directory. An image is code too."""
-    ids = {name: str(mapping(image).get("id")) for name, image in mapping(run.get("images")).items()}
-    signature = mapping(run.get("tested")).get(IMAGES_SIGNATURE)
+    run = decode_run(run)
+    ids, signature = run.image_ids, run.tested.get(IMAGES_SIGNATURE)
     return ids if signature and signature == sign_images(ids) else {}
 
 

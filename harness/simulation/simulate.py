@@ -25,7 +25,6 @@ from raftstorm.checkers.raft_invariants import APPLICATION, INVARIANTS, describe
 from raftstorm.harness.errors import CannotRun, HealFailed, RaftstormError
 from raftstorm.harness.nemesis.commands import kinds_for
 from raftstorm.harness.nemesis.trigger import is_triggered
-from raftstorm.harness.run.checking.missing_files import SimulatorViolation
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.run.driver.coordinator import LEADER_DEADLINE_S, Coordinator
@@ -56,6 +55,7 @@ from raftstorm.results.analysis.cause.consequences import may_delay
 from raftstorm.results.analysis.cause.direct_violations import SIMULATION
 from raftstorm.results.analysis.expected_patterns import matching_pattern
 from raftstorm.results.analysis.failure_signature import Failure
+from raftstorm.results.storage.run_info import SimulatorViolation
 
 WALL_BASE_NS: Final = 1_700_000_000 * NS
 PROBING: Final = "probing"

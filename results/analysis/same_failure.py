@@ -39,13 +39,14 @@ from raftstorm.results.analysis.triggers import (
     classes_in,
 )
 from raftstorm.results.storage.claims import Cause
+from raftstorm.results.storage.run_info import AnyRun, decode_run
 from raftstorm.results.storage.stored_verdict import (
     AnyVerdict,
     StoredAnomaly,
     StoredVerdict,
     decode_verdict,
 )
-from raftstorm.results.storage.untrusted_values import listing, mapping, plain, whole
+from raftstorm.results.storage.untrusted_values import listing, plain, whole
 
 QUEUE_CHECKER: Final = "total-queue"
 SETTINGS_LIMIT: Final = "settings_limit"
@@ -91,9 +92,9 @@ class _Anomaly(NamedTuple):
     position: int
 
 
-def _anomalies(run: Mapping[str, Any], verdict: StoredVerdict) -> Iterator[_Anomaly]:
+def _anomalies(run: AnyRun, verdict: StoredVerdict) -> Iterator[_Anomaly]:
     """Yields every anomaly, starting with the clearest example of each cause."""
-    system = plain(mapping(run.get("options")).get("system") or "raft", 80)
+    system = plain(decode_run(run).options.get("system") or "raft", 80)
     causes = {position: cause for cause in verdict.causes for position in cause.anomalies}
     sites = crash_sites(verdict.anomalies)
     positions = range(len(verdict.anomalies))
@@ -219,7 +220,7 @@ def sightings_by_failure(verdict: AnyVerdict) -> list[list[ObservedFailure]]:
     return [*map(of_group, failure_groups({}, stored))]
 
 
-def signatures(run: Mapping[str, Any], verdict: StoredVerdict) -> dict[int, Failure]:
+def signatures(run: AnyRun, verdict: StoredVerdict) -> dict[int, Failure]:
     """Maps the position of each anomaly in a verdict to its signature."""
     return {anomaly.position: anomaly.observed.failure for anomaly in _anomalies(run, verdict)}
 
@@ -252,7 +253,7 @@ def examples_of(wanted: Failure, verdict: StoredVerdict) -> dict[int, ObservedFa
     return {at: each for at, each in found.items() if {*wanted.forms} <= {*each.forms}} or found
 
 
-def texts_by_failure(run: Mapping[str, Any], verdict: AnyVerdict) -> dict[Failure, list[str]]:
+def texts_by_failure(run: AnyRun, verdict: AnyVerdict) -> dict[Failure, list[str]]:
     """Maps each symptom of a stored run to the texts of all its anomalies, clearest first."""
     texts: dict[Failure, list[str]] = {}
     for anomaly in _anomalies(run, decode_verdict(verdict)):
@@ -260,7 +261,7 @@ def texts_by_failure(run: Mapping[str, Any], verdict: AnyVerdict) -> dict[Failur
     return texts
 
 
-def causes_by_failure(run: Mapping[str, Any], verdict: StoredVerdict) -> dict[Failure, str]:
+def causes_by_failure(run: AnyRun, verdict: StoredVerdict) -> dict[Failure, str]:
     """Maps each symptom to its cause or, if none is established, to its context."""
     return {each.failure: each.established or each.cause for each, *_ in _anomalies(run, verdict) if each.cause}
 
@@ -268,7 +269,7 @@ def causes_by_failure(run: Mapping[str, Any], verdict: StoredVerdict) -> dict[Fa
 # Grouping the symptoms by bug
 
 
-def failure_groups(run: Mapping[str, Any], verdict: AnyVerdict) -> list[FailureGroup]:
+def failure_groups(run: AnyRun, verdict: AnyVerdict) -> list[FailureGroup]:
     """Groups the anomalies of one run by bug: first the unexpected ones, and then those of each `--expected` pattern.
 
     1. An anomaly with a violated invariant starts as a group of its own. The others are grouped if they are related.

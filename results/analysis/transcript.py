@@ -11,14 +11,13 @@ import msgspec
 from raftstorm.checkers.events import EventWithRequests, Request
 from raftstorm.checkers.operations.key_access import READ_STEPS
 from raftstorm.results.analysis.sent_requests import read_completions
+from raftstorm.results.storage.run_info import RunInfo
 from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.stored_verdict import StoredAnomaly
 from raftstorm.results.storage.untrusted_values import mappings, whole
 
 PROGRAM: Final = "reproduce.py"
 STANDALONE: Final = "standalone"
-IN_TURN: Final = "operations_in_turn"
-"""The member of run.json that says how many scripted operations were sent one request at a time."""
 MIN_PAUSE_S: Final = 0.02
 
 
@@ -32,9 +31,9 @@ class Standalone(msgspec.Struct, frozen=True):
     program: str = ""
 
 
-def standalone_of(run: Mapping[str, object]) -> Standalone | None:
+def standalone_of(run: RunInfo) -> Standalone | None:
     with suppress(msgspec.ValidationError):
-        return msgspec.convert(run.get(STANDALONE), Standalone)
+        return msgspec.convert(run.standalone, Standalone)
     return None
 
 
@@ -119,6 +118,6 @@ def transcript(completions: Mapping[int, EventWithRequests], scripted: int, anom
 
 def stored_transcript(folder: RunFolder, anomaly: StoredAnomaly) -> list[Line]:
     """Returns nothing for a run that had no such script."""
-    if not (scripted := whole(folder.run().get(IN_TURN))):
+    if not (scripted := folder.info().operations_in_turn):
         return []
     return transcript(read_completions(folder.history_path, folder.history().operations), scripted, anomaly)

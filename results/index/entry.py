@@ -23,6 +23,7 @@ from raftstorm.results.nightly.versions import version_label
 from raftstorm.results.storage.comments import read_comments
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.recorded_cluster import system_name
+from raftstorm.results.storage.run_info import RunInfo
 from raftstorm.results.storage.sanitize import printable
 from raftstorm.results.storage.store import RunFolder, created_ns
 from raftstorm.results.storage.stored_verdict import StoredVerdict, decode_verdict
@@ -182,8 +183,8 @@ _Contents = tuple[Entry, dict[Failure, str], dict[Failure, str], list[Field]]
 def _read_files(folder: RunFolder) -> _Contents:
     created = f"{datetime.fromtimestamp(created_ns(folder.path) / 1e9, UTC):%Y-%m-%dT%H:%M:%SZ}"
     try:
-        run, verdict = folder.run(), folder.verdict()
-        metadata = _convert("run.json", run, _RunFields)
+        run, verdict = folder.info(), folder.verdict()
+        metadata = _convert("run.json", run.content, _RunFields)
         result = None if verdict is None else _convert("verdict.json", verdict, _VerdictFields)
         why_none = _missing_verdict_reason(folder) if verdict is None else None
     except StoreError as error:
@@ -207,7 +208,7 @@ def _read_files(folder: RunFolder) -> _Contents:
     return msgspec.structs.replace(entry, doubt=errors[0]), {}, {}, []
 
 
-def _with_result(entry: Entry, result: _VerdictFields, run: Mapping[str, Any], stored: StoredVerdict) -> _Contents:
+def _with_result(entry: Entry, result: _VerdictFields, run: RunInfo, stored: StoredVerdict) -> _Contents:
     texts_by = texts_by_failure(run, stored)
     fields = summary_fields(stored, run)
     checked = msgspec.structs.replace(

@@ -12,6 +12,8 @@ from functools import cached_property, partial
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
+import msgspec
+
 from raftstorm.checkers.checker import Recording
 from raftstorm.checkers.cluster.silences import NO_RECOVERY, STUCK_NODE
 from raftstorm.checkers.formatting.operation_text import with_sorted_set
@@ -21,9 +23,10 @@ from raftstorm.results.model.run_model import RunModel
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.failure_curve import Curve, read_curve
 from raftstorm.results.storage.replay_command import command_for, replay_command
+from raftstorm.results.storage.run_info import NodeMetadata, RunInfo, decode_run
 from raftstorm.results.storage.store import DATA, STACKS, RunFolder
 from raftstorm.results.storage.stored_verdict import StoredVerdict, decode_verdict
-from raftstorm.results.storage.untrusted_values import mapping, mappings, plain, whole
+from raftstorm.results.storage.untrusted_values import mapping, plain, whole
 
 TRUNCATED: Final = "The last line of history.jsonl is incomplete because the run was killed. It was ignored."
 T = TypeVar("T")
@@ -70,23 +73,23 @@ class RunData:
     """Maps an event index to its line in the file."""
 
     @cached_property
-    def nodes(self) -> list[dict[str, Any]]:
+    def nodes(self) -> list[NodeMetadata]:
         """Each node's addresses and its entry in the topology, which old runs do not have.
 
         The nodes of a role are adjacent, and the roles that serve clients come first."""
-        topology = {str(node.get("name")): node for node in mappings(self.model.run.get("topology"))}
-        by_role: dict[str, list[dict[str, Any]]] = {}
-        for node in mappings(self.model.run.get("nodes")):
-            described = {**topology.get(str(node.get("name")), {}), **node}
-            role = plain(described.get("role") or "server", 40)
-            by_role.setdefault(role, []).append({**described, "role": role})
-        ordered = sorted(by_role.values(), key=lambda nodes: all(node.get("clients") is False for node in nodes))
+        topology = {node.name: node for node in self.model.info.topology}
+        by_role: dict[str, list[NodeMetadata]] = {}
+        for node in self.model.info.nodes:
+            entry = topology.get(node.name, node)
+            role = plain(entry.role or "server", 40)
+            by_role.setdefault(role, []).append(msgspec.structs.replace(node, role=role, clients=entry.clients))
+        ordered = sorted(by_role.values(), key=lambda nodes: not any(node.clients for node in nodes))
         return [node for nodes in ordered for node in nodes]
 
     @cached_property
     def node_names(self) -> list[str]:
         """The names of `nodes`, followed by those that only the polls or traces mention."""
-        names = [node.get("name") for node in self.nodes] + sorted({*self.model.node_timelines, *self.model.traces})
+        names = [node.name for node in self.nodes] + sorted({*self.model.node_timelines, *self.model.traces})
         return [*dict.fromkeys(plain(name, 40) for name in names if name)]
 
 
@@ -110,7 +113,7 @@ def load_run(path: Path, recording: Recording | None = None, *, is_running: bool
         replay_command=plain(replay_command(path), 4000) if (path / "run.json").is_file() else None,
         bug_report=folder.public_bug_report(),
         stacks=sorted(file.parent.name for file in path.glob(f"nodes/*/{STACKS}")),
-        kept_data=_kept_data(folder, run, str(mapping(mapping(verdict).get("cause")).get("text"))),
+        kept_data=_kept_data(folder, decode_run(run), str(mapping(mapping(verdict).get("cause")).get("text"))),
         messages=folder.messages_path if folder.messages_path.is_file() else None,
         curve=_or_note(partial(read_curve, path), None, missing),
     )
@@ -120,11 +123,11 @@ def load_run(path: Path, recording: Recording | None = None, *, is_running: bool
     return data
 
 
-def _kept_data(folder: RunFolder, run: Mapping[str, Any], cause: str) -> dict[str, Any]:
+def _kept_data(folder: RunFolder, run: RunInfo, cause: str) -> dict[str, Any]:
     """The files that the cause names come first."""
     present = {directory.parent.name for directory in folder.path.glob(f"nodes/*/{DATA}")}
     kept = {}
-    for node, record in mapping(run.get("data")).items():
+    for node, record in run.data.items():
         sizes = mapping(mapping(record).get("files")) if node in present else {}
         files = sorted((name, whole(size) or 0) for name, size in sizes.items() if ".." not in name.split("/"))
         files.sort(key=lambda file: f"/{Path(file[0]).name}" not in cause)
@@ -171,14 +174,15 @@ def _note_absent(data: RunData, path: Path, missing: list[str]) -> None:
 
     Traces and logs are optional, so their absence is noted only if the run did not finish.
     """
-    if data.model.run.get("start_failure"):  # which explains everything else that is missing
-        missing[:] = [f"The system did not start. {plain(data.model.run.get('trouble'), 1200)}"]
+    run = data.model.info
+    if run.start_failure:  # which explains everything else that is missing
+        missing[:] = [f"The system did not start. {plain(run.trouble, 1200)}"]
         return
-    if (error := plain(data.model.run.get("trouble") or "", 600)) and not data.model.run.get("violated"):
+    if (error := plain(run.trouble or "", 600)) and not run.violated:
         unrecovered = data.verdict is not None and any(
             each.kind in (NO_RECOVERY, STUCK_NODE) for each in data.verdict.anomalies
         )
-        missing.append(error if unrecovered or data.model.run.get("crash_loop") else f"Harness error: {error}")
+        missing.append(error if unrecovered or run.crash_loop else f"Harness error: {error}")
     if not data.model.statuses:
         missing.append("There is no status.jsonl, so the monitor's polls of the nodes are missing.")
     if data.verdict is not None:

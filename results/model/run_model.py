@@ -31,8 +31,9 @@ from raftstorm.results.model.isolation import Isolation, find_isolation
 from raftstorm.results.model.logs.clocks import Clock, node_clock
 from raftstorm.results.model.logs.lines import Line, place
 from raftstorm.results.model.logs.templates import Template, templates_of
-from raftstorm.results.storage.stored_verdict import Phase, convert
-from raftstorm.results.storage.untrusted_values import listing, mapping, mappings, plain
+from raftstorm.results.storage.run_info import RunInfo, decode_run
+from raftstorm.results.storage.stored_verdict import convert
+from raftstorm.results.storage.untrusted_values import listing, plain
 
 UNLOCATED: Final = "an unknown group"
 
@@ -47,7 +48,7 @@ class RunModel:
     """When the last event was recorded."""
     traces: Mapping[str, Sequence[Mapping[str, Any]]] = field(default_factory=dict)
     run: Mapping[str, Any] = field(default_factory=dict)
-    """The content of run.json, or empty for a standalone history."""
+    """The content of run.json, or empty for a standalone history. `info` is its typed form."""
     statuses: Sequence[Mapping[str, Any]] = ()
     logs: Mapping[str, str] = field(default_factory=dict)
     """The logs of nodes and supporting services, named as in logs/files.py."""
@@ -69,22 +70,17 @@ class RunModel:
         return cls(history.operations, history.nemesis, end_ns, traces or {}, run or {}, statuses, logs or {})
 
     @cached_property
-    def options(self) -> Mapping[str, Any]:
-        return mapping(self.run.get("options"))
-
-    @cached_property
-    def phases(self) -> Sequence[Phase]:
-        return convert(listing(self.run.get("phases")), list[Phase])
+    def info(self) -> RunInfo:
+        return decode_run(self.run)
 
     @cached_property
     def roles(self) -> Mapping[str, str]:
         """Each node's role in the topology, which old runs do not record."""
-        return {str(node.get("name")): plain(node.get("role"), 40) for node in mappings(self.run.get("topology"))}
+        return {node.name: plain(node.role, 40) for node in self.info.topology}
 
     @cached_property
     def nodes(self) -> Sequence[str]:
-        named = [node.get("name") for node in mappings(self.run.get("nodes"))]
-        return [name for name in named if isinstance(name, str)] or sorted(self.traces)
+        return [node.name for node in self.info.nodes] or sorted(self.traces)
 
     @cached_property
     def _by_index(self) -> Mapping[int, Operation]:
@@ -122,7 +118,7 @@ class RunModel:
 
     @cached_property
     def exits(self) -> Sequence[Mapping[str, Any]]:
-        return mappings(self.run.get("exits"))
+        return self.info.records("exits")
 
     @cached_property
     def faults(self) -> Sequence[Fault]:
@@ -234,11 +230,11 @@ class RunModel:
         """Returns the clock of a node or supporting service, or that of the harness if `node` is None.
 
         It includes the times that were recorded for the lines of this `log`."""
-        recorded = convert(listing(mapping(self.run.get("log_times")).get(log)), list[tuple[int, int]])
+        recorded = convert(listing(self.info.log_times.get(log)), list[tuple[int, int]])
         written = [(number, time_ms * 1_000_000) for number, time_ms in recorded]
-        arrived = convert(listing(mapping(self.run.get("log_arrivals")).get(log)), list[tuple[int, int | None]])
+        arrived = convert(listing(self.info.log_arrivals.get(log)), list[tuple[int, int | None]])
         arrivals = [(number, time_ms and time_ms * 1_000_000) for number, time_ms in arrived]
-        clock = node_clock(node, self.run, self.faults, self.statuses, self.end_ns)
+        clock = node_clock(node, self.info, self.faults, self.statuses, self.end_ns)
         return replace(clock, written=written, arrivals=arrivals)
 
     @cached_property

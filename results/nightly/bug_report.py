@@ -36,7 +36,6 @@ from raftstorm.results.analysis.failure_signature import Failure, Harm, harm_of
 from raftstorm.results.analysis.same_failure import examples_of, limit_of
 from raftstorm.results.analysis.sent_requests import describe_forms, forms_of, request_lines, with_forms_text
 from raftstorm.results.analysis.transcript import (
-    IN_TURN,
     PROGRAM,
     Line,
     Standalone,
@@ -89,7 +88,7 @@ def write_bug_report(folder: RunFolder, failure: Failure) -> None:
         blocks += report_blocks(folder, failure)
         if blocks and (sources := json.loads(folder.text_of(SOURCES) or "{}")):
             blocks += [PRIVATE_PART, *_section("Servers", _limited(_servers(sources)))]
-            if not folder.run().get(IN_TURN):
+            if not folder.info().operations_in_turn:
                 blocks += _section("Requests", _requests(failure.workload, sources))
     if blocks:
         write_atomically(folder.path / BUG_REPORT, encode(blocks))
@@ -109,7 +108,7 @@ def report_blocks(folder: RunFolder, failure: Failure, used_forms: tuple[str, ..
     evidence = read_evidence(folder)
     verdict = explained_alone(verdict, position, evidence)
     anomaly, found = verdict.anomalies[0], headline(verdict, 0, verdict.causes)
-    system = mapping(evidence.run.get("system")).get("name") or evidence.options.get("system")
+    system = evidence.info.system.get("name") or evidence.info.options.get("system")
     circumstance = triggers.narrowest(triggers.circumstances_of(anomaly))
     cause = verdict.causes[0] if verdict.causes else Cause(rule="", text="", claims=())
     circumstance = "" if circumstance == triggers.NO_FAULT else circumstance
@@ -150,11 +149,11 @@ def explained_alone(verdict: StoredVerdict, position: int, evidence: Evidence) -
 
 def _setup(evidence: Evidence) -> Iterator[str]:
     services: dict[str, list[str]] = {}
-    for service, image in mapping(evidence.run.get("images")).items():
+    for service, image in evidence.info.images.items():
         name, digest = mapping(image).get("name") or "built by Compose", str(mapping(image).get("id"))
         services.setdefault(f"{name} ({digest[:19]})", []).append(service)
     yield from (f"Image of {join_and(names)}: {image}" for image, names in services.items())
-    tested, options = mapping(evidence.run.get("tested")), evidence.options
+    tested, options = evidence.info.tested, evidence.info.options
     settings = [str(each) for each in listing(options.get("param")) if str(each).partition("=")[2]]
     facts = {
         "Version": tested.get("version"),
@@ -162,7 +161,7 @@ def _setup(evidence: Evidence) -> Iterator[str]:
         "Settings": ", ".join(map(mask_settings, settings)),
         "Seconds added to each fsync": options.get("sync-delay"),
         "Clients' timeout in seconds": options.get("call-timeout"),
-        "Environment": evidence.run.get("engine"),
+        "Environment": evidence.info.engine,
     }
     yield from (f"{label}: {value}" for label, value in facts.items() if value)
 
@@ -222,7 +221,7 @@ def _steps(anomaly: StoredAnomaly, evidence: Evidence) -> Iterator[str]:
 
 def _script_steps(lines: Sequence[Line], evidence: Evidence) -> Iterator[str]:
     """Yields the set-up, and a table with a column for each session."""
-    given, nodes = standalone_of(evidence.run) or Standalone(), {line.session: line.node for line in lines}
+    given, nodes = standalone_of(evidence.info) or Standalone(), {line.session: line.node for line in lines}
     ending = ";" if given.session else ""  # as the clients of SQL servers need
     setup = [line for line in lines if line.is_setup]
     if any(line.wrong or line.session != "A" for line in setup):
@@ -274,9 +273,9 @@ def _load(evidence: Evidence) -> Iterator[str]:
         return
     kinds = sorted({"delete" if is_delete(op) else op.f for op in evidence.operations})
     nodes = sorted({op.node for op in evidence.operations if op.node}) or ["it"]
-    rate = f", about {evidence.options['rate']:g} per second" if number(evidence.options.get("rate")) else ""
+    rate = f", about {evidence.info.options['rate']:g} per second" if number(evidence.info.options.get("rate")) else ""
     loads = [number(mapping(event.value).get("per_second")) or 0 for event in evidence.nemesis if event.f == LOAD]
-    if rate and max(loads, default=0) > evidence.options["rate"]:
+    if rate and max(loads, default=0) > evidence.info.options["rate"]:
         rate += f" and at times {max(loads):g}"
     requests = ", ".join("compare-and-set" if kind == "cas" else kind for kind in kinds)
     yield f"Keep sending requests ({requests}) to {join_and(nodes)}{rate}, and record the responses."
@@ -379,7 +378,7 @@ def _logs(anomaly: StoredAnomaly, cause: Cause, evidence: Evidence) -> Iterator[
         quoted.setdefault(line.subject, []).append(f"{line.log_line}: {line.text}")
     if last_lines := listing(anomaly.details.get("log")):
         quoted.setdefault(str(anomaly.details.get("node")), [*map(str, last_lines)])
-    if quoted and (base_ns := whole(evidence.run.get("wall_base_ns"))):
+    if quoted and (base_ns := evidence.info.wall_base_ns):
         began = datetime.fromtimestamp(min(abs(base_ns) / 1e9, 2**33), UTC).time().isoformat("milliseconds")
         yield f"These lines name the key and value, or are unusual and near those events. 0 s is {began} UTC."
     for node in sorted(quoted, key=lambda node: node != anomaly.details.get("node")):
@@ -391,23 +390,23 @@ def _reproduction(folder: RunFolder, evidence: Evidence) -> Iterator[str]:
     reproducer = folder.text_of(REPRODUCER)
     if not reproducer:
         return
-    if 0 < len(program := (standalone_of(evidence.run) or Standalone()).program) < MAX_SECTION_CHARACTERS:
+    if 0 < len(program := (standalone_of(evidence.info) or Standalone()).program) < MAX_SECTION_CHARACTERS:
         yield "This program needs only the driver. It exits with 1 if the bug shows, as it did in every check."
         yield from (f"<details><summary>{PROGRAM}</summary>", fenced(program.strip(), "python"), "</details>")
     # Earlier releases stored the rate only as the end of this sentence.
-    rate = evidence.run.get("failure_rate") or str(evidence.run.get("shrunk")).rpartition(": ")[2]
+    rate = evidence.info.failure_rate or str(evidence.info.shrunk).rpartition(": ")[2]
     yield escape(f"The test {rate}.")
     files = {REPRODUCER: ": the options and the faults, as below"}
     for option, content in _FILE_OPTIONS:
-        value = evidence.options.get(option)
+        value = evidence.info.options.get(option)
         is_bundled = option == "system" and ".py" not in str(value)
         if value and not is_bundled:
             names = (re.sub(r"(?<=\.py):\w+$", "", str(name)) for name in listing(value) or [value])
             files |= {str(portable_path(Path(name))): f": {content}" for name in names}
-    recorded = mapping(evidence.run.get("setup")).get("files")
+    recorded = evidence.info.setup.get("files")
     for name in map(str, listing(recorded)):
         files.setdefault(name, ": a directory that is built or mounted" if name.endswith("/") else "")
-    yield escape(f"It needs raftstorm {evidence.run.get('version')} or later, and these files from the reporter:")
+    yield escape(f"It needs raftstorm {evidence.info.version} or later, and these files from the reporter:")
     yield "\n".join(f"- {code_span(name)}{content}" for name, content in files.items())
     if recorded is None:
         yield "It also needs whatever those files import, read, mount or build from, which this run did not record."

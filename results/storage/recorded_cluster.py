@@ -8,7 +8,8 @@ from typing import Any
 
 import msgspec
 
-from raftstorm.results.storage.untrusted_values import mapping, plain
+from raftstorm.results.storage.run_info import AnyRun, RunInfo, decode_run
+from raftstorm.results.storage.untrusted_values import plain
 
 
 class RecordedBackend(msgspec.Struct, frozen=True):
@@ -19,18 +20,19 @@ class RecordedBackend(msgspec.Struct, frozen=True):
     shares_clock: bool
 
 
-def recorded_backend(run: Mapping[str, Any]) -> RecordedBackend:
+def recorded_backend(run: AnyRun) -> RecordedBackend:
     """Returns the backend of a run, given its run.json."""
+    run = decode_run(run)
     try:
-        return msgspec.convert(run.get("backend"), RecordedBackend)
+        return msgspec.convert(run.backend, RecordedBackend)
     except msgspec.ValidationError:
-        options = run.get("options")
-        return bundled_backend(str(options.get("cluster", "docker")) if isinstance(options, Mapping) else "docker")
+        return bundled_backend(str(run.options.get("cluster", "docker")))
 
 
-def system_name(run: Mapping[str, Any]) -> str:
+def system_name(run: AnyRun) -> str:
     """Returns the name of a run's system. That of a client file comes from its class, and not from its path."""
-    return plain(mapping(run.get("system")).get("name") or mapping(run.get("options")).get("system") or "", 80)
+    run = decode_run(run)
+    return plain(run.system.get("name") or run.options.get("system") or "", 80)
 
 
 def describe_build(tested: Mapping[str, Any]) -> str:
@@ -49,9 +51,9 @@ def describe_build(tested: Mapping[str, Any]) -> str:
     return f"{name} ({', '.join(parts) or 'version unknown'})"
 
 
-def tested_build(run: Mapping[str, Any]) -> str:
+def tested_build(run: RunInfo) -> str:
     """Says which build a run tested, if its run.json records that."""
-    tested, bug = mapping(run.get("tested")), mapping(run.get("options")).get("bug")
+    tested, bug = run.tested, run.options.get("bug")
     return describe_build(tested) + (f" with the bug {plain(bug, 80)}" if bug else "") if tested else ""
 
 

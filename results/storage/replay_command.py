@@ -42,16 +42,14 @@ def documented_options(options: Mapping[str, Any]) -> dict[str, Any]:
     return {_DOCUMENTED_NAMES.get(key, key): value for key, value in options.items()}
 
 
-def replay_command(directory: Path, run: Mapping[str, Any] | None = None, *, command: str = "replay") -> str:
-    """Returns the command that replays or shrinks a run. `run` is its run.json, read from `directory` by default.
+def replay_command(directory: Path, *, command: str = "replay") -> str:
+    """Returns the command that replays or shrinks a run.
 
     Paths are relative to the working directory if possible, so that they also fit another checkout.
     """
-    if run is None:
-        with suppress(StoreError):
-            run = RunFolder(directory).run()
-    options = (run or {}).get("options")
-    explicit = explicit_options(options) if isinstance(options, Mapping) else {}
+    explicit = {}
+    with suppress(StoreError):
+        explicit = explicit_options(RunFolder(directory).info().options)
     for name in explicit.keys() & {"node-source", "compose", "server", "system"}:
         if Path(explicit[name]).is_absolute():
             explicit[name] = _portable(Path(explicit[name]))

@@ -37,6 +37,7 @@ from raftstorm.results.storage.untrusted_values import mapping, mappings
 
 if TYPE_CHECKING:
     from raftstorm.checkers.history import History
+    from raftstorm.results.storage.run_info import RunInfo
 
 DEFAULT_ROOT: Final = Path("results/runs")
 LATEST: Final = "latest"
@@ -96,6 +97,12 @@ class RunFolder:
         if isinstance(run.get("options"), dict):
             run["options"] = self.implied_options(run.get("version")) | run["options"]
         return run
+
+    def info(self) -> RunInfo:
+        """Reads run.json as a typed record. Raises what `run` raises."""
+        from raftstorm.results.storage.run_info import decode_run  # some commands do not need it
+
+        return decode_run(self.run())
 
     def implied_options(self, version: object) -> dict[str, Any]:
         """Release 0.10 inferred the promise of failover. A run that failed by it counts as having declared it."""
@@ -175,8 +182,8 @@ class RunFolder:
 
     def is_unfinished_simulation(self) -> bool:
         """Returns True for a simulation that is running or was killed. It stores its history only when it ends."""
-        simulation = None if self.history_path.exists() else self.run().get("simulation")
-        return isinstance(simulation, dict) and "stood_ns" in simulation
+        simulation = None if self.history_path.exists() else self.info().simulation
+        return simulation is not None and simulation.stood_ns is not None
 
     def discard_if_empty(self) -> None:
         """Deletes the run directory if nothing was recorded, so that the run's name can be reused."""

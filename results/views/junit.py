@@ -20,6 +20,7 @@ from raftstorm.results.analysis.same_failure import limit_of, titles
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.recorded_cluster import system_name
 from raftstorm.results.storage.replay_command import replay_command
+from raftstorm.results.storage.run_info import RunInfo
 from raftstorm.results.storage.store import RunFolder, write_atomically
 from raftstorm.results.storage.stored_verdict import (
     NOT_APPLICABLE,
@@ -29,7 +30,6 @@ from raftstorm.results.storage.stored_verdict import (
     StoredVerdict,
     decode_verdict,
 )
-from raftstorm.results.storage.untrusted_values import mapping
 
 MAX_ANOMALIES: Final = 50
 _NOT_XML = re.compile("[^\t\n\r\x20-\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]")
@@ -50,10 +50,10 @@ def write_junit(run_folder: Path) -> Path:
 def suite_name(folder: RunFolder) -> str:
     """Returns a suite name that is stable between runs: the run's explicit name, or else that of its system."""
     try:
-        run = folder.run()
+        run = folder.info()
     except StoreError:
-        run = {}
-    return folder.name if mapping(run.get("options")).get("name") else system_name(run) or "run"
+        run = RunInfo()
+    return folder.name if run.options.get("name") else system_name(run) or "run"
 
 
 def junit(name: str, checked: AnyVerdict) -> bytes:

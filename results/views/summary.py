@@ -5,12 +5,12 @@ from __future__ import annotations
 import shutil
 import textwrap
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from enum import IntEnum
 from math import ceil
 from pathlib import Path
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
@@ -23,6 +23,7 @@ from raftstorm.results.analysis.sent_requests import forms_by_use, forms_of
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.recorded_cluster import tested_build
 from raftstorm.results.storage.replay_command import replay_command
+from raftstorm.results.storage.run_info import RunInfo
 from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.stored_verdict import (
     NOT_APPLICABLE,
@@ -83,10 +84,10 @@ def summary(checked: AnyVerdict, report: Path | None = None, *, width: int | Non
     verdict = decode_verdict(checked)
     columns = max(width or shutil.get_terminal_size().columns, MIN_COLUMNS)
     status = _status(verdict)
-    run: Mapping[str, Any] = {}
+    run = RunInfo()
     if report is not None and not verdict.source:
         with suppress(StoreError):
-            run = RunFolder(report.parent).run()
+            run = RunFolder(report.parent).info()
     footer = _footer(verdict, report, run)
     findings = _leading_fields(verdict, run, verbose=verbose)
     if verbose:
@@ -101,13 +102,13 @@ def summary(checked: AnyVerdict, report: Path | None = None, *, width: int | Non
     return "\n\n".join(part for part in (status, *body, "\n".join(footer)) if part)
 
 
-def summary_fields(verdict: StoredVerdict, run: Mapping[str, Any]) -> list[Field]:
+def summary_fields(verdict: StoredVerdict, run: RunInfo) -> list[Field]:
     """Returns what the summary would show on a screen of any size, without its paths."""
     status = Field("", _status(replace(verdict, run=None)))
     return [status, *_leading_fields(verdict, run, verbose=False), *_statistics(verdict)]
 
 
-def _leading_fields(verdict: StoredVerdict, run: Mapping[str, Any], *, verbose: bool) -> list[Field]:
+def _leading_fields(verdict: StoredVerdict, run: RunInfo, *, verbose: bool) -> list[Field]:
     fields = [Field(label, text) for label, text in guarantees(verdict).items()]
     fields += [*_findings(verdict, verbose=verbose), *_remarks(verdict, verbose=verbose)]
     build = f"{tested_build(run)}.".lstrip(".")
@@ -350,15 +351,15 @@ def _served(workloads: Sequence[Served], groups: Sequence[Served], phases: Seque
     return text
 
 
-def _footer(verdict: StoredVerdict, report: Path | None, run: Mapping[str, Any]) -> list[str]:
+def _footer(verdict: StoredVerdict, report: Path | None, run: RunInfo) -> list[str]:
     if report is None or verdict.not_kept:
         return []
     lines = [f"Report: {report}"]
-    if any(mapping(each).get("omitted") for each in mapping(run.get("data")).values()):
+    if any(mapping(each).get("omitted") for each in run.data.values()):
         lines.insert(0, "The copy of the servers' files is incomplete: the report lists what is missing.")
     if verdict.run:
         lines.append(f"Replay: {plain(replay_command(Path(verdict.run)), 4000)}")
-        if verdict.causes and verdict.causes[0].needs_shrinking and not run.get("shrunk"):
+        if verdict.causes and verdict.causes[0].needs_shrinking and not run.shrunk:
             lines.append(f"Shrink: {plain(replay_command(Path(verdict.run), command='shrink'), 4000)}")
     return lines
 

@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from raftstorm.results.model.fault_intervals import Fault
+from raftstorm.results.storage.run_info import decode_run
 from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.stored_verdict import decode_verdict
 from raftstorm.results.views.compare import ComparedRun, Section, compare, load_compared_run
@@ -54,7 +55,7 @@ def test_faults_are_aligned_by_kind_and_order() -> None:
 
 
 def side(verdict: Mapping[str, Any], **run: Any) -> ComparedRun:
-    return ComparedRun("a", run, decode_verdict(verdict), [])
+    return ComparedRun("a", decode_run(run), decode_verdict(verdict), [])
 
 
 def rows(parts: Sequence[Section], title: str) -> list[tuple[str, str, str]]:

@@ -13,6 +13,7 @@ from raftstorm.results.model.logs.excerpts import Moment, read_excerpt
 from raftstorm.results.model.logs.files import log_files, unchecked_logs
 from raftstorm.results.model.logs.lines import find_timestamp, place
 from raftstorm.results.model.run_model import RunModel
+from raftstorm.results.storage.run_info import decode_run
 from tests.results.cause.story import fault
 
 S = 10**9
@@ -26,7 +27,7 @@ def stamped(seconds, text="x"):
 
 
 def clock(nemesis=(), statuses=(), **run):
-    return node_clock("n1", {"wall_base_ns": BASE * S, **run}, pair(nemesis), statuses, 60 * S)
+    return node_clock("n1", decode_run({"wall_base_ns": BASE * S, **run}), pair(nemesis), statuses, 60 * S)
 
 
 def skew(begin, end, name="f1", **value):

@@ -12,11 +12,12 @@ from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.execution.replay.confirmation import Answer, Attempt, Baseline, answer, distinct_failures
 from raftstorm.results.analysis.failure_signature import FailureGroup, ObservedFailure
 from raftstorm.results.analysis.same_failure import failure_groups
+from raftstorm.results.storage.run_info import RunInfo
 from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.stored_verdict import (
     decode_verdict,
 )
-from raftstorm.results.storage.untrusted_values import mapping, plain
+from raftstorm.results.storage.untrusted_values import plain
 
 _PROVENANCE: Final = {"system": "system", "commit": "tested commit", "version": "server version"}
 """Fields of `tested` in run.json, and what warnings call them."""
@@ -77,13 +78,13 @@ class Comparison(msgspec.Struct, kw_only=True):
 
 def compare_replays(
     source: str,
-    recorded_run: Mapping[str, Any],
+    recorded_run: RunInfo,
     recorded_verdict: Mapping[str, Any],
     verdicts: Sequence[Mapping[str, Any]],
     scheduled_faults: int = 0,
 ) -> Comparison:
     """Compares the replays' verdicts with the recorded one, which is empty if the run was never checked."""
-    runs = [RunFolder(Path(each["run"])).run() for each in verdicts if each.get("run") and not each.get("not_kept")]
+    runs = [RunFolder(Path(each["run"])).info() for each in verdicts if each.get("run") and not each.get("not_kept")]
     # A known crash must not pass for the unexpected one that was fixed.
     same_patterns = all(_patterns(run) == _patterns(recorded_run) for run in runs)
     is_same = FailureGroup.is_same if same_patterns else FailureGroup.matches
@@ -148,11 +149,11 @@ def _recurrence(group: FailureGroup, replayed: Sequence[Sequence[FailureGroup]],
     return Recurrence(_title(group), runs, group.primary.id)
 
 
-def _are_identical(recorded_run: Mapping[str, Any], runs: Sequence[Mapping[str, Any]]) -> bool | None:
+def _are_identical(recorded_run: RunInfo, runs: Sequence[RunInfo]) -> bool | None:
     """Compares the digests of simulations. Returns None unless all runs have one."""
-    name = "portable_digest" if mapping(recorded_run.get("simulation")).get("portable_digest") else "digest"
-    simulations = [mapping(run.get("simulation")) for run in (recorded_run, *runs)]
-    digests = {simulation.get(name) or simulation.get("digest") for simulation in simulations}
+    is_portable = recorded_run.simulation and recorded_run.simulation.portable_digest
+    simulations = [run.simulation for run in (recorded_run, *runs)]
+    digests = {each and ((is_portable and each.portable_digest) or each.digest) for each in simulations}
     return len(digests) == 1 if runs and None not in digests else None
 
 
@@ -166,24 +167,21 @@ def _fault_warnings(verdicts: Sequence[Mapping[str, Any]], scheduled_faults: int
         yield f"only {effective} of {scheduled_faults} scheduled faults took effect{where}{why}."
 
 
-def _patterns(run: Mapping[str, Any]) -> Any:
-    return mapping(run.get("options")).get("expected") or []
+def _patterns(run: RunInfo) -> Any:
+    return run.options.get("expected") or []
 
 
 def _title(group: FailureGroup) -> str:
     return f"{group.title} (expected)" if group.primary.pattern else group.title
 
 
-def _image_ids(run: Mapping[str, Any]) -> str:
-    ids = {str(mapping(image).get("id")) for image in mapping(run.get("images")).values()}
-    return ", ".join(each.removeprefix("sha256:")[:12] for each in sorted(ids))
+def _image_ids(run: RunInfo) -> str:
+    return ", ".join(each.removeprefix("sha256:")[:12] for each in sorted({*run.image_ids.values()}))
 
 
-def _provenance_warnings(
-    recorded: Mapping[str, Any], replay: Mapping[str, Any], identical: bool | None
-) -> Iterator[str]:
-    before, now = mapping(recorded.get("tested")), mapping(replay.get("tested"))
-    versions = [("raftstorm version", recorded.get("version"), replay.get("version"))]
+def _provenance_warnings(recorded: RunInfo, replay: RunInfo, identical: bool | None) -> Iterator[str]:
+    before, now = recorded.tested, replay.tested
+    versions = [("raftstorm version", recorded.version, replay.version)]
     versions += [(label, before.get(field), now.get(field)) for field, label in _PROVENANCE.items()]
     versions.append(("image", _image_ids(recorded), _image_ids(replay)))
     for label, old, new in versions:

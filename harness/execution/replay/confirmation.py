@@ -29,6 +29,7 @@ from raftstorm.results.analysis.failure_signature import ObservedFailure
 from raftstorm.results.analysis.fix_evidence import Needs, Witness, missing_evidence
 from raftstorm.results.analysis.same_failure import sightings_by_failure, sightings_in
 from raftstorm.results.nightly.fix_detection import RISK, clean_runs_needed
+from raftstorm.results.storage.run_info import RunInfo
 from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.stored_verdict import AnyVerdict, decode_verdict
 from raftstorm.results.storage.untrusted_values import plain
@@ -142,12 +143,12 @@ def baselines_of(folder: RunFolder) -> list[Baseline]:
 
 
 def baseline_of(sighting: ObservedFailure, folder: RunFolder) -> Baseline:
-    run, verdict = folder.run(), decode_verdict(folder.verdict())
+    run, verdict = folder.info(), decode_verdict(folder.verdict())
     images = {name: {"id": image} for name, image in trusted_images(run).items()}
     return Baseline(
         **asdict(needs_of(sighting, verdict, witness_of(verdict, folder))),
         fingerprint=fingerprint_of(run),
-        build=images and {"images": images, "tested": {IMAGES_SIGNATURE: run["tested"][IMAGES_SIGNATURE]}},
+        build=images and {"images": images, "tested": {IMAGES_SIGNATURE: run.tested[IMAGES_SIGNATURE]}},
     )
 
 
@@ -163,7 +164,7 @@ def distinct_failures(verdicts: Sequence[AnyVerdict], known: Sequence[ObservedFa
 
 def attempt_of(verdict: Mapping[str, Any]) -> Attempt:
     folder = None if verdict.get("not_kept") else RunFolder(Path(verdict["run"]))
-    fingerprint = fingerprint_of(folder.run() if folder else {})
+    fingerprint = fingerprint_of(folder.info() if folder else RunInfo())
     return Attempt(**asdict(witness_of(verdict, folder)), fingerprint=fingerprint, sightings=[*sightings_in(verdict)])
 
 

@@ -28,7 +28,7 @@ def recreate_simulation(folder: RunFolder, named_code: Mapping[str, Any]) -> Non
     except UntrustedCode as error:  # `check` does not take every such option
         raise BadInput(
             f"{folder.name} was killed before it stored its history, and uses code that you must name to simulate it "
-            f"again: {replay_command(folder.path, killed)}"
+            f"again: {replay_command(folder.path)}"
         ) from error
     with folder.mark_in_progress(), node_loader.use_node_source(plan.experiment):
         record_simulation(plan, folder)

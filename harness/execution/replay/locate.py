@@ -18,6 +18,7 @@ from raftstorm.harness.errors import BadInput
 from raftstorm.harness.execution.replay import archive
 from raftstorm.results.analysis.same_failure import failure_groups
 from raftstorm.results.storage.errors import StoreError
+from raftstorm.results.storage.run_info import RunInfo
 from raftstorm.results.storage.store import LATEST, RunFolder, find, is_run
 
 MAX_DIRECTORIES: Final = 20_000
@@ -110,15 +111,15 @@ def _best_matches(runs: Sequence[LocatedRun], path: Path) -> list[LocatedRun]:
 
     if longest := max(map(shared_parts, runs), default=0):
         return [run for run in runs if shared_parts(run) == longest]
-    return [run for run in runs if _field(run, "name") == path.name]
+    return [run for run in runs if _info(run).name == path.name]
 
 
 def _one_per_failure(runs: Sequence[LocatedRun]) -> list[LocatedRun]:
     """Returns the shortest run for each distinct set of failures."""
 
     def duration_s(run: LocatedRun) -> float:
-        seconds = _field(run, "run_seconds")
-        return seconds if isinstance(seconds, int | float) else float("inf")
+        seconds = _info(run).run_seconds
+        return float("inf") if seconds is None else seconds
 
     shortest: dict[tuple[str, ...], LocatedRun] = {}
     for run in sorted(runs, key=duration_s):
@@ -129,14 +130,14 @@ def _one_per_failure(runs: Sequence[LocatedRun]) -> list[LocatedRun]:
 
 def _failure_titles(run: LocatedRun) -> tuple[str, ...]:
     try:
-        return tuple(sorted(group.title for group in failure_groups(run.folder.run(), run.folder.verdict() or {})))
+        return tuple(sorted(group.title for group in failure_groups(run.folder.info(), run.folder.verdict() or {})))
     except StoreError:
         return ()
 
 
-def _field(run: LocatedRun, name: str) -> object:
-    """Reads a field of run.json, tolerating a corrupt file so that other runs can still be found."""
+def _info(run: LocatedRun) -> RunInfo:
+    """Reads run.json, tolerating a corrupt file so that other runs can still be found."""
     try:
-        return run.folder.run().get(name)
+        return run.folder.info()
     except StoreError:
-        return None
+        return RunInfo()

@@ -78,7 +78,7 @@ def plan_replay(folder: RunFolder, overrides: Mapping[str, Any], scratch: Path) 
 
     `scratch` is a directory for its schedule file. Raises BadInput, CannotRun or StoreError."""
     source = _StoredRun(folder)
-    _check_files(source.run_json, overrides)
+    _check_files(source.metadata, overrides)
     inherited = _inherited_options(source.experiment, overrides, Origin.of_run(folder))
     _load_plugins(normalize({**inherited, **overrides}))
     if source.experiment.simulated and _same_backend(source.experiment, overrides):
@@ -94,26 +94,24 @@ def plan_replay(folder: RunFolder, overrides: Mapping[str, Any], scratch: Path) 
 class _StoredRun:
     def __init__(self, folder: RunFolder) -> None:
         self.folder = folder
-        self.run_json = folder.run()
-        self.metadata = parse_metadata(self.run_json)
-        self.experiment = parse_options(self.run_json)
+        self.metadata = parse_metadata(folder.run())
+        self.experiment = parse_options(self.metadata)
         if not self.metadata.options:
             raise BadInput(f"{folder.name} cannot be replayed: its run.json does not contain the options.")
-        has_option = mapping(self.run_json.get("options")).get("steered")  # a reopened simulation lacks it
-        has_commands = mapping(self.run_json.get("simulation")).get("by_hand")
+        has_option = self.metadata.options.get("steered")  # a reopened simulation lacks it
+        has_commands = self.metadata.simulation and self.metadata.simulation.by_hand
         self.was_interactive = bool(has_option or has_commands)
 
 
-def _check_files(run: Mapping[str, Any], overrides: Mapping[str, Any]) -> None:
+def _check_files(run: RunMetadata, overrides: Mapping[str, Any]) -> None:
     """Raises BadInput with the commit to check out if the system's files are not here, as in a downloaded artifact."""
-    commit = str(mapping(run.get("tested")).get("commit"))
+    commit = str(run.tested.get("commit"))
     if not is_commit_id(commit):
         return
-    recorded_options = mapping(run.get("options"))
     for name in ("node-source", "compose", "system", "server"):
         path = split(str(overrides.get(name, NONE)))[0]
         is_file = path.endswith(".py") if name == "system" else path != NONE  # a system may also be given by name
-        if is_file and recorded_options.get(name) and not Path(path).exists():
+        if is_file and run.options.get(name) and not Path(path).exists():
             raise BadInput(
                 f"--{name} {path} does not exist here. An artifact holds no code: unpack it in your repository, run "
                 f"`{checkout_command(commit)}`{' and your build' if name == 'server' else ''}, and repeat the command."
@@ -148,8 +146,10 @@ def stored_schedule(folder: RunFolder, experiment: Experiment, metadata: RunMeta
 
 
 def _read_simulation_inputs(source: _StoredRun, overrides: Mapping[str, Any]) -> _Recording:
-    simulation = _simulation_record(source.folder, source.run_json)
-    requested = parse_options({**source.run_json, "options": simulation.options})  # before the swarm's random choices
+    simulation = _simulation_record(source.folder, source.metadata)
+    requested = parse_options(
+        {**source.metadata.content, "options": simulation.options}
+    )  # before the swarm's random choices
     options = _inherited_options(requested, overrides, Origin.of_run(source.folder))
     script = None if requested.schedule is None else stored_schedule(source.folder, requested, source.metadata)
     commands = _commands(simulation, source)
@@ -158,7 +158,7 @@ def _read_simulation_inputs(source: _StoredRun, overrides: Mapping[str, Any]) ->
     return _Recording(requested, options | {"steered": source.was_interactive}, script, commands)
 
 
-def _simulation_record(folder: RunFolder, run: Mapping[str, Any]) -> _SimulationRecord:
+def _simulation_record(folder: RunFolder, run: RunMetadata) -> _SimulationRecord:
     try:
         return msgspec.convert(stored_simulation(run), _SimulationRecord)
     except msgspec.ValidationError as error:
@@ -191,7 +191,7 @@ def _read_faults(source: _StoredRun, inherited: Mapping[str, Any]) -> _Recording
     options = {name: value for name, value in inherited.items() if name not in _SIMULATOR_OPTIONS}
     options["time-limit"] = length_s
     if not source.experiment.simulated:
-        if _tore_at_any_byte(source.run_json, source.folder):
+        if _tore_at_any_byte(source.metadata, source.folder):
             script = replace(script, faults=tuple(replace(fault, any_byte=True) for fault in script.faults))
         if source.metadata.phase(final_restart.PHASE) is not None:
             options["final-restart"] = True  # a schedule turns it off by default
@@ -202,10 +202,12 @@ def _recorded_timeline(source: _StoredRun) -> tuple[Script, float]:
     """Returns the faults to replay and the length of the main phase in seconds."""
     folder, experiment, metadata = source.folder, source.experiment, source.metadata
     history = folder.history()
-    begins_ns, ends_ns = fault_period(source.run_json, history, experiment)
+    begins_ns, ends_ns = fault_period(source.metadata, history, experiment)
     length_s = max(1.0, ceil((ends_ns - begins_ns) / 1e6) / 1000)
     stored = Script() if experiment.schedule is None else stored_schedule(folder, experiment, metadata)
-    if REPRODUCES in source.run_json:  # its rate is that of the whole schedule, which a failure may have cut short
+    if (
+        REPRODUCES in source.metadata.content
+    ):  # its rate is that of the whole schedule, which a failure may have cut short
         return stored, experiment.time_limit
     had_only_scripted_faults = not source.was_interactive and not metadata.manual_faults
     if experiment.schedule is not None and had_only_scripted_faults:  # otherwise only the history has all faults
@@ -237,10 +239,10 @@ def _as_far_as_played(script: Script, history: History, length_s: float) -> tupl
     return replace(script, faults=faults, timed_commands=timed), max(end_s, SLOWER_MACHINE_FACTOR * length_s)
 
 
-def _tore_at_any_byte(run: Mapping[str, Any], folder: RunFolder) -> bool:
+def _tore_at_any_byte(run: RunMetadata, folder: RunFolder) -> bool:
     """Returns True if the run's power failures tore writes at any byte, as in release 0.7 and replays of its runs."""
     recorded = (mapping(event.value).get(SEMANTICS) for event in folder.history().nemesis)
-    return str(run.get("version")).startswith("0.7.") or LINUX_ANY_BYTE in recorded
+    return str(run.version).startswith("0.7.") or LINUX_ANY_BYTE in recorded
 
 
 # Step 3: apply the overrides.

@@ -29,6 +29,7 @@ from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.run.fingerprint import SETTINGS, Fingerprint, digests_of, fingerprint_of
 from raftstorm.harness.run.stored_code import trusted_images
 from raftstorm.results.storage.errors import StoreError
+from raftstorm.results.storage.run_info import RunInfo
 
 MAX_MINUTES: Final = 30
 
@@ -105,7 +106,7 @@ class Confirmation:
         # In another directory, none of them becomes `latest`.
         planner = partial(self.planner, options | {"results": str(self._results / REPLAYS), "keep": False})
         plan, _ = planner()
-        settings = fingerprint_of({"options": plan.experiment.stored_options()}).settings
+        settings = fingerprint_of(RunInfo(options=plan.experiment.stored_options())).settings
         digests = {name: digest for name, digest in digests_of(plan).items() if name in Fingerprint.__struct_fields__}
         build = replace(now, settings=settings, **digests)
         if images := trusted_images(self.baselines[0].build) if plan.experiment.compose else {}:

@@ -10,9 +10,10 @@ from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.history import History
 from raftstorm.harness.nemesis.fault_arguments import role_of
 from raftstorm.harness.plugins.generator.base import NS
-from raftstorm.harness.run.checking.missing_files import parse_metadata
+from raftstorm.harness.run.checking.missing_files import RunMetadata
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.schedules.from_history import Roles
+from raftstorm.results.storage.run_info import Phase
 
 
 def roles_in(statuses: Sequence[Mapping[str, Any]], nodes: Sequence[str], nemesis: Sequence[Event]) -> Roles:
@@ -44,22 +45,20 @@ def last_fault_start(history: History, before_ns: int) -> int:
     return max((event.time for event in begins if event.type is EventType.OK and event.fault in requested), default=0)
 
 
-def main_phase(run: Mapping[str, Any], history: History, time_limit_s: float) -> tuple[int, int]:
+def main_phase(run: RunMetadata, history: History, time_limit_s: float) -> tuple[int, int]:
     """Returns the start and end of the main phase in run time. The end never exceeds the time limit.
 
     A killed run may not have recorded its phases; it counts from its first operation.
     """
-    phases: list[dict[str, Any]] = run.get("phases", [])
-    phase = next((phase for phase in phases if phase.get("name") == "main"), {})
-    begins_ns: int = phase.get("begin", history.operations[0].invoke.time if history.operations else 0)
-    limit_ns = begins_ns + round(time_limit_s * NS)
-    return begins_ns, min(phase.get("end") or limit_ns, limit_ns)
+    phase = run.main_phase or Phase("main", history.operations[0].invoke.time if history.operations else 0)
+    limit_ns = phase.begin + round(time_limit_s * NS)
+    return phase.begin, min(phase.end or limit_ns, limit_ns)
 
 
-def fault_period(run: Mapping[str, Any], history: History, experiment: Experiment) -> tuple[int, int]:
+def fault_period(run: RunMetadata, history: History, experiment: Experiment) -> tuple[int, int]:
     """Returns the part of the run whose faults are repeated: the main phase, for as long as faults began in it."""
     begins_ns, ends_ns = main_phase(run, history, experiment.time_limit)
-    if (main := parse_metadata(run).phase("main")) is None:  # the run was killed
+    if (main := run.phase("main")) is None:  # the run was killed
         ends_ns = min(ends_ns, (history.events[-1].time if history.events else 0) + NS)
     elif main.end and experiment.schedule is None:  # a random fault may find its target after the time limit
         ends_ns = max(ends_ns, last_fault_start(history, main.end))

@@ -17,11 +17,11 @@ from raftstorm.results.analysis.failure_signature import Harm, ObservedFailure, 
 from raftstorm.results.analysis.fix_evidence import Needs, Witness
 from raftstorm.results.analysis.same_failure import sightings_in
 from raftstorm.results.analysis.sent_requests import read_completions
-from raftstorm.results.analysis.transcript import IN_TURN
 from raftstorm.results.analysis.triggers import FAILED_BY
+from raftstorm.results.storage.run_info import RunInfo
 from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.stored_verdict import AnyVerdict, decode_verdict
-from raftstorm.results.storage.untrusted_values import listing, mapping, mappings, plain, whole
+from raftstorm.results.storage.untrusted_values import plain, whole
 
 AT_ONCE_NS: Final = NS // 20
 SILENCE_NS: Final = BLOCKED_S * NS - AT_ONCE_NS
@@ -29,13 +29,13 @@ SILENCE_NS: Final = BLOCKED_S * NS - AT_ONCE_NS
 
 def witness_of(verdict: AnyVerdict, folder: RunFolder | None) -> Witness:
     """`folder` is None for a run that was not kept. Raises StoreError."""
-    stored, run = decode_verdict(verdict), folder.run() if folder else {}
+    stored, run = decode_verdict(verdict), folder.info() if folder else RunInfo()
     unknown = [each.reason or each.checker for each in stored.checkers if each.verdict == Verdict.UNKNOWN]
     if stored.interrupted:
         unknown.append("it was interrupted")
-    steps, overtaken = mappings(run.get("steps")), tuple[tuple[int, int], ...]()
+    steps, overtaken = run.records("steps"), tuple[tuple[int, int], ...]()
     is_complete = bool(steps) and all(each.get("done") for each in steps)
-    if folder and (scripted := whole(run.get(IN_TURN))):
+    if folder and (scripted := run.operations_in_turn):
         completions = read_completions(folder.history_path, folder.history().operations[:scripted])
         overtaken = tuple(overtaken_requests([event for _, event in sorted(completions.items())]))
     return Witness(
@@ -44,7 +44,7 @@ def witness_of(verdict: AnyVerdict, folder: RunFolder | None) -> Witness:
         promises=were_checked(stored.promises),
         withdrawn=tuple(entry for each in stored.promises for entry in each.withdrawn),
         skipped_restart=any(each.get("name") == final_restart.READS_PHASE and not each.get("done") for each in steps),
-        forms=tuple(listing(mapping(run.get("forms")).get("tested"))),
+        forms=tuple(run.tested_forms),
         overtaken=overtaken,
         works_at_end=is_complete and all(gap.kind != UNRECOVERED for gap in stored.gaps),
     )

@@ -48,7 +48,7 @@ from raftstorm.results.model.fault_intervals import Fault
 from raftstorm.results.model.run_model import RunModel
 from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.stored_verdict import Failover, convert
-from raftstorm.results.storage.untrusted_values import listing, mapping, mappings
+from raftstorm.results.storage.untrusted_values import mapping, mappings
 
 SLOW_FAILOVER: Final = "take the leader away"
 """The episode that waits longer for a failover than the survey does."""
@@ -228,8 +228,8 @@ def measure(
 
     `failovers` come from its verdict, and the script was compiled from `episodes`."""
     run = RunModel.of(folder.history(), None, folder.run(), folder.statuses(), folder.logs())
-    phase = next((phase for phase in run.phases if phase.name == "main"), None)
-    if phase is None or phase.begin is None:
+    phase = run.info.main_phase
+    if phase is None:
         return None
     main = Gap(phase.begin, phase.end or run.end_ns)
     faults = [fault for fault in run.faults if fault.effective and STEPS not in fault.details]  # without triggers
@@ -291,9 +291,8 @@ def _event_fields(
 
 def _fault_fields(run: RunModel, faults: Sequence[Fault]) -> dict[str, Any]:
     triggers = [fault for fault in run.faults if STEPS in fault.details]
-    connections = convert(listing(run.run.get("connections")), list[tuple[str, str]])
     return {
-        "connections": tuple(connections),
+        "connections": tuple(run.info.connections),
         "impossible": tuple(impossible_faults(run.nemesis)),
         "forced": tuple(node for fault in faults for node in _forced_nodes(fault)),
         "armed": tuple(pair for trigger in triggers for pair in awaited_by(trigger.details)),
@@ -388,7 +387,7 @@ def _leader_outages_s(faults: Iterable[Fault], main: Gap) -> tuple[float, ...]:
 
 
 def _build(run: RunModel) -> str:
-    tested = mapping(run.run.get("tested"))
+    tested = run.info.tested
     return " ".join(str(tested[name]) for name in ("version", "commit", "digest") if tested.get(name))
 
 

@@ -151,7 +151,7 @@ class Retrial:
                         journal.append(outcome)
                 if trial.reproductions:
                     short = msgspec.structs.replace(short, failed=short.failed + 1, runs=short.runs + passed + 1)
-                    self._keep(trial, short, baseline.best_of, standalone_of(folder.run()))
+                    self._keep(trial, short, baseline.best_of, standalone_of(folder.info()))
                     return passed
                 if outcome.error:  # today's server may lack a form that it needs
                     return passed

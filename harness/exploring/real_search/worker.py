@@ -17,7 +17,6 @@ from typing import Any, ClassVar, Final, NamedTuple, Self
 
 import msgspec
 
-from raftstorm.checkers.coverage.form_coverage import FormCoverage
 from raftstorm.checkers.fault_outcomes import Obstacle
 from raftstorm.checkers.promises import were_checked
 from raftstorm.checkers.traces.polled_invariants import NAME as RAFT_POLLS
@@ -43,6 +42,7 @@ from raftstorm.harness.exploring.trial import (
 )
 from raftstorm.harness.live.online_checker_process import run_online_checker
 from raftstorm.harness.nemesis.schedule import Condition
+from raftstorm.harness.run.checking.missing_files import parse_metadata
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.config.loading import override
 from raftstorm.harness.run.config.plan import Plan
@@ -246,7 +246,7 @@ def _execute(trial: RealTrial) -> TrialResult:
         return TrialResult(None)
 
     outcome = msgspec.structs.replace(outcome, wall_s=round(time.monotonic() - started_s, 3))
-    result = TrialResult(outcome, folder.run().get("tested"), meter.read(), tuple(display.notices), trial.cache)
+    result = TrialResult(outcome, folder.info().tested or None, meter.read(), tuple(display.notices), trial.cache)
     if is_unremarkable(outcome) and not outcome.expected:
         folder.discard()
     return result
@@ -319,7 +319,7 @@ def _classify(trial: RealTrial, verdict: Mapping[str, Any], folder: RunFolder) -
     else:
         search_verdict = Verdict.VALID
 
-    if services := folder.run()["options"]["services"]:  # the run may have corrected a guess about them
+    if services := folder.info().options["services"]:  # the run may have corrected a guess about them
         trial = replace(trial, choices={**trial.choices, "services": services})
     return trial.outcome(
         verdict=search_verdict,
@@ -330,7 +330,7 @@ def _classify(trial: RealTrial, verdict: Mapping[str, Any], folder: RunFolder) -
         shortfalls=missing_counts if search_verdict is Verdict.UNKNOWN else {},
         faults={row["kind"]: row["effective"] for row in verdict["faults"] if row["effective"]},
         promises=were_checked(decode_verdict(verdict).promises),
-        forms=msgspec.convert(folder.run().get("forms"), FormCoverage | None),
+        forms=parse_metadata(folder.run()).forms,
         reach=reach,
         witness=witness_of(verdict, folder) if trial.is_for_shrinker else None,
     )

@@ -211,7 +211,7 @@ def read_recording(folder: RunFolder, replay: Plan, target: ObservedFailure) -> 
     history = folder.history()
     evidence = Evidence.of(history, run=run, statuses=folder.statuses())
     related_ids, failed_ns = _read_failure(folder, target, evidence)
-    begins_ns, ends_ns = fault_period(run, history, parse_options(run))
+    begins_ns, ends_ns = fault_period(parse_metadata(run), history, parse_options(run))
 
     faults, loads = read_timeline(folder, history, replay.script, begins_ns, ends_ns)
     points = read_crash_points(folder.path)

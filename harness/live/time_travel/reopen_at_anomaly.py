@@ -18,6 +18,7 @@ from raftstorm.harness.run.steering.random_faults import stored_simulation
 from raftstorm.harness.run.stored_code import Origin, require_trusted
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.format_versions import written_by
+from raftstorm.results.storage.run_info import RunInfo
 from raftstorm.results.storage.store import RunFolder
 
 
@@ -34,8 +35,8 @@ class _StoredSimulation(msgspec.Struct):
 def reopen_request(folder: RunFolder, into: RunFolder, command: str, named: Mapping[str, Any]) -> StartRequest:
     """Builds the request that replays `folder` as the new run `into`, with the code that the user has `named` in place
     of its own. Raises BadInput."""
-    run = folder.run()
-    if "simulation" not in run:
+    run = folder.info()
+    if run.simulation is None:
         raise BadInput(f"{folder.name} was not simulated: only runs with --cluster sim can be reopened.")
     try:
         stored = msgspec.convert(stored_simulation(run), _StoredSimulation)
@@ -45,14 +46,15 @@ def reopen_request(folder: RunFolder, into: RunFolder, command: str, named: Mapp
         ) from error
     require_trusted(stored.asked, named, Origin.of_run(folder))
     own = {name: named[name] for name in ("system", "node-source") if name in named}
-    experiment = with_node_command(parse_options(run | {"options": stored.asked | own}), named.get("node-command"))
+    options = parse_options(run.content | {"options": stored.asked | own})
+    experiment = with_node_command(options, named.get("node-command"))
     target = _seek_target(folder, run, stored)
-    if run.get("version") != version("raftstorm"):
-        target.response["text"] += f"; {written_by(run.get('version'))} recorded this run, so the replay may differ"
+    if run.version != version("raftstorm"):
+        target.response["text"] += f"; {written_by(run.version)} recorded this run, so the replay may differ"
     return StartRequest(experiment, str(into.path.resolve()), command, target)
 
 
-def _seek_target(folder: RunFolder, run: Mapping[str, Any], stored: _StoredSimulation) -> SeekTarget:
+def _seek_target(folder: RunFolder, run: RunInfo, stored: _StoredSimulation) -> SeekTarget:
     """Chooses where a reopened run pauses: where it was killed, or else at its first anomaly, its last command or
     its start."""
     if stored.stood_ns is not None:
@@ -65,12 +67,7 @@ def _seek_target(folder: RunFolder, run: Mapping[str, Any], stored: _StoredSimul
     if stored.by_hand:
         *earlier, last = stored.by_hand
         return SeekTarget(tuple(earlier), last.event, last.at_ns, paused)
-    return SeekTarget((), NEVER, _main_ns(run), paused)
-
-
-def _main_ns(run: Mapping[str, Any]) -> int:
-    begins: int = next((phase["begin"] for phase in run.get("phases", []) if phase["name"] == "main"), 0)
-    return begins
+    return SeekTarget((), NEVER, run.main_phase.begin if run.main_phase else 0, paused)
 
 
 def _anomaly_times(folder: RunFolder, stored: _StoredSimulation) -> Iterator[tuple[int, str]]:

@@ -4,7 +4,7 @@ When a run ends, `evidence` in run.json records the size of each file that check
 collected. A file that is later missing or shorter makes the verdict unknown. Older runs without these sizes are checked
 against their node list and end time.
 
-This module also defines `RunMetadata`, the typed form of the parts of run.json that checking reads.
+This module also defines `RunMetadata`, the strictly parsed run.json that checking reads.
 """
 
 from __future__ import annotations
@@ -34,6 +34,7 @@ from raftstorm.harness.run.driver.final_restart import PHASE, READS_PHASE
 from raftstorm.harness.run.driver.main_phase import Interrupted
 from raftstorm.harness.run.driver.recovery_wait import FINAL_CALL_TIMEOUT_S
 from raftstorm.results.storage.recorded_cluster import RecordedBackend
+from raftstorm.results.storage.run_info import RunInfo, decode_run
 from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.untrusted_values import listing
 
@@ -48,86 +49,37 @@ _GAVE_UP: Final = re.compile(
     r"(?:No leader was elected|The cluster did not become ready).*? within (\d+(?:\.\d+)?) s: "
 )
 
+_STRICT: Final = (
+    "phases", "nodes", "topology", "connections", "operations_in_turn", "run_seconds", "simulation", "trouble"
+)  # fmt: skip
+"""The members of `RunInfo` on which a verdict depends. `parse_options` validates the options."""
+
 NEWLINE: Final = 1
 """A file may be this many bytes short, because an editor may have removed its last newline."""
 
 
-class Phase(msgspec.Struct):
-    """One phase of a run. `end` is None if it is still in progress or the run was killed during it."""
+class RunMetadata(RunInfo):
+    """Adds the members of run.json that only checking needs."""
 
-    name: str
-    begin: int
-    end: int | None = None
-
-
-class NodeMetadata(msgspec.Struct):
-    name: str
-    clients: bool = True
-    role: str = "server"
-    proxy: bool = False
-    calls: list[str] = []
-
-
-class SimulatorViolation(msgspec.Struct, frozen=True):
-    """An invariant violation that the simulator observed.
-
-    `kind` is "safety", "promise", "liveness" or "quiescence". `rule` is the invariant's stable id, empty in the
-    oldest runs. `details` holds the node, terms and indexes involved.
-    """
-
-    kind: str
-    text: str
-    time: int
-    rule: str = ""
-    details: dict[str, Any] = {}
-
-
-class SimulationMetadata(msgspec.Struct):
-    """The fields of `simulation` in run.json that checking needs."""
-
-    findings: list[SimulatorViolation]
-    steps: int = 0
-    asked: dict[str, Any] = {}
-    """The options before swarm testing chose among them."""
-
-
-class RunMetadata(msgspec.Struct):
-    """The fields of run.json that describe how the run went."""
-
-    options: Any = None
-    phases: list[Phase] = []
     steps: list[PlannedStep] | None = None
-    nodes: list[NodeMetadata] = []
-    topology: list[NodeMetadata] = []
     scheduling_delay: SchedulingDelay | None = None
     recovery: RecoveryTerms | None = None
-    run_seconds: float | None = None
-    """None if the run was killed or is still in progress."""
-    trouble: str | None = None
     accident: Accident | None = None
     interrupted: Interrupted | None = None
     evidence: dict[str, int | None] | None = None
-    simulation: SimulationMetadata | None = None
     states: dict[str, dict[str, ReplicaSummary] | None] | None = None
     """Each node's final state, if the system reports it."""
     replica_reads: ReplicaReads | None = None
     cold_data: ColdData | None = None
     forms: FormCoverage | None = None
-    operations_in_turn: int = 0
     exits: list[ServerExit] | None = None
     """The exits of the servers, on backends where the run watched for them."""
-    omitted_faults: dict[str, list[str]] = {}
-    clients_moved_from: list[str] = []
+    omitted_faults: dict[str, list[str]] = msgspec.field(default_factory=dict)
+    clients_moved_from: list[str] = msgspec.field(default_factory=list)
     """The nodes that were guessed to serve clients, but did not."""
-    limits: list[Limit] = []
-    connections: list[tuple[str, str]] = []
-    """The pairs of roles of which the first was seen to connect to the second."""
-    manual_faults: dict[str, dict[str, Any] | None] = {}
+    limits: list[Limit] = msgspec.field(default_factory=list)
+    manual_faults: dict[str, dict[str, Any] | None] = msgspec.field(default_factory=dict)
     """The details of faults that a user injected into real nodes, by id. None if the user named a variant."""
-
-    def phase(self, name: str) -> Phase | None:
-        """Returns the last phase with this name, if it has ended."""
-        return next((phase for phase in reversed(self.phases) if phase.name == name and phase.end is not None), None)
 
     def outline(self, experiment: Experiment) -> RunOutline | None:
         """Returns what the checks of coverage and recovery need to know, or None if the main phase did not end."""
@@ -188,8 +140,9 @@ class RunMetadata(msgspec.Struct):
 
 def parse_metadata(run: Mapping[str, Any]) -> RunMetadata:
     """Parses the content of run.json. Raises BadInput if it is malformed."""
+    lenient = {name: value for name, value in msgspec.structs.asdict(decode_run(run)).items() if name not in _STRICT}
     try:
-        return msgspec.convert(run, RunMetadata)
+        return msgspec.convert({**run, **lenient}, RunMetadata)
     except msgspec.ValidationError as error:
         raise BadInput(f"run.json is corrupt: {error}.") from error
 
@@ -226,7 +179,7 @@ def _gaps(
         yield damage
     if metadata.run_seconds is None:
         yield "the run did not finish"
-    if metadata.options is None:
+    if "options" not in metadata.content:
         yield "run.json does not contain the options"
     if backend.simulated and metadata.simulation is None:
         yield "run.json does not contain the simulator's results"

@@ -8,7 +8,7 @@ workloads and checkers: stand-ins report that they were not checked.
 from __future__ import annotations
 
 import shlex
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from typing import Any, Final, NamedTuple, TypeGuard
 
 import msgspec
@@ -22,6 +22,7 @@ from raftstorm.harness.errors import BadInput
 from raftstorm.harness.plugins.system import System, traits
 from raftstorm.harness.plugins.workload import Workload, WorkloadOptions
 from raftstorm.harness.run.config.experiment import Experiment
+from raftstorm.results.storage.run_info import RunInfo
 from raftstorm.results.storage.untrusted_values import plain
 
 NOT_IMPORTED: Final = "not_imported"
@@ -92,16 +93,16 @@ def _is_storable(checker: Checker) -> TypeGuard[NodeLogs]:
     return type(checker) is NodeLogs and (checker.name, checker.patterns) == (NodeLogs.name, PATTERNS)
 
 
-def with_recorded_system(experiment: Experiment, run: Mapping[str, Any]) -> Experiment:
+def with_recorded_system(experiment: Experiment, run: RunInfo) -> Experiment:
     """Replaces the system and the plug-ins that this process has not loaded with stand-ins. Raises BadInput."""
     flags = [f"--plugin {_quote(each)}" for each in experiment.plugin if not plugins.is_available(each)]
     experiment = msgspec.structs.replace(experiment, plugin=tuple(filter(plugins.is_available, experiment.plugin)))
     if not plugins.is_available(experiment.system):
         flags.insert(0, f"--system {_quote(experiment.system)}")
-        if run.get("system") is None:  # a simulated run does not describe its system
+        if (described := run.content.get("system")) is None:  # a simulated run does not describe its system
             raise BadInput(f"A stored run's own files are only imported if you name them: add {' '.join(flags)}.")
         try:
-            recorded = msgspec.convert(run.get("system"), RecordedSystem)
+            recorded = msgspec.convert(described, RecordedSystem)
         except msgspec.ValidationError as error:
             raise BadInput(f"run.json does not describe the run's system: {error}.") from error
         checkers = tuple(dict.fromkeys([*recorded.own_checkers, *experiment.checker]))

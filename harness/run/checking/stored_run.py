@@ -75,10 +75,11 @@ from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.format_versions import written_by
 from raftstorm.results.storage.recorded_cluster import recorded_backend
 from raftstorm.results.storage.replay_command import check_elsewhere
+from raftstorm.results.storage.run_info import AnyRun, decode_run
 from raftstorm.results.storage.sanitize import encodable
 from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.stored_verdict import decode_verdict
-from raftstorm.results.storage.untrusted_values import mapping, mappings, plain
+from raftstorm.results.storage.untrusted_values import plain
 from raftstorm.results.views.formatting import interrupted_text
 from raftstorm.results.views.junit import write_junit
 from raftstorm.results.views.report import render
@@ -89,8 +90,6 @@ class _StoredRun:
     """What was read from a run directory."""
 
     folder: RunFolder
-    run: Mapping[str, Any]
-    """The content of run.json, from which `metadata` and `experiment` were parsed."""
     metadata: RunMetadata
     experiment: Experiment
     recording: Recording
@@ -118,15 +117,15 @@ def check_run(
     an earlier verdict is kept. Raises StoreError or BadInput if `folder` is not a run.
     """
     began = time.monotonic()
-    run = folder.run() if run is None else run
-    metadata, experiment = parse_metadata(run), stored_experiment(run, system, plugin, checkers)
+    metadata = parse_metadata(folder.run() if run is None else run)
+    experiment = stored_experiment(metadata, system, plugin, checkers)
     is_other_level = expect is not None and expect != experiment.expect
     if is_other_level:
         experiment = msgspec.structs.replace(experiment, expect=expect)
     history, damage = _history(folder, metadata)
-    statuses, exits = folder.statuses(), mappings(run.get("exits"))
+    statuses, exits = folder.statuses(), metadata.records("exits")
     recording = Recording(history, folder.traces(), folder.logs(), experiment.fault_kinds, statuses, exits)
-    stored = _StoredRun(folder, run, metadata, experiment, recording=recording, damage=damage)
+    stored = _StoredRun(folder, metadata, experiment, recording=recording, damage=damage)
 
     results, progress = _check(stored, experiment.judge_time_limit if time_limit_s is None else time_limit_s, jobs)
     verdict = _explain(stored, results, _build_verdict(stored, results, progress, began))
@@ -145,13 +144,13 @@ def _check(stored: _StoredRun, time_limit_s: float, jobs: int | None) -> tuple[l
     # After an accident, such as the death of a helper process, the system is no longer to blame for what happens.
     accident = metadata.accident or infer_accident(metadata.trouble or "", metadata.exits or ())
     trusted = accident.evidence_before(stored.recording) if accident else stored.recording
-    backend = recorded_backend(stored.run)
+    backend = recorded_backend(metadata)
     missing_files = check_completeness(stored.folder, metadata, backend, stored.recording, stored.damage)
     # The simulator checks recovery and progress itself.
     real_run = metadata.outline(stored.experiment) if metadata.simulation is None else None
     progress = None
     if real_run is not None and real_run.recovery is not None:
-        progress = ProgressCheck(trusted, real_run, _evidence(stored), parse_options(stored.run).param)
+        progress = ProgressCheck(trusted, real_run, _evidence(stored), parse_options(metadata).param)
     without_premature_reads = progress.settled_recording() if progress else trusted
 
     simulation = msgspec.to_builtins(metadata.simulation)
@@ -186,7 +185,7 @@ def _check(stored: _StoredRun, time_limit_s: float, jobs: int | None) -> tuple[l
 
 def _check_polls(stored: _StoredRun, trusted: Recording) -> Iterator[Result]:
     """What the system stated when the run was made decides, since only then were its polls extended."""
-    if mapping(stored.run.get("system")).get("implements_raft") and (terms := stored.metadata.recovery):
+    if stored.metadata.system.get("implements_raft") and (terms := stored.metadata.recovery):
         yield runner.run_checker(PolledInvariants(terms.withdrawn), trusted, Budget(), time.monotonic)
 
 
@@ -301,8 +300,8 @@ def _build_verdict(
     ).records()
     return verdict_object(results, stored.recording.history, experiment.fault_kinds, findings, promises) | {
         "run": encodable(str(stored.folder.path)),
-        "seed": stored.run.get("seed"),
-        "phases": stored.run.get("phases", []),
+        "seed": metadata.seed,
+        "phases": metadata.records("phases"),
         "interrupted": msgspec.to_builtins(metadata.interrupted),
         "seconds": round((metadata.run_seconds or 0.0) + time.monotonic() - began, 3),
     }
@@ -357,7 +356,7 @@ def _moved_clients(stored: _StoredRun) -> Iterator[str]:
 
 def _evidence(stored: _StoredRun) -> Evidence:
     recording = stored.recording
-    return Evidence.of(recording.history, recording.traces, stored.run, recording.statuses, recording.logs)
+    return Evidence.of(recording.history, recording.traces, stored.metadata.content, recording.statuses, recording.logs)
 
 
 def _with_logs_and_checkers(evidence: Evidence, stored: _StoredRun) -> Evidence:
@@ -412,7 +411,7 @@ def incomplete_run_results(harness_error: str | None, interrupted: Interrupted |
 
 
 def stored_experiment(
-    run: Mapping[str, Any], system: str | None = None, plugin: Sequence[str] = (), checkers: Sequence[str] = ()
+    run: AnyRun, system: str | None = None, plugin: Sequence[str] = (), checkers: Sequence[str] = ()
 ) -> Experiment:
     """Returns a stored run's options for checking, without importing anything that only run.json names."""
     experiment = parse_options(run)
@@ -425,12 +424,13 @@ def stored_experiment(
         locations = (*named["plugin"], *experiment.plugin)
         experiment = msgspec.structs.replace(experiment, system=system or experiment.system, plugin=locations)
         experiment = with_checkers(experiment, named["checker"])
-    return with_recorded_system(experiment, run)
+    return with_recorded_system(experiment, decode_run(run))
 
 
-def parse_options(run: Mapping[str, Any]) -> Experiment:
+def parse_options(run: AnyRun) -> Experiment:
     """Parses run.json's options. Raises BadInput, also for an unknown option, since the verdict may depend on it."""
-    options, writer = run.get("options", {}), written_by(run.get("version"))
+    run = decode_run(run)
+    options, writer = run.content.get("options", {}), written_by(run.version)
     if isinstance(options, Mapping) and (unknown := options.keys() - set(OPTION_NAMES)):
         names = plain(", ".join(sorted(unknown)), 200)
         raise BadInput(f"run.json was written by {writer}, and has options that this version does not know: {names}.")

@@ -64,7 +64,6 @@ from raftstorm.harness.toml_file import TomlFile, read_toml
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.masking import known_secrets
 from raftstorm.results.storage.store import RunFolder
-from raftstorm.results.storage.untrusted_values import mapping
 
 REPRODUCES: Final = "reproduces"
 """The table of a reproducer that says which failure it was made for. It is no option."""
@@ -95,7 +94,7 @@ def _implied_failover(file: TomlFile, path: Path) -> dict[str, Any]:
     match file.content.get(REPRODUCES):
         case {"sighting": {"failure": {"kind": "no-recovery"}}} if "written by raftstorm 0.10." in file.text:
             with suppress(StoreError):
-                if "failover-timeout" not in mapping(RunFolder(path.parent).run().get("options")):
+                if "failover-timeout" not in RunFolder(path.parent).info().options:
                     return {}
             return {"failover-timeout": 0}
     return {}

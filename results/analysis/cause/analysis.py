@@ -109,7 +109,7 @@ from raftstorm.results.storage.claims import (
     cause,
 )
 from raftstorm.results.storage.stored_verdict import StoredAnomaly
-from raftstorm.results.storage.untrusted_values import listing, mapping, plain
+from raftstorm.results.storage.untrusted_values import listing, plain
 
 DETECTORS: Final[Sequence[Callable[[Operation, Evidence], Cause | None]]] = (
     acknowledged_before_commit,
@@ -287,7 +287,7 @@ class _ViolationSearch:
         self._evidence = evidence
         self._node_violations = (Losses(evidence), Elections(evidence))
         """Node-level violations, to which all later client-visible anomalies are attributed."""
-        self._may_repeat = mapping(evidence.run.get("system")).get("at_least_once")
+        self._may_repeat = evidence.info.system.get("at_least_once")
 
     def explain(self, anomaly: StoredAnomaly) -> Cause | None:
         operations = self._evidence.operations_at(anomaly.operations)
@@ -460,10 +460,10 @@ def _cause_from_events(case: _Case, evidence: Evidence, needs_no_fault: bool) ->
         return cause(UNKNOWN, [Claim(text="not known: the history does not show what the nodes did", fact=NOT_KNOWN)])
     suspects, miss = case.suspects(), case.miss()
     related = case.related._replace(faults=()) if needs_no_fault else case.related
-    claims, schedule = explanation(suspects, related, case.shard), evidence.run.get("shrunk")
+    claims, schedule = explanation(suspects, related, case.shard), evidence.info.shrunk
     if race := overlapping_update(miss, related, case.shard) if miss else []:
         claims = [*race, *explanation(suspects, related, case.shard, ". ")]
-    if not claims and schedule and isinstance(schedule, str) and not evidence.run.get("unconfirmed"):
+    if not claims and schedule and not evidence.info.unconfirmed:
         claims = [Claim(text=f"This run is reduced to: {plain(schedule, 2000)}", fact=REDUCED)]
     elif not claims:
         claims = [not_known(suspects.end_ns or evidence.end_ns, evidence)]

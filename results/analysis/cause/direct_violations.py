@@ -57,7 +57,7 @@ def from_simulator(anomaly: StoredAnomaly) -> Cause | None:
 
 def is_final_check(anomaly: StoredAnomaly, model: RunModel) -> bool:
     """Returns True for a finding of the simulator's final checks, which see only the late symptoms of a bug."""
-    begins = [phase.begin for phase in model.phases if phase.name == PROBING and phase.begin is not None]
+    begins = [phase.begin for phase in model.info.phases if phase.name == PROBING]
     late = any((stated_time(anomaly) or 0) + ROUNDING_NS // 2 >= begin for begin in begins)
     return anomaly.checker == SIMULATION and (anomaly.kind == "quiescence" or late)
 

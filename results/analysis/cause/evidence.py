@@ -18,7 +18,7 @@ from raftstorm.checkers.history import Operation
 from raftstorm.checkers.operations.canonical_json import canonical
 from raftstorm.checkers.operations.operation import ADDITIONS, OBSERVING, PUTS, READS, REGISTER_UPDATES, REMOVALS
 from raftstorm.results.model.run_model import RunModel
-from raftstorm.results.storage.untrusted_values import listing, mappings
+from raftstorm.results.storage.untrusted_values import listing
 
 
 @dataclass(frozen=True)
@@ -28,7 +28,7 @@ class Evidence(RunModel):
 
     @cached_property
     def _forwarders(self) -> set[str]:
-        topology, connections = mappings(self.run.get("topology")), listing(self.run.get("connections"))
+        topology, connections = self.info.records("topology"), self.info.connections
         roles = describe_roles(topology, connections, has_polled_leader=bool(self.leaderships))
         return {node for role in roles.values() if role.forwards_requests for node in role.nodes}
 

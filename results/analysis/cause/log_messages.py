@@ -135,7 +135,7 @@ def rare_lines(log: str, begin: int, end: int, evidence: Evidence, near: Sequenc
     A template is rare if there is at most one line for each node and fault, and the node's first start had none."""
     limit = len(evidence.nodes) * max(1, len(evidence.faults))
     lines = [*zip(evidence.log_lines(log), evidence.log_templates.get(log, ()), strict=False)]
-    main_ns = next((phase.begin or 0 for phase in evidence.phases if phase.name == "main"), 0)
+    main_ns = main.begin if (main := evidence.info.main_phase) else 0
     at_start = {template for line, template in lines if (line.time or 0) < main_ns}
     ranked = [
         (-severity(line.text), count, min(abs(line.time - time) for time in near), line, template)

@@ -32,7 +32,7 @@ from raftstorm.results.analysis.cause.ties import with_account
 from raftstorm.results.model.fault_intervals import Fault
 from raftstorm.results.storage.claims import CAVEAT, FRAME, UNKNOWN, Cause, Claim, cause
 from raftstorm.results.storage.stored_verdict import StoredAnomaly
-from raftstorm.results.storage.untrusted_values import listing, mapping, plain, whole
+from raftstorm.results.storage.untrusted_values import listing, plain, whole
 
 _SAYS_NOTHING: Final = (*TIMEOUTS, *NOT_CONNECTED, NOT_LEADER, "connection-broken")
 
@@ -152,7 +152,7 @@ def _repeated_errors(outage: StoredAnomaly, related: Related, evidence: Evidence
 
 def blocked_calls(evidence: Evidence) -> tuple[Claim, ...]:
     """Returns a caveat if the test's own client may be using up a server's connections."""
-    calls = mapping(evidence.run.get("blocked_calls"))
+    calls = evidence.info.blocked_calls
     if not (count := sum(whole(each) or 0 for each in calls.values())):
         return ()
     held = f"{plural(count, 'timed-out call')} of the test's client still held connections"

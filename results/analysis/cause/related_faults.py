@@ -36,7 +36,7 @@ from raftstorm.results.analysis.cause.suspects import last_served_ns, possible_s
 from raftstorm.results.analysis.failure_signature import FAILED_WRITES
 from raftstorm.results.model.fault_intervals import Fault
 from raftstorm.results.storage.stored_verdict import StoredAnomaly
-from raftstorm.results.storage.untrusted_values import listing, mapping, mappings, whole
+from raftstorm.results.storage.untrusted_values import listing, mapping, whole
 
 JUST_BEFORE_NS: Final = 1_000_000_000
 """A node may take this long after a fault to rejoin the others."""
@@ -121,8 +121,8 @@ def _interval(
 
 def _found_by_ns(anomaly: StoredAnomaly, evidence: Evidence) -> int:
     """Members that differ are not compared again, so a final restart after their last comparison came too late."""
-    phases = mappings(evidence.run.get("phases")) if members_differ([anomaly]) else ()
-    compared_ns = [whole(phase.get("begin")) or 0 for phase in phases if phase.get("name") == "comparing members"]
+    phases = evidence.info.phases if members_differ([anomaly]) else ()
+    compared_ns = [phase.begin for phase in phases if phase.name == "comparing members"]
     return whole(anomaly.details.get("at_ns")) or max(compared_ns, default=evidence.end_ns)
 
 

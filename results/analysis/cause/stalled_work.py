@@ -27,7 +27,7 @@ from raftstorm.results.analysis.cause.related_faults import Related, in_interval
 from raftstorm.results.model.logs.lines import WARNING, Line
 from raftstorm.results.storage.claims import UNKNOWN, Cause, Claim, cause
 from raftstorm.results.storage.stored_verdict import StoredAnomaly
-from raftstorm.results.storage.untrusted_values import mappings, whole
+from raftstorm.results.storage.untrusted_values import whole
 
 _ERROR: Final = re.compile(r"(?i:err|fatal|ftl|panic|critical)|\b[EFC]\d*\b")
 """Matches the log levels of errors, as a word or as a single letter such as in E0412."""
@@ -103,7 +103,7 @@ def logged_reason(since_ns: int, until_ns: int, replica: str | None, evidence: E
     """Quotes the worst error that the replica or a worker logged in a period, or else a sole worker's last line.
 
     A worker is a service that calls others, and that clients do not connect to."""
-    nodes = mappings(evidence.run.get("topology"))
+    nodes = evidence.info.records("topology")
     workers = [str(node.get("name")) for node in nodes if node.get("calls") and not node.get("clients")]
     last_lines = []
     for node in [replica] if replica else workers:

@@ -20,7 +20,8 @@ from raftstorm.checkers.cluster.period_index import PeriodIndex
 from raftstorm.checkers.fault_effects import Effect
 from raftstorm.results.model.fault_intervals import Fault
 from raftstorm.results.storage.recorded_cluster import recorded_backend
-from raftstorm.results.storage.untrusted_values import mapping, mappings, number, whole
+from raftstorm.results.storage.run_info import RunInfo
+from raftstorm.results.storage.untrusted_values import number, whole
 
 NS: Final = 10**9
 SLACK_NS: Final = 900 * NS
@@ -109,27 +110,27 @@ class Clock:
 
 def node_clock(
     node: str | None,
-    run: Mapping[str, Any],
+    run: RunInfo,
     faults: Sequence[Fault],
     statuses: Sequence[Mapping[str, Any]],
     end_ns: int,
 ) -> Clock:
     """Returns the clock of a node or supporting service, or that of the harness if `node` is None."""
-    backend, base_ns = recorded_backend(run), whole(run.get("wall_base_ns"))
+    backend, base_ns = recorded_backend(run), run.wall_base_ns
     whole_run = Piece(-SLACK_NS, end_ns + SLACK_NS, [_CORRECT])
     if node is None or backend.simulated:
         return Clock(base_ns, [whole_run], simulated=node is not None)
     skews = [fault for fault in faults if _may_have_skewed(fault, node)]
     if skews:
         # A reading from a clock that was ahead must not be mistaken for a time long after the logs were collected.
-        ends = [whole(phase.get("end")) or 0 for phase in mappings(run.get("phases"))]
+        ends = [phase.end or 0 for phase in run.phases]
         whole_run = whole_run._replace(end=max([end_ns, *ends]) + COLLECTION_NS)
     pieces = [whole_run]
     for fault in skews:
         pieces += _injected(fault, whole_run.end)
 
     # Even without a fault, the clock may run at another rate, or belong to another machine. Polls measure that.
-    drifts = node in mapping(run.get("clock_rates"))
+    drifts = node in run.clock_rates
     differs = drifts or not backend.shares_clock
     polls = _polled_offsets(node, statuses, skews, end_ns) if differs else []
     if polls and drifts:

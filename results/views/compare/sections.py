@@ -15,9 +15,10 @@ from raftstorm.results.analysis.same_failure import failure_groups
 from raftstorm.results.model.fault_intervals import Fault, pair
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.replay_command import documented_options
+from raftstorm.results.storage.run_info import RunInfo
 from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.stored_verdict import Recovery, StoredVerdict, decode_verdict
-from raftstorm.results.storage.untrusted_values import mapping, option, plain
+from raftstorm.results.storage.untrusted_values import option, plain
 from raftstorm.results.views.availability_text import FAILOVER_DEFINITION, RECOVERY, RECOVERY_DEFINITION, time_text
 from raftstorm.results.views.compare.rows import NOTHING, Row, Tone, metric_row, text_row
 
@@ -30,8 +31,7 @@ _EVENTS: Final = msgspec.json.Decoder(Event)
 @dataclass(frozen=True)
 class ComparedRun:
     name: str
-    run: Mapping[str, Any]
-    """The content of run.json."""
+    run: RunInfo
     verdict: StoredVerdict
     faults: Sequence[Fault]
     """The faults in injection order."""
@@ -43,7 +43,7 @@ class ComparedRun:
 
 
 def load_compared_run(folder: RunFolder) -> ComparedRun:
-    return ComparedRun(folder.name, folder.run(), decode_verdict(folder.verdict()), pair(_nemesis(folder)))
+    return ComparedRun(folder.name, folder.info(), decode_verdict(folder.verdict()), pair(_nemesis(folder)))
 
 
 def _nemesis(folder: RunFolder) -> Iterator[Event]:
@@ -137,17 +137,16 @@ def _outcomes(side: ComparedRun) -> dict[str, str]:
 
 
 def _options(sides: Sides) -> Iterable[Row]:
-    yield from _differing("seed", _both(sides, lambda side: option(side.run.get("seed"))))
+    yield from _differing("seed", _both(sides, lambda side: option(side.run.seed)))
     yield from _differing_fields(
-        _both(sides, lambda side: documented_options(mapping(side.run.get("options")))), ignore=("seed", "name")
+        _both(sides, lambda side: documented_options(side.run.options)), ignore=("seed", "name")
     )
 
 
 def _versions(sides: Sides) -> Iterable[Row]:
-    yield from _differing_fields(_both(sides, lambda side: mapping(side.run.get("tested"))), ignore=("raftstorm",))
-    written_by = {"version": "raftstorm", "python": "python", "engine": "engine"}
+    yield from _differing_fields(_both(sides, lambda side: side.run.tested), ignore=("raftstorm",))
     yield from _differing_fields(
-        _both(sides, lambda side: {title: side.run.get(name) for name, title in written_by.items()})
+        _both(sides, lambda side: {"raftstorm": side.run.version, "python": side.run.python, "engine": side.run.engine})
     )
 
 

@@ -57,7 +57,7 @@ def excerpt_of(data: RunData, views: Sequence[AnomalyView], causes: Sequence[Cau
 def _cited_positions(data: RunData, views: Sequence[AnomalyView], causes: Sequence[Cause]) -> list[int]:
     """Returns where in the history the end is, and whatever the page links to, the most important first."""
     model = data.model
-    times = [model.end_ns, *(phase.end for phase in model.phases if phase.name == "main")]
+    times = [model.end_ns, *(phase.end for phase in model.info.phases if phase.name == "main")]
     times += [claim.time for cause in causes for claim in cause.claims]
     times += [op.invoke.time for view in views for op in view.operations]
     times += [view.details.get("time") for view in views]

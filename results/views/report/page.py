@@ -37,7 +37,6 @@ from raftstorm.results.storage.stored_verdict import Availability, decode_verdic
 from raftstorm.results.storage.untrusted_values import (
     inline,
     is_flat,
-    mappings,
     microseconds,
     option,
     plain,
@@ -151,10 +150,10 @@ def _template_variables(data: RunData) -> dict[str, Any]:
         "standalone": data.standalone,
         "timed": data.timed,
         "line_of": data.line_of,
-        "run": model.run,
-        "system": system_name(model.run),
+        "run": model.info,
+        "system": system_name(model.info),
         "verdict": verdict,
-        "build": tested_build(model.run),
+        "build": tested_build(model.info),
         "guarantees": guarantees(verdict),
         "running": data.is_running,
         "word": word,
@@ -176,10 +175,10 @@ def _template_variables(data: RunData) -> dict[str, Any]:
         "fault_table": verdict.faults,
         "latencies": verdict.latencies,
         "end_ns": model.end_ns,
-        "options": documented_options(model.options),
+        "options": documented_options(model.info.options),
         "nodes": data.nodes,
         "node_names": data.node_names,
-        "simulated": recorded_backend(model.run).simulated,
+        "simulated": recorded_backend(model.info).simulated,
     }
 
 
@@ -254,7 +253,7 @@ def _facts(data: RunData) -> list[tuple[str, str]]:
         # The verdict's count leaves out faults that met no traffic. It is preferred, because the banner shows it too.
         effective = sum(each.effective for each in model.faults) if verdict.faults is None else verdict.effective_faults
         facts.append((f"{effective:,} of {len(model.faults):,}", "faults took effect"))
-        nodes = len(mappings(model.run.get("nodes")))
+        nodes = len(model.info.nodes)
         facts.append((f"{nodes or '–'}", "node" if nodes == 1 else "nodes"))
     if data.timed:
         facts.append((f"{model.end_ns / 1e9:.1f} s", "of history"))
@@ -284,7 +283,7 @@ def _timeline_data(data: RunData, context: DiagramContext, excerpt: Excerpt) -> 
         "versions": timeline_tracks.versions(data.model.nemesis, data.model.end_ns),
         "offsets": timeline_tracks.offsets(data.model),
         "backlog": timeline_tracks.backlog(data),
-        "phases": timeline_tracks.phases(verdict.phases or data.model.phases),
+        "phases": timeline_tracks.phases(verdict.phases or data.model.info.phases),
         "curve": probability_track(data.curve),
     }
 

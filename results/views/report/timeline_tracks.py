@@ -33,7 +33,7 @@ def role_tracks(data: RunData) -> list[dict[str, Any]]:
     model = data.model
     groups = {name: group.timelines for name, group in model.groups.items() if name}
     grouped = {plain(node, 40) for timelines in groups.values() for node in timelines}
-    roles = {plain(node.get("name"), 40): node["role"] for node in data.nodes}
+    roles = {plain(node.name, 40): node.role for node in data.nodes}
     tiers: dict[str, list[str]] = {}
     if model.node_timelines:
         for name in data.node_names:

@@ -16,6 +16,7 @@ from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.results.nightly.fix_detection import latest_period
 from raftstorm.results.nightly.journal_entry import Outcome, Revision
 from raftstorm.results.storage import masking
+from raftstorm.results.storage.run_info import RunInfo
 from tests.harness.exploring.test_forms import needing
 
 SECRET, MASKED = "password=opensesame78", "password=[masked password]"
@@ -40,7 +41,7 @@ def test_a_search_cell_gets_its_secret_parameters(run, monkeypatch, tmp_path):
 
 @pytest.mark.parametrize("size", ["size=1", "size=2"])
 def test_shrinking_and_its_replays_get_the_secret_parameters(run, size, monkeypatch):
-    stored = SimpleNamespace(path="failed", run=lambda: {"options": {"param": [size, MASKED], "seed": 1}})
+    stored = SimpleNamespace(path="failed", info=lambda: RunInfo(options={"param": [size, MASKED], "seed": 1}))
     monkeypatch.setattr(shrinking, "main_failure", lambda _: SCHEDULE.target)
     monkeypatch.setattr(shrinking, "run_child", lambda arguments, _: real_run.ChildResult(3, "", arguments[-1], 0))
     progress = SimpleNamespace(time_left_s=lambda: 60)

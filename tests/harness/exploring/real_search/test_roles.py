@@ -121,7 +121,7 @@ def test_a_connection_that_a_run_has_seen_gets_episodes():
     ("safe", "settings"), [((300, 500), ["tick=300", "tick=500"]), ((500, 300), ["tick=500"]), ((300,), None)]
 )
 def test_most_runs_use_the_first_safe_value_even_if_it_is_the_default(safe, settings):
-    system = SimpleNamespace(with_parameters=None, parameters=lambda: {"tick": parameter(300, safe=safe)})
+    system = SimpleNamespace(with_parameters=lambda _: system, parameters=lambda: {"tick": parameter(300, safe=safe)})
     assert _safe_settings(system, ()).get("tick") == settings
 
 

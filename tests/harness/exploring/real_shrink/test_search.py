@@ -214,7 +214,7 @@ def test_a_race_is_seldom_said_to_need_a_fault_and_a_fault_that_is_needed_always
 
 def test_only_the_necessary_settings_remain():
     parameters = {"threshold": parameter(8192, safe=(20,)), "tick": parameter(9, safe=(1,)), "user": parameter("")}
-    system = SimpleNamespace(with_parameters=None, parameters=lambda: parameters)
+    system = SimpleNamespace(with_parameters=lambda _: system, parameters=lambda: parameters)
     recorded = Experiment(param=("threshold=20", "tick=1", "user=me"), workload=("set", "counter"), rate=400, keys=9)
 
     def behavior(schedule):

@@ -9,6 +9,7 @@ import pytest
 
 from raftstorm.harness.execution.replay.comparison import compare_replays
 from raftstorm.harness.live.time_travel.reopen_at_anomaly import reopen_request
+from raftstorm.results.storage.run_info import RunInfo
 from raftstorm.results.storage.store import RunFolder
 from tests.command import command
 from tests.harness.simulation.external.test_commands import SMALL, adapter
@@ -63,7 +64,7 @@ def test_a_known_crash_does_not_pass_for_the_one_that_was_fixed():
 
     known = crash("log.rs:7", expected="Crash freedom containing log.rs:7")
     recorded, fixed = ({"verdict": "invalid", "anomalies": each} for each in ([known, crash("raft.rs:9")], [known]))
-    comparison = compare_replays("it", {}, recorded, [fixed])
+    comparison = compare_replays("it", RunInfo(), recorded, [fixed])
     assert not comparison.reproduced
     assert list(comparison.lines())[:2] == [
         'Did not recur: "Crash freedom" violated',

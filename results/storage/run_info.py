@@ -1,0 +1,153 @@
+"""The content of run.json as typed structs, which everything that displays, lists or repeats a run reads.
+
+As in stored_verdict.py, every field has a default, a value of the wrong type counts as absent, and text is untrusted.
+Checking cannot be so lenient, and uses the harness's subclass `RunMetadata`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from msgspec import Struct
+
+from raftstorm.results.storage import stored_verdict
+from raftstorm.results.storage.stored_verdict import convert
+from raftstorm.results.storage.untrusted_values import listing, mapping, mappings
+
+
+class Phase(stored_verdict.Phase):
+    """One phase of a run. `end` is None if it is still in progress or the run was killed during it."""
+
+    name: str
+    begin: int
+
+
+class NodeMetadata(Struct):
+    name: str
+    clients: bool = True
+    role: str = "server"
+    proxy: bool = False
+    calls: list[str] = []
+    host: Any = None
+    port: Any = None
+    peer_address: Any = None
+
+
+class SimulatorViolation(Struct, frozen=True):
+    """An invariant violation that the simulator observed.
+
+    `kind` is "safety", "promise", "liveness" or "quiescence". `rule` is the invariant's stable id, empty in the
+    oldest runs. `details` holds the node, terms and indexes involved.
+    """
+
+    kind: str
+    text: str
+    time: int
+    rule: str = ""
+    details: dict[str, Any] = {}
+
+
+class SimulationMetadata(Struct):
+    """The member `simulation`. Checking needs only the first three fields, and must not fail on the others."""
+
+    findings: list[SimulatorViolation]
+    steps: int = 0
+    asked: dict[str, Any] = {}
+    """The options before swarm testing chose among them."""
+    by_hand: Any = None
+    """The commands of an interactive run."""
+    stood_ns: Any = None
+    """How far the run has got, until it ends."""
+    digest: Any = None
+    portable_digest: Any = None
+    drawn: Any = None
+    invariants: Any = None
+    implementation: Any = "the node"
+
+
+class RunInfo(Struct):
+    content: Any = {}
+    """The whole object, for writing it again, and for the members that the harness parses into types of its own."""
+
+    # What was tested, and how.
+    name: str | None = None
+    created: str | None = None
+    version: str | None = None
+    python: str | None = None
+    engine: str | None = None
+    command: str | None = None
+    seed: int | None = None
+    options: dict[str, Any] = {}
+    signatures: Any = None
+    backend: Any = None
+    system: dict[str, Any] = {}
+    tested: dict[str, Any] = {}
+    fingerprint: dict[str, Any] = {}
+    images: dict[str, Any] = {}
+    setup: dict[str, Any] = {}
+    nodes: list[NodeMetadata] = []
+    topology: list[NodeMetadata] = []
+    connections: list[tuple[str, str]] = []
+    """The pairs of roles of which the first was seen to connect to the second."""
+    operations_in_turn: int = 0
+    """How many scripted operations were sent one request at a time."""
+
+    # How the run went.
+    phases: list[Phase] = []
+    run_seconds: float | None = None
+    """None if the run was killed or is still in progress."""
+    simulation: SimulationMetadata | None = None
+    trouble: str | None = None
+    """Why the run ended early. The next three are set if that was not an error of the harness."""
+    start_failure: str | None = None
+    crash_loop: str | None = None
+    violated: str | None = None
+    blocked_calls: dict[str, Any] = {}
+    data: dict[str, Any] = {}
+    wall_base_ns: int | None = None
+    clock_rates: dict[str, Any] = {}
+    log_times: dict[str, Any] = {}
+    log_arrivals: dict[str, Any] = {}
+
+    # What shrinking and bisection have added.
+    shrunk: str | None = None
+    unconfirmed: bool = False
+    failure_rate: str | None = None
+    standalone: Any = None
+    commits: dict[str, Any] | None = None
+    changed_files: str | None = None
+
+    def phase(self, name: str) -> Phase | None:
+        """Returns the last phase with this name, if it has ended."""
+        return next((phase for phase in reversed(self.phases) if phase.name == name and phase.end is not None), None)
+
+    @property
+    def main_phase(self) -> Phase | None:
+        """Unlike `phase`, this may not have ended."""
+        return next((phase for phase in self.phases if phase.name == "main"), None)
+
+    @property
+    def image_ids(self) -> dict[str, str]:
+        return {service: str(mapping(image).get("id")) for service, image in self.images.items()}
+
+    @property
+    def tested_forms(self) -> list[Any]:
+        return listing(mapping(self.content.get("forms")).get("tested"))
+
+    def records(self, member: str) -> list[dict[str, Any]]:
+        """Returns a list of objects as it is stored, such as `exits` or `topology` for the checkers."""
+        return mappings(self.content.get(member))
+
+
+AnyRun = Mapping[str, Any] | RunInfo
+
+
+def decode_run(run: AnyRun) -> RunInfo:
+    """Decodes the object in run.json, unless that has been done."""
+    if isinstance(run, RunInfo):
+        return run
+    if (simulation := run.get("simulation")) is not None:  # however damaged, it shows that the run was simulated
+        findings = convert(listing(mapping(simulation).get("findings")), list[SimulatorViolation])
+        simulation = convert({**mapping(simulation), "findings": findings}, SimulationMetadata)
+    return convert({**run, "content": run, "simulation": simulation}, RunInfo)

@@ -1,0 +1,43 @@
+"""Views read what they can of run.json, and checking refuses damage on which a verdict may depend."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+
+import msgspec
+import pytest
+
+from raftstorm.harness.errors import BadInput
+from raftstorm.harness.run.checking.missing_files import parse_metadata
+from raftstorm.results.storage.run_info import RunInfo, decode_run
+
+RELEASED = sorted((Path(__file__).parents[1] / "released").glob("**/run.json"))
+
+
+def test_no_member_that_a_release_stored_is_dropped() -> None:
+    assert RELEASED
+    for file in RELEASED:
+        run = json.loads(file.read_bytes())
+        assert decode_run(run) == msgspec.convert({**run, "content": run}, RunInfo), file
+
+
+@pytest.mark.parametrize("member", ["seed", "created", "tested", "images", "shrunk", "added_later"])
+def test_a_damaged_description_counts_as_absent(member: str) -> None:
+    run = {"name": "one", member: [[]]}
+    assert decode_run(run) == RunInfo(content=run, name="one")
+    assert parse_metadata(run).name == "one"
+
+
+@pytest.mark.parametrize("member", ["phases", "nodes", "connections", "run_seconds", "simulation", "trouble", "exits"])
+def test_only_checking_refuses_damaged_evidence(member: str) -> None:
+    run = {"name": "one", member: [[]]}
+    assert decode_run(run).name == "one"
+    with pytest.raises(BadInput, match=rf"^run.json is corrupt: .* at `\$.{member}"):
+        parse_metadata(run)
+
+
+def test_a_damaged_simulation_is_not_taken_for_a_real_run() -> None:
+    simulation = decode_run({"simulation": {"findings": 5, "steps": "many", "digest": "abc"}}).simulation
+    assert simulation is not None
+    assert (simulation.findings, simulation.steps, simulation.digest) == ([], 0, "abc")
