@@ -45,8 +45,8 @@ class ColdDataSteps:
                     self.result = ColdData(error=text, is_unsupported=isinstance(error, Unsupported))
                     return
         found = await self._count_until_intact() if self._may_lag else ColdData()
-        error = f"{found.losses[0].node} lacked cold data even before the faults" if found.losses else found.error
-        self.result, self._is_loaded = ColdData(error=error), not error
+        text = f"{found.losses[0].node} lacked cold data even before the faults" if found.losses else found.error
+        self.result, self._is_loaded = ColdData(error=text), not text
 
     async def check(self, *, after_restart: bool) -> None:
         if self._is_loaded and not self.result.losses:
