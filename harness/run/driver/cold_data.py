@@ -34,7 +34,7 @@ class ColdDataSteps:
         self.result = ColdData()
 
     async def load(self) -> None:
-        """Also waits until the replicas have it, since a failover may by design lose what they lack."""
+        """Also waits until every node has it: nothing that it never had is lost, and a failover may lose such data."""
         for node in self._nodes:
             try:
                 await self._call(node, "load_cold_data")
@@ -44,7 +44,7 @@ class ColdDataSteps:
                 if not isinstance(error, NotLeader) or node is self._nodes[-1]:
                     self.result = ColdData(error=text, is_unsupported=isinstance(error, Unsupported))
                     return
-        found = await self._count_until_intact() if self._may_lag else ColdData()
+        found = await self._count_until_intact()
         text = f"{found.losses[0].node} lacked cold data even before the faults" if found.losses else found.error
         self.result, self._is_loaded = ColdData(error=text), not text
 

@@ -97,6 +97,13 @@ def test_no_loss_is_claimed_of_a_replica_that_was_never_seen_with_the_data(tmp_p
 
 
 @pytest.mark.processes
+def test_no_loss_is_claimed_of_a_single_node_that_never_had_the_data(tmp_path):
+    options = OPTIONS | {"load_shape": "cold-data"}
+    found = raftstorm.run(system=Dictionary(store(lambda node, call: 400)), results=str(tmp_path), **options).verdict()
+    assert (found["verdict"], "n1 lacked cold data even before the faults" in str(found)) == ("unknown", True)
+
+
+@pytest.mark.processes
 def test_a_loss_after_maintenance_is_not_put_down_to_a_later_restart(tmp_path):
     vacuums = []
 
