@@ -41,6 +41,8 @@ MAX_PAUSE_S: Final = 0.03
 SCHEMA: Final = "raftstorm"
 MARKER: Final = "raftstorm_marker"
 """This table is created first. It shows that the others are ours, and that a replica has joined."""
+_WRITERS: Final = ("changes", "transact", "write", "cas", "counter_add", "set_add", "claim")
+"""A subclass that defines one of these may insert without naming the columns, so no added column may stay."""
 _maintenance: Final[dict[tuple[str, int, str], Lock]] = {}
 _SEND: Final = """
 
@@ -458,9 +460,13 @@ class SQL(ReadyMade):
     def _maintenance_of(self, table: str, name: str) -> list[str]:
         templates = self.maintenance[name]
         added = sql_cold_data.added_columns(self, table) if any("{old}" in each for each in templates) else []
+        column = f"added{token_hex(4)}"
         old = choice(added) if len(added) >= randint(1, sql_cold_data.MAX_ADDED_COLUMNS) else ""
+        subclasses = (each for each in type(self).__mro__ if not each.__module__.startswith("raftstorm."))
+        if any(vars(each).keys() & _WRITERS for each in subclasses):
+            old = column
         position = choice(["", " first", *(f" after {each}" for each in ("k", "unindexed", *added))])
-        fields = {"table": self._qualified(table), "column": f"added{token_hex(4)}", "position": position, "old": old}
+        fields = {"table": self._qualified(table), "column": column, "position": position, "old": old}
         return [each.format(**fields) for each in templates if old or "{old}" not in each]
 
     def _qualified(self, table: str) -> str:

@@ -127,6 +127,17 @@ def test_a_replica_has_joined_once_it_has_the_tables_and_its_group_is_online():
     assert client.why_not_joined() is None
 
 
+@pytest.mark.parametrize(
+    ("members", "stays"),
+    [({"startup_timeout_s": 5}, True), ({"changes": MySQL.changes}, False), ({"set_add": print}, False)],
+)
+def test_an_added_column_stays_only_if_every_insert_is_known_to_name_its_columns(members, stays):
+    done = scripted(type("Own", (MySQL,), {"__module__": "own", **members}), lambda statement: None).alter_table()
+    added, dropped = ([each.split()[4] for each in done if f" {verb} " in each] for verb in ("add", "drop"))
+    assert added
+    assert dropped == ([] if stays else added)
+
+
 def test_an_optimization_that_returns_an_error_as_a_row_has_not_run():
     failed = [("raftstorm.items", "optimize", "error", "Lock wait timeout exceeded")]
     assert scripted(MySQL, lambda statement: failed if "optimize" in statement else None).vacuum() is False
