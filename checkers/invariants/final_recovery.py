@@ -4,7 +4,7 @@ There are two kinds of evidence. Status polls show a replication group to be *le
 Requests show a service, such as one node's writes, to be *silent* (cluster/silences.py). The check has two steps:
 
 1. The user's limit, --max-recovery, applies from the healing to the final restart. No group may stay leaderless, or
-   keep several leaders, for that long.
+   keep several leaders, for that long. Without that option, a stated `recovery_timeout_s` limits several leaders.
 2. Unless step 1 found a leaderless group, the system's own limit applies. No group may stay leaderless at the end, and
    no service may be silent without a fault, for that long. Nor may a server hang so that the healing fails.
    If all that recovers, the loss of one node must not have stopped writes for too long (cluster/tolerance.py).
@@ -45,7 +45,7 @@ from raftstorm.checkers.events import FINAL_RESTART, Event, EventType
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.invariants.outages import NS
-from raftstorm.checkers.promises import AWAY, CONVERGENCE, FAILOVER, NODE_RECOVERY, RECOVERY, judged_by
+from raftstorm.checkers.promises import AWAY, CONVERGENCE, FAILOVER, NODE_RECOVERY, RECOVERY, RECOVERY_LIMIT, judged_by
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 
 Polls = Sequence[Mapping[str, Any]]
@@ -72,10 +72,8 @@ def check_final_recovery(
     nemesis = recording.history.nemesis
     healed = next((event for event in nemesis if event.f == HEAL and event.type is EventType.OK), None)
     anomalies = [] if crashed else list(_find_hung_nodes(recording, run))
-    if healed is not None and max_recovery_s is not None:
-        end_ns = next((event.time for event in nemesis if event.f == FINAL_RESTART), inf)
-        anomalies += _find_leaderless_groups(recording, max_recovery_s, start=healed, end_ns=end_ns, unpolled_s=0)
-        anomalies += _find_several_leaders(recording, max_recovery_s, start=healed, end_ns=end_ns)
+    if healed is not None:
+        anomalies += _check_user_limit(recording, run, healed, max_recovery_s)
     is_promised = run.recovery is None or RECOVERY not in run.recovery.withdrawn
     is_cluster_reported = is_promised and any(anomaly.kind == NO_RECOVERY for anomaly in anomalies)
     if healed is not None and run.recovery is not None and not is_cluster_reported:
@@ -96,6 +94,16 @@ def check_final_recovery(
     return Result(
         checker=NAME, verdict=Verdict.INVALID, anomalies=proven, details={"promise": promise}, promises=PROMISES
     )
+
+
+def _check_user_limit(recording: Recording, run: RunOutline, healed: Event, limit_s: float | None) -> Iterator[Anomaly]:
+    end_ns = next((event.time for event in recording.history.nemesis if event.f == FINAL_RESTART), inf)
+    if limit_s is not None:
+        yield from _find_leaderless_groups(recording, limit_s, start=healed, end_ns=end_ns, unpolled_s=0)
+    elif run.recovery and run.recovery.limit_source == RECOVERY_LIMIT:
+        limit_s = run.recovery.limit_s
+    if limit_s is not None:
+        yield from _find_several_leaders(recording, limit_s, start=healed, end_ns=end_ns)
 
 
 def _leadership(polls: Polls, outage: Mapping[str, Any]) -> dict[str, bool]:

@@ -96,7 +96,7 @@ class _SearchOptions(NamedTuple):
         **dict.fromkeys(("load-shape", "sync-delay"), "none; varies on real nodes"),
         "call-timeout": "3s; measured on real nodes",
         "judge-time-limit": "300s; 10s on real nodes",
-        "longest-recovery": "none; on real nodes, the time allowed for recovery or start-up",
+        "longest-recovery": "none; on real nodes, the time allowed for start-up, unless recovery_timeout_s is set",
         "nemesis-interval": "as for `run`; on real nodes, no pause between episodes",
         "workload": "all",
         "nemesis": "all",

@@ -56,6 +56,14 @@ def test_a_system_that_may_crash_and_fails_over_quickly_gets_a_final_restart(spa
     assert limits["final-restart"] is restarts
 
 
+@pytest.mark.parametrize(("stated_s", "max_recovery_s"), [(None, 90), (5, None)])
+def test_a_request_that_hangs_until_its_timeout_does_not_use_up_a_stated_recovery_limit(stated_s, max_recovery_s):
+    plan = cluster().space.plan
+    system = Overridden(plan.system, recovery_timeout_s=stated_s, startup_timeout_s=90)
+    limits = run_options.choose_limits(cluster(plan=Overridden(plan, system=system)).space, 0, TIMING, FixedRandom(0))
+    assert limits.get("longest-recovery") == max_recovery_s
+
+
 @pytest.mark.parametrize(
     ("system", "can_delay", "full_rate", "name", "options"),
     [

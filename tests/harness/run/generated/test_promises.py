@@ -208,6 +208,19 @@ def test_an_outage_that_ends_in_the_loss_of_the_leader_is_a_failure(leads_until_
     assert (named(verdict, "violated"), words in printed(verdict)) == ({"recovery"}, True), printed(verdict)
 
 
+@pytest.mark.heavy
+def test_a_stated_recovery_limit_also_ends_the_time_for_several_leaders():
+    class Split(System):
+        recovery_timeout_s = 5
+
+        async def status(self, world, node, *, timeout_s):
+            leaders = ("n1", "n2") if self.now_s > 8 else ("n1",)
+            return Status(role="leader" if node.name in leaders else "follower")
+
+    verdict = run_case(replace(HEALTHY, shape="primary"), Split, time_limit=12).verdict
+    assert [each["kind"] for each in verdict["anomalies"]] == ["several-leaders"]
+
+
 @pytest.mark.parametrize("seconds", [0, 4, "10"])
 def test_a_recovery_limit_must_outlast_a_request(seconds):
     methods = {"read": lambda self, key: None, "write": lambda self, key, value: None}
