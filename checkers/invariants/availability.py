@@ -75,7 +75,7 @@ class Availability:
             return [served_row(name, parts[name], width_s(end_ns), end_ns, pauses, recovery.faults) for name in parts]
 
         findings = Findings()
-        by_workload = {name: [*map(owns, with_probes)] for name, owns in self.workloads.items()}
+        by_workload = {name: [bool(owns(op)) for op in with_probes] for name, owns in self.workloads.items()}
         workload_rows = rows(by_workload or {ALL: np.ones_like(is_load)})
         for row in workload_rows:
             self._check_limits(findings, row["name"], row, end_ns)

@@ -67,7 +67,7 @@ async def _wait_joined(world: World, system: System, nodes: Sequence[Node], moni
 
 async def find_limits(world: World, system: System, nodes: Sequence[Node]) -> list[Limit]:
     """Asks each server what its settings give up."""
-    if (limits := traits(system).limits) is None:
+    if (limits := traits(system).settings_limits) is None:
         return []
     return [*{limit: None for node in _servers(system, nodes) for limit in await limits(world, node)}]
 

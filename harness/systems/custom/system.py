@@ -185,7 +185,7 @@ class ClientSystem(BaseSystem):
                 reason = None if isinstance(cause, Denied) else str(error)  # only a proxy may have access
         return reason and mask(reason, foreign=True)
 
-    async def limits(self, world: World, node: Node) -> list[Limit]:
+    async def settings_limits(self, world: World, node: Node) -> list[Limit]:
         """Returns what the client's `settings_warnings` says. `doctor` reports its errors."""
         if hasattr(self.client, "settings_warnings"):
             session = self.connect(world, node, timeout_s=PROBE_TIMEOUT_S, session="settings")

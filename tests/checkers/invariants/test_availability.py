@@ -72,7 +72,7 @@ def test_served(rows: list[Row], share: float | None, gap: tuple[float, float | 
 
 def test_shares_over_time_by_workload_and_node() -> None:
     rows = [*steady(0, 2, "read"), *steady(2, 4, "read", "fail:refused"), *steady(0, 4, "write")]
-    groups = {"reads": lambda op: op.f == "read", "writes": lambda op: op.f == "write"}
+    groups = {"reads": lambda op: op.f == "read", "writes": lambda op: op.f == "write" and op.f}  # as in plug-ins
     details = check(Availability(groups), timed(rows)).details
     assert [(row["name"], row["shares"]) for row in details["workloads"]] == [
         ("reads", [1.0, 1.0, 0.0, 0.0]),

@@ -126,6 +126,7 @@ def test_a_server_that_exits_during_the_setup_is_reported_instead_of_the_hook(tm
 
 JOINING = """
 from raftstorm.client import Limit
+Dictionary.limits = {"files": 1024}  # a released system may well have an attribute of this name
 reasons = ["recovering", "offline"]
 DictionaryClient.why_not_joined = lambda self: reasons.pop() if self.node.name == "n2" and reasons else None
 DictionaryClient.settings_warnings = lambda self: [Limit(f"{len(reasons)} left.", ("register",), ("restart",)), "Hm."]
