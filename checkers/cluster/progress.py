@@ -264,6 +264,8 @@ class _Replica:
     """The least that it has been behind its leader. Some systems count from another number on each node."""
     behind_since_ns: int | None = None
     """When the current series of polls that found it behind the leader began, or None if it is not behind."""
+    carried_ns: int = 0
+    """How long it had been behind when an election began. A stuck replica may itself keep causing those."""
 
 
 class ReplicaLag:
@@ -290,6 +292,8 @@ class ReplicaLag:
         if event.process != NEMESIS or not self._quiet.is_disturbance(event):
             return
         self._quiet.observe(event)
+        for replica in self._replicas.values():
+            replica.carried_ns = 0
         if Effect.CHANGES_MEMBERSHIP in effects_of(event):  # a node that was removed may go on answering
             self._has_fixed_members = False
 
@@ -316,15 +320,19 @@ class ReplicaLag:
                 self.advanced_to[node] = applied
             replica.applied = applied
             replica.advanced = since_last_poll
-            replica.behind_since_ns = None
+            replica.behind_since_ns, replica.carried_ns = None, 0
         elif replica.advanced != NO_ADVANCE and lag >= replica.least_lag + MIN_LAG:
             if replica.behind_since_ns is None:
-                replica.behind_since_ns = time_ns
+                replica.behind_since_ns = time_ns - replica.carried_ns
             pause = self.pauses().get(node)
             if pause is not None and pause.length_s >= self._limit_s:
                 self.stalls[node] = pause
-        else:
+        elif is_follower and len(leader_indexes) != 1:
+            if pause := self.pauses().get(node):
+                replica.carried_ns = max(0, since_last_poll.earliest - pause.since_ns)
             replica.behind_since_ns = None
+        else:
+            replica.behind_since_ns, replica.carried_ns = None, 0
 
     def pauses(self) -> Mapping[str, Pause]:
         """Returns the current pause of each replica that has one."""

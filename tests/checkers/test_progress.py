@@ -175,3 +175,20 @@ def test_when_a_replica_is_compared_with_its_leader(leaders, leader_stops_s, eve
             lag.observe_poll(leader, second * NS, "leader", min(second, leader_stops_s) * 10)
         lag.observe_poll("n2", second * NS, "follower", min(second, 5) * 10)
     assert [*lag.stalls] == stalls
+
+
+@pytest.mark.parametrize(
+    ("has_leader", "advances_s", "stalls"),
+    [
+        (lambda second: second % 6, 99, ["n2"]),
+        (lambda second: second % 6, 20, []),
+        (lambda second: not 10 < second < 35, 99, []),
+    ],
+    ids=["frequent elections", "an advance between them", "time without a leader does not count"],
+)
+def test_an_election_suspends_the_pause_of_a_replica(has_leader, advances_s, stalls):
+    lag = ReplicaLag(limit_s=20)
+    for second in range(40):
+        lag.observe_poll("n1", second * NS, "leader" if has_leader(second) else "candidate", second * 10)
+        lag.observe_poll("n2", second * NS, "follower", min(second, 3) * 10 + (second >= advances_s))
+    assert [*lag.stalls] == stalls
