@@ -10,7 +10,7 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from itertools import dropwhile, islice, takewhile
+from itertools import dropwhile, islice
 from typing import Final, NamedTuple
 
 import msgspec
@@ -52,6 +52,8 @@ _ELECTED: Final = re.compile(
 )
 _ERROR: Final = re.compile(r"\b(?:err|error|fatal|ftl)\b", re.I)
 _FAILURE: Final = re.compile(rf"(?i:{_ERROR.pattern})|^[\w.$]+(?:Error|Exception)\b")
+_ASYNCIO_DETAIL: Final = re.compile(r"[a-z_]+: <")
+"""A line such as "handle: <Handle run()>", which asyncio logs between a message and its traceback."""
 _NUMBER: Final = re.compile(r"(?<![^\W_])-?\d+")
 NETWORK_ERROR: Final = re.compile(
     r"connection (?:refused|reset)|broken pipe|i/o timeout|deadline exceeded|no route|\bEOF\b|dial tcp|closed network",
@@ -197,9 +199,10 @@ def lasting_error(nodes: Sequence[str], begin: int, end: int, evidence: Evidence
 
 def exception_after(following: Sequence[Line]) -> str:
     """If these lines continue a message with a Python traceback, returns its error and location in parentheses."""
-    texts = [line.text for line in takewhile(lambda line: not line.timestamp, following[:MAX_LINES])]
-    traceback = [*dropwhile(lambda text: not text.startswith("Traceback"), texts)]  # asyncio first names the callback
-    if traceback and (raised := parse_crash(traceback)):
+    traceback = [*dropwhile(_ASYNCIO_DETAIL.match, (line.text for line in following[:MAX_LINES]))]
+    if not traceback or not traceback[0].startswith("Traceback"):
+        return ""
+    if raised := parse_crash(traceback):
         return f" ({plain(raised.error, 120)}, at {plain(raised.location, 120)})"
     return next((f" ({plain(text, 120)})" for text in traceback[1:] if not text.startswith(" ")), "")
 

@@ -109,8 +109,8 @@ def outage_cause(position: int, anomaly: StoredAnomaly, related: Related, eviden
             f"{who} last served a request at {format_time(served_ns)}" if served_ns else f"{who} had served no request"
         )
         claims = [Claim(text=text, fact=LAST_RESPONSE, time=served_ns, until=outage_ns, node=node)]
-    claims += describe_candidates(related, evidence, ". ")
     claims += _polled_during(anomaly, related.nodes, evidence)
+    claims += describe_candidates(related, evidence, ". ")
     if errors := _repeated_errors(anomaly, related, evidence):
         claims = [*errors, replace(claims[0], text=f". {claims[0].text}"), *claims[1:]]
     suspects = Suspects(dict.fromkeys(related.nodes or evidence.nodes, (served_ns - NEAR_NS, related.end_ns)))
@@ -130,7 +130,7 @@ def _polled_during(outage: StoredAnomaly, nodes: Sequence[str], evidence: Eviden
     if commits := [state.commit for state in states if state.commit]:
         facts.append(_span("commit index", commits))
     polled = join_and(sorted({state.node for state in states}))
-    return [Claim(text=plain(f". During the outage, polls of {polled} showed {'; '.join(facts)}", 400))]
+    return [Claim(text=plain(f", and during the outage, polls of {polled} showed {'; '.join(facts)}", 400))]
 
 
 def _span(name: str, values: Sequence[int]) -> str:

@@ -360,4 +360,4 @@ def test_an_outage_has_what_the_nodes_reported_during_it(details, text):
     details = {"time": 3000 * MS, "until": 24000 * MS, **details}
     anomaly = {"kind": "no-recovery", "text": "", "checker": "recovery", "operations": [], "details": details}
     [headline] = headlines(with_causes({"verdict": "invalid", "anomalies": [anomaly]}, evidence))
-    assert headline.context_text.endswith(f". During the outage, polls of {text}")
+    assert headline.context_text.endswith(f", and during the outage, polls of {text}")
