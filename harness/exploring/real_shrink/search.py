@@ -212,6 +212,8 @@ class RealShrinker:
                 passed_with_relaxed_power = self._relax_power()
                 self._shorten()
                 self._measure_until_reliable()
+                if self.removes_settings and self._is_reliable(best := self._best_candidate()):
+                    self.progress.echo(f"this {self._rate(best)}. To skip the tests of what it needs, press Ctrl-C")
                 self._confirm_forms()
                 self._confirm_faults()
                 self._remove_settings()

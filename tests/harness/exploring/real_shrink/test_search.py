@@ -153,6 +153,14 @@ def test_a_short_candidate_that_was_only_lucky_is_given_up():
     assert (longest_s(shrunk.schedule), shrunk.rate) == (5, Rate(5, 5))
 
 
+@pytest.mark.parametrize("removes_settings", [True, False], ids=["shrink", "search"])
+def test_the_user_hears_when_the_result_is_good_enough_to_confirm_a_fix(removes_settings):
+    cluster, said = Cluster(needs("h"), removes_settings=removes_settings), []
+    cluster.progress.echo = said.append
+    cluster.shrinker.shrink()
+    assert any(text.startswith("this fails in 5 of 5 runs. To skip") for text in said) == removes_settings
+
+
 def test_a_different_failure_is_not_accepted():
     shrunk = Cluster(lambda schedule: needs("gh")(schedule) or CRASH).shrinker.shrink()
     assert shrunk.schedule.script.kinds == ("g", "h")
@@ -343,6 +351,7 @@ def test_the_progress_follows_the_steps_and_every_trial_is_reported():
     cluster.shrinker.shrink()
     phases = [phase for phase, _ in groupby(phase for phase, _, _ in cluster.trials)]
     assert phases == ["reproducing", "reducing faults", "reducing time", "measuring", "reducing settings", "measuring"]
+    lines = [line for line in lines if not line.startswith("this fails")]
     assert [line.split()[1] for line in lines] == [str(number + 1) for number in range(len(cluster.trials))]
     assert len(cluster.shrinker.trials) == len(cluster.trials)
 
