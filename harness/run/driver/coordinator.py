@@ -57,6 +57,8 @@ LEADER_DEADLINE_S: Final = 20.0
 LEADER_AFTER_HEAL_S: Final = 20.0
 CATCH_UP_S: Final = 30.0
 """How long healed nodes get to catch up before the final reads."""
+CATCH_UP_LIMITS: Final = 1.5
+"""If a system states a short recovery limit, they get only this many times that."""
 FINAL_READS_S: Final = 30.0
 HANG_MARGIN_S: Final = 5.0
 """The polls of a server that hangs must cover the recovery limit, and each takes a while to fail."""
@@ -216,8 +218,10 @@ class Coordinator:
         A timeout does not end the run: the final reads show what a lagging node returns.
         """
         world, monitor = self.parts.world, self.parts.monitor
-        began = world.now()
+        began, seconds = world.now(), min(seconds, CATCH_UP_LIMITS * self.recovery_terms.limit_s)
         while not monitor.caught_up(began, committed):
+            if self.backend_steps.is_stuck:  # that decides the verdict
+                seconds = min(seconds, (world.now() - began) // 10**9)
             if world.now() > began + int(seconds * 1e9):
                 await self.backend_steps.wait_for_lagging_replicas()
                 self.caught_up = False

@@ -221,6 +221,20 @@ def test_a_stated_recovery_limit_also_ends_the_time_for_several_leaders():
     assert [each["kind"] for each in verdict["anomalies"]] == ["several-leaders"]
 
 
+@pytest.mark.heavy
+def test_a_run_waits_for_a_stalled_replica_little_longer_than_the_limit():
+    class Quick(System):
+        recovery_timeout_s = 5
+
+        async def status(self, world, node, *, timeout_s):
+            status = await super().status(world, node, timeout_s=timeout_s)
+            return status and Status(role=status.role, commit=self.index, applied=status.applied)
+
+    stops = replace(READ_ONLY, how="replica stops", methods=())
+    outcome = run_case(replace(HEALTHY, shape="primary", misbehaviour=stops), Quick)
+    assert (named(outcome.verdict, "violated"), outcome.run["run_seconds"] < 20) == ({"replication"}, True)
+
+
 @pytest.mark.parametrize("seconds", [0, 4, "10"])
 def test_a_recovery_limit_must_outlast_a_request(seconds):
     methods = {"read": lambda self, key: None, "write": lambda self, key, value: None}
