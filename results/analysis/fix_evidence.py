@@ -36,7 +36,7 @@ class Needs(msgspec.Struct, frozen=True):
     needs_restart: bool = True
     """False if it is known to have occurred before the final restart."""
     forms: tuple[str, ...] = ()
-    """For a crash or an outage, which no operation shows: all forms of its run."""
+    """For a failure that no operation shows, such as a crash, an outage or lost cold data: all forms of its run."""
     overtaken: tuple[tuple[int, int], ...] = ()
     """As in `Witness`. These requests were slow in the failing run too."""
 

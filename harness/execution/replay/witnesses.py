@@ -16,7 +16,7 @@ from raftstorm.harness.run.driver.turns import BLOCKED_S
 from raftstorm.results.analysis.failure_signature import Harm, ObservedFailure, harm_of
 from raftstorm.results.analysis.fix_evidence import Needs, Witness
 from raftstorm.results.analysis.same_failure import sightings_in
-from raftstorm.results.analysis.sent_requests import read_completions
+from raftstorm.results.analysis.sent_requests import FORMS, read_completions
 from raftstorm.results.analysis.triggers import FAILED_BY
 from raftstorm.results.storage.run_info import RunInfo
 from raftstorm.results.storage.store import RunFolder
@@ -57,13 +57,14 @@ def needs_of(sighting: ObservedFailure, verdict: AnyVerdict, run: Witness) -> Ne
     anomalies = [stored.anomalies[position] for position in positions]
     restart_ns = next((phase.begin for phase in stored.phases if phase.name == final_restart.PHASE), None)
     failed_ns = [whole(each.details.get(FAILED_BY)) for each in anomalies]
+    names_forms = harm_of(sighting.failure) is Harm.WRONG_DATA and any(FORMS in each.details for each in anomalies)
     return Needs(
         sighting,
         run.faults,
         promises=tuple(sorted({each.promise for each in anomalies if each.promise})),
         withdrawn=run.withdrawn,
         needs_restart=restart_ns is not None and not any(time and time < restart_ns for time in failed_ns),
-        forms=() if harm_of(sighting.failure) is Harm.WRONG_DATA else run.forms,
+        forms=() if names_forms else run.forms,
         overtaken=run.overtaken,
     )
 

@@ -96,6 +96,14 @@ def passes_in_next_search(schedule, failing, clean):
     return retrial._retry(schedule, failing)
 
 
+def test_a_loss_that_no_operation_shows_needs_every_form_of_its_run(tmp_path):
+    failing, clean = stored_run(tmp_path / "failing"), stored_run(tmp_path / "clean", forms="a")
+    loss = {"checker": "cold-data", "kind": "lost-cold-data", "text": "", "promise": "it", "details": {}}
+    verdict = failing.verdict() | {"anomalies": [loss]}
+    needs = needs_of(*sightings_in(verdict), verdict, witness_of(verdict, failing))
+    assert missing_evidence(needs, witness_of(clean.verdict(), clean)) == "the form b did not run"
+
+
 @pytest.mark.parametrize(
     ("failure", "change", "obstacle"),
     [
