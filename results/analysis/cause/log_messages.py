@@ -179,7 +179,9 @@ def lines_between(log: str, topic: re.Pattern[str], begin: int, end: int, eviden
 
 
 def lasting_error(nodes: Sequence[str], begin: int, end: int, evidence: Evidence) -> Claim | None:
-    """Returns an error that these nodes kept logging in a period, unless one had before or another log has it too."""
+    """Returns an error that these nodes kept logging in a period, unless one had before or another log has it too.
+
+    An exception need only be new since the first fault: it may disable one node after another until too few remain."""
 
     def template(line: LogLine) -> Template:
         return evidence.log_templates[line.log][line.number - 1]
@@ -188,12 +190,15 @@ def lasting_error(nodes: Sequence[str], begin: int, end: int, evidence: Evidence
     errors = [each for log in evidence.logs for each in lines_between(log, _FAILURE, earliest, end, evidence)]
     own = [line for line in errors if line.log in nodes and line.time >= begin]
     familiar = {template(line) for line in errors if line.log not in nodes or line.time < begin}
+    first_fault_ns = min([begin, *(fault.from_ns for fault in evidence.faults)])
+    routine = {template(line) for line in errors if line.time < first_fault_ns}
     repeats = Counter(map(template, own))
     in_second_half = (line for line in reversed(own) if line.time >= (begin + end) // 2)
     for line in sorted(in_second_half, key=lambda line: -severity(line.text)):
-        if template(line) not in familiar and repeats[template(line)] >= MIN_REPEATS:
-            following = [each for each in evidence.log_lines(line.log) if each.number > line.number]
-            return msgspec.structs.replace(line.claim(), text=log_message(line.text) + exception_after(following))
+        if template(line) not in routine and repeats.pop(template(line), 0) >= MIN_REPEATS:
+            exception = exception_after(evidence.log_lines(line.log)[line.number :])
+            if template(line) not in familiar or (exception and not NETWORK_ERROR.search(exception)):
+                return msgspec.structs.replace(line.claim(), text=log_message(line.text) + exception)
     return None
 
 

@@ -230,6 +230,7 @@ def repeated(text, *times):
 
 
 STUCK = repeated("ERROR index {} is not synced", 4000, 12000, 20000)
+RAISING = repeated("ERROR callback\nTraceback (most recent call last):\n  File x\nKeyError: 7", 4000, 12000, 20000)
 
 
 @pytest.mark.parametrize(
@@ -240,6 +241,8 @@ STUCK = repeated("ERROR index {} is not synced", 4000, 12000, 20000)
         (STUCK[1:], [], ""),
         ([(500, "ERROR index 7 is not synced"), *STUCK], [], ""),
         (STUCK, STUCK[:1], ""),
+        (RAISING, RAISING[:1], "callback (KeyError: 7)"),
+        ([(500, RAISING[0][1]), *RAISING], [], ""),
         (repeated("ERROR catching up to {}", 4000, 5000, 6000), [], ""),
         (repeated("ERROR send: broken pipe", 4000, 12000, 20000), [], ""),
         (repeated("INFO waiting for {}", 4000, 12000, 20000), [], ""),
