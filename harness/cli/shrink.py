@@ -22,7 +22,7 @@ from raftstorm.harness.cli.run_options import given_options, run_options
 from raftstorm.harness.errors import BadInput, CannotRun
 from raftstorm.harness.execution.batch.local_executors import ProcessExecutor, local_executor
 from raftstorm.harness.execution.batch.progress import show_progress
-from raftstorm.harness.execution.replay.confirmation import MEASURED_RUNS
+from raftstorm.harness.execution.replay.confirmation import MEASURED_RUNS, Tally
 from raftstorm.harness.execution.replay.planning import SCHEDULE
 from raftstorm.harness.exploring.real_search.trials import open_trials
 from raftstorm.harness.exploring.real_search.worker import RealTrial
@@ -331,7 +331,7 @@ def _real_summary(
     yield f"  {portable_path(folder.report_path)}"
     yield f"This {shrunk.rate}:"
     yield f"  {folder.info().command}"
-    if not shrunk.rate.failed:
+    if not Tally(shrunk.rate.failed, shrunk.rate.runs).is_measured:
         yield f"Confirming a fix needs a rate, so run that with --runs {MEASURED_RUNS} before you change anything."
 
 

@@ -53,6 +53,11 @@ class Tally(msgspec.Struct, frozen=True):
         if self.failed > self.runs:
             raise ValueError("more runs failed than were made")
 
+    @property
+    def is_measured(self) -> bool:
+        """True if this rate of the failing build is certain enough to confirm a fix."""
+        return self.failed >= ENOUGH_FAILURES or self.failed == self.runs > 1
+
     def passes_needed(self, best_of: int = 1) -> int:
         """Half of the risk is set aside, because a measurement that ends at a failure overestimates the rate."""
         return clean_runs_needed(self.failed, self.runs, RISK / 2 / best_of)
@@ -121,7 +126,7 @@ class Answer(msgspec.Struct):
             other = f"\n  Its errors have changed, so this may be another bug.\n    Before: {old}\n    Now: {new}"
             return text + other if self.errors else text
         text = f"Reproduced: {title}\n  It has occurred in {self.before} so far."
-        if _is_measured(self.before):
+        if self.before.is_measured:
             return text
         more = (ENOUGH_FAILURES - self.before.failed) * self.before.runs // max(1, self.before.failed)
         return f"{text} Confirming a fix needs a rate, so repeat this with --runs {more} before you change anything."
@@ -265,10 +270,6 @@ def _without_change(result: Answer, *, is_uncommitted: bool) -> Answer:
     return replace(result, reason=reason, runs_needed=max(int(is_weak), MEASURED_RUNS - result.before.runs))
 
 
-def _is_measured(rate: Tally) -> bool:
-    return rate.failed >= ENOUGH_FAILURES or rate.failed == rate.runs > 1
-
-
 def _needs_measuring(rate: Tally) -> bool:
     return rate.failed < ENOUGH_FAILURES and rate.runs < (MAX_CONTROL_RUNS if rate.failed else MEASURED_RUNS)
 
@@ -277,7 +278,7 @@ def _after_change(result: Answer, baseline: Baseline, runs: Sequence[Attempt], o
     """Judges `runs` without the failure. `others` are its rates after incomplete fixes, which may have made it rare."""
     before, passes = result.before, result.after.runs
     result = replace(result, needs_control=_needs_measuring(before))
-    if not _is_measured(before):
+    if not before.is_measured:
         rate = f"too uncertain ({before})" if before.runs else "unknown"
         advice = "shrink the run to get a more reliable test"
         if result.needs_control:

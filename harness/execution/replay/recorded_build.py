@@ -97,6 +97,9 @@ class Confirmation:
                 yield True
         except (RaftstormError, StoreError) as error:
             self.echo(f"The recorded build cannot run as a control: {error}")
+            answers = (answer(each, self.attempts, self.earlier) for each in self._sought)
+            if not any(each.before.is_measured for each in answers):
+                self.echo("Without its rate, further runs can show that the failure remains, but not that it is gone.")
             self.series.plan, _ = self.series.planner()
 
     def _restore(self) -> tuple[Series, Fingerprint]:

@@ -187,7 +187,7 @@ def test_a_weak_reproducer_has_a_control_only_if_its_settings_can_be_restored(cl
     weak = Path(reproducer).read_text().replace('"failed" = 5, "runs" = 5', '"failed" = 1, "runs" = 1')
     Path("edited.toml").write_text(weak.replace("bug=true", "bug=false"))
     command("run", "edited.toml")
-    assert re.search("(?s)cannot run as a control: a setting.*Nothing was shown", capsys.readouterr().out)
+    assert re.search("(?s)as a control: a setting.*not that it is gone.*Nothing was shown", capsys.readouterr().out)
     Path(reproducer).write_text(weak)
     command("run", reproducer, "--param=bug=false")
     assert re.search("(?s)control 2: the recorded build failed.*Gone", capsys.readouterr().out)
