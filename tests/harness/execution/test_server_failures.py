@@ -105,14 +105,16 @@ if starts in (1, 2):
 
 
 @pytest.mark.slow
-def test_a_server_is_not_restarted_into_the_same_stack_trace_again_and_again(tmp_path):
+def test_a_server_that_fails_at_every_start_gets_the_whole_time_for_healing(tmp_path):
     panic = "if os.path.exists('once'): time.sleep(3); raise OSError('bad log')\nopen('once', 'w').close()"
     before_listening = f"import os, time\n{panic}"
     write_system(
         tmp_path, client=f"DictionaryClient.ignored_log_patterns = ['.']; SERVER = {before_listening!r} + SERVER"
     )
     code, verdict, err = outcome(tmp_path, *RUN, *kill_schedule(tmp_path))
-    assert (code, "n1 keeps crashing" in err, checker(verdict, "server-exits")["operations"]) == (1, True, 4)
+    assert (code, "n1 keeps crashing" in err) == (1, True)
+    healing = next(phase for phase in verdict["phases"] if phase["name"] == "healing")
+    assert 30e9 <= healing["end"] - healing["begin"] < 45e9
     assert verdict["failures"][0]["title"].startswith("cannot restart")
 
 
