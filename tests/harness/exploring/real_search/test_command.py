@@ -78,6 +78,7 @@ def test_a_bug_behind_a_threshold_is_found_after_resuming_and_replays(capsys):
     assert "Wrong data without any fault\n  1. lost element (set" in out.replace(" (these may be one bug)", "")
     assert "cause: not known" not in out
     assert printed(out, "shrink")[1:] == printed(out, "replay")[1:]
+    assert "shrink or replay a failure before you change anything" in out
     assert invoke(capsys, *printed(out, "replay"))[0] == 1
 
 
