@@ -149,6 +149,10 @@ def _before_outage(anomaly: StoredAnomaly, nodes: Sequence[str], evidence: Evide
     else:
         end_ns = whole(anomaly.details.get("first_failed")) or time_ns or evidence.end_ns
         begin_ns = last_success_ns(anomaly, nodes, evidence)
+        failing = listing(anomaly.details.get("operations")) or {*OBSERVING, *REMOVALS}
+        on_keys = (op for key in listing(anomaly.details.get("keys")) for op in evidence.on_key(str(key)))
+        served = (op for op in on_keys if op.outcome is EventType.OK and op.f in failing)
+        end_ns = max([end_ns, *(op.done_ns for op in served if op.done_ns < time_ns)])  # the last of its keys to fail
         end_ns += JUST_BEFORE_NS  # an ordinary failure may just precede the fault
         later = (op for op in evidence.operations if op.invoke.time > begin_ns and op.outcome is not EventType.OK)
         names = listing(anomaly.details.get("operations")) or {op.f for op in later}

@@ -40,7 +40,7 @@ def mistakes(case, verdict):
     "seeds",
     [
         # Every kind of misbehaviour occurs with these seeds.
-        pytest.param([2, 10, 23, 45, 71, 125, 300, 590], id="some", marks=pytest.mark.heavy),
+        pytest.param([2, 10, 23, 45, 71, 125, 242, 300, 590], id="some", marks=pytest.mark.heavy),
         pytest.param(range(600), id="all", marks=pytest.mark.slow),
     ],
 )
