@@ -76,8 +76,10 @@ def _new_leader(suspects: Suspects, evidence: Evidence) -> Iterator[Claim]:
     has_operations = any(event.operation is not None for event in suspects.events)
     election = recent_election(end, evidence) if has_operations else None
     if election and election.node in suspects.periods and election.moment_ns >= max(end - POLL_NS, suspects.write_ns):
-        delay = format_duration(end - election.moment_ns)
-        yield replace(election, text=f"{election.text} {delay} before the wrong result")
+        # The interval may end at an earlier response than the one that the reader sees as the wrong result.
+        is_shown = suspects.events[-1].until == end
+        delay = f" {format_duration(end - election.moment_ns)} before the wrong result" if is_shown else ""
+        yield replace(election, text=election.text + delay)
 
 
 TIES: Final = (_key_named, _second_leader, _replaced_data, _new_leader)
