@@ -25,7 +25,7 @@ class WrongSession(Session):
             return await super().request(method, key)
         await system.world.sleep(0.002)
         self.data = {} if method in READ_METHODS else deepcopy(system.data)
-        system.copies.append((deepcopy(system.data), self.data))
+        system.copies.append((deepcopy(system.data), self.data, key, system.world.now()))
         return True
 
 
@@ -38,6 +38,13 @@ class WrongNode(System):
 
     def connect(self, world, node, *, timeout_s, session):
         return WrongSession(self, node.name, timeout_s, session)
+
+
+def is_overwritten(outcome, method, key, time_ns):
+    """A correct system gives the same history if a write follows a dropped update before anything else sees its key."""
+    later = (op for op in outcome.history.operations if op.key == key and op.invoke.time > time_ns)
+    following = next((op.f for op in later if op.outcome.value == "ok"), None)
+    return method not in READ_METHODS and following == "write"
 
 
 def mistake(seed):
@@ -62,8 +69,8 @@ def mistake(seed):
     if outcome.verdict["verdict"] == "invalid":
         return None
     copies = outcome.system.copies
-    served = sum(before != after for before, after in copies)
-    if copies and not served:  # an empty queue or a held lock left it nothing to do wrong
+    served = sum(before != after and not is_overwritten(outcome, method, *where) for before, after, *where in copies)
+    if copies and not served:  # an empty queue or a held lock left it nothing to do wrong, or nothing to be seen
         return None
     return (
         "not noticed" if served else "not sent",
