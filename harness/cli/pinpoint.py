@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from pathlib import Path
-from tempfile import TemporaryDirectory
 from typing import Any
 
 import click
@@ -19,7 +18,7 @@ from raftstorm.harness.cli.run_options import given_options, run_options
 from raftstorm.harness.execution.batch.local_executors import ProcessExecutor
 from raftstorm.harness.execution.batch.progress import show_progress
 from raftstorm.harness.exploring.change_point import TRIES, Stopped
-from raftstorm.harness.exploring.pinpoint import Pinpoint, load_failed_run
+from raftstorm.harness.exploring.pinpoint import Pinpoint, load_failed_run, response_directory
 from raftstorm.results.storage.failure_curve import FILE, render_curve, save_curve
 from raftstorm.results.storage.store import find
 
@@ -55,11 +54,11 @@ def pinpoint(run: str, tries: int, jobs: int | None, results: Path, as_json: boo
     with (
         show_progress("replaying") as progress,
         ProcessExecutor(jobs) as executor,  # never inline, because replays fork and exit
-        TemporaryDirectory(prefix="raftstorm-") as scratch,  # removing it tells the workers to stop
+        response_directory() as scratch,
     ):
         progress.echo(f"{failed.folder.name}: {failed.first.failure}, at {failed.first.at_ns / 1e9:.3f} s")
         try:
-            curve = Pinpoint(failed, executor, Path(scratch), tries, progress).curve()
+            curve = Pinpoint(failed, executor, scratch, tries, progress).curve()
         except Stopped:
             raise click.Abort from None
     # Print before saving, so that a full disk does not lose the result.

@@ -6,11 +6,13 @@ estimates mean nothing if it no longer behaves as recorded.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass
 from importlib.metadata import version
 from itertools import count
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Any, Final
 
 import msgspec
@@ -65,6 +67,19 @@ def load_failed_run(folder: RunFolder, overrides: Mapping[str, Any]) -> FailedRu
     first = find_first_failure(metadata, verdict, history)
     assert first is not None, "an invalid run has a failure"
     return FailedRun(folder, metadata, plan, history, first)
+
+
+@contextmanager
+def response_directory() -> Iterator[Path]:
+    """Provides the directory for the responses of replays. Its disappearance tells them to stop."""
+    with TemporaryDirectory(prefix="raftstorm-", ignore_cleanup_errors=True) as scratch:
+        directory = Path(scratch, "responses")
+        directory.mkdir()
+        try:
+            yield directory
+        finally:
+            # Renaming is atomic. During a removal, a replay could create its file again, and would then never stop.
+            directory.rename(directory.with_name("cancelled"))
 
 
 class Pinpoint:

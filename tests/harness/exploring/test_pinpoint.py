@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import json
+import os
 import shutil
 import signal
 import subprocess
 import sys
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -14,6 +16,7 @@ import msgspec
 import pytest
 
 from raftstorm.harness.exploring.forked_replay import ForkableSimulation
+from raftstorm.harness.exploring.pinpoint import response_directory
 from raftstorm.harness.run.config.plan import create_plan
 from raftstorm.harness.simulation.simulate import simulate
 from raftstorm.harness.world.random_streams import Fork
@@ -129,6 +132,20 @@ def test_interrupt_keeps_partial_results(restarted: Path, tmp_path: Path) -> Non
     assert not curve.complete
     assert 0 < sum(point.tries for point in curve.points) < 1000
     assert "The search was interrupted before it had a result." in " ".join(content.split())
+
+
+def test_a_response_during_the_cleanup_does_not_keep_the_replays_going(monkeypatch: pytest.MonkeyPatch) -> None:
+    remove_directory = os.rmdir
+
+    def respond_first(*arguments: Any, **options: Any) -> None:
+        with suppress(FileNotFoundError):
+            (directory / "0.jsonl").touch()
+        remove_directory(*arguments, **options)
+
+    with response_directory() as directory:
+        (directory / "0.jsonl").touch()
+        monkeypatch.setattr(os, "rmdir", respond_first)
+    assert not directory.parent.exists()
 
 
 def refused(capsys: pytest.CaptureFixture[str], run: Path) -> str:
