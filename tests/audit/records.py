@@ -95,6 +95,12 @@ class Injection:
         return (self._step(True, True) or {"time": inf})["time"]
 
     @property
+    def held_until(self):
+        """Until when it was certainly active. On a busy machine, healing takes effect long after its request."""
+        evidence = json.dumps((self._step(True, False) or {}).get("evidence"))
+        return min(map(int, re.findall(r'"(?:took_effect|undone)_ns": \[(\d+),', evidence)), default=self.healing)
+
+    @property
     def value(self):
         return self.events[0]["value"] | self.result.get("value", {})
 

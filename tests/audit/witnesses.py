@@ -132,7 +132,7 @@ def failover(witness, requests, promise, run):
         and write.node != node
         and changes(write, None) | (write.call["f"] == "dequeue"),
         "that was during the fault": fault.requested - 1e3 <= began <= min(write.sent, fault.confirmed) + 1e3
-        and write.done <= fault.healing,
+        and write.done <= fault.held_until,
         "it was in time": write.done - began <= limit,
         "the node led": led or "the leader" not in witness["text"],
         "no loss of one node stopped writes for longer": all(each <= limit for each in stoppages(promise, run)),
