@@ -1,6 +1,7 @@
 """A night lists what its search lists, replays the schedules first the next time, and says what a pattern covered."""
 
 import json
+import re
 import shutil
 import sys
 from pathlib import Path
@@ -37,9 +38,11 @@ def found():
     return json.loads(Path("results/nights/latest/night.json").read_text())["found"]
 
 
-def rows_of_serve():
+def losses_in_serve():
+    """Any run of a night may also show the loss as "not linearizable", which then has a row of its own."""
     with served(Path("results/runs").resolve()) as server:
-        return server.get("/failures/").text.count('<td class="name">')
+        titles = re.findall(r'<td class="name"><a [^>]*>([^<]*)', server.get("/failures/").text)
+    return [title for title in titles if not title.startswith("not linearizable")]
 
 
 def write_night_that_loses_without_faults(monkeypatch, heading):
@@ -94,11 +97,10 @@ def test_a_reduced_bug_has_the_title_and_trigger_of_the_search_and_is_known_to_t
     assert (bug["id"], "KNOWN") in [(each["failure"]["id"], each["word"]) for each in found()]
     assert (known[0], bug["trigger"] in known[1], bug["title"] in shrunk) == ([], True, False)
 
-    rows = rows_of_serve()
-    assert rows == 1 + len(others)
+    assert losses_in_serve() == [bug["title"]]
     write_night_that_loses_without_faults(monkeypatch, "")
     assert command("nightly", "night.toml", "--seed=3") == 1
-    assert rows_of_serve() == rows + 1, "the same symptom without any fault is another bug"
+    assert len(losses_in_serve()) == 2, "the same symptom without any fault is another bug"
 
 
 @pytest.mark.parametrize(("pattern", "code"), [("set: lost", 0), ("set: lost after a fault", 1)])
