@@ -37,7 +37,7 @@ def test_a_violation_ends_the_run_and_is_its_cause(tmp_path):
     code, verdict, _ = run_with_restart(tmp_path, "--bug=forget-vote", "--time-limit=300")
     assert code == 1
     assert [failure["id"] for failure in verdict["failures"]] == [verdict["cause"]["rule"]] == ["votes-are-kept"]
-    assert [event["fact"] for event in verdict["cause"]["account"]][:3] == ["polled", "polled", "fault"]
+    assert [event["fact"] for event in verdict["cause"]["account"][:3]] == ["polled", "polled", "fault"]
     assert "final reads" not in [phase["name"] for phase in verdict["phases"]]
     report = (tmp_path / "results/runs/it/report.html").read_text()
     assert report.count('<th scope="col" class="marked">') == 2
