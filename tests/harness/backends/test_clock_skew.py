@@ -28,7 +28,7 @@ from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.system import Status
 from raftstorm.harness.shell import clock_faults
 from raftstorm.harness.shell.clock_faults import ShellClocks
-from raftstorm.harness.shell.process_state import STOPPED, signal
+from raftstorm.harness.shell.process_state import GONE, STOPPED, UNTIL_RESUMED, signal
 from raftstorm.harness.shell.server import kill_server, server_pid, start_server
 from raftstorm.harness.world.real import RealWorld
 
@@ -181,7 +181,8 @@ def test_a_traced_script_can_be_paused(build: Callable[[str], str]) -> None:
     async def check(server: Server, faults: ShellClocks) -> None:
         pid = await server.start()
         assert await signal(server.node, pid, "STOP", STOPPED) == STOPPED
-        assert await signal(server.node, pid, "CONT", "S") == "S"
+        assert await signal(server.node, pid, "CONT", UNTIL_RESUMED) not in (STOPPED, GONE)
+        await server.assert_offset(0)
 
     with_server(["sh", "-c", '"$0" "$1"; true', build("static")], check)
 
@@ -193,7 +194,7 @@ def test_helper_processes_are_no_evidence(build: Callable[[str], str]) -> None:
         evidence = await faults.shift("fault", {"n1": 5})
         assert evidence.reason == "n1: the server did not read the skewed clock (process state T)"
         assert (await faults.shift("fault", {"n1": 0})).details == {"n1": {"set_s": 0, "process": "T"}}
-        await signal(server.node, pid, "CONT", "S")
+        await signal(server.node, pid, "CONT", UNTIL_RESUMED)
 
     script = '(while sleep 0.05; do date; done > /dev/null &); exec "$0" "$1"'
     with_server(["sh", "-c", script, build("static")], check)
