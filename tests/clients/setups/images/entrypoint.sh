@@ -5,6 +5,7 @@ start_postgres() {
     export PGDATA=/var/lib/postgresql/data
     user=${POSTGRES_USER:-postgres} as_postgres="setpriv --reuid=postgres --regid=postgres --clear-groups"
     install -d -o postgres -m 700 $PGDATA
+    [ -z "$POSTGRES_PASSWORD_FILE" ] || POSTGRES_PASSWORD=$(cat "$POSTGRES_PASSWORD_FILE")
     cd /
     if [ ! -s $PGDATA/PG_VERSION ] && [ -n "$PRIMARY_HOST" ]; then
         until PGPASSWORD=$POSTGRES_PASSWORD $as_postgres pg_basebackup -h "$PRIMARY_HOST" -U "$user" -c fast -R -N -D $PGDATA; do
