@@ -21,11 +21,12 @@ extend_main_phase()
 SCHEDULE = """
 [[fault]]
 at = 0
-for = 2
+for = 0.1
 kind = "client-network"
 shape = "drop-responses"
 nodes = ["n1"]
 probability = 0.2
+end_when = {writes = 40, timeout = 30}
 """
 
 
