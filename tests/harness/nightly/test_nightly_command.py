@@ -8,7 +8,6 @@ import shlex
 import shutil
 import subprocess
 import sys
-import time
 from collections import Counter
 from contextlib import chdir
 from pathlib import Path
@@ -105,23 +104,29 @@ def test_failure_is_stored_once_and_replays_from_the_artifact(capsys: pytest.Cap
     assert again["anomalies"][0]["text"] == failed[-1].failures[0].text
 
 
+KILLED_AFTER_TWO_RUNS = """
+import os
+from raftstorm.harness.cli import main
+from raftstorm.harness.execution.batch.journal import Journal
+def append(journal, entry, append=Journal.append):
+    append(journal, entry)
+    if len([*journal.read()]) == 2:
+        os.kill(os.getpid(), 9)
+Journal.append = append
+main()
+"""
+"""A signal from the test could arrive after the night has ended."""
+
+
 @sizes("runs", 4, slow=8)
 def test_resume_after_kill_executes_every_run_once(runs: int) -> None:
     Path("night.toml").write_text(SIMULATED.format(name="quick", runs=runs), "utf-8")
-    process = subprocess.Popen([sys.executable, "-m", "raftstorm", "nightly", "night.toml"], stderr=subprocess.DEVNULL)
-    while process.poll() is None and not (_lines() >= 2):
-        time.sleep(0.02)
-    process.kill()
-    assert process.wait() == -9
+    assert subprocess.run([sys.executable, "-c", KILLED_AFTER_TWO_RUNS, "nightly", "night.toml"]).returncode == -9
     before = journal()
     assert command("nightly", "night.toml", "--resume") == 0
     entries = journal()
     assert entries[: len(before)] == before
     assert sorted(map(run_id, entries)) == [("quick", number) for number in range(runs)]
-
-
-def _lines() -> int:
-    return sum(path.read_bytes().count(b"\n") for path in Path("results/nights").glob("2*/journal.jsonl"))
 
 
 def test_missed_canary_is_inconclusive(capsys: pytest.CaptureFixture[str]) -> None:
