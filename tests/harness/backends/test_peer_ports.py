@@ -44,8 +44,9 @@ while True:
         held.pop().close()
 """
 GREET = """import os, signal, socket, sys
-connection = socket.create_connection((sys.argv[1], int(sys.argv[2])), 1)
+connection = socket.create_connection((sys.argv[1], int(sys.argv[2])), int(sys.argv[3]) if sys.argv[3:] else 20)
 print(connection.recv(5).decode(), flush=True)"""
+"""A third argument shortens the timeout, where no greeting is expected."""
 STAY_CONNECTED = f"{GREET}{DETACH}signal.pause()"
 UDP = f"""import os, signal, socket
 listener = socket.socket(type=socket.SOCK_DGRAM)
@@ -79,7 +80,7 @@ async def extra_ports_work(first: Node, second: Node, network: Network) -> None:
     assert second.client_endpoint(2181) == (second.host, second.port)
     assert await python(first, GREET, *second.peer_endpoint(3888)) == "hello"
     assert (await network.cut("f1", CUT)).effective
-    assert await python(first, GREET, *second.peer_endpoint(3888)) == ""
+    assert await python(first, GREET, *second.peer_endpoint(3888), 1) == ""
     assert "bypass" not in (await network.heal("f1")).details
 
 

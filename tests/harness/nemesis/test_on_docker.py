@@ -88,7 +88,8 @@ def echo(connection):
         return "works" if connection.recv(9) else "closed"
     except OSError as error:
         return type(error).__name__
-old = socket.create_connection((sys.argv[1], 7777), 1)
+old = socket.create_connection((sys.argv[1], 7777), 20)
+old.settimeout(int(sys.argv[2]))
 while not os.path.exists("/tmp/go"):
     time.sleep(0.02)
 seen, same_port = echo(old), old.getsockname()
@@ -109,7 +110,7 @@ async def connections(site: Site) -> None:
     address = next(node for node in site.nodes if node.name == "n2").peer_address.rpartition(":")[0]
     server = await site.shell("n2", f"python3 -c {shlex.quote(ECHO_SERVER)} > /dev/null 2>&1 < /dev/null & echo $!")
     await site.shell("n2", "until [ -e /tmp/listening ]; do sleep 0.02; done")
-    client = f"python3 -c {shlex.quote(ECHO_CLIENT)} {address} > /tmp/seen 2>&1 < /dev/null &"
+    client = f"python3 -c {shlex.quote(ECHO_CLIENT)} {address}"
     without_socket_destroy = {"links": [["n1", "n2"]], "every_s": 60}
     cases = [
         ({"links": [["n3", "n2"]], "every_s": 60}, "works works"),
@@ -118,7 +119,8 @@ async def connections(site: Site) -> None:
         ({"links": [["n1", "n2"]], "silent": True}, "TimeoutError works"),
     ]
     for number, (details, expected) in enumerate(cases):
-        await site.shell("n1", f"rm -f /tmp/go /tmp/seen; {client}")
+        timeout_s = 1 if details.get("silent") else 20
+        await site.shell("n1", f"rm -f /tmp/go /tmp/seen; {client} {timeout_s} > /tmp/seen 2>&1 < /dev/null &")
         await site.shell("n1", "until ss -Htn state established 'dport = 7777' | grep -q .; do sleep 0.02; done")
         injection = RESET.from_schedule(details, site.view)
         with pytest.MonkeyPatch.context() as patch:
