@@ -19,8 +19,8 @@ from raftstorm.harness.plugins.node.bundle import shipped_source
 TOOLS = shipped_source() / "bin"
 LISTENS = """
 import os, signal, socket
-listening = socket.create_server(("127.0.0.1", {port}))
 print(os.environ["WHOSE"], flush=True)
+listening = socket.create_server(("127.0.0.1", {port}))
 signal.pause()
 """
 
