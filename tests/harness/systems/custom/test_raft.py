@@ -25,16 +25,31 @@ kind = "kill"
 nodes = ["n1", "n2", "n3"]
 begin_when = {all_nodes = true, writes = 5, timeout = 30}
 """
+WITHOUT_ELECTION = """
+[[fault]]
+at = 0.5
+for = 60
+kind = "partition"
+groups = [["n1"], ["n2"], ["n3"]]
+begin_when = {all_nodes = true, writes = 5, timeout = 30}
+[[fault]]
+at = 0.6
+for = 0.2
+kind = "kill"
+nodes = ["n1", "n2", "n3"]
+begin_when = {timeout = 30}
+"""
+"""A lost vote shows only in a poll before the next term, which would otherwise begin within a second."""
 
 
-def run_with_restart(folder, *options):
-    (folder / "restart.toml").write_text(SCHEDULE)
+def run_with_restart(folder, *options, schedule=SCHEDULE):
+    (folder / "restart.toml").write_text(schedule)
     code, output, errors = run(folder, "run", *OPTIONS, "--schedule=restart.toml", "--name=it", "--json", *options)
     return code, json.loads(output), errors
 
 
 def test_a_violation_ends_the_run_and_is_its_cause(tmp_path):
-    code, verdict, _ = run_with_restart(tmp_path, "--bug=forget-vote", "--time-limit=300")
+    code, verdict, _ = run_with_restart(tmp_path, "--bug=forget-vote", "--time-limit=300", schedule=WITHOUT_ELECTION)
     assert code == 1
     assert [failure["id"] for failure in verdict["failures"]] == [verdict["cause"]["rule"]] == ["votes-are-kept"]
     assert [event["fact"] for event in verdict["cause"]["account"][:3]] == ["polled", "polled", "fault"]
