@@ -41,7 +41,11 @@ class ClientProbes:
             return ProbeResult.BROKEN
         if (denies_login := traits(system).denies_login) and denies_login(world, node):
             return ProbeResult.WORKS  # the port is right, and the set-up reports the login
-        return ProbeResult.FAILS if status is None else _RESULTS.get(status.role, ProbeResult.WORKS)
+        if status is None:
+            return ProbeResult.FAILS
+        if node.proxy and traits(system).protocol_ports and status.role not in ("leader", "ready"):
+            return ProbeResult.FAILS  # the port leads to a replica, and a ready-made client has no other for its writes
+        return _RESULTS.get(status.role, ProbeResult.WORKS)
 
     def close(self) -> None:
         for _, world in self._copies.values():

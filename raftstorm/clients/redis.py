@@ -61,6 +61,8 @@ _UNSUPPORTED: Final = re.compile(
     re.I,
 )
 _REQUIREPASS: Final = re.compile(r"""(?:^|[\s='"]|--)requirepass[ \t]+(?:"([^"\n]+)"|'([^'\n]+)'|([^\s'";]+))""")
+_ACL_USER: Final = re.compile(r"(?m)(?:^[ \t]*|--)user[ \t]+(\S+)(.*?)(?= --|$)")
+_ACL_PASSWORD: Final = re.compile(r"""[ \t](?:">([^"]+)"|'>([^']+)'|\\?>(\S+))""")
 _DRIVER: Final = """import shlex, redis  # pip install redis
 
 def connect(host, port):
@@ -155,12 +157,22 @@ class Redis(ReadyMade):
                 raise
             return None
 
+    def _user(self) -> tuple[str | None, str]:
+        """Returns the user and its ACL rules. With the default user off, that is the compose file's only other one."""
+        text = "\n".join(node.configuration for node in (*self.nodes.values(), self.node))
+        users = dict(_ACL_USER.findall(text))
+        name, enabled = self.username, [name for name, rules in users.items() if "on" in rules.split()]
+        if not name and "off" in users.get("default", "").split() and len(enabled) == 1:
+            [name] = enabled
+        return name or None, users.get(name or "default", "")
+
     def _password(self, *, of_sentinel: bool = False) -> str:
         """Returns the parameter, or else the password in the compose file."""
         if given := self.sentinel_password if of_sentinel else self.password:
             return given
+        of_user = [] if of_sentinel else _ACL_PASSWORD.findall(self._user()[1])
         for node in filter(None, [self._sentinel_node] if of_sentinel else [self.node, *self.nodes.values()]):
-            if found := _REQUIREPASS.findall(node.configuration):
+            if found := of_user or _REQUIREPASS.findall(node.configuration):
                 text = "".join(found[-1])
                 if not (variable := re.match(r"\$(?:\{(\w+)|([A-Z_\d]+)$|\()", text)):
                     return node.conceal("REDIS_PASSWORD", text)
@@ -185,7 +197,7 @@ class Redis(ReadyMade):
         return self._connections[address]
 
     def _log_in(self, address: Address, password: str) -> Any:
-        login = {"username": None if address == self._sentinel else self.username or None, "password": password or None}
+        login = {"username": None if address == self._sentinel else self._user()[0], "password": password or None}
         options = {"protocol": 2, "decode_responses": True, "encoding_errors": "backslashreplace"}
         if type(self).open_connection is Redis.open_connection:  # a subclass's may have a certificate for the address
             address = self.node.direct_address(*address)
@@ -351,7 +363,7 @@ class Redis(ReadyMade):
     def standalone(self, requests: Sequence[str]) -> tuple[Standalone, dict[str, str]]:
         pattern = re.escape(self.prefix) + r"\{.*\}"
         keys = dict.fromkeys(word for each in requests for word in each.split() if re.fullmatch(pattern, word))
-        code = _DRIVER.format(self.username or None)
+        code = _DRIVER.format(self._user()[0])
         return Standalone([f"DEL {key}" for key in keys], program=code), {"PASSWORD": self._password()}
 
     # Cold data

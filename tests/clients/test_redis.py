@@ -128,6 +128,25 @@ def test_the_password_comes_from_the_compose_file(configuration, variables, pass
     assert Scripted(configuration=configuration, **variables).login == password
 
 
+@pytest.mark.parametrize(
+    ("configuration", "given", "login"),
+    [
+        ("redis-server --user default off --user app on >pw ~* +@all --save 60", "", ("app", "pw")),
+        ("sh -c redis-server --user default off --user app on '>two words' '~*'", "", ("app", "two words")),
+        ("user default off\nuser old off >gone\nuser app on >$SECRET ~*\nredis-server", "", ("app", "expanded")),
+        ("user default on >own ~* +@all\nuser app on >pw\nredis-server", "", (None, "own")),
+        ("requirepass main\nuser app on >pw\nredis-server", "", (None, "main")),
+        ("requirepass main\nuser app on >pw\nredis-server", "app", ("app", "pw")),
+        ("user default off\nuser one on >1\nuser two on >2\nredis-server", "", (None, "")),
+        ("user default off\nuser one on >1\nuser two on >2\nredis-server", "one", ("one", "1")),
+    ],
+)
+def test_an_acl_gives_the_login_unless_it_leaves_a_choice(configuration, given, login):
+    client = Scripted(configuration=configuration, SECRET="expanded")
+    client.username = given
+    assert (client._user()[0], client._password()) == login
+
+
 def test_a_replica_without_a_link_is_behind_even_a_new_primary():
     replica = Scripted("role:slave\r\nmaster_link_status:down\r\nslave_repl_offset:900\r\n").status()
     assert replica.applied < Scripted("role:master\r\nmaster_repl_offset:0\r\n").status().commit

@@ -95,6 +95,11 @@ def test_a_run_through_pgbouncer_is_valid_in_every_form(raftstorm):
         ("mariadb-replica", "mysql", {}, ["mariadb-primary:3306", "mariadb-replica:3306"]),
         ("redis-conf", "redis", {}, ["redis-primary:6380", "redis-replica:6380"]),
         ("twemproxy", "redis", {}, ["twemproxy:22121"]),
+        ("postgres-synchronous", "postgres", {}, ["primary:5432", "standby:5432"]),
+        ("mariadb-haproxy", "mysql", {}, ["haproxy:3307"]),
+        ("redis-haproxy", "redis", {}, ["haproxy:6379"]),
+        ("redis-cluster", "redis", {}, ["node1:7000", "node2:7000", "node3:7000"]),
+        ("redis-hardened", "redis", {}, ["redis:6379"]),
     ],
     ids=lambda value: value if isinstance(value, str) else "-".join(value)[:20] if isinstance(value, dict) else "",
 )

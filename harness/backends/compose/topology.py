@@ -199,7 +199,8 @@ def _client_port(project: Project, name: str, role: _Role, serves: bool, declare
 def _own_port(service: Service, ports: Ports, role: _Role, declared: DeclaredPorts) -> _ClientPort:
     """Returns the port on which a service speaks a ready-made client's protocol."""
     if listed := [port for port in declared.protocol if port in ports.listed]:
-        return _ClientPort(listed[0], is_certain=True)
+        is_general_proxy = role.tier == Tier.PROXY and not role.software.port  # any of its ports may be for reads
+        return _ClientPort(listed[0], is_certain=not is_general_proxy or len(ports.listed) == 1)
     if role.tier == Tier.PROXY:  # its settings also have the ports of the servers behind it
         return _ClientPort(next(iter(ports.candidates), declared.client[0]), is_certain=False)
     foreign = {each.port for each in KNOWN.values()}.difference(declared.protocol)  # such as a Sentinel's beside Redis

@@ -261,6 +261,8 @@ API = {"api": {"build": {"context": "."}, "ports": ["80:80"], "depends_on": ["db
         (Postgres, PUBLISHED_PG | {"pool": {"image": "edoburu/pgbouncer", "ports": ["6432:5432"]}}, "pool:5432"),
         (Postgres, PG | API | {"pgbouncer": {"image": "x", "depends_on": ["db"]}}, "pgbouncer:6432?"),
         (Postgres, PG | {"lb": {"image": "haproxy", "ports": ["5000:5000", "7000:7000"]}}, "lb:5000?"),
+        (Postgres, PG | {"lb": {"image": "haproxy", "ports": ["5432:5432", "5433:5433"]}}, "lb:5432?"),
+        (Postgres, PG | {"lb": {"image": "haproxy", "ports": ["5432:5432"]}}, "lb:5432"),
         (Postgres, PG | API | {"lb": {"image": "haproxy", "ports": ["81:81"], "depends_on": ["api"]}}, "db:5432"),
         (Postgres, PG | {"lb": {"image": "nginx", "ports": ["80:80"]}, "ui": {"image": "dpage/pgadmin4"}}, "db:5432"),
         (Postgres, {"db": {"image": "postgres", "command": "postgres -c port=5555", "expose": [5555]}}, "db:5555"),
