@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections import Counter
+from collections.abc import Sequence
 from typing import Final
 
 from raftstorm.checkers.verdict import Verdict
@@ -24,7 +26,7 @@ def guarantees(verdict: StoredVerdict) -> dict[str, str]:
         return {}
     used = [mode for mode in modes(verdict) if mode.reads != 0]
     are_met = all(mode.verdict == Verdict.VALID and mode.promised for mode in used)
-    texts = {"Writes": _writes(verdict), "Reads": "; ".join(map(_reads, used)) if are_met else ""}
+    texts = {"Writes": _writes(verdict), "Reads": _reads(used) if are_met else ""}
     return {label: text for label, text in texts.items() if text}
 
 
@@ -40,7 +42,15 @@ def _writes(verdict: StoredVerdict) -> str:
     return f"linearizable{scope} (they took effect in one order that fits real time)" if shown else ""
 
 
-def _reads(mode: Mode) -> str:
+def _reads(used: Sequence[Mode]) -> str:
+    """Reads with the same result are counted together, since the text does not name their workloads."""
+    counts: Counter[tuple[str, str]] = Counter()
+    for mode in used:  # a result with stale reads has their number, which is only of that workload
+        counts[_result(mode), mode.name if mode.stale else ""] += mode.reads or 0
+    return "; ".join(f"{count:,} {result}" if count else result for (result, _), count in counts.items())
+
+
+def _result(mode: Mode) -> str:
     level, meaning = next(
         (_LEVELS[each] for each in _LEVELS if each in mode.promised), (mode.promised[0], "as promised")
     )
@@ -48,4 +58,4 @@ def _reads(mode: Mode) -> str:
         meaning += f"; even {mode.reached[0]}"
     if mode.stale:
         meaning += f"; {mode.stale:,} stale, by up to {time_text(mode.milliseconds.get('max', 0))}"
-    return f"{mode.reads:,} {level} ({meaning})" if mode.reads else f"{level} ({meaning})"
+    return f"{level} ({meaning})"

@@ -221,6 +221,15 @@ def test_reads_are_compared_with_their_guarantee(verdict: str, reached: str, exp
     assert f"Reads         {expected}" in summary({"verdict": verdict, "checkers": [checker]}, width=120).splitlines()
 
 
+def test_the_reads_of_workloads_with_the_same_result_are_counted_together() -> None:
+    mode = {"mode": "linearizable", "promised": ["linearizable"], "verdict": "valid", "staleness": {"reads": 600}}
+    checkers = [
+        {"checker": f"{name}: read-consistency", "verdict": "valid", "details": {"modes": [mode]}} for name in "ab"
+    ]
+    lines = summary({"verdict": "valid", "checkers": checkers}, width=120).splitlines()
+    assert "Reads         1,200 linearizable (each saw the latest write)" in lines
+
+
 @pytest.mark.parametrize(("kind", "is_shown"), [("node-logs", True), ("outage", False)])
 def test_only_warnings_that_may_explain_an_anomaly_accompany_it(kind: str, is_shown: bool) -> None:
     verdict = {"verdict": "invalid", "anomalies": [STALE], "gaps": [{"kind": kind, "text": "n1 logged KeyError."}]}
