@@ -19,6 +19,9 @@ async def wait_leader(
     while not monitor.is_ready():
         monitor.raise_error()
         if world.now() > deadline:
+            if since_ns and since_ns < began:  # the cluster may have had leaders since then
+                text = f"The cluster was not ready when the limit of {seconds:g} s for its recovery had passed"
+                raise StartFailed(f"{text}: {describe_nodes(monitor)}.", "ready")
             raise StartFailed(_describe_not_ready(monitor, seconds), "ready")
         if or_until():
             return

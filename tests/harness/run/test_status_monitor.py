@@ -7,8 +7,10 @@ from typing import Any
 
 import pytest
 
+from raftstorm.harness.errors import StartFailed
 from raftstorm.harness.plugins.system import Status
 from raftstorm.harness.plugins.topology import Topology, TopologyNode
+from raftstorm.harness.run.driver.readiness import wait_leader
 from raftstorm.harness.run.driver.status_monitor import Monitor
 from raftstorm.harness.world.virtual import VirtualWorld
 from tests.workloads.memory_system import make_nodes
@@ -75,6 +77,24 @@ def test_all_nodes_have_applied_what_any_has_committed(known: list[tuple[int, in
 
     world.run(watch())
     assert monitor.caught_up(HEALED_NS) is caught_up
+
+
+@pytest.mark.parametrize(
+    ("since_ns", "text"),
+    [(None, "No leader was elected within 3 s: n1 is"), (1, "was not ready when the limit of 3 s")],
+)
+def test_a_missing_leader_is_claimed_only_for_the_time_of_the_wait(since_ns, text):
+    world = VirtualWorld()
+    monitor = Monitor(world, Statuses((9, 9), (9, 9), (9, 9)), NODES, lambda line: None, wall_base_ns=0)
+
+    async def watch():
+        monitor.start()
+        await world.sleep(5)
+        with pytest.raises(StartFailed, match=text):
+            await wait_leader(world, monitor, 3, since_ns)
+        monitor.stop()
+
+    world.run(watch())
 
 
 @pytest.mark.parametrize(("role", "leader", "caught_up"), [("server", "n3", False), ("lock-service", "n1", True)])
