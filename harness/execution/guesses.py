@@ -43,9 +43,9 @@ class ClientProbes:
             return ProbeResult.WORKS  # the port is right, and the set-up reports the login
         if status is None:
             return ProbeResult.FAILS
-        if node.proxy and traits(system).protocol_ports and status.role not in ("leader", "ready"):
-            return ProbeResult.FAILS  # the port leads to a replica, and a ready-made client has no other for its writes
-        return _RESULTS.get(status.role, ProbeResult.WORKS)
+        # Behind a proxy, a ready-made client has no way from a replica to its primary.
+        is_for_reads = node.proxy and traits(system).protocol_ports and status.role not in ("leader", "ready")
+        return _RESULTS.get(status.role, ProbeResult.REJECTS if is_for_reads else ProbeResult.WORKS)
 
     def close(self) -> None:
         for _, world in self._copies.values():

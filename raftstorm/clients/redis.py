@@ -158,11 +158,14 @@ class Redis(ReadyMade):
             return None
 
     def _user(self) -> tuple[str | None, str]:
-        """Returns the user and its ACL rules. With the default user off, that is the compose file's only other one."""
-        text = "\n".join(node.configuration for node in (*self.nodes.values(), self.node))
-        users = dict(_ACL_USER.findall(text))
+        """Returns the user and its ACL rules. If this node turns the default user off, that is its only other one."""
+        users: dict[str, str] = {}
+        for name, rules in _ACL_USER.findall(self.node.configuration):
+            users[name] = users.get(name, "") + rules
         name, enabled = self.username, [name for name, rules in users.items() if "on" in rules.split()]
-        if not name and "off" in users.get("default", "").split() and len(enabled) == 1:
+        # With requirepass, the default user is in use, and the rules may be those of a Sentinel beside this server.
+        is_off = "off" in users.get("default", "").split() and not _REQUIREPASS.search(self.node.configuration)
+        if not name and is_off and len(enabled) == 1:
             [name] = enabled
         return name or None, users.get(name or "default", "")
 
@@ -170,16 +173,20 @@ class Redis(ReadyMade):
         """Returns the parameter, or else the password in the compose file."""
         if given := self.sentinel_password if of_sentinel else self.password:
             return given
-        of_user = [] if of_sentinel else _ACL_PASSWORD.findall(self._user()[1])
         for node in filter(None, [self._sentinel_node] if of_sentinel else [self.node, *self.nodes.values()]):
-            if found := of_user or _REQUIREPASS.findall(node.configuration):
-                text = "".join(found[-1])
-                if not (variable := re.match(r"\$(?:\{(\w+)|([A-Z_\d]+)$|\()", text)):
-                    return node.conceal("REDIS_PASSWORD", text)
-                if value := self.variable(variable[1] or variable[2] or ""):
-                    return value
+            if found := self._last_password(_REQUIREPASS, node.configuration):
+                return found
         name = "SENTINEL_PASSWORD" if of_sentinel else "PASSWORD"
-        return self.variable(f"REDIS_{name}", f"VALKEY_{name}")
+        found = self.variable(f"REDIS_{name}", f"VALKEY_{name}")
+        return found if found or of_sentinel else self._last_password(_ACL_PASSWORD, self._user()[1])
+
+    def _last_password(self, pattern: re.Pattern[str], settings: str) -> str:
+        if not (found := pattern.findall(settings)):
+            return ""
+        text = "".join(found[-1])
+        if variable := re.match(r"\$(?:\{(\w+)|([A-Z_\d]+)$|\()", text):
+            return self.variable(variable[1] or variable[2] or "")
+        return self.node.conceal("REDIS_PASSWORD", text)
 
     def _connection(self, address: Address) -> Any:
         if address not in self._connections:

@@ -26,6 +26,9 @@ _SECRET_NAME: Final = re.compile(
     re.IGNORECASE,
 )
 _PUBLIC_NAME: Final = re.compile(r"_(FILE|PATH|DIR|NAME|ID|USER|ENABLED)$|(PUBLIC|CACHE)_KEY$", re.IGNORECASE)
+_ACL_RULES: Final = re.compile(r"""\buser["', \t]+[^\s"',]+["', \t]+(?:on|off|reset)\b.*""")
+_ACL_PASSWORD: Final = re.compile(r"""(?<=['"]>)(?!\$)[^'"]+|(?<=[ \t\\]>)(?![$/&>])[^\s'"]+""")
+"""Redis gives a user its password as in `user app on >password`."""
 _URL_PASSWORD: Final = re.compile(r"://[^\s/:@]*:([^\s/@]+(?:@\w+)?)@")
 _ORDINARY: Final = re.compile(rb".{,7}|[A-Za-z][a-z_ -]{,14}|[\d.]{,19}")
 _MASK: Final = re.compile(r"\[masked ([\w.-]+)\]")
@@ -150,6 +153,7 @@ def mask_settings(
     for value, name in found_values.items() if is_code else ():
         text = re.sub(f"""(?<=["']){re.escape(value)}(?=["'])""", f"[masked {name}]", text)
     text = _URL_PASSWORD.sub(lambda url: url[0].removesuffix(f"{url[1]}@") + "[masked password]@", mask(text))
+    text = _ACL_RULES.sub(lambda rules: _ACL_PASSWORD.sub("[masked password]", rules[0]), text)
     for prefix in (_ASSIGNMENT,) if is_code else (_ASSIGNMENT, _DIRECTIVE):
         parts, position = [], 0
         for setting in re.finditer(prefix, text):

@@ -214,7 +214,9 @@ class Observer:
     def _timeout_of_failing_s(self, group: Sequence[str]) -> float:
         name = next(name for name in group if name in self._guessed_ports)
         listening = self._observed.sockets[name].listening
-        if not listening:
+        # A proxy closes connections until its health check has found the primary.
+        fails = self._observed.results_on_guessed_ports()[name] is ProbeResult.FAILS
+        if not listening or (fails and self.nodes[name].proxy):
             return LONG_TIMEOUT_S
         is_port_plausible = self._guessed_ports[name] in (*listening, *find_ports(self.project, name).listed)
         return LONG_TIMEOUT_S if is_port_plausible and not self._is_guess_weak else TIMEOUT_S

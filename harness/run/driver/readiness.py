@@ -19,24 +19,30 @@ async def wait_leader(
     while not monitor.is_ready():
         monitor.raise_error()
         if world.now() > deadline:
-            if since_ns and since_ns < began:  # the cluster may have had leaders since then
-                text = f"The cluster was not ready when the limit of {seconds:g} s for its recovery had passed"
-                raise StartFailed(f"{text}: {describe_nodes(monitor)}.", "ready")
-            raise StartFailed(_describe_not_ready(monitor, seconds), "ready")
+            began_late = (since_ns or began) < began
+            raise StartFailed(_describe_not_ready(monitor, seconds, began_late=began_late), "ready")
         if or_until():
             return
         await monitor.wait_for_polls(began)
 
 
-def _describe_not_ready(monitor: Monitor, seconds: float) -> str:
+def _describe_not_ready(monitor: Monitor, seconds: float, *, began_late: bool) -> str:
+    """If the wait `began_late`, the cluster may have had leaders earlier within the limit."""
     reports_error = any(status is not None and status.detail for status in monitor.view().values())
     expects_leader = monitor.has_one_leader or monitor.leadership.reports_roles
+    not_ready, no_leader, when = "The cluster did not become ready", "No leader was elected", f"within {seconds:g} s"
+    if began_late:
+        not_ready, no_leader, when = (
+            "The cluster was not ready",
+            "There was no leader",
+            f"after an outage of {seconds:g} s",
+        )
     if reports_error or not expects_leader:
-        return f"The cluster did not become ready within {seconds:g} s: {describe_nodes(monitor)}."
+        return f"{not_ready} {when}: {describe_nodes(monitor)}."
     for name, group in monitor.leadership.groups().items():
         if not group.leaders:
-            return f"No leader was elected in group {name} within {seconds:g} s: {describe_nodes(monitor, name)}."
-    return f"No leader was elected within {seconds:g} s: {describe_nodes(monitor)}."
+            return f"{no_leader} in group {name} {when}: {describe_nodes(monitor, name)}."
+    return f"{no_leader} {when}: {describe_nodes(monitor)}."
 
 
 def describe_nodes(monitor: Monitor, group: str | None = None) -> str:

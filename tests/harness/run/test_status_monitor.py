@@ -81,7 +81,7 @@ def test_all_nodes_have_applied_what_any_has_committed(known: list[tuple[int, in
 
 @pytest.mark.parametrize(
     ("since_ns", "text"),
-    [(None, "No leader was elected within 3 s: n1 is"), (1, "was not ready when the limit of 3 s")],
+    [(None, "No leader was elected within 3 s: n1 is"), (1, "There was no leader after an outage of 3 s: n1 is")],
 )
 def test_a_missing_leader_is_claimed_only_for_the_time_of_the_wait(since_ns, text):
     world = VirtualWorld()

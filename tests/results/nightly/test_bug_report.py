@@ -97,6 +97,9 @@ def test_whatever_github_would_link_or_format_is_in_a_code_span(seed):
     ("text", "masked"),
     [
         ("DB_PASSWORD='a b' server --requirepass abc -v", "DB_PASSWORD='*' server --requirepass * -v"),
+        ("user app on >abc ~*\nuser other on >$PASSWORD", "user app on >* ~*\nuser other on >$PASSWORD"),
+        ("server --user app on '>a b' >/data/log", "server --user app on '>*' >/data/log"),
+        ('["--user", "app", "on", ">abc", "+@all"]', '["--user", "app", "on", ">*", "+@all"]'),
         ("rootpw abc\nsync rid=1 credentials=abc", "rootpw *\nsync rid=1 credentials=*"),
         ('{"url":"db://me:abc@host","token":"abc"}', '{"url":"db://me:*@host","token":"*"}'),
         ('param = ["password=abc", "use_auth=true"]', 'param = ["password=*", "use_auth=true"]'),
