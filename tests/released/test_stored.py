@@ -282,6 +282,20 @@ def test_data_that_was_not_read_again_is_neither_lost_nor_durable(
     assert (durability["outcome"], "old snapshot" in durability["reason"]) == ("not checked", True)
 
 
+@pytest.mark.heavy
+@releases_with("runs/polled")
+@pytest.mark.parametrize("name", ["polled", "two-leaders", "cold-loss"])
+def test_polls_limits_and_cold_data_keep_their_results(
+    stored: Path, name: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    before = json.loads(Path("runs", name, "verdict.json").read_text())
+    assert command("report", name, "--results", "runs") == 0
+    assert command("check", name, "--results", "runs", "--json") == (name != "polled")
+    after = last_line(capsys)
+    for member, field in (("anomalies", "kind"), ("promises", "outcome")):
+        assert [each[field] for each in after[member]] == [each[field] for each in before[member]]
+
+
 @pytest.mark.processes
 @releases_with("runs/.replays")
 def test_a_reproducer_counts_its_rate_and_its_earlier_replays(stored: Path, capsys: pytest.CaptureFixture[str]) -> None:
