@@ -27,7 +27,7 @@ from raftstorm.checkers.traces.elections import (
     two_leaders,
 )
 from raftstorm.checkers.traces.membership import different_members
-from raftstorm.checkers.traces.records import Traces
+from raftstorm.checkers.traces.records import Traces, states_of
 from raftstorm.checkers.traces.state_hashes import (
     checkpoints,
     count_compared,
@@ -47,7 +47,8 @@ class ElectionSafety:
     judges = (RAFT_INVARIANTS,)
 
     def check(self, recording: Recording, budget: Budget) -> Result:
-        anomalies = [*two_leaders(recording.traces), *term_and_vote_violations(recording.traces)]
+        states = states_of(recording.traces)
+        anomalies = [*two_leaders(states), *term_and_vote_violations(states)]
         return _result(self.name, recording.traces, anomalies)
 
 
@@ -83,7 +84,8 @@ class LeaderSafety:
     def check(self, recording: Recording, budget: Budget) -> Result:
         traces = recording.traces
         sound, warnings = exempt_damaged_disks(traces, recording.history.nemesis)
-        leaders = [*shortened_logs(traces), *incomplete_leaders(traces)]
+        states = states_of(traces)
+        leaders = [*shortened_logs(states), *incomplete_leaders(states)]
         anomalies = [*leaders, *lost_entries(sound), *revived_entries(sound)]
         result = _result(self.name, traces, anomalies)
         if warnings:

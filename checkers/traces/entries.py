@@ -8,47 +8,38 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from itertools import pairwise
-from typing import NamedTuple
 
-from raftstorm.checkers.traces.records import Record, Traces, cited, records
+from raftstorm.checkers.traces.records import Entry, Poll, Polls, cited, records
 from raftstorm.checkers.traces.state_hashes import Digest, differences
 from raftstorm.checkers.verdict import Anomaly
 
 
-class Entry(NamedTuple):
-    position: int
-    """The log index."""
-    term: int
-    value: str | None
-    """A digest of the content, if that is known."""
+def _entries(traces: Polls) -> Iterator[tuple[str, Poll, Entry]]:
+    return ((node, record, entry) for node, record in records(traces) for entry in record.log)
 
 
-def _entries(traces: Traces) -> Iterator[tuple[str, Record, Entry]]:
-    return ((node, record, entry) for node, record in records(traces) for entry in record["entries"])
-
-
-def _committed(traces: Traces) -> Iterator[tuple[str, Record, Entry]]:
-    return ((node, record, entry) for node, record, entry in _entries(traces) if entry.position <= record["stable"])
+def _committed(traces: Polls) -> Iterator[tuple[str, Poll, Entry]]:
+    return ((node, record, entry) for node, record, entry in _entries(traces) if entry.position <= record.stable)
 
 
 def _anomaly(kind: str, text: str, one: Digest, other: Digest) -> Anomaly:
     return Anomaly(kind=kind, text=text, details={"index": one.entry, **cited(one.record, other.record)})
 
 
-def contents(traces: Traces) -> Iterator[Digest]:
+def contents(traces: Polls) -> Iterator[Digest]:
     for node, record, entry in _entries(traces):
         if entry.value is not None:
             yield Digest(node, entry.position, entry.value, record, entry.term)
 
 
-def _previous_terms(traces: Traces) -> Iterator[Digest]:
+def _previous_terms(traces: Polls) -> Iterator[Digest]:
     for node, record in records(traces):
-        for previous, entry in pairwise(record["entries"]):
-            if previous.position + 1 == entry.position <= record["stable"]:
+        for previous, entry in pairwise(record.log):
+            if previous.position + 1 == entry.position <= record.stable:
                 yield Digest(node, entry.position, str(previous.term), record, entry.term)
 
 
-def mismatched_logs(traces: Traces) -> Iterator[Anomaly]:
+def mismatched_logs(traces: Polls) -> Iterator[Anomaly]:
     """An index and a term identify an entry and all before it, because a term's one leader fills each index once, and
     a follower accepts an entry only after the same previous one."""
     source = "(log matching, Raft paper, figure 3)"
@@ -65,11 +56,11 @@ def mismatched_logs(traces: Traces) -> Iterator[Anomaly]:
         yield anomaly
 
 
-def committed_terms(traces: Traces) -> Iterator[Digest]:
+def committed_terms(traces: Polls) -> Iterator[Digest]:
     return (Digest(node, entry.position, str(entry.term), record) for node, record, entry in _committed(traces))
 
 
-def different_commits(traces: Traces) -> Iterator[Anomaly]:
+def different_commits(traces: Polls) -> Iterator[Anomaly]:
     """A committed entry never changes, so it does not matter when each was read, or that a restart resets `commit`."""
     source = "(state machine safety, Raft paper, figure 3)"
     for one, other, who in differences(committed_terms(traces)):
@@ -83,24 +74,24 @@ def different_commits(traces: Traces) -> Iterator[Anomaly]:
         yield _anomaly("different-commits", text, one, other)
 
 
-def replaced_commits(traces: Traces) -> Iterator[Anomaly]:
+def replaced_commits(traces: Polls) -> Iterator[Anomaly]:
     """An entry that a node knows in some term to be committed is in the log of every leader of a later term. A leader
     of an earlier term may lack it, even if it is polled later."""
-    known: dict[int, tuple[str, Record, Entry]] = {}
+    known: dict[int, tuple[str, Poll, Entry]] = {}
     for node, record, entry in _committed(traces):
-        if entry.position not in known or record["term"] < known[entry.position][1]["term"]:
+        if entry.position not in known or record.term < known[entry.position][1].term:
             known[entry.position] = node, record, entry
     reported: set[int] = set()
     for leader, record, entry in _entries(traces):
-        if record["role"] != "leader" or entry.position not in known or record["term"] in reported:
+        if record.role != "leader" or entry.position not in known or record.term in reported:
             continue
         node, earlier, committed = known[entry.position]
-        if earlier["term"] < record["term"] and committed.term != entry.term:
-            reported.add(record["term"])
+        if earlier.term < record.term and committed.term != entry.term:
+            reported.add(record.term)
             yield Anomaly(
                 kind="incomplete-leader",
-                text=f"{leader} led term {record['term']} with an entry of term {entry.term} at index "
-                f"{entry.position}, though {node} knew in term {earlier['term']} that one of term {committed.term} was "
+                text=f"{leader} led term {record.term} with an entry of term {entry.term} at index "
+                f"{entry.position}, though {node} knew in term {earlier.term} that one of term {committed.term} was "
                 "committed there (leader completeness, Raft paper, figure 3)",
                 details={"node": leader, "index": entry.position, **cited(earlier, record)},
             )

@@ -13,12 +13,13 @@ from math import inf
 from typing import Any, Final, NamedTuple
 
 from raftstorm.checkers.checker import Budget, Recording
+from raftstorm.checkers.counterexample import join_and
 from raftstorm.checkers.fault_effects import Effect, declaration_advice
 from raftstorm.checkers.promises import DURABILITY, RAFT_INVARIANTS
 from raftstorm.checkers.servers.server_exits import Downtime
 from raftstorm.checkers.traces import elections, entries, state_hashes
 from raftstorm.checkers.traces.polls import first_loss, poll_traces
-from raftstorm.checkers.traces.records import POLLS, Record, Traces, records
+from raftstorm.checkers.traces.records import POLLS, Poll, Polls, records
 from raftstorm.checkers.traces.state_hashes import count_compared
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 
@@ -27,82 +28,108 @@ AT_ONCE_NS: Final = 2_000_000_000
 """Polls do not show which of two violations came first if they are this close. The order of `RULES` then decides."""
 SHOWN_ENTRIES: Final = 4
 """An anomaly keeps this many entries on either side of the one in question."""
+TOLD_NS: Final = 1_000_000_000
+"""A leader that is polled this soon after a restart may have told the node its term."""
 LOG: Final = "log_entries()"
 _SHOWN_FIELDS: Final = ("node", "polled", "role", "term", "vote", "commit", "applied", "hash", "last_index")
 
 
 class Rule(NamedTuple):
-    find: Callable[[Traces], Iterable[Anomaly]]
+    find: Callable[[Polls], Iterable[Anomaly]]
     kind: str
     """The kind of the anomalies of `find` that violate it."""
-    count: Callable[[Traces], int]
+    count: Callable[[Polls], int]
     """Counts the occasions on which a violation would have shown."""
-    needs: str
-    """The field or method without which there are none."""
+    needs: tuple[str, ...]
+    """The fields and methods without which there are none."""
     occasion: str
     """What must happen for there to be one."""
 
 
-def _successive(has: Callable[[Record], object]) -> Callable[[Traces], int]:
-    def count(traces: Traces) -> int:
+def _successive(has: Callable[[Poll], object]) -> Callable[[Polls], int]:
+    def count(traces: Polls) -> int:
         pairs = (pair for trace in traces.values() for pair in pairwise(trace))
-        return sum(earlier["pid"] == later["pid"] and bool(has(earlier)) for earlier, later in pairs)
+        return sum(earlier.pid == later.pid and bool(has(earlier)) for earlier, later in pairs)
 
     return count
 
 
-def _restarts(traces: Traces) -> int:
-    return sum(new["restarted"] for _, _, new in elections.restarts(traces))
+def _restarts(traces: Polls) -> int:
+    """Counts the restarts after which a node's term can only have come from its disk."""
+
+    def was_told(poll: Poll) -> bool:
+        others = (trace for node, trace in traces.items() if node != poll.node)
+        soon = (each for trace in others for each in trace if 0 <= each.polled - poll.sent <= TOLD_NS)
+        return any((each.role, each.term) == ("leader", poll.term) for each in soon)
+
+    pairs = ((old, new) for _, old, new in elections.restarts(traces) if new.restarted and old.term)
+    return sum(
+        bool(old.vote and (old.term, old.vote) == (new.term, new.vote)) or not was_told(new) for old, new in pairs
+    )
 
 
-def _restarts_with_vote(traces: Traces) -> int:
-    pairs = ((old, new) for _, old, new in elections.restarts(traces) if new["restarted"])
-    return sum(old["vote"] is not None and old["term"] == new["term"] for old, new in pairs)
+def _blank_restart(groups: Mapping[str, Polls]) -> str:
+    """Describes a restart that polls cannot judge, if there is one."""
+    restarts = (each for traces in groups.values() for each in elections.restarts(traces))
+    for node, old, new in restarts:
+        if new.was_blank and new.term >= old.term:
+            return f"{node} was briefly in term 0 after a restart: it had lost term {old.term}, or not read it yet"
+    return ""
 
 
-def _led_terms(traces: Traces) -> int:
-    return len({record["term"] for _, record in records(traces) if record["role"] == "leader"})
+def _restarts_with_vote(traces: Polls) -> int:
+    pairs = ((old, new) for _, old, new in elections.restarts(traces) if new.restarted)
+    return sum(old.vote is not None and old.term == new.term for old, new in pairs)
 
 
-def _later_leaders(traces: Traces) -> int:
-    first = min((record["term"] for _, record in records(traces) if record["commit"]), default=inf)
-    leading = (record for _, record in records(traces) if record["role"] == "leader" and record["term"] > first)
-    return len({record["term"] for record in leading if "last_index" in record or record["entries"]})
+def _led_terms(traces: Polls) -> int:
+    return len({record.term for _, record in records(traces) if record.role == "leader"})
 
 
-def _incomplete_leaders(traces: Traces) -> Iterator[Anomaly]:
+def _later_leaders(traces: Polls) -> int:
+    first = min((record.term for _, record in records(traces) if record.commit or record.stable), default=inf)
+    leading = (record for _, record in records(traces) if record.role == "leader" and record.term > first)
+    return len({record.term for record in leading if record.last_index is not None or record.log})
+
+
+def _incomplete_leaders(traces: Polls) -> Iterator[Anomaly]:
     yield from entries.replaced_commits(traces)
     yield from elections.incomplete_leaders(traces)
 
 
+_BLANK_ADVICE: Final = "If status() returns None until the server has read its files, the term was lost."
 _POLLED_TWICE: Final = "no node was polled twice"
 _COMPARED: Final = "no two nodes reported the same index"
 # fmt: off
 RULES: Final[Mapping[str, Rule]] = {
     "terms-are-kept": Rule(
-        elections.lost_terms_and_votes, "lost-term", _restarts, "term", "no node restarted with a synced term"),
+        elections.lost_terms_and_votes, "lost-term", _restarts, (),
+        "no node with a synced term was polled between its restart and hearing from a leader"),
     "votes-are-kept": Rule(
-        elections.lost_terms_and_votes, "lost-vote", _restarts_with_vote, "vote", "no voter restarted within its term"),
+        elections.lost_terms_and_votes, "lost-vote", _restarts_with_vote, ("vote",),
+        "no voter restarted within its term"),
     "terms-only-grow": Rule(
-        elections.term_and_vote_violations, "term-went-back", _successive(bool), "term", _POLLED_TWICE),
+        elections.term_and_vote_violations, "term-went-back", _successive(bool), (), _POLLED_TWICE),
     "one-vote-a-term": Rule(
-        elections.term_and_vote_violations, "voted-twice", _successive(lambda each: each["vote"]), "vote",
+        elections.term_and_vote_violations, "voted-twice", _successive(lambda each: each.vote), ("vote",),
         _POLLED_TWICE),
-    "one-leader-a-term": Rule(elections.two_leaders, "two-leaders", _led_terms, "term", "no node led"),
+    "one-leader-a-term": Rule(elections.two_leaders, "two-leaders", _led_terms, (), "no node led"),
     "leader-only-appends": Rule(
         elections.shortened_logs, "leader-cut-its-log",
-        _successive(lambda each: each["role"] == "leader" and "last_index" in each), "last_index", _POLLED_TWICE),
+        _successive(lambda each: each.role == "leader" and each.last_index is not None), ("last_index",),
+        _POLLED_TWICE),
     "leaders-are-complete": Rule(
-        _incomplete_leaders, "incomplete-leader", _later_leaders, "last_index", "no leader was elected after a commit"),
+        _incomplete_leaders, "incomplete-leader", _later_leaders, ("commit", "last_index"),
+        "no leader was elected after a commit"),
     "logs-match": Rule(
-        entries.mismatched_logs, "different-entries", lambda traces: count_compared(entries.contents(traces)), LOG,
+        entries.mismatched_logs, "different-entries", lambda traces: count_compared(entries.contents(traces)), (LOG,),
         _COMPARED),
     "committed-for-good": Rule(
         entries.different_commits, "different-commits", lambda traces: count_compared(entries.committed_terms(traces)),
-        LOG, _COMPARED),
+        ("applied", LOG), _COMPARED),
     "same-log-same-state": Rule(
         state_hashes.different_hashes, "different-states",
-        lambda traces: count_compared(state_hashes.checkpoints(traces)), "hash", _COMPARED),
+        lambda traces: count_compared(state_hashes.polled_hashes(traces)), ("applied", "hash"), _COMPARED),
 }
 """By invariant id. A violation of one may well cause a violation of a later one."""
 # fmt: on
@@ -123,9 +150,11 @@ class PolledInvariants:
         counts = {name: sum(map(rule.count, groups.values())) for name, rule in self._rules().items()}
         reported = reported_fields(groups)
         unchecked = {name: self._why_unchecked(name, reported) for name in RULES if not counts.get(name)}
-        missing = [
-            rule.needs for name, rule in self._rules().items() if name in unchecked and rule.needs not in reported
-        ]
+        missing = [each for name in self._rules() if name in unchecked for each in missing_fields(name, reported)]
+        warnings = [] if loss is None else [_describe_loss(loss)]
+        if "terms-are-kept" in counts and (doubt := _blank_restart(groups)):
+            counts["terms-are-kept"], unchecked["terms-are-kept"] = 0, doubt
+            warnings.append(f"Term persistence was not checked, because {doubt}. {_BLANK_ADVICE}")
         anomalies = self._violations(groups)
         details: dict[str, Any] = {
             "unit": "poll",
@@ -133,8 +162,8 @@ class PolledInvariants:
             "unchecked": unchecked,
             "missing": [*dict.fromkeys(missing)],
         }
-        if loss is not None:
-            details["warnings"] = [_describe_loss(loss)]
+        if warnings:
+            details["warnings"] = warnings
         return Result(
             checker=self.name,
             verdict=Verdict.INVALID if anomalies else Verdict.VALID,
@@ -147,7 +176,7 @@ class PolledInvariants:
         """Leaving out the earlier polls of a run may hide a violation, but never adds one."""
         return self._violations(self._groups(recording)[0])
 
-    def _groups(self, recording: Recording) -> tuple[Mapping[str, Traces], Downtime | None]:
+    def _groups(self, recording: Recording) -> tuple[Mapping[str, Polls], Downtime | None]:
         loss = first_loss(recording, is_durable=DURABILITY not in self.withdrawn)
         return poll_traces(recording, inf if loss is None else loss.begin), loss
 
@@ -158,9 +187,10 @@ class PolledInvariants:
     def _why_unchecked(self, name: str, reported: Collection[str]) -> str:
         if name not in self._rules():
             return "not promised" if name in self.withdrawn else "not promised, since a term may have several leaders"
-        return RULES[name].occasion if RULES[name].needs in reported else f"needs {RULES[name].needs}"
+        missing = missing_fields(name, reported)
+        return f"needs {join_and(missing)}" if missing else RULES[name].occasion
 
-    def _violations(self, groups: Mapping[str, Traces]) -> list[Anomaly]:
+    def _violations(self, groups: Mapping[str, Polls]) -> list[Anomaly]:
         first = []
         for group, traces in groups.items():
             found = [
@@ -176,14 +206,18 @@ class PolledInvariants:
         return first
 
 
-def reported_fields(groups: Mapping[str, Traces]) -> set[str]:
+def reported_fields(groups: Mapping[str, Polls]) -> set[str]:
     """Returns the fields and methods from which the polls have any data."""
     reported: set[str] = set()
     for _, record in (each for traces in groups.values() for each in records(traces)):
-        reported.update(name for name in ("term", "vote", "last_index", "hash") if record.get(name) is not None)
-        if any(entry.value for entry in record["entries"]):
+        reported.update(name for name in _SHOWN_FIELDS if getattr(record, name) is not None)
+        if record.entries:
             reported.add(LOG)
     return reported
+
+
+def missing_fields(rule: str, reported: Collection[str]) -> list[str]:
+    return [name for name in ("term", *RULES[rule].needs) if name not in reported]
 
 
 def _describe_loss(loss: Downtime) -> str:
@@ -195,28 +229,26 @@ def _describe_loss(loss: Downtime) -> str:
 
 
 def _found_ns(anomaly: Anomaly) -> int:
-    time_ns: int = max(record["polled"] for record in anomaly.details[POLLS])
+    time_ns: int = max(record.polled for record in anomaly.details[POLLS])
     return time_ns
 
 
-def _with_evidence(rule: str, anomaly: Anomaly, group: str, traces: Traces) -> Anomaly:
+def _with_evidence(rule: str, anomaly: Anomaly, group: str, traces: Polls) -> Anomaly:
     """Dates a violation, and replaces its records with what the report shows: those, and one of each other node."""
     found_ns, index = _found_ns(anomaly), anomaly.details.get("index", anomaly.details.get("committed"))
-    contradicting = sorted(anomaly.details[POLLS], key=lambda record: record["polled"])
+    contradicting = sorted(anomaly.details[POLLS], key=lambda record: record.polled)
     polls = [_shown(record, index) | {"contradicts": True} for record in contradicting]
-    since_ns = min(record["previous"] for record in contradicting)
+    since_ns = min(record.previous for record in contradicting)
     for node, trace in traces.items():
-        recent = [record for record in trace if record["polled"] <= found_ns + AT_ONCE_NS]
-        since = (record for record in recent if record["polled"] >= since_ns)
-        with_entry = [record for record in since if any(entry.position == index for entry in record["entries"])]
-        if recent and all(record["node"] != node for record in contradicting):
-            polls.append(_shown(min(with_entry or recent, key=lambda each: abs(each["polled"] - found_ns)), index))
+        recent = [record for record in trace if record.polled <= found_ns + AT_ONCE_NS]
+        since = (record for record in recent if record.polled >= since_ns)
+        with_entry = [record for record in since if any(entry.position == index for entry in record.log)]
+        if recent and all(record.node != node for record in contradicting):
+            polls.append(_shown(min(with_entry or recent, key=lambda each: abs(each.polled - found_ns)), index))
     if anomaly.kind == "different-states":  # under load, states can seldom be compared
         since_ns = min(
             since_ns,
-            _last_equal_states_ns(
-                *(traces[record["node"]] for record in contradicting), index=anomaly.details["index"]
-            ),
+            _last_equal_states_ns(*(traces[record.node] for record in contradicting), index=anomaly.details["index"]),
         )
     times = {"time": since_ns, "until": found_ns, "at_ns": found_ns}
     anomaly.details |= {"rule": rule, POLLS: polls, "index": index, "group": group, **times}
@@ -224,13 +256,11 @@ def _with_evidence(rule: str, anomaly: Anomaly, group: str, traces: Traces) -> A
     return anomaly
 
 
-def _last_equal_states_ns(*traces: Sequence[Record], index: int) -> int:
-    one, other = (
-        {(each["applied"], each["hash"]): each["polled"] for each in trace if each["hash"]} for trace in traces
-    )
+def _last_equal_states_ns(*traces: Sequence[Poll], index: int) -> int:
+    one, other = ({(each.applied or 0, each.hash): each.polled for each in trace if each.hash} for trace in traces)
     return max((min(one[state], other[state]) for state in one.keys() & other if 0 < state[0] < index), default=0)
 
 
-def _shown(record: Record, index: int | None) -> dict[str, Any]:
-    near = [[*each] for each in record["entries"] if index is not None and abs(each.position - index) <= SHOWN_ENTRIES]
-    return {name: record.get(name) for name in _SHOWN_FIELDS} | {"entries": near}
+def _shown(record: Poll, index: int | None) -> dict[str, Any]:
+    near = [[*each] for each in record.log if index is not None and abs(each.position - index) <= SHOWN_ENTRIES]
+    return {name: getattr(record, name) for name in _SHOWN_FIELDS} | {"entries": near}

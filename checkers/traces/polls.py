@@ -1,4 +1,4 @@
-"""Turns the status polls of a user's Raft nodes into trace records, to which the rules for traces apply.
+"""Turns the status polls of a user's Raft nodes into `Poll` records, to which the rules apply.
 
 A poll is weaker evidence than a trace, and the records state no more than it proves:
 
@@ -7,7 +7,8 @@ A poll is weaker evidence than a trace, and the records state no more than it pr
     a term may be reported before it is synced      `synced` is set only once the node has acted in that term
     the node may have restarted between two polls   `pid` changes unless that is ruled out
     the node may be a new, empty member             `member` changes, and polls during the change are left out
-    a starting node may not have read its term      polls with the term 0 are left out
+    a starting node may not have read its term      term 0 without a log counts only if it lasts, or else `was_blank`
+    each node may write the first entries itself    their contents are unknown
     a fault may destroy what Raft needs on disk     there are no records from then on, of any node
 """
 
@@ -24,8 +25,7 @@ from raftstorm.checkers.checker import Recording
 from raftstorm.checkers.cluster.version_changes import version_changes
 from raftstorm.checkers.fault_effects import CRASHES, Effect, Effects
 from raftstorm.checkers.servers.server_exits import Downtime, downtimes
-from raftstorm.checkers.traces.entries import Entry
-from raftstorm.checkers.traces.records import Record
+from raftstorm.checkers.traces.records import Poll, Polls, RaftPoll, records
 
 RAFT: Final = "raft"
 """The field of a line of status.jsonl that has a `RaftPoll` for each group. A cluster of one group has the name ""."""
@@ -35,26 +35,11 @@ MAX_STEP_NS: Final = 500_000_000
 """The most of that which one interval between polls can prove, since the process may have been paused in it."""
 MAX_GAP_NS: Final = 2_000_000_000
 """Between polls that are further apart, a supervisor may have restarted the server unnoticed."""
+STARTING_NS: Final = 2_000_000_000
+"""A server that responds before it has read its files gets this long to read them."""
+LEARNERS: Final = ("learner", "nonvoter", "non-voter", "observer")
+_DELAYS_START: Final = CRASHES | {Effect.PAUSES_PROCESS, Effect.IMPAIRS_DISK}
 _MAY_EMPTY: Final = frozenset({Effect.REPLACES_NODE, Effect.CHANGES_MEMBERSHIP})
-
-
-class RaftPoll(msgspec.Struct, kw_only=True, omit_defaults=True):
-    """What two status responses with the same term agree on, and the entries that were read between them.
-
-    A term never falls, so whatever was read between the two readings of the term belongs to that term."""
-
-    term: int
-    role: str = ""
-    vote: str | None = None
-    leader: str | None = None
-    commit: int = 0
-    applied: int = 0
-    """These two are the lower of both responses."""
-    hash: str | None = None
-    last_index: int | None = None
-    """The higher of both responses."""
-    last_term: int | None = None
-    entries: list[Entry] = []
 
 
 @dataclass
@@ -81,49 +66,73 @@ class _Replica:
 
     node: str
     faults: _Faults
-    trace: list[Record] = field(default_factory=list)
+    trace: list[Poll] = field(default_factory=list)
     has_missed_poll: bool = False
     has_left_group: bool = False
     """A sharded system may move a replica away and back by itself."""
     _followed_ns: int = 0
+    _blank_since_ns: int | None = None
 
-    def add(self, poll: RaftPoll, sent_ns: int, time_ns: int) -> None:
-        if not poll.term or self.faults.had(self.node, _MAY_EMPTY, sent_ns, time_ns):
+    def add(self, stored: RaftPoll, sent_ns: int, time_ns: int) -> None:
+        if self.faults.had(self.node, _MAY_EMPTY, sent_ns, time_ns):
             return
-        record = _fields(poll) | {"node": self.node, "polled": time_ns, "sent": sent_ns}
-        last: Record = self.trace[-1] if self.trace else record | {"pid": 0, "member": 0, "synced": False}
-        period = last["sent"], time_ns
+        poll = Poll(**msgspec.structs.asdict(stored), node=self.node, sent=sent_ns, polled=time_ns, previous=time_ns)
+        if self._may_be_starting(poll):
+            self.has_missed_poll = True
+            return
+        if poll.last_index is not None and poll.last_index < poll.reached:  # it does not count a snapshot
+            poll.last_index, poll.last_term = poll.reached, None
+        last = self.trace[-1] if self.trace else poll
+        period = last.sent, time_ns
         is_new = self.has_left_group or self.faults.had(self.node, _MAY_EMPTY, *period)
         had_crash = self.faults.had(self.node, CRASHES, *period)
         has_exited = self.faults.has_exited(self.node, *period)
-        was_away = self.has_missed_poll or time_ns - last["sent"] > MAX_GAP_NS
-        may_have_restarted = is_new or had_crash or has_exited or was_away
-        record |= {"pid": last["pid"] + may_have_restarted, "member": last["member"] + is_new}
-        record |= {"previous": last["polled"], "restarted": has_exited or (had_crash and was_away)}
+        was_away = self.has_missed_poll or time_ns - last.sent > MAX_GAP_NS
+        poll.pid, poll.member = (last.pid or 0) + (is_new or had_crash or has_exited or was_away), last.member + is_new
+        poll.previous, poll.restarted = last.polled, has_exited or (had_crash and was_away)
+        poll.was_blank, poll.synced = self._blank_since_ns is not None, self._has_synced(last, poll)
+        self.trace.append(poll)
+        self.has_missed_poll, self.has_left_group, self._blank_since_ns = False, False, None
 
-        is_unchanged = not is_new and (last["term"], last["vote"]) == (poll.term, poll.vote)
-        if may_have_restarted or not is_unchanged:
+    def _may_be_starting(self, poll: Poll) -> bool:
+        has_state = poll.term or poll.reached or poll.last_index or poll.role == "leader"
+        if has_state or not (self.trace and self.trace[-1].term):
+            return False
+        if self._blank_since_ns is None or self.faults.had(self.node, _DELAYS_START, self._blank_since_ns, poll.polled):
+            self._blank_since_ns = poll.polled
+        return poll.role != "follower" or poll.sent - self._blank_since_ns < STARTING_NS
+
+    def _has_synced(self, last: Poll, poll: Poll) -> bool:
+        is_unchanged = (last.member, last.term, last.vote) == (poll.member, poll.term, poll.vote)
+        if last.pid != poll.pid or not is_unchanged:
             self._followed_ns = 0
-        elif poll.commit > last["commit"]:
-            self._followed_ns += min(sent_ns - last["polled"], MAX_STEP_NS)
+        elif poll.reached > last.reached:
+            self._followed_ns += min(poll.sent - last.polled, MAX_STEP_NS)
         has_acted = poll.role == "leader" or self._followed_ns >= FOLLOWED_NS
-        if self.faults.had(self.node, frozenset({Effect.IMPAIRS_DISK}), *period):
+        if self.faults.had(self.node, frozenset({Effect.IMPAIRS_DISK}), last.sent, poll.polled):
             has_acted, self._followed_ns = False, 0
-        self.trace.append(record | {"synced": has_acted or (is_unchanged and last["synced"])})
-        self.has_missed_poll = self.has_left_group = False
+        return has_acted or (is_unchanged and last.synced)
 
 
-def _fields(poll: RaftPoll) -> dict[str, Any]:
-    record = msgspec.structs.asdict(poll)
-    # A log that is read from storage may not have the newest committed entries yet, but it has the applied ones.
-    record["stable"] = min(filter(None, (poll.commit, poll.applied)), default=0)
-    if poll.last_index is None:
-        del record["last_index"]
-    elif poll.last_index < max(poll.commit, poll.applied):  # it does not count a snapshot
-        record["last_index"] = max(poll.commit, poll.applied)
-    elif poll.last_index > 0 and poll.last_term and all(entry.position < poll.last_index for entry in poll.entries):
-        record["entries"] = [*poll.entries, Entry(poll.last_index, poll.last_term, None)]
-    return record
+def _forget_bootstrap_contents(polls: Polls) -> None:
+    """Many servers write the first entries of the first term by themselves, each in its own way. Polls begin once the
+    cluster has formed, so a leader has replicated whatever follows the first log that they show."""
+    everything = sorted((poll for _, poll in records(polls)), key=lambda poll: poll.polled)
+    ends = (max([poll.reached, poll.last_index or 0, *(each.position for each in poll.log)]) for poll in everything)
+    formed = next(filter(None, ends), 0)
+    first_term = max([1, *(each.term for poll in everything for each in poll.entries[:1] if each.position == 1)])
+    for poll in everything:
+        poll.entries = [
+            each._replace(value=None) if each.position <= formed and each.term <= first_term else each
+            for each in poll.entries
+        ]
+
+
+def _forget_syncs_of_lone_voter(polls: Polls) -> None:
+    """A single voter leads before it has synced anything."""
+    if len({node for node, poll in records(polls) if poll.role and poll.role not in LEARNERS}) == 1:
+        for _, poll in records(polls):
+            poll.synced = False
 
 
 def first_loss(recording: Recording, *, is_durable: bool) -> Downtime | None:
@@ -133,7 +142,7 @@ def first_loss(recording: Recording, *, is_durable: bool) -> Downtime | None:
     return min(periods, key=lambda each: each.begin, default=None)
 
 
-def poll_traces(recording: Recording, until_ns: float = inf) -> dict[str, dict[str, list[Record]]]:
+def poll_traces(recording: Recording, until_ns: float = inf) -> dict[str, Polls]:
     """Returns the traces of each replication group. Raises ValidationError for a malformed poll."""
     faults = _Faults(downtimes(recording.history.nemesis), recording.exits)
     # Another version may well compute its hash in another way.
@@ -147,14 +156,19 @@ def poll_traces(recording: Recording, until_ns: float = inf) -> dict[str, dict[s
             replicas.setdefault(node, _Replica(node, faults)).add(poll, line["sent"], line["time"])
         for group, replicas in groups.items():
             if replica := replicas.get(node):
-                replica.has_missed_poll |= not line.get("groups", {}).get(group, line).get("term")
+                has_term = group in line.get(RAFT, ()) or line.get("groups", {}).get(group, line).get("term")
+                replica.has_missed_poll |= not has_term
                 replica.has_left_group |= "groups" in line and group not in line["groups"]
-    # A node that is alone leads before it has synced anything, and no other node can contradict it.
-    return {
+    # No other node can contradict one that is alone.
+    traces: dict[str, Polls] = {
         group: {node: replica.trace for node, replica in sorted(replicas.items())}
         for group, replicas in groups.items()
         if len(replicas) > 1
     }
+    for polls in traces.values():
+        _forget_bootstrap_contents(polls)
+        _forget_syncs_of_lone_voter(polls)
+    return traces
 
 
 def _before(lines: Iterable[Mapping[str, Any]], until_ns: float) -> Iterator[Mapping[str, Any]]:

@@ -1,24 +1,110 @@
-"""Types and iteration for node trace records. A record that was made from a status poll has more fields (polls.py)."""
+"""What the rules know about a node at one time: a line of its trace, or a status poll."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Any, Final
+from typing import Any, Final, NamedTuple, TypeVar
 
-Record = Mapping[str, Any]
-Traces = Mapping[str, Sequence[Record]]
+import msgspec
+
 START: Final = "start"
 """The event of a process's first line."""
 POLLS: Final = "polls"
-"""The detail of an anomaly that lists the records which contradict each other, if they were made from polls."""
+"""The detail of an anomaly that lists the polls which contradict each other."""
 
 
-def records(traces: Traces) -> Iterator[tuple[str, Record]]:
+class Entry(NamedTuple):
+    position: int
+    """The log index."""
+    term: int
+    value: str | None
+    """A digest of the content, if that is known."""
+
+
+class State(msgspec.Struct, kw_only=True, omit_defaults=True):
+    """The fields that traces and polls share. Here and in the subclasses, None means unknown, and 0 is a value."""
+
+    term: int
+    role: str = ""
+    vote: str | None = None
+    leader: str | None = None
+    commit: int | None = None
+    last_index: int | None = None
+    pid: int | None = None
+    """It changes with each restart. In polls, it changes unless a restart is ruled out."""
+    event: str | None = None
+
+
+class RaftPoll(State, kw_only=True):
+    """What status.jsonl stores of two responses with the same term, and of the entries that were read between them.
+
+    A term never falls, so whatever was read between the two readings of the term belongs to that term. `commit` and
+    `applied` are the lower of both responses, and `last_index` is the higher. They agree on everything else."""
+
+    applied: int | None = None
+    hash: str | None = None
+    last_term: int | None = None
+    entries: list[Entry] = []
+
+
+class Poll(RaftPoll, kw_only=True):
+    """A stored poll, with what the rest of the run adds to it (polls.py). Times are in nanoseconds of the run."""
+
+    node: str
+    sent: int
+    polled: int
+    previous: int
+    """When the node was polled before."""
+    member: int = 0
+    """It changes if the node may be a new, empty member."""
+    restarted: bool = False
+    """The node has certainly restarted since its previous poll."""
+    was_blank: bool = False
+    """Since its previous poll, it has reported term 0 and no log, as a server does that has not read its files yet."""
+    synced: bool = False
+    """Its term and its vote must be on its disk."""
+
+    @property
+    def reached(self) -> int:
+        """The highest index that the node is known to treat as committed."""
+        return max(self.commit or 0, self.applied or 0)
+
+    @property
+    def stable(self) -> int:
+        """The index up to which `entries` are certainly the committed ones.
+
+        A follower may raise its commit index before its storage has replaced the entries that conflict."""
+        if self.applied is None:
+            return (self.commit or 0) if self.role == "leader" else 0
+        return self.applied if self.commit is None else min(self.commit, self.applied)
+
+    @property
+    def log(self) -> list[Entry]:
+        """`entries`, and the log's last entry if only the status has told of that."""
+        last, term = self.last_index, self.last_term
+        if not last or not term or any(entry.position >= last for entry in self.entries[-1:]):
+            return self.entries
+        return [*self.entries, Entry(last, term, None)]
+
+
+Record = Mapping[str, Any]
+Traces = Mapping[str, Sequence[Record]]
+States = Mapping[str, Sequence[State]]
+Polls = Mapping[str, Sequence[Poll]]
+T = TypeVar("T")
+
+
+def states_of(traces: Traces) -> States:
+    return {node: msgspec.convert([*trace], list[State]) for node, trace in traces.items()}
+
+
+def records(traces: Mapping[str, Sequence[T]]) -> Iterator[tuple[str, T]]:
     for node, trace in traces.items():
         for record in trace:
             yield node, record
 
 
-def cited(*contradicting: Record) -> dict[str, list[Record]]:
+def cited(*contradicting: State | None) -> dict[str, list[Poll]]:
     """Returns the details by which an anomaly cites polls. A trace is a file of its own, and is not quoted."""
-    return {POLLS: [*contradicting]} if all("polled" in record for record in contradicting) else {}
+    polls = [each for each in contradicting if isinstance(each, Poll)]
+    return {POLLS: polls} if polls else {}

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator
 
 import msgspec
 
-from raftstorm.checkers.traces.records import Record, Traces, cited, records
+from raftstorm.checkers.traces.records import Poll, Polls, Traces, cited, records
 from raftstorm.checkers.verdict import Anomaly
 
 
@@ -16,7 +16,7 @@ class Digest(msgspec.Struct, frozen=True, gc=False):
     node: str
     entry: int
     digest: str
-    record: Record = {}
+    record: Poll | None = None
     term: int = 0
     """If it is set, the digest is compared only with those of entries of this term."""
 
@@ -31,10 +31,10 @@ def different_states(traces: Traces) -> Iterator[Anomaly]:
         )
 
 
-def different_hashes(traces: Traces) -> Iterator[Anomaly]:
+def different_hashes(polls: Polls) -> Iterator[Anomaly]:
     """The same for a hash of the state itself. Each is paired with its own index, so the time of the poll is
     irrelevant, and so is an applied index that falls in a restart."""
-    for one, other, who in differences(checkpoints(traces)):
+    for one, other, who in differences(polled_hashes(polls)):
         yield Anomaly(
             kind="different-states",
             text=f"{who} had different states after applying the log up to index {one.entry}: the entries differed, "
@@ -64,7 +64,11 @@ def checkpoints(traces: Traces) -> Iterator[Digest]:
         for index, digest in record.get("checkpoints", ()):
             yield Digest(node, index, digest)
         if record.get("hash") is not None and record["applied"]:
-            yield Digest(node, record["applied"], record["hash"], record)
+            yield Digest(node, record["applied"], record["hash"])
+
+
+def polled_hashes(polls: Polls) -> Iterator[Digest]:
+    return (Digest(node, poll.applied, poll.hash, poll) for node, poll in records(polls) if poll.hash and poll.applied)
 
 
 def snapshots(traces: Traces) -> Iterator[Digest]:

@@ -92,7 +92,7 @@ async def wait_whole(world: World, monitor: Monitor, timeout_s: float) -> str | 
     began = world.now()
     while True:
         monitor.raise_error()
-        problem = monitor.why_not_caught_up(began)
+        problem = monitor.why_not_caught_up(began) or monitor.why_not_one_cluster()
         if problem is None and monitor.is_ready():
             return None
         if world.now() > began + timeout_s * 1e9:

@@ -41,7 +41,7 @@ class Leadership:
     ) -> None:
         self._world = world
         self._system, self._group_of = system, traits(system).group_of
-        self._nodes = nodes
+        self._nodes, self._is_raft = nodes, traits(system).implements_raft
         self._statuses = statuses
         self._healthy_polls: deque[Mapping[str, Any]] = deque(maxlen=POLLS_KEPT_PER_NODE * len(nodes))
         """The last polls before the first fault."""
@@ -94,7 +94,7 @@ class Leadership:
         """True if several nodes lead in the healthy state, although the system declares no groups."""
         if self._had_several_leaders is not None:
             return self._had_several_leaders
-        if self._groups_of_node:
+        if self._groups_of_node or self._is_raft:
             return False
         whole_cluster = polled_groups(self._healthy_polls, nemesis=())[""]
         return len(whole_cluster.usual_leaders) > 1
@@ -196,4 +196,4 @@ async def _succeeds(node: Node, command: str | Sequence[str]) -> bool:
 
 def _recorded(status: Status) -> dict[str, Any]:
     numbers = {"term": status.term, "commit": status.commit, "applied": status.applied}
-    return {"role": status.role} | {name: number for name, number in numbers.items() if number}
+    return {"role": status.role} | {name: number for name, number in numbers.items() if name not in status.omitted}

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field, fields
+from enum import IntEnum
 from pathlib import Path
 from typing import Any, Final, Protocol, runtime_checkable
 
@@ -26,7 +27,16 @@ The leader of that part is not the cluster's leader."""
 
 PROBE_KEY: Final = "raftstorm-probe"
 """No workload uses this key."""
-_BUILTIN: Final = frozenset({int, str, bool, float, type(None)})
+
+
+class _Omitted(IntEnum):
+    """The default of a number in `Status`. It equals 0 for the plug-ins that calculate with it."""
+
+    OMITTED = 0
+
+
+_NUMBERS: Final = ("term", "commit", "applied")
+_BUILTIN: Final = frozenset({int, str, bool, float, type(None), _Omitted})
 
 
 def _builtin(value: Any) -> Any:
@@ -56,11 +66,11 @@ class Status(msgspec.Struct, kw_only=True, frozen=True):
     """A node's view of itself. Only `role` is required; faults target the "leader" with the highest term."""
 
     id: str = ""
-    term: int = 0
+    term: int = _Omitted.OMITTED
     role: str
     leader: str | None = None
-    commit: int = 0
-    applied: int = 0
+    commit: int = _Omitted.OMITTED
+    applied: int = _Omitted.OMITTED
     wall: int | None = None
     """The server's wall clock in nanoseconds, which verifies clock faults."""
     mono: int | None = None
@@ -79,6 +89,19 @@ class Status(msgspec.Struct, kw_only=True, frozen=True):
 
     def __post_init__(self) -> None:
         _use_builtin_types(self)
+        for name in _NUMBERS:
+            if getattr(self, name) is None:
+                msgspec.structs.force_setattr(self, name, _Omitted.OMITTED)
+
+    @property
+    def omitted(self) -> list[str]:
+        """Which of `term`, `commit` and `applied` were left out. Those read as 0, but are unknown."""
+        return [name for name in _NUMBERS if getattr(self, name) is _Omitted.OMITTED]
+
+    @property
+    def position(self) -> int | None:
+        """How far the node has followed the log: `applied`, or else `commit`, or None if it reports neither."""
+        return next((each for each in (self.applied, self.commit) if each is not _Omitted.OMITTED), None)
 
 
 class Bug(msgspec.Struct, kw_only=True, frozen=True):

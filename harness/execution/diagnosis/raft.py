@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
+from itertools import chain
 
 from raftstorm.checkers.checker import Recording
 from raftstorm.checkers.counterexample import join_and
 from raftstorm.checkers.history import History
-from raftstorm.checkers.traces.polled_invariants import RULES, reported_fields
+from raftstorm.checkers.traces.polled_invariants import RULES, missing_fields, reported_fields
 from raftstorm.checkers.traces.polls import poll_traces
 from raftstorm.harness.errors import PluginError
 from raftstorm.harness.execution.diagnosis import Check
@@ -42,6 +43,6 @@ async def check_raft(world: World, monitor: Monitor, terms_before_failover: dict
         hint = "status() must return a Status with a term, on at least two nodes"
         yield Check("raft", False, "no invariant can be checked", hint)
         return
-    missing = [rule.needs for rule in RULES.values() if rule.needs not in reported]
-    advice = f"; the others need {join_and([*dict.fromkeys(missing)])}" if missing else ""
+    missing = [fields for rule in RULES if (fields := missing_fields(rule, reported))]
+    advice = f"; the others need {join_and([*dict.fromkeys(chain(*missing))])}" if missing else ""
     yield Check("raft", True, f"{len(RULES) - len(missing)} of {len(RULES)} invariants can be checked{advice}")

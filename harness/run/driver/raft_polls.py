@@ -16,9 +16,8 @@ import msgspec
 from raftstorm.checkers.checker import Recording
 from raftstorm.checkers.events import Event
 from raftstorm.checkers.history import History
-from raftstorm.checkers.traces.entries import Entry
 from raftstorm.checkers.traces.polled_invariants import PolledInvariants
-from raftstorm.checkers.traces.polls import RaftPoll
+from raftstorm.checkers.traces.records import Entry, RaftPoll
 from raftstorm.checkers.verdict import Anomaly
 from raftstorm.harness.errors import PluginError
 from raftstorm.harness.plugins.node import Node
@@ -69,7 +68,7 @@ class RaftPoller:
         """Raises UnusableResult if the system returns something other than entries."""
         self.polled_ns[node.name], logs = self._world.now(), {}
         for group, own in by_group(status).items() if isinstance(self._system, ReportsLog) else ():
-            committed = self._committed.get((node.name, group), own.commit)
+            committed = self._committed.get((node.name, group), own.commit or own.applied)
             end = committed if own.last_index is None else min(committed or own.last_index, own.last_index)
             first = max(1, end - OVERLAP)
             last = first + MAX_ENTRIES - 1
@@ -86,7 +85,9 @@ class RaftPoller:
             other = later.get(group)
             if other is not None and (one.term, _vote(one)) == (other.term, _vote(other)):
                 poll = polls[group] = self._latest[node, group] = _agreed(one, other, logs.get(group, []))
-                self._committed[node, group] = max(poll.commit, self._committed.get((node, group), 0))
+                self._committed[node, group] = max(
+                    poll.commit or poll.applied or 0, self._committed.get((node, group), 0)
+                )
         builtins: dict[str, Any] = msgspec.to_builtins(polls)
         return builtins
 
@@ -105,14 +106,14 @@ class RaftPoller:
 
 def by_group(status: Status) -> dict[str, Status]:
     """Returns a node's status in each group in which it has a term."""
-    return {group: own for group, own in (status.groups or {"": status}).items() if own.term}
+    return {group: own for group, own in (status.groups or {"": status}).items() if "term" not in own.omitted}
 
 
 def _checked(status: Status) -> dict[str, Status]:
     groups = by_group(status)
     for own, name in product(groups.values(), ("term", "commit", "applied", "last_index", "last_term")):
         number = getattr(own, name)
-        if type(number) is not int and not (number is None and name.startswith("last")):
+        if type(number) is not int and number is not None and name not in own.omitted:
             raise UnusableResult(f"The `{name}` of a Status must be an integer, not {number!r:.60}.")
     return groups
 
@@ -124,13 +125,14 @@ def _vote(status: Status) -> str | None:
 
 
 def _agreed(one: Status, other: Status, entries: list[Entry]) -> RaftPoll:
+    omitted = one.omitted + other.omitted
     poll = RaftPoll(
         term=one.term,
         role=one.role if one.role == other.role else "",
         vote=_vote(one),
         leader=None if other.leader is None else str(other.leader),
-        commit=max(0, min(one.commit, other.commit)),
-        applied=max(0, min(one.applied, other.applied)),
+        commit=None if "commit" in omitted else max(0, min(one.commit, other.commit)),
+        applied=None if "applied" in omitted else max(0, min(one.applied, other.applied)),
         entries=entries,
     )
     if one.hash is not None and (one.applied, one.hash) == (other.applied, other.hash):
@@ -157,7 +159,7 @@ def _to_entries(rows: Any) -> list[Entry]:
     except msgspec.ValidationError:
         expected = "a list of (index, term, value) with integer indexes and terms"
         raise UnusableResult(f"log_entries() must return {expected}, not {rows!r:.60}.") from None
-    return [Entry(index, term, _digest(value)) for index, term, value in triples]
+    return [Entry(index, term, None if value is None else _digest(value)) for index, term, value in triples]
 
 
 def _without_leftovers(entries: list[Entry], applied: int) -> list[Entry]:

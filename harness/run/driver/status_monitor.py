@@ -173,6 +173,20 @@ class Monitor:
             {name: status for name, status in known.items() if status.role not in (SUPPORTING, COLD_STANDBY)}, at_least
         )
 
+    def why_not_one_cluster(self) -> str | None:
+        """Some Raft libraries start each server as a cluster of its own, which it leads until it is added."""
+        groups = self.leadership.group_statuses() or {"": self.view()}
+        for group, members in groups.items() if traits(self._system).implements_raft else ():
+            where = f"in the group {group}, " if group else ""
+            known = {name: status for name, status in members.items() if status is not None}
+            if len(leaders := [name for name, status in known.items() if status.role == "leader"]) > 1:
+                return f"{where}{' and '.join(leaders)} claim to lead"
+            for name, status in known.items():
+                is_awaited = name not in self.unawaited and "term" not in status.omitted
+                if leaders and is_awaited and status.term < known[leaders[0]].term:
+                    return f"{where}{name} has not reached the term of {leaders[0]}"
+        return None
+
     async def wait_for_polls(self, waiting_since_ns: int) -> None:
         """Pauses a loop that waits for a status. A short wait would mostly consist of the usual interval, so polls are
         faster at first, except in a simulation, where waiting costs nothing."""
@@ -214,7 +228,9 @@ class Monitor:
         while True:
             await self._poll(node)
             is_starting = self._world.now() < self._restarting_until and node.name not in self._supporting
-            is_starting = is_starting and not ((status := self.view()[node.name]) and by_group(status))
+            is_starting = is_starting and not (
+                (status := self.view()[node.name]) and any(own.term for own in by_group(status).values())
+            )
             # Raft's nodes are polled at the same instants, so that they are often at the same index.
             interval_s = INTERVAL_S - (0 if self.raft is None else self._world.now() / 1e9 % INTERVAL_S)
             await self._world.sleep(FAST_INTERVAL_S if is_starting else interval_s)
@@ -275,6 +291,8 @@ class Monitor:
                 "commit": status.commit,
                 "applied": status.applied,
             }
+            if status.omitted:
+                line["omitted"] = status.omitted
             if status.wall is not None:
                 middle = self._wall_base_ns + (sent + received) // 2
                 line |= {"offset_ns": status.wall - middle, "mono": status.mono}
@@ -297,5 +315,8 @@ def _disagreement(replicas: Mapping[str, Status], at_least: int) -> str | None:
     leaders = [name for name, status in replicas.items() if status.role == "leader"]
     if not committed and len(leaders) > 1:  # without indexes, a deposed leader is the only sign of disagreement
         return f"{' and '.join(leaders)} claim to lead"
-    behind = [name for name, status in replicas.items() if status.applied < committed]
-    return f"{behind[0]} has applied {replicas[behind[0]].applied} of {committed} entries" if behind else None
+    for name, status in replicas.items():
+        if status.position is not None and status.position < committed:
+            verb = "committed" if "applied" in status.omitted else "applied"
+            return f"{name} has {verb} {status.position} of {committed} entries"
+    return None

@@ -30,6 +30,8 @@ RANGE: Final = "/v3/kv/range"
 async def query_status(requester: Requester, name: str) -> Status:
     """Returns the status of the node called `name`. Raises Definite (no effect) or Indefinite (unknown outcome)."""
     raft = wire.submessage(await requester.call(VARIABLES, None), RAFT)
+    if raft.get("id") == "0":  # a node that is shutting down reports zeros
+        return Status(id=name, role="follower")
     return Status(
         id=name,
         term=wire.integer(raft, "term"),

@@ -26,8 +26,8 @@ class Poll(msgspec.Struct):
     term: int
     role: str = ""
     vote: str | None = None
-    commit: int = 0
-    applied: int = 0
+    commit: int | None = None
+    applied: int | None = None
     hash: str | None = None
     last_index: int | None = None
     entries: list[tuple[int, int, str | None]] = []
@@ -59,12 +59,13 @@ def _describe(poll: Poll, violation: StoredAnomaly) -> str:
     index = whole(violation.details.get("index"))
     if violation.kind == "different-states":
         return f"{text}, and had the state {plain(poll.hash, 40)} at index {poll.applied}"
+    commit = [] if poll.commit is None else [f"commit index {poll.commit}"]
     if entry := poll.entry(index):
         content = f" (content {plain(entry[1], 40)})" if entry[1] else ""
-        return f"{text}, with commit index {poll.commit} and entry {index} of term {entry[0]}{content}"
-    if index is not None or violation.kind == "leader-cut-its-log":
-        end = "" if poll.last_index is None else f" and a log up to index {poll.last_index}"
-        return f"{text}, with commit index {poll.commit}{end}"
+        return f"{text}, with {' and '.join([*commit, f'entry {index} of term {entry[0]}{content}'])}"
+    end = [] if poll.last_index is None else [f"a log up to index {poll.last_index}"]
+    if (index is not None or violation.kind == "leader-cut-its-log") and (commit or end):
+        return f"{text}, with {' and '.join([*commit, *end])}"
     if violation.kind in ("lost-vote", "voted-twice"):
         return f"{text}, and had {'no vote' if poll.vote is None else f'voted for {plain(poll.vote, 60)}'}"
     return text

@@ -1,5 +1,7 @@
 """Raft's invariants, checked on the polls of a model cluster, and on polls that are written out."""
 
+from random import Random
+
 import pytest
 
 from raftstorm.checkers.checker import Budget, Recording
@@ -8,11 +10,12 @@ from raftstorm.checkers.history import History
 from raftstorm.checkers.raft_invariants import INVARIANTS
 from raftstorm.checkers.traces.polled_invariants import RULES, PolledInvariants
 from raftstorm.harness.errors import PluginError
+from raftstorm.harness.execution.startup import wait_whole
 from raftstorm.harness.plugins.system import Status
 from raftstorm.harness.run.driver.raft_polls import MAX_ENTRIES
 from raftstorm.harness.run.driver.status_monitor import Monitor
 from raftstorm.harness.world.virtual import VirtualWorld
-from tests.harness.run.model_raft import NODES, ModelRaft
+from tests.harness.run.model_raft import FIELDS, NODES, ModelRaft
 from tests.paths import manual_page
 from tests.sampling import sizes
 
@@ -89,7 +92,8 @@ KILL = fault(2.1, 2.2, "n1", "stops-process")
 LED = poll(2, "n1", 3, "leader", vote="n1")
 FOLLOWED = [poll(at / 2, "n1", 3, vote="n2", commit=at) for at in range(1, 5)]
 TWO_LEADERS = [LED, poll(3, "n2", 3, "leader")]
-COMMITTED = poll(1, "n1", 2, commit=7, entries=[[6, 1, "a"], [7, 2, "b"]])
+COMMITTED = poll(1, "n1", 2, commit=7, applied=7, entries=[[6, 1, "a"], [7, 2, "b"]])
+BOOTSTRAPPED = [poll(1, node, 1, applied=3, entries=[[1, 1, node], [2, 1, node], [3, 1, "a"]]) for node in ("n1", "n2")]
 CASES = {
     "a leader loses its term": ([LED, poll(2.5, "n1", 2)], KILL, "terms-are-kept"),
     "a follower loses its term": ([*FOLLOWED, poll(2.5, "n1", 2)], KILL, "terms-are-kept"),
@@ -128,11 +132,21 @@ CASES = {
     "a leader has another entry": (
         [COMMITTED, poll(2, "n2", 3, "leader", last_index=7, last_term=3)], (), "leaders-are-complete"),
     "a follower has another entry": ([COMMITTED, poll(2, "n2", 3, commit=6, entries=[[7, 1, "c"]])], (), None),
-    "it has committed that": ([COMMITTED, poll(2, "n2", 3, commit=7, entries=[[7, 1, "c"]])], (), "committed-for-good"),
+    "it has committed that": (
+        [COMMITTED, poll(2, "n2", 3, commit=7, applied=7, entries=[[7, 1, "c"]])], (), "committed-for-good"),
+    "its storage may be behind": ([COMMITTED, poll(2, "n2", 3, commit=7, entries=[[7, 1, "c"]])], (), None),
+    "it has applied nothing": ([COMMITTED, poll(2, "n2", 3, commit=7, applied=0, entries=[[7, 1, "c"]])], (), None),
+    "it stays in term 0": ([LED, *(poll(at, "n1", 0) for at in (3, 4, 5, 6))], KILL, "terms-are-kept"),
+    "it has its log, and term 0": ([LED, poll(2.5, "n1", 0, last_index=4)], KILL, "terms-are-kept"),
+    "two leaders of term 0": ([poll(2, "n1", 0, "leader"), poll(3, "n2", 0, "leader")], (), "one-leader-a-term"),
+    "each node wrote its first entries": (BOOTSTRAPPED, (), None),
+    "later entries of that term differ": (
+        [*BOOTSTRAPPED, *(poll(2, node, 1, entries=[[4, 1, node]]) for node in ("n1", "n2"))], (), "logs-match"),
+    "a witness has no contents": ([COMMITTED, poll(2, "n2", 2, applied=7, entries=[[7, 2, None]])], (), None),
     "its storage is behind": ([COMMITTED, poll(2, "n2", 3, commit=7, applied=6, entries=[[7, 1, "c"]])], (), None),
     "an entry has two contents": ([COMMITTED, poll(2, "n2", 3, entries=[[7, 2, "c"]])], (), "logs-match"),
     "an entry follows another": (
-        [COMMITTED, poll(2, "n2", 3, commit=7, entries=[[6, 2, "c"], [7, 2, "b"]])], (), "logs-match"),
+        [COMMITTED, poll(2, "n2", 3, applied=7, entries=[[6, 2, "c"], [7, 2, "b"]])], (), "logs-match"),
     "the log changed while it was read": ([COMMITTED, poll(2, "n2", 3, entries=[[6, 2, "c"], [7, 2, "b"]])], (), None),
     "states differ": (
         [poll(1, "n1", 1, applied=5, hash="a"), poll(2, "n2", 1, applied=5, hash="b")], (), "same-log-same-state"),
@@ -157,7 +171,7 @@ def test_a_system_with_several_leaders_in_a_term_keeps_the_other_invariants():
     result = check(polls, withdrawn=withdrawn)
     assert not result.anomalies
     assert result.details["unchecked"]["one-leader-a-term"] == "not promised"
-    both = [poll(5, node, 3, commit=7, entries=[[7, 3, node]]) for node in ("n1", "n2")]
+    both = [poll(5, node, 3, applied=7, entries=[[7, 3, node]]) for node in ("n1", "n2")]
     assert [each.details["rule"] for each in check(polls + both, withdrawn=withdrawn).anomalies] == [
         "committed-for-good"
     ]
@@ -188,11 +202,40 @@ def test_only_a_restart_is_a_test_of_persistence():
     assert {"terms-are-kept", "votes-are-kept"} <= check(polls).details["unchecked"].keys()
 
 
+def test_a_term_that_a_leader_may_have_told_is_no_witness():
+    polls = [LED, {"time": 2 * S + 9, "node": "n1"}, poll(2.5, "n1", 4), poll(2.6, "n2", 4, "leader")]
+    assert "terms-are-kept" in check(polls, KILL).details["unchecked"]
+
+
+def test_a_moment_in_term_0_leaves_persistence_unchecked():
+    details = check([LED, poll(2.5, "n1", 0), poll(3, "n1", 3)], KILL, ["votes-are-kept"]).details
+    assert "terms-are-kept" not in details["invariants"]
+    assert "n1 was briefly in term 0" in details["warnings"][0]
+
+
+def test_a_single_voter_leads_before_it_has_synced():
+    polls = [poll(1, "n2", 2, "learner"), LED, poll(2.5, "n1", 2)]
+    assert not PolledInvariants().violations(Recording(History(KILL), statuses=polls))
+
+
+@pytest.mark.heavy
+@sizes("subsets", 4, slow=64)
+def test_a_correct_cluster_violates_nothing_whichever_fields_it_leaves_out(subsets):
+    optional = FIELDS[2:]
+    for seed, mask in enumerate(Random(0).sample(range(2 ** len(optional)), subsets)):
+        model = ModelRaft(seed)
+        left_out = {name for bit, name in enumerate(optional) if mask >> bit & 1}
+        model.order = [name for name in model.order if name not in left_out]
+        result = model.run(10)
+        assert not result.anomalies, left_out
+        assert {*result.details["missing"]} <= left_out
+
+
 def test_the_result_says_what_would_add_more():
     details = check([LED, poll(2.5, "n1", 3, "leader", vote="n1")]).details
     assert [*details["invariants"]] == ["terms-only-grow", "one-vote-a-term", "one-leader-a-term"]
-    assert details["missing"] == ["last_index", "log_entries()", "hash"]
-    assert details["unchecked"]["terms-are-kept"] == "no node restarted with a synced term"
+    assert details["missing"] == ["last_index", "commit", "log_entries()", "applied", "hash"]
+    assert details["unchecked"]["terms-are-kept"].startswith("no node with a synced term was polled")
 
 
 # What the monitor asks of a system
@@ -232,6 +275,39 @@ def watch(system):
     return [line["raft"][""].get("entries", []) for line in monitor.raft.lines]
 
 
+@pytest.mark.parametrize(
+    ("leader", "before_4_s", "waits"),
+    [
+        ({"term": 1, "commit": 2}, {"role": "follower", "term": 1, "commit": 2}, False),
+        ({"term": 1, "commit": 2}, {"role": "follower", "term": 1, "commit": 2, "applied": None}, False),
+        ({"term": 1, "commit": 2}, {"role": "follower", "term": 1, "commit": 1}, True),
+        ({"term": 1, "commit": 2}, {"role": "follower", "term": 1, "commit": 2, "applied": 0}, True),
+        ({"term": 0}, {"role": "follower", "term": 0}, False),
+        ({"term": 1}, {"role": "follower", "term": 0}, True),
+        ({"term": 1, "commit": 1, "applied": 1}, {"role": "leader", "term": 1, "commit": 1, "applied": 1}, True),
+    ],
+)
+def test_the_start_up_waits_for_one_cluster_and_for_no_field_that_is_left_out(leader, before_4_s, waits):
+    class Joining:
+        name, implements_raft = "joining", True
+
+        async def status(self, world, node, *, timeout_s):
+            if node is NODES[0]:
+                return Status(role="leader", **leader)
+            return Status(**before_4_s) if world.now() < 4 * S else Status(role="follower", **leader)
+
+    world = VirtualWorld()
+    monitor = Monitor(world, Joining(), NODES, lambda line: None, wall_base_ns=0)
+
+    async def main():
+        monitor.start()
+        assert await wait_whole(world, monitor, 20) is None
+        monitor.stop()
+
+    world.run(main())
+    assert (world.now() >= 4 * S) == waits
+
+
 def test_the_cost_of_a_poll_does_not_grow_with_the_log():
     system = Growing(lambda first, last: [(index, 1, b"\xff" * 1000) for index in range(1, last + 99)])
     assert [len(entries) for entries in watch(system)] == system.ranges == [MAX_ENTRIES] * 5
@@ -248,7 +324,7 @@ def test_a_wrong_result_of_log_entries_is_the_plug_ins_error(entries):
         watch(Growing(lambda first, last: entries))
 
 
-@pytest.mark.parametrize(("name", "value"), [("term", True), ("commit", None), ("applied", "7"), ("last_index", "7")])
+@pytest.mark.parametrize(("name", "value"), [("term", True), ("commit", 1.5), ("applied", "7"), ("last_index", "7")])
 def test_so_is_a_field_of_the_wrong_type(name, value):
     with pytest.raises(PluginError, match=f"^The `{name}` of a Status must be an integer, not {value!r}.$"):
         watch(Growing(**{name: value}))

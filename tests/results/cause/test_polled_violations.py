@@ -13,8 +13,8 @@ from tests.results.cause.story import done, isolated, story
 POLLS = [
     poll(5, "n1", 2, commit=5),
     poll(5, "n2", 2, commit=5),
-    poll(5.5, "n1", 2, "leader", commit=7, entries=[[7, 2, "b"]]),
-    poll(6, "n2", 3, commit=7, entries=[[7, 1, "c"]]),
+    poll(5.5, "n1", 2, "leader", commit=7, applied=7, entries=[[7, 2, "b"]]),
+    poll(6, "n2", 3, commit=7, applied=7, entries=[[7, 1, "c"]]),
 ]
 
 
