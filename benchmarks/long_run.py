@@ -82,7 +82,7 @@ async def observe(folder: RunFolder) -> None:
             await watcher._report_exits(on_crash)
             for server in watcher._servers:
                 watcher._is_due(server)
-            coordinator.backend_steps.progress._observe_polls()
+            coordinator.backend_steps.progress.observe_polls()
             coordinator.main.steering.status()
 
 

@@ -15,6 +15,7 @@ from operator import itemgetter
 from typing import Any, Final, NamedTuple
 
 LEADER: Final = "leader"
+SUPPORTING: Final = "supporting"
 COLD_STANDBY: Final = "cold standby"
 """The role of a running server for which the client's `connect` raises `NotLeader`. It need not listen."""
 UNAVAILABLE: Final = "unavailable"

@@ -13,6 +13,9 @@ in which some request is waiting and none completes. For example:
     9 s   a read shows no "c". The pause has lasted for 5 s. The next advance or fault ends it.
 
 `ReplicaLag` follows replicas. A replica pauses while it answers status polls but applies none of its leader's entries.
+A small difference of indexes does not show that: some entries carry no data, a follower may learn of a commit only with
+the next append, and one whose leader has lost entries is ahead. But it must move once two writes have been committed in
+turn, wherever it stands.
 """
 
 from __future__ import annotations
@@ -24,11 +27,12 @@ from math import inf
 from typing import Final, NamedTuple
 
 from raftstorm.checkers.cluster.fault_intervals import HEAL, FaultInterval, Moment, fault_intervals
-from raftstorm.checkers.cluster.node_timelines import COLD_STANDBY, LEADER, UNAVAILABLE
+from raftstorm.checkers.cluster.node_timelines import COLD_STANDBY, LEADER, SUPPORTING, UNAVAILABLE
 from raftstorm.checkers.events import FINAL_RESTART, NEMESIS, Event, EventType
 from raftstorm.checkers.fault_effects import Effect, effects_of
 from raftstorm.checkers.operations.canonical_json import canonical
-from raftstorm.checkers.promises import REPLICATION, is_promised
+from raftstorm.checkers.operations.key_access import written_keys
+from raftstorm.checkers.promises import CONVERGENCE, REPLICATION, is_promised
 
 NS: Final = 10**9
 PROGRESS: Final = "progress"
@@ -38,7 +42,7 @@ STALLED: Final = "stalled"
 IN_PROGRESS_NS: Final = 2 * NS
 """A worker may still be busy with a request this long after it was accepted, or after a fault has ended."""
 MIN_LAG: Final = 10
-"""Idle replicas may differ by a few entries that carry no data."""
+"""A replica that is this far behind must advance even if no write follows."""
 
 NO_ADVANCE: Final = Moment(0, 0)
 """Stands for the time of the last advance until there has been one."""
@@ -254,12 +258,21 @@ class Backlog:
         return pause is not None and pause.is_stall and pause.length_s >= limit_s
 
 
+class Commit(NamedTuple):
+    """An acknowledged write, and the first later poll in which the leader's index had risen."""
+
+    sent_ns: int
+    seen_ns: int
+    applied: int
+
+
 @dataclass
 class _Replica:
     applied: int
     advanced: Moment
     polled_ns: int
     role: str
+    rose_ns: int = -1
     least_lag: float = inf
     """The least that it has been behind its leader. Some systems count from another number on each node."""
     behind_since_ns: int | None = None
@@ -267,18 +280,27 @@ class _Replica:
     carried_ns: int = 0
     """How long it had been behind when an election began. A stuck replica may itself keep causing those."""
 
+    @property
+    def is_follower(self) -> bool:
+        return self.role not in (LEADER, UNAVAILABLE)
+
+
+def is_update(response: Event) -> bool:
+    is_keyless = response.f in ("acquire", "release", "generate")
+    return response.type is EventType.OK and (is_keyless or bool(written_keys(response)))
+
 
 class ReplicaLag:
-    """The replicas that answer but stay behind. It must observe the nemesis's events and the polls, in order.
+    """The replicas that answer but stay behind. It must observe the events and the polls, in order.
 
-    Only the replicas of a single leader are compared, and only once they have been seen to advance."""
+    Only the replicas of a single leader are compared."""
 
     def __init__(self, limit_s: float, withdrawn: Collection[str] = ()) -> None:
         self._withdrawn = withdrawn
         self.stalls: dict[str, Pause] = {}
         """The pauses that have reached the limit, by replica."""
-        self.advanced_to: dict[str, int] = {}
-        """The index of each node after its latest advance."""
+        self.commits: list[Commit] = []
+        """Those since the last fault. Each was sent after the one before it was seen."""
         self.followers: set[str] = set()
         """The nodes that have been compared with a leader."""
         self._limit_s = limit_s
@@ -287,52 +309,121 @@ class ReplicaLag:
         self._has_fixed_members = True
         self._followers_report = False
         """Whether any follower has reported an index. In some systems only the leader does."""
+        self._base: int | None = None
+        """The leader's index in its latest poll since the last fault."""
+        self._sent: dict[int | str, tuple[int, int]] = {}
+        """For each request since the last commit, its time and the leader's index before it."""
+        self._acknowledged: tuple[int, int] | None = None
 
     def observe(self, event: Event) -> None:
-        if event.process != NEMESIS or not self._quiet.is_disturbance(event):
-            return
+        if event.process == NEMESIS:
+            if self._quiet.is_disturbance(event):
+                self._observe_fault(event)
+        elif event.type is EventType.INVOKE:
+            if self._base is not None:
+                self._sent[event.process] = event.time, self._base
+        elif (sent := self._sent.pop(event.process, None)) and not self._acknowledged and is_update(event):
+            self._acknowledged = sent
+
+    def _observe_fault(self, event: Event) -> None:
         self._quiet.observe(event)
+        self.commits, self._sent, self._base, self._acknowledged = [], {}, None, None
         for replica in self._replicas.values():
             replica.carried_ns = 0
         if Effect.CHANGES_MEMBERSHIP in effects_of(event):  # a node that was removed may go on answering
             self._has_fixed_members = False
 
-    def observe_poll(self, node: str, time_ns: int, role: str | None, applied: int) -> None:
-        role = UNAVAILABLE if role is None or role == COLD_STANDBY else role
+    def observe_poll(self, node: str, time_ns: int, role: str | None, applied: int | None) -> None:
+        if role is None or role in (COLD_STANDBY, SUPPORTING) or applied is None:
+            role, applied = UNAVAILABLE, 0
         if role == UNAVAILABLE and node not in self._replicas:
             return
         replica = self._replicas.setdefault(node, _Replica(applied, NO_ADVANCE, time_ns, role))
         since_last_poll = Moment(replica.polled_ns, time_ns)
         replica.role, replica.polled_ns = role, time_ns
-        leader_indexes = self._applied_by_leaders()
-
-        is_follower = role not in (LEADER, UNAVAILABLE)
-        self._followers_report |= is_follower and applied > 0
-        lag = 0
-        if is_follower and self._followers_report and len(leader_indexes) == 1:
-            lag = max(0, leader_indexes[0] - applied)
-            replica.least_lag = min(replica.least_lag, lag)
-            self.followers.add(node)
+        has_changed = role != UNAVAILABLE and applied != replica.applied
+        if has_changed:
+            replica.rose_ns = time_ns if applied > replica.applied else -1
+            replica.applied, replica.advanced = applied, since_last_poll
         if role == LEADER:
             replica.least_lag = 0
-        if role != UNAVAILABLE and applied != replica.applied:  # it has advanced
-            if applied > replica.applied:
-                self.advanced_to[node] = applied
-            replica.applied = applied
-            replica.advanced = since_last_poll
+            self._observe_leader(time_ns)
+        self._followers_report |= replica.is_follower and applied > 0
+        if replica.is_follower and self._followers_report and self.leader_index is not None:
+            self.followers.add(node)
+        if has_changed or not replica.is_follower:
             replica.behind_since_ns, replica.carried_ns = None, 0
-        elif replica.advanced != NO_ADVANCE and lag >= replica.least_lag + MIN_LAG:
+        else:
+            self._observe_standstill(node, since_last_poll)
+
+    def _observe_leader(self, time_ns: int) -> None:
+        if (index := self.leader_index) is None:
+            return
+        for replica in self._replicas.values():
+            if replica.is_follower:  # its poll is the older one, so this is never less than its true lag
+                replica.least_lag = min(replica.least_lag, max(0, index - replica.applied))
+        if index < (self._base or 0):
+            self.commits, self._acknowledged = [each for each in self.commits if each.applied <= index], None
+        if self._acknowledged and index > self._acknowledged[1]:
+            self.commits.append(Commit(self._acknowledged[0], time_ns, index))
+            self._sent, self._acknowledged = {}, None
+        self._base = None if self._quiet.since_ns is None else index
+
+    def _observe_standstill(self, node: str, since_last_poll: Moment) -> None:
+        replica, index, time_ns = self._replicas[node], self.leader_index, since_last_poll.latest
+        if index is not None and self._must_advance(node, index):
             if replica.behind_since_ns is None:
                 replica.behind_since_ns = time_ns - replica.carried_ns
             pause = self.pauses().get(node)
             if pause is not None and pause.length_s >= self._limit_s:
                 self.stalls[node] = pause
-        elif is_follower and len(leader_indexes) != 1:
+        elif index is None:
             if pause := self.pauses().get(node):
                 replica.carried_ns = max(0, since_last_poll.earliest - pause.since_ns)
             replica.behind_since_ns = None
         else:
             replica.behind_since_ns, replica.carried_ns = None, 0
+
+    def _must_advance(self, node: str, leader_index: int) -> bool:
+        replica = self._replicas[node]
+        lag = leader_index - replica.applied
+        is_far_behind = replica.advanced != NO_ADVANCE and lag >= replica.least_lag + MIN_LAG
+        has_missed_writes = len(self.commits) > 1 and self.commits[-2].sent_ns >= replica.advanced.latest
+        return self._is_compared(node) and lag != 0 and (is_far_behind or has_missed_writes)
+
+    def _is_compared(self, node: str) -> bool:
+        """A node that need not converge, and has never advanced, may be delayed on purpose or hold no data."""
+        has_data = self._replicas[node].advanced != NO_ADVANCE or is_promised(self._withdrawn, CONVERGENCE, node)
+        is_member = node in self.followers and self._has_fixed_members
+        return has_data and is_member and is_promised(self._withdrawn, REPLICATION, node)
+
+    def reached(self, node: str) -> int | None:
+        """Returns a node's latest index, if it has risen to a write that was committed after the last fault."""
+        replica = self._replicas.get(node)
+        if replica is None or not self.commits or replica.rose_ns < self.commits[0].sent_ns:
+            return None
+        # A constant lag may be another way to count, or a commit that is learnt late. The second write covers both.
+        is_at_second = len(self.commits) > 1 and replica.applied + replica.least_lag >= self.commits[1].applied
+        return replica.applied if is_at_second or replica.applied >= self.commits[0].applied else None
+
+    def short_of(self, index: int, since_ns: int) -> set[str]:
+        """Returns the followers that have yet to show that they are where their leader was at this time."""
+
+        def is_there(node: str, replica: _Replica) -> bool:
+            is_only_ahead = replica.applied > index and replica.rose_ns <= since_ns
+            return self.reached(node) is not None and replica.applied + replica.least_lag >= index and not is_only_ahead
+
+        compared = (node for node, replica in self._replicas.items() if replica.is_follower and self._is_compared(node))
+        return {node for node in compared if not is_there(node, self._replicas[node])}
+
+    def changed_ns(self, node: str) -> int:
+        return self._replicas[node].advanced.latest
+
+    @property
+    def leader_index(self) -> int | None:
+        """None unless exactly one node leads."""
+        indexes = self._applied_by_leaders()
+        return indexes[0] if len(indexes) == 1 else None
 
     def pauses(self) -> Mapping[str, Pause]:
         """Returns the current pause of each replica that has one."""
@@ -342,7 +433,7 @@ class ReplicaLag:
         newest = max(self._applied_by_leaders(), default=0)
         pauses = {}
         for node, replica in self._replicas.items():
-            if replica.behind_since_ns is not None and is_promised(self._withdrawn, REPLICATION, node):
+            if replica.behind_since_ns is not None:
                 since_ns = max(quiet_ns, replica.behind_since_ns)
                 missing = newest - replica.applied
                 pauses[node] = Pause(since_ns, replica.polled_ns, quiet_ns, replica.advanced, missing, node=node)
@@ -354,7 +445,9 @@ class ReplicaLag:
             return "the membership changed"
         if behind := [node for node, pause in self.pauses().items() if pause.length_s >= 1] or [*self.stalls]:
             return f"{', '.join(behind)} stayed behind, but that was no proof"
-        return "" if self.followers else "the nodes report no applied indexes"
+        if not self.followers:
+            return "the nodes report no applied indexes"
+        return "" if self.commits else "the leader's index was not seen to rise with a write after the last fault"
 
     def _applied_by_leaders(self) -> list[int]:
         return [replica.applied for replica in self._replicas.values() if replica.role == LEADER]

@@ -73,6 +73,8 @@ class RecoveryTerms(msgspec.Struct, frozen=True):
     """The entries of what is not promised (checkers/promises.py), each with its source."""
     has_class: bool = True
     """False for a built-in system, whose user can change the limits only with options."""
+    convergence_s: float | None = None
+    """How long the run let nodes disagree, or serve an old snapshot. Releases before 0.14 did not record it."""
 
 
 class Kind(NamedTuple):

@@ -201,12 +201,12 @@ def replication(checked: CheckedRun) -> Witness | str:
     nodes = [
         node for node in checked.run.client_nodes if is_promised(checked.run.withdrawn, promises.REPLICATION, node)
     ]
-    if idle := [node for node in nodes if node not in lag.advanced_to]:
-        return f"the applied index of {', '.join(idle)} never advanced"
+    if unproven := [node for node in nodes if lag.reached(node) is None]:
+        return f"the position of {', '.join(unproven)} was not seen to reach a write after the last fault"
     if len(nodes) < 2 and not lag.followers.intersection(nodes):
         return "it is promised for no replica"
-    index = min(lag.advanced_to[node] for node in nodes)
-    return Witness(f"the applied index of {join_and(nodes)} advanced to at least {index:,}", nodes=nodes, count=index)
+    index = min(lag.reached(node) or 0 for node in nodes)
+    return Witness(f"the position of {join_and(nodes)} advanced to at least {index:,}", nodes=nodes, count=index)
 
 
 def accepted_work(checked: CheckedRun) -> Witness | str:

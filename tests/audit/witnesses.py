@@ -2,10 +2,12 @@
 
 import re
 from itertools import pairwise
+from math import inf
 
 from tests.audit.records import S
 
 READS = ("read", "dequeue", "drain", "catch-up")
+NOT_SERVING = (None, "unavailable")
 
 
 def check_witnesses(verdict, run):
@@ -158,11 +160,20 @@ def stoppages(promise, run):
 
 
 def replication(witness, requests, promise, run):
-    def has_advanced(node):
-        applied = [poll["applied"] for poll in run.polls if poll["node"] == node and "applied" in poll]
-        return any(before < after >= witness["count"] for before, after in pairwise(applied))
+    quiet = max(
+        (fault.healing for fault in run.faults.values() if fault.is_confirmed and fault.healing < inf), default=0
+    )
+    written = min((each.sent for each in run.served() if each.sent >= quiet and changes(each, None)), default=inf)
 
-    return {"each replica advanced": all(map(has_advanced, promised_nodes(promise, run)))}
+    def has_advanced(node):
+        polls = [poll for poll in run.polls if poll["node"] == node and poll.get("role") not in NOT_SERVING]
+        polls = [poll | {"applied": poll["commit"]} if "applied" in poll.get("omitted", ()) else poll for poll in polls]
+        polls = [poll for poll in polls if not {"applied", "commit"} <= {*poll.get("omitted", ())}]
+        rose = any(old["applied"] < new["applied"] and new["time"] >= written for old, new in pairwise(polls))
+        return rose and polls[-1]["applied"] >= witness["count"]
+
+    nodes = promised_nodes(promise, run)
+    return {"each replica advanced after a write that followed the faults, and stayed": all(map(has_advanced, nodes))}
 
 
 def accepted_work(witness, requests, promise, run):

@@ -17,9 +17,9 @@ The check has three steps:
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
@@ -88,6 +88,7 @@ class ProgressCheck:
         self._final_reads = _replay(history, self.run, self._backlog) if may_have_work else []
         self._work_limit = _work_limit(terms, self.settings, self._final_reads)
         self._replica_limit_s = terms.limit_s
+        self._is_zero_a_value = terms.convergence_s is not None  # before 0.14, it also stood for an omitted field
         self.lag = ReplicaLag(terms.limit_s, terms.withdrawn)
         """It has observed the polls once `result` has been called."""
 
@@ -155,11 +156,16 @@ class ProgressCheck:
         polls, lag = self.recording.statuses, self.lag
         if any("groups" in poll for poll in polls):  # a node of a sharded system has no single log position
             return
-        events = deque(self.recording.history.nemesis)
+        history = self.recording.history
+        reporting = {poll["node"] for poll in polls if _position(poll)}
+        events = deque(history.events if reporting else history.nemesis)
         for poll in polls:
             while events and events[0].time <= poll["time"]:
                 lag.observe(events.popleft())
-            lag.observe_poll(poll["node"], poll["time"], poll.get("role"), poll.get("applied") or 0)
+            position = _position(poll) if self._is_zero_a_value or poll["node"] in reporting else None
+            lag.observe_poll(poll["node"], poll["time"], poll.get("role"), position)
+        for event in events:  # a fault after the last poll outdates what the polls have shown
+            lag.observe(event)
         for pause in lag.stalls.values():
             yield _anomaly(pause, f"{describe_pause(pause, self.evidence)} (the limit is {self._replica_limit_s:g} s)")
 
@@ -218,6 +224,11 @@ class ProgressCheck:
         of_load = (seen for accepted, seen in self._backlog.latencies_ns if accepted <= self._main_end_ns)
         last_advance_ns = min(self._backlog.advanced.earliest, max(of_load, default=0))
         return (last_advance_ns - healed_ns) / NS
+
+
+def _position(poll: Mapping[str, Any]) -> int | None:
+    """Returns `Status.position` of a line of status.jsonl."""
+    return next((poll.get(name) for name in ("applied", "commit") if name not in poll.get("omitted", ())), None)
 
 
 def _anomaly(pause: Pause, text: str) -> Anomaly:

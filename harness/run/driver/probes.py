@@ -15,6 +15,7 @@ from typing import Final
 
 import msgspec
 
+from raftstorm.checkers.cluster.progress import is_update
 from raftstorm.checkers.cluster.responses import ResponseClass, classify
 from raftstorm.checkers.cluster.silences import BULK_READS, Kind, Service, kind_of
 from raftstorm.checkers.events import NEMESIS, Event, EventType
@@ -62,6 +63,10 @@ class Route:
     """False if the latest probe did not come from `generator`."""
 
 
+def _is_plain_write(kind: Kind) -> bool:
+    return not kind.shows_data and kind.name not in ("cas", "delete")
+
+
 class Probes:
     def __init__(
         self, plan: Plan, world: World, recorder: Recorder, interpreter: Interpreter, mix: WorkloadMix
@@ -80,6 +85,7 @@ class Probes:
         self._numbers: defaultdict[Key, set[int]] = defaultdict(set)
         """The integers that any update of each key has used."""
         self._workload_of: dict[Key, str] = {}
+        self._updates = 0
         recorder.subscribe(self._observe)
 
     def use_new_keys(self, *routes: Route) -> None:
@@ -161,9 +167,27 @@ class Probes:
             if (process := await self._interpreter.interrupt(candidate)) is not None:
                 route.process = process
                 self.use_new_keys(route)
-                self.send_new(route, lambda kind: not kind.shows_data and kind.name not in ("cas", "delete"))
+                self.send_new(route, _is_plain_write)
                 return True
         return False
+
+    async def write_once(self, node: str | None, timeout_s: float) -> bool:
+        """Sends one write at a time, first through this node, until one succeeds. Returns False if none does."""
+        routes = sorted(filter(self.can_reach, self.routes), key=lambda route: route.node != node)
+        self.use_new_keys()
+        untried, before = [route for route in routes if route.generator] * QUICK_RETRIES, self._updates
+
+        async def probe() -> bool:
+            if self._in_flight:
+                return True
+            if self._updates > before or not untried:
+                return False
+            if await self.prepare(untried[0]):
+                self.send_new(untried.pop(0), _is_plain_write)
+            return True
+
+        await self.in_rounds(probe, timeout_s)
+        return self._updates > before
 
     def send(self, route: Route, services: Sequence[Service], *, only_reads: bool) -> None:
         """Probes one of the services. The first and the last each get a third of the turns, however many there are."""
@@ -241,6 +265,7 @@ class Probes:
         if event.type is EventType.INVOKE:
             return
         del self._in_flight[event.process]
+        self._updates += is_update(event)
         if (found := classify(event)) is not ResponseClass.TOOK_EFFECT:
             route.failures += 1
             if found is not ResponseClass.REJECTED or route.failures > QUICK_RETRIES:

@@ -76,18 +76,22 @@ class ProgressWait:
         self._handled_fault_end_ns: int | None = None
         """The end of the last fault for which step 3 has run. Under load, it runs only once after each fault."""
         self._is_load_paused = False
-        self._last_poll_ns = -1
+        self._polled_ns: dict[str, int] = {}
         self._probes = count()
         self._fresh_elements = count(FIRST_FRESH_ELEMENT)
         self._latest_key: Key = None
         """The set that has most recently accepted an element."""
         self._has_fresh_response = False
         """Whether the current fresh request has had its response."""
-        recorder.subscribe(self.lag.observe)
+        recorder.subscribe(self._observe_in_order)
         if terms.work_limit_s is not None:
             recorder.subscribe(self.backlog.observe)
             recorder.subscribe(self._observe_addition)
             recorder.subscribe(self._observe_load)
+
+    def _observe_in_order(self, event: Event) -> None:
+        self.observe_polls()
+        self.lag.observe(event)
 
     def _observe_load(self, event: Event) -> None:
         if event.process == NEMESIS and event.f == LOAD and event.fault is None:
@@ -110,20 +114,20 @@ class ProgressWait:
         """Observes the status polls and rereads the keys that have waiting work, until it is cancelled."""
         while True:
             await self._world.sleep(POLL_INTERVAL_S)
-            self._observe_polls()
+            self.observe_polls()
             reads = [self.backlog.reads[key] for key in self.backlog.waiting()]
             oldest = min(reads, key=lambda read: read.time, default=None)
             if oldest is not None and oldest.time < self._world.now() - REREAD_AFTER_NS:
                 self._send(read_of(oldest.key, oldest))
 
-    def _observe_polls(self) -> None:
-        if self._monitor.leadership.group_statuses():  # the indexes of different groups cannot be compared
-            return
+    def observe_polls(self) -> None:
         # The check sees each poll once and in order, and must find the same stalls.
-        new = [(node, sample) for node, sample in self._monitor.samples.items() if sample.time > self._last_poll_ns]
+        new = [(node, each) for node, each in self._monitor.samples.items() if each.time != self._polled_ns.get(node)]
         for node, sample in sorted(new, key=lambda poll: poll[1].time):
-            self._last_poll_ns = sample.time
-            role, applied = (sample.status.role, sample.status.applied) if sample.status else (None, 0)
+            self._polled_ns[node] = sample.time
+            if self._monitor.leadership.group_statuses():  # the indexes of different groups cannot be compared
+                continue
+            role, applied = (sample.status.role, sample.status.position) if sample.status else (None, 0)
             self.lag.observe_poll(node, sample.time, role, applied)
 
     def _send(self, probe: Invocation) -> bool:

@@ -27,6 +27,7 @@ from raftstorm.harness.run.driver.read_back import ReadBack
 from raftstorm.harness.run.driver.readiness import wait_leader
 from raftstorm.harness.run.driver.recovery_wait import FINAL_CALL_TIMEOUT_S, RecoveryWait
 from raftstorm.harness.run.driver.replica_reads import compare_replicas, replica_mode
+from raftstorm.harness.run.driver.replication_wait import ReplicationWait
 from raftstorm.harness.run.driver.tolerance_wait import is_loss_tolerated
 from raftstorm.harness.schedules import Script
 from raftstorm.results.storage.untrusted_values import mapping
@@ -47,6 +48,7 @@ class RealSteps:
         self._read_back = ReadBack(world, recorder, interpreter, mix)
         self._queue_drain = QueueDrain(world, recorder, interpreter, mix)
         self.progress = ProgressWait(terms, world, monitor, recorder, interpreter, mix)
+        self._replication = ReplicationWait(world, monitor, self.progress, self.recovery)
         self.replica_reads: ReplicaReads | None = None
         self._convergence: Convergence | None = None
         """Repeats the final reads until the nodes agree. Beside linearizable reads, only old weak ones need that."""
@@ -202,8 +204,15 @@ class RealSteps:
             return  # that decides the verdict, and new work would restart the timing of what is missing
         checked = set(self._interpreter.keys)
         was_unrecovered = bool(recovery.unrecovered)
-        await self._prepare(recovery.before_final_reads, run_hook)
+        await self._prepare(self._probe_updates, run_hook)
         await self._read_and_wait(seconds, () if was_unrecovered and not recovery.unrecovered else checked)
+
+    async def _probe_updates(self, timeout_s: float) -> bool:
+        """Replicas come first, since many probes could repair one. They come last too, since writes may have failed."""
+        await self._replication.run()
+        works = await self.recovery.before_final_reads(timeout_s)
+        await self._replication.run()
+        return works
 
     async def _prepare(self, wait: Callable[[float], Awaitable[bool]], run_hook: Hook) -> None:
         """Waits and runs the hook. That may be what makes updates visible, but also what makes the system work."""

@@ -80,6 +80,7 @@ def recovery_terms(plan: Plan, min_limit_s: float) -> RecoveryTerms:
         assisted=bool(assistance(system)),
         durable=declared.durable,
         work_limit_s=None if convergent_mode(plan) is None else declared.convergence_timeout_s,
+        convergence_s=declared.convergence_timeout_s,
         probed=not (plan.script and plan.script.operations),
         built_in=tuple(each.name for each in plan.workloads if each.name in plugins.built_in("workload")),
     )
@@ -221,6 +222,9 @@ class RecoveryWait:
                 is_due = route.generator and route.node != loss.node and sent_ns.get(number, 0) < due_ns
                 if is_due and await self._probes.send_fresh_write(route):
                     sent_ns[number] = now_ns
+
+    async def write_once(self, node: str | None) -> bool:
+        return await self._probes.write_once(node, SHORT_TIMEOUTS_S)
 
     async def fill_queues(self) -> None:
         """Gives the final restart some messages to lose, since the final reads have emptied every queue."""

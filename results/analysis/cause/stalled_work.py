@@ -41,7 +41,9 @@ def describe_pause(pause: Pause, evidence: Evidence) -> str:
         waited = f"{(pause.until_ns - pause.quiet_ns) / NS:.0f} s after {_last_end(pause, evidence)}"
     if pause.node is not None:
         stopped = f"{pause.node} answered, but applied nothing after {format_time(pause.advanced.latest)}"
-        return f"{stopped}, and its position was {pause.waiting:,} behind its leader's {waited}"  # entries, or bytes
+        distance = f"{abs(pause.waiting):,} {'behind' if pause.waiting > 0 else 'ahead of'}"  # entries, or bytes
+        writes = "" if pause.waiting > 0 else ", although that leader had committed new writes"
+        return f"{stopped}, and its position was {distance} its leader's {waited}{writes}"
     requests = f"{plural(pause.waiting, 'accepted request')} {'was' if pause.waiting == 1 else 'were'}"
     if not pause.is_stall:
         return f"{requests} still waiting {waited}"

@@ -39,8 +39,8 @@ def truth(case, outcome):
 def _stated_limit(case, system, is_cured_by_fault):
     """Returns which of the limits in docs/reference/running.md and workloads.md applies."""
     bad = case.misbehaviour
-    if bad.how == "replica stops" and sum(lag >= 10 for lag in system.lags) < 3:
-        return "a replica is not ten entries behind for a second"
+    if bad.how == "replica stops" and is_cured_by_fault and sum(lag >= 10 for lag in system.lags) < 3:
+        return "a replica misses few writes, and only between two faults"
     if bad.keys == "all":
         return None
     if is_cured_by_fault:

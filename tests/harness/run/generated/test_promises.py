@@ -258,7 +258,7 @@ def test_replication_needs_each_replica_to_advance():
             return Status(role="follower") if node.name == "n3" else await super().status(world, node, timeout_s=1)
 
     case = replace(HEALTHY, shape="primary")
-    assert "replication (the applied index of n3 never advanced)" in printed(run_case(case, Idle).verdict)
+    assert "replication (the position of n3 was not seen to reach" in printed(run_case(case, Idle).verdict)
     assert "replication" in named(run_case(case, Idle, not_promised=("replication@n3",)).verdict, "held")
 
 
