@@ -40,8 +40,8 @@ CLOSE_TIMEOUT_S: Final = 1.0
 PID_POLL_INTERVAL_S: Final = 0.5
 
 RETRY_INTERVAL_S: Final = 0.25
-DENIAL_S: Final = 5.0
-"""A server that is being set up may deny a correct login for this long, or twice as long while jobs may be running."""
+DENIAL_S: Final = 10.0
+"""A server that is being set up may deny a correct login for this long."""
 BROKER_OPERATIONS: Final = ("abandon", "poll", "commit_offset")
 
 
@@ -191,7 +191,7 @@ class ClientSystem(BaseSystem):
             session = self.connect(world, node, timeout_s=PROBE_TIMEOUT_S, session="settings")
             with suppress(Definite, Indefinite), closing(session):
                 found = await session.call("settings_warnings")
-                return [each if isinstance(each, Limit) else Limit(str(each)) for each in found]
+                return [getattr(each, "limit", each) if isinstance(each, Limit) else Limit(str(each)) for each in found]
         return []
 
     async def _group_of(self, world: World, node: Node, key: str, *, timeout_s: float) -> str | None:
@@ -254,7 +254,7 @@ async def run_hook(errors: ClientErrors, hook: str, nodes: Sequence[Node], timeo
     if not hasattr(errors.client, hook):
         return
     index, problem = 0, f"{describe_method(getattr(errors.client, hook))} did not return"
-    denied_at_s, denial_s = None, DENIAL_S * (1 if getattr(errors.client, "sets_up_last", False) else 2)
+    denied_at_s = None
     with suppress(TimeoutError):
         async with asyncio.timeout(timeout_s):
             while True:
@@ -268,7 +268,7 @@ async def run_hook(errors: ClientErrors, hook: str, nodes: Sequence[Node], timeo
                         raise BadInput(mask(str(error.__cause__), foreign=True)) from None
                     if isinstance(cause := error.__cause__ or error, Denied) and hook == "setup_cluster":
                         denied_at_s = denied_at_s or time.monotonic()
-                        if time.monotonic() - denied_at_s >= denial_s:
+                        if time.monotonic() - denied_at_s >= DENIAL_S:
                             advice = getattr(errors.client, "login_advice", "check the login")
                             text = f"{node.name}:{node.layout.client_port} denied access ({cause}): {advice}."
                             raise BadInput(mask(text, foreign=True)) from None
