@@ -91,7 +91,7 @@ def resolve(
         _check_file(str(Path(path).parent / name))
     file = Path(path).absolute()
     override_files = [file.parent / name for name in overrides]
-    command = compose_command()
+    command = once_per_search("compose command", compose_command)
     try:
         config, stderr = _config(command, path, variables, overrides=override_files)
     except BadInput as error:

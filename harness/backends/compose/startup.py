@@ -179,7 +179,7 @@ class Startup:
             else:
                 advice = "; if it is a job, remove it from --services" if code == 0 and len(self._nodes) > 1 else ""
                 raise await self._error(name, f"exited with code {code}{advice}")
-            await asyncio.sleep(min(_MAX_POLL_INTERVAL_S, POLL_INTERVAL_S + elapsed_s / 10))
+            await asyncio.sleep(min(_MAX_POLL_INTERVAL_S, (POLL_INTERVAL_S + elapsed_s) / 10))
 
     async def _why_not_ready(self, name: str) -> str | None:
         """Returns why a running service is not ready yet, or None if it is."""

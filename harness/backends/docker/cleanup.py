@@ -130,11 +130,12 @@ def _sweep(client: docker.DockerClient, matches: LabelFilter, filters: dict[str,
         cleaned.containers += sorted(names)
 
     networks = _select(api.networks(filters=filters), matches)
-    _remove_in_parallel(api.remove_network, [network["Id"] for network in networks])
-    cleaned.networks += sorted(network.get("Name") or network["Id"] for network in networks)
-
     volumes = _select(api.volumes(filters=filters)["Volumes"] or [], matches)
-    unmount(client, volumes)
+    with ThreadPoolExecutor(1) as thread:
+        unmounting = thread.submit(unmount, client, volumes)
+        _remove_in_parallel(api.remove_network, [network["Id"] for network in networks])
+    cleaned.networks += sorted(network.get("Name") or network["Id"] for network in networks)
+    unmounting.result()
     _remove_in_parallel(partial(api.remove_volume, force=True), [volume["Name"] for volume in volumes])
     cleaned.volumes += sorted(volume["Name"] for volume in volumes)
     return bool(containers or networks or volumes)

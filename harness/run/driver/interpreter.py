@@ -21,7 +21,10 @@ from collections import Counter
 from collections.abc import Callable, Iterable
 from typing import Final
 
-from raftstorm.checkers.events import NEMESIS, Event, EventType
+import msgspec
+
+from raftstorm.checkers.cluster.responses import error_code
+from raftstorm.checkers.events import NEMESIS, NOT_LEADER, Event, EventType
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import PluginError
 from raftstorm.harness.plugins.client import NULL, Client, ClientFactory, Completion, Invocation, is_read_only, keys_of
@@ -88,7 +91,7 @@ class Interpreter:
         self._seed = world.random("generator").getrandbits(64)
         self._issued = 0
         self._keys: dict[str, None] = {}
-        self._interjected: set[int | str] = set()
+        self.interjected: set[int | str] = set()
         """The processes whose current operation is not the generator's."""
         self._running = False
         self._begun = False
@@ -171,7 +174,7 @@ class Interpreter:
 
     def interject(self, invocation: Invocation) -> None:
         """Issues an operation to a free process, without the knowledge of the generator."""
-        self._interjected.add(invocation.process)
+        self.interjected.add(invocation.process)
         self._issue(invocation, self._context())
 
     async def replace_process(self, process: int, step: int | None = None) -> None:
@@ -246,10 +249,10 @@ class Interpreter:
             value=invocation.value,
             read=invocation.read,
             final=invocation.final,
-            probe=invocation.process in self._interjected,
+            probe=invocation.process in self.interjected,
             defer=True,
         )
-        if invocation.process not in self._interjected:
+        if invocation.process not in self.interjected:
             self._generator = self._generator.update(self._context(), event)
         if self._forms is not None:
             thread.call = Call(self._forms, self._issued, self._forms.pins.get(invocation.process), invocation)
@@ -309,7 +312,7 @@ class Interpreter:
             read=invocation.read,
             final=invocation.final,
             refused=completion.refused,
-            probe=invocation.process in self._interjected,
+            probe=invocation.process in self.interjected,
             call=call,
             defer=completion.type is EventType.OK and not completion.back_off_s,
         )
@@ -318,8 +321,8 @@ class Interpreter:
         # A server that is fixed may have to abort the only transaction of a script that uses some form.
         if call is not None and (completion.type is EventType.OK or (completion.refused and invocation.parts)):
             call.chooser.tested.update(call.forms)
-        if invocation.process in self._interjected:
-            self._interjected.remove(invocation.process)
+        if invocation.process in self.interjected:
+            self.interjected.remove(invocation.process)
         else:
             self._generator = self._generator.update(self._context(), event)
 
@@ -469,6 +472,10 @@ class _Thread:
             return Completion(type=outcome_without_response(invocation), error=what), False
 
     async def _complete(self, invocation: Invocation, completion: Completion, retire: bool) -> None:
+        # probes.py paces its requests to each node. A back-off after each follower's response would delay every phase.
+        is_probe_of_node = invocation.process in self._interpreter.interjected and invocation.node is not None
+        if is_probe_of_node and error_code(completion.error) == NOT_LEADER:
+            completion = msgspec.structs.replace(completion, back_off_s=0)
         self._interpreter.completed(invocation, completion, self.call)
         self._invocation = None
         if retire:  # before the back-off, which the end of a phase may cancel

@@ -39,6 +39,8 @@ FAILURES_PER_KEY: Final = 12
 """The key changes after this many failures, because one shard may be down while others work."""
 QUICK_RETRIES: Final = 3
 """A few rejections are usual, since some compare-and-sets are meant to fail."""
+QUICK_REDIRECTS: Final = 11
+"""A follower may redirect each of the probes with which a run begins. No pause would change that."""
 RETRY_NS: Final = NS // 4
 REPEAT_NS: Final = NS // 20
 """The pauses after a probe that failed, and after one that succeeded without proving its service."""
@@ -268,6 +270,8 @@ class Probes:
         self._updates += is_update(event)
         if (found := classify(event)) is not ResponseClass.TOOK_EFFECT:
             route.failures += 1
+            if found is ResponseClass.REDIRECTED and route.sent <= QUICK_REDIRECTS:
+                return
             if found is not ResponseClass.REJECTED or route.failures > QUICK_RETRIES:
                 route.due_ns = event.time + RETRY_NS
             if route.failures >= FAILURES_PER_KEY:
