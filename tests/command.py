@@ -3,10 +3,14 @@
 from __future__ import annotations
 
 import os
+from contextlib import redirect_stderr, redirect_stdout
 from functools import partial
+from io import BytesIO, TextIOWrapper
+from unittest import mock
 
 import pytest
 
+from raftstorm.harness import plugins
 from raftstorm.harness.backends.docker import cleanup
 from raftstorm.harness.backends.local import run_directories
 from raftstorm.harness.cli import main
@@ -20,6 +24,18 @@ def command(*arguments: str) -> int:
     with pytest.raises(SystemExit) as exit_:
         main(list(arguments))
     return int(exit_.value.code or 0)
+
+
+def command_output(*arguments: str) -> tuple[int, str, str]:
+    """Returns the exit code, stdout and stderr. As in a new process, none of the user's files is loaded at first."""
+    out, err = (TextIOWrapper(BytesIO(), write_through=True) for _ in range(2))
+    with (
+        mock.patch.dict(plugins._systems, clear=True),
+        mock.patch.dict(plugins._imported, clear=True),
+        redirect_stdout(out),
+        redirect_stderr(err),
+    ):
+        return command(*arguments), out.buffer.getvalue().decode(), err.buffer.getvalue().decode()
 
 
 def clean_run(name: str) -> int:

@@ -30,7 +30,7 @@ pytest_plugins = ["tests.browser", "tests.audit.plugin"]
 settings.register_profile("raftstorm", deadline=None, derandomize=True)
 settings.load_profile("raftstorm")
 
-NEEDS = ("docker", "processes", "heavy", "slow")
+NEEDS = ("docker", "processes", "heavy", "virtual_time", "slow")
 """A test is `quick` unless it has one of these markers or uses a browser. pyproject.toml describes them."""
 DEFAULT_MARKERS = "quick or smoke"
 
@@ -75,6 +75,15 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 def in_tmp_path(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """For commands that write into the current directory."""
     monkeypatch.chdir(tmp_path)
+
+
+@pytest.fixture(autouse=True)
+def _virtual_time(request: pytest.FixtureRequest) -> None:
+    if request.node.get_closest_marker("virtual_time"):
+        from tests.virtual_time import use_virtual_time  # imports most of the harness
+
+        request.getfixturevalue("in_tmp_path")
+        use_virtual_time(request.getfixturevalue("monkeypatch"))
 
 
 @cache

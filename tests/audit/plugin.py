@@ -27,7 +27,7 @@ def is_fresh_real_run(directory):
 @pytest.fixture(autouse=True)
 def _audit_real_runs(request, tmp_path_factory):
     yield
-    if request.node.get_closest_marker("docker") or request.node.get_closest_marker("processes"):
+    if any(map(request.node.get_closest_marker, ("docker", "processes", "virtual_time"))):
         directories = {path for path in tmp_path_factory.getbasetemp().iterdir() if not path.is_symlink()} - _scanned
         _scanned.update(directories)
         runs = [path.parent for each in directories for path in each.rglob("verdict.json")]

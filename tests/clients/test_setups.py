@@ -14,7 +14,7 @@ from typing import NamedTuple
 import pytest
 import yaml
 
-from tests.end_to_end.processes import finish, start
+from tests.end_to_end.processes import EXTENDED, MAIN, finish, start
 
 pytestmark = pytest.mark.docker
 slow = pytest.mark.slow
@@ -54,11 +54,11 @@ def build(image):
 def raftstorm(tmp_path):
     """Runs a command in a copy of a set-up, with variables for its compose file."""
 
-    def run(setup, command, **variables):
+    def run(setup, command, program=MAIN, **variables):
         shutil.copytree(SETUPS / setup, tmp_path, dirs_exist_ok=True)
         for service in yaml.safe_load((tmp_path / "docker-compose.yml").read_text())["services"].values():
             build(service["image"])
-        code, out, err = finish(start(tmp_path, *command.split(), environment=variables), 600)
+        code, out, err = finish(start(tmp_path, *command.split(), environment=variables, program=program), 600)
         print(err, out)
         return Result(code, " ".join(f"{err} {out}".split()), sorted(tmp_path.glob("results/runs/2*")))
 
@@ -75,8 +75,10 @@ def test_a_search_of_a_default_redis_states_its_limit_first_and_marks_what_that_
 
 
 def test_a_run_through_pgbouncer_is_valid_in_every_form(raftstorm):
-    options = "--seed 1 --time-limit 3 --nemesis none --not-promised durability --workload append,set,counter"
-    result = raftstorm("pgbouncer", f"run {COMPOSE} --system postgres {options} --param level=repeatable-read")
+    options = "--seed 1 --time-limit 1 --nemesis none --not-promised durability --workload append,set,counter"
+    result = raftstorm(
+        "pgbouncer", f"run {COMPOSE} --system postgres {options} --param level=repeatable-read", EXTENDED
+    )
     forms = result.stored("run")["forms"]
     assert (result.code, result.clients, forms["unsupported"], forms["failing"]) == (0, ["pgbouncer:6432"], {}, {})
     assert "prepared" in forms["tested"]

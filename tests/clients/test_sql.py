@@ -20,6 +20,7 @@ from raftstorm.harness.systems.custom import system as client_system
 from raftstorm.workloads.append import WORKLOAD as APPEND
 from tests.clients.sql_servers import MARIADB, POSTGRES, MariaDBServer, PostgresServer
 from tests.end_to_end.processes import run as run_command
+from tests.main_phase import extend_main_phase
 from tests.paths import manual_page
 
 needs_postgres = pytest.mark.skipif(not POSTGRES, reason="PostgreSQL is not installed")
@@ -222,7 +223,8 @@ def run(system, directory, **options):
         pytest.param(MariaDBServer, MySQL, marks=needs_mariadb),
     ],
 )
-def test_every_form_and_fault_works_on_a_real_server(server, dialect, tmp_path):
+def test_every_form_and_fault_works_on_a_real_server(server, dialect, tmp_path, monkeypatch):
+    extend_main_phase(monkeypatch.setattr)
     schedule, faults = tmp_path / "faults.toml", enumerate(dialect.maintenance)
     schedule.write_text(
         "".join(f'[[fault]]\nat = {at}\nfor = 1\nkind = "{kind}"\nnodes = ["n1"]\n' for at, kind in faults)

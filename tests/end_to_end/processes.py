@@ -19,6 +19,7 @@ DEADLINE_S: Final = 300.0
 """Only a hung run takes this long, even on a busy machine."""
 QUICK: Final = ["--nodes", "3", "--time-limit", "5", "--rate", "100"]
 MAIN: Final = "from raftstorm.harness.cli import main; main()"
+EXTENDED: Final = f"from tests.main_phase import extend_main_phase; extend_main_phase(); {MAIN}"
 SHORT_HEAL_DEADLINE: Final = f"from raftstorm.harness.nemesis import nemesis; nemesis.HEAL_DEADLINE_S = 3; {MAIN}"
 """Shortens the healing deadline, for tests that break something permanently."""
 
@@ -58,8 +59,7 @@ def run(folder: Path, *arguments: str, environment: Mapping[str, str] | None = N
 
 def run_extended(folder: Path, *arguments: str, environment: Mapping[str, str] | None = None) -> tuple[int, str, str]:
     """Like `run`, but a busy machine cannot leave the run with too few operations: see tests/main_phase.py."""
-    program = f"from tests.main_phase import extend_main_phase; extend_main_phase(); {MAIN}"
-    return finish(start(folder, *arguments, environment=environment, program=program))
+    return finish(start(folder, *arguments, environment=environment, program=EXTENDED))
 
 
 def leftovers(engine: docker.DockerClient, name: str) -> list[str]:

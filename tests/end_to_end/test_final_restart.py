@@ -10,7 +10,7 @@ import pytest
 
 from raftstorm.harness.run.config.loading import read_plan
 from raftstorm.harness.run.driver.final_restart import wants_final_restart
-from tests.end_to_end.processes import run
+from tests.end_to_end.processes import run_extended
 from tests.harness.simulation.test_changed_node import copied
 
 pytestmark = [
@@ -38,8 +38,8 @@ def test_default_follows_the_random_faults(options: dict[str, object], expected:
 @pytest.mark.parametrize(("flag", "lost"), [("--final-restart", True), ("--no-final-restart", False)])
 def test_node_that_recovers_empty_entries(tmp_path: Path, flag: str, lost: bool) -> None:
     source = copied(str(tmp_path / "node"), ("driver/node.py", r"entries=recovered\.entries", EMPTY_ENTRIES))
-    options = "--cluster local --nodes 3 --workload set --nemesis none --time-limit 2 --rate 60 --name r"
-    run(tmp_path, "run", *options.split(), "--node-source", str(source), flag)
+    options = "--cluster local --nodes 3 --workload set --nemesis none --time-limit 1 --rate 60 --name r"
+    run_extended(tmp_path, "run", *options.split(), "--node-source", str(source), flag)
     verdict = json.loads((tmp_path / "results/runs/r/verdict.json").read_text())
     assert any(anomaly["checker"].startswith("set: ") for anomaly in verdict["anomalies"]) is lost
     assert (verdict["verdict"] == "invalid") is lost

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import sys
 from types import SimpleNamespace
 
 import pytest
@@ -15,35 +14,30 @@ from raftstorm.harness.plugins.node import CommandResult, Node
 from raftstorm.harness.plugins.node.layout import Layout
 from raftstorm.harness.world.real import RealWorld
 from tests.checkers.test_server_logs_and_exits import S, fault
-from tests.command import RUN_NAME
-from tests.end_to_end.processes import run_extended
-from tests.harness.execution.test_server_failures import ON_WRITE, RUN, checker, outcome, write_system
+from tests.harness.systems.custom.fake_file import RUN, checker, verdict_of, write_fake
 
-local = pytest.mark.skipif(sys.platform != "linux", reason="the local backend needs Linux")
 FENCES = """
-DictionaryClient.expected_exit_codes = (7,)
-DictionaryClient.after_start = lambda self: print(file=open("starts", "a"))
+Store.expected_exit_codes = (7,)
+Store.after_start = lambda self: self.machine().log.append("the hook ran")
 """
 
 
-@pytest.mark.processes
-@local
+@pytest.mark.virtual_time
 def test_a_declared_exit_is_restarted_and_is_no_anomaly(tmp_path):
-    write_system(tmp_path, server=ON_WRITE.format("os._exit(7)"), client=FENCES)
-    for arguments in ([*RUN, "--nemesis=none", "--time-limit=1"], ["check", RUN_NAME, "--json"]):
-        _, verdict, err = outcome(tmp_path, *arguments, run=run_extended)
+    write_fake(FENCES, on_write="if machine.starts == 1: machine.exit(7)")
+    for arguments in ([*RUN, "--nemesis=none", "--time-limit=1"], ["check", "it", "--json"]):
+        _, verdict, err = verdict_of(*arguments)
         result = checker(verdict, "server-exits")
         assert (result["verdict"], result["operations"], "crashed" in err) == ("valid", 1, False)
         assert "n1 exited with code 7" in result["details"]["warnings"][0]
         assert "final reads" in [phase["name"] for phase in verdict["phases"]]
-    assert (tmp_path / "starts").read_text() == "\n\n"
+    assert (tmp_path / "results/runs/it/nodes/n1/node.log").read_text() == "the hook ran\n" * 2
 
 
-@pytest.mark.processes
-@local
-def test_another_exit_code_is_still_a_crash(tmp_path):
-    write_system(tmp_path, server=ON_WRITE.format("os._exit(8)"), client=FENCES)
-    _, verdict, _ = outcome(tmp_path, *RUN, "--nemesis=none", "--time-limit=1000")
+@pytest.mark.virtual_time
+def test_another_exit_code_is_still_a_crash():
+    write_fake(FENCES, on_write="if machine.starts == 1: machine.exit(8)")
+    _, verdict, _ = verdict_of(*RUN, "--nemesis=none", "--time-limit=1000")
     assert checker(verdict, "server-exits")["verdict"] == "invalid"
 
 

@@ -14,9 +14,12 @@ from pathlib import Path
 
 import pytest
 
+from raftstorm.harness.nightly import real_run
+from raftstorm.python_child import python_argv
 from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome, run_id
 from raftstorm.results.nightly.reader import read_entries
 from tests.command import command
+from tests.paths import ROOT
 from tests.sampling import sizes
 
 pytestmark = [pytest.mark.processes, pytest.mark.usefixtures("in_tmp_path")]
@@ -61,7 +64,10 @@ def journal() -> list[JournalEntry]:
 
 
 @pytest.mark.smoke
-def test_simulated_and_real_cells(capsys: pytest.CaptureFixture[str]) -> None:
+def test_simulated_and_real_cells(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
+    child = f"import runpy, sys; sys.path.append({str(ROOT)!r}); from tests.main_phase import extend_main_phase; "
+    child += "extend_main_phase(); runpy.run_module(sys.argv.pop(1), run_name='__main__')"
+    monkeypatch.setattr(real_run, "python_argv", lambda _, *arguments: python_argv("-c", child, *arguments))
     assert nightly(SIMULATED.format(name="quick", runs=2) + REAL + CANARY, "--json") == 0
     response = json.loads(capsys.readouterr().out.splitlines()[-1])
     assert response["verdict"] == "valid"

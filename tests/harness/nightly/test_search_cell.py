@@ -3,7 +3,6 @@
 import json
 import re
 import shutil
-import sys
 from pathlib import Path
 
 import pytest
@@ -13,14 +12,10 @@ from raftstorm.harness.exploring.real_shrink import candidate
 from raftstorm.harness.exploring.search_store import open_search
 from raftstorm.harness.nightly import real_run, session
 from tests.command import command
-from tests.harness.exploring.real_shrink import forgetful
+from tests.harness.exploring.real_search import fake_sets
 from tests.harness.serve.serving import served
 
-pytestmark = [
-    pytest.mark.processes,
-    pytest.mark.skipif(sys.platform != "linux", reason="the local backend needs Linux"),
-    pytest.mark.usefixtures("in_tmp_path"),
-]
+pytestmark = pytest.mark.virtual_time
 OPTIONS = """
 system = "system.py"
 cluster = "local"
@@ -47,7 +42,7 @@ def losses_in_serve():
 
 def write_night_that_loses_without_faults(monkeypatch, heading):
     monkeypatch.setattr(session, "find_short_schedule", lambda *_: "no time")
-    source = Path(forgetful.__file__).read_text()
+    source = Path(fake_sets.__file__).read_text()
     Path("system.py").write_text(source.replace(".append(element)", ".extend([element] * (element % 5 > 0))"))
     cell = f'[[cell]]\nname = "calm"\nworkload = "set"\nnemesis = "none"\ntime-limit = 1\nruns = 1\n{OPTIONS}'
     Path("night.toml").write_text(f"{heading}\n{cell}")
@@ -56,15 +51,16 @@ def write_night_that_loses_without_faults(monkeypatch, heading):
 def test_a_reduced_bug_has_the_title_and_trigger_of_the_search_and_is_known_to_the_next(monkeypatch, capsys):
     monkeypatch.setattr(reduction, "WRONG_DATA_TRIAL_S", 1.0)
     monkeypatch.setattr(candidate, "GAP_S", 0.4)
-    shutil.copy(forgetful.__file__, "system.py")
+    shutil.copy(fake_sets.__file__, "system.py")
     Path("search.toml").write_text(SEARCH)
-    assert command("explore", "search.toml", "--keep-going", "--runs=1", "--minutes=10", "--name=done", "--json") == 1
+    options = ["--keep-going", "--runs=1", "--minutes=10", "--name=done", "--seed=1", "--json"]
+    assert command("explore", "search.toml", *options) == 1
     output = capsys.readouterr().out.splitlines()[-1]
     # The first is the reduced one. Chance decides whether another symptom of the loss has an entry of its own.
     (bug, *others), known, run_child = json.loads(output)["bugs"], [], real_run.run_child
 
     def run_stored_search(arguments, should_abort):
-        """A child process would need minutes, because nothing can shorten its trials."""
+        """The night must list the very bugs that the search above has listed."""
         if arguments[0] != "explore":
             return run_child(arguments, should_abort)
         assert "--keep-going" in arguments
@@ -106,7 +102,7 @@ def test_a_reduced_bug_has_the_title_and_trigger_of_the_search_and_is_known_to_t
 @pytest.mark.parametrize(("pattern", "code"), [("set: lost", 0), ("set: lost after a fault", 1)])
 def test_a_loss_without_faults_gets_a_warning_or_fails_the_night(monkeypatch, capsys, pattern, code):
     write_night_that_loses_without_faults(monkeypatch, f'expected = ["{pattern}"]')
-    assert command("nightly", "night.toml") == code
+    assert command("nightly", "night.toml", "--seed=1") == code
     summary = capsys.readouterr().out
     assert (" after no fault (runs/calm-0-" in summary) == (code == 0)
     assert ("also hides a failure without any fault" in summary) == (code == 0)

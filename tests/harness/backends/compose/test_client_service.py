@@ -7,7 +7,7 @@ import yaml
 
 from raftstorm.harness.backends.docker import fuse_check
 from tests.command import command
-from tests.end_to_end.processes import finish, leftovers, lines, run, start, wait
+from tests.end_to_end.processes import finish, leftovers, lines, run_extended, start, wait
 
 pytestmark = [pytest.mark.processes, pytest.mark.usefixtures("compose_installed")]
 SERVER = """
@@ -93,7 +93,7 @@ def test_firewall_faults_reach_a_client_service_and_leave_no_client_waiting(tmp_
     assert init("driver", node_image) == 0
     (tmp_path / "faults.toml").write_text(FAULTS)
     options = ["--schedule=faults.toml", "--time-limit=8", "--call-timeout=20", "--rate=50", f"--name={name}", "--json"]
-    code, out, err = run(tmp_path, "run", "raftstorm.toml", *options)
+    code, out, err = run_extended(tmp_path, "run", "raftstorm.toml", *options)
     assert code == 0, out + err
     assert [row["effective"] for row in json.loads(out)["faults"]] == [2]
     events = map(json.loads, (tmp_path / f"results/runs/{name}/history.jsonl").read_text().splitlines())

@@ -11,8 +11,8 @@ from raftstorm.harness.errors import BadInput
 from raftstorm.harness.run.driver import cold_data
 from raftstorm.results.analysis import triggers
 from raftstorm.results.analysis.same_failure import failure_groups
-from tests.harness.systems.custom.dictionary import OPTIONS, Dictionary
-from tests.main_phase import extend_main_phase
+from tests.harness.systems.custom.dictionary import OPTIONS
+from tests.virtual_time import FakeSystem
 
 
 def store(count, load=lambda node: None):
@@ -43,7 +43,7 @@ def fail(error):
     raise error
 
 
-@pytest.mark.processes
+@pytest.mark.virtual_time
 @pytest.mark.parametrize(
     ("client", "verdict", "words"),
     [
@@ -67,43 +67,38 @@ def fail(error):
     ],
     ids=["lagging", "lost", "never-replicated", "unreadable", "malformed", "unsupported"],
 )
-def test_the_counts_decide(client, verdict, words, tmp_path, monkeypatch):
-    extend_main_phase(monkeypatch.setattr)
-    monkeypatch.setattr(cold_data, "RETRY_S", 0.05)
+def test_the_counts_decide(client, verdict, words, tmp_path):
     options = OPTIONS | {"nodes": 2, "load_shape": "cold-data"}
-    found = raftstorm.run(system=Dictionary(client), results=str(tmp_path), **options).verdict()
+    found = raftstorm.run(system=FakeSystem(client), results=str(tmp_path), **options).verdict()
     assert found["verdict"] == verdict
     assert words in str(found)
 
 
-@pytest.mark.processes
+@pytest.mark.virtual_time
 @pytest.mark.parametrize("withdrawn", ["replication@n1", "convergence", "cold-data"])
-def test_a_node_that_need_not_catch_up_may_lack_the_data(withdrawn, tmp_path, monkeypatch):
-    extend_main_phase(monkeypatch.setattr)
-    monkeypatch.setattr(cold_data, "RETRY_S", 0.05)
+def test_a_node_that_need_not_catch_up_may_lack_the_data(withdrawn, tmp_path):
     client = store(lambda node, call: 0 if node == "n1" and call > 1 else 1000)
     options = OPTIONS | {"nodes": 2, "load_shape": "cold-data", "not_promised": withdrawn}
-    assert raftstorm.run(system=Dictionary(client), results=str(tmp_path), **options).verdict()["verdict"] == "valid"
+    assert raftstorm.run(system=FakeSystem(client), results=str(tmp_path), **options).verdict()["verdict"] == "valid"
 
 
-@pytest.mark.processes
+@pytest.mark.virtual_time
 def test_no_loss_is_claimed_of_a_replica_that_was_never_seen_with_the_data(tmp_path, monkeypatch):
-    extend_main_phase(monkeypatch.setattr)
     client = store(lambda node, call: 1000 if node == "n1" else 0 if call > 1 else fail(Definite("loading")))
     monkeypatch.setattr(cold_data, "NS", 0)  # one attempt
     options = OPTIONS | {"nodes": 2, "load_shape": "cold-data"}
-    found = raftstorm.run(system=Dictionary(client), results=str(tmp_path), **options).verdict()
+    found = raftstorm.run(system=FakeSystem(client), results=str(tmp_path), **options).verdict()
     assert (found["verdict"], "n2 could not be read: loading" in str(found)) == ("unknown", True)
 
 
-@pytest.mark.processes
+@pytest.mark.virtual_time
 def test_no_loss_is_claimed_of_a_single_node_that_never_had_the_data(tmp_path):
     options = OPTIONS | {"load_shape": "cold-data"}
-    found = raftstorm.run(system=Dictionary(store(lambda node, call: 400)), results=str(tmp_path), **options).verdict()
+    found = raftstorm.run(system=FakeSystem(store(lambda node, call: 400)), results=str(tmp_path), **options).verdict()
     assert (found["verdict"], "n1 lacked cold data even before the faults" in str(found)) == ("unknown", True)
 
 
-@pytest.mark.processes
+@pytest.mark.virtual_time
 def test_a_loss_after_maintenance_is_not_put_down_to_a_later_restart(tmp_path):
     vacuums = []
 
@@ -120,7 +115,7 @@ def test_a_loss_after_maintenance_is_not_put_down_to_a_later_restart(tmp_path):
         "schedule": str(schedule),
         "final_restart": True,
     }
-    found = raftstorm.run(system=Dictionary(Vacuumed), results=str(tmp_path), **options).verdict()
+    found = raftstorm.run(system=FakeSystem(Vacuumed), results=str(tmp_path), **options).verdict()
     [after] = [each.after for group in failure_groups({}, found) for each in group.evidence]
     assert "restart" not in after
     assert triggers.class_of(after) == triggers.MAINTENANCE
@@ -131,7 +126,7 @@ def test_the_shape_needs_both_methods(tmp_path):
     client = store(None)
     del client.count_cold_data
     with pytest.raises(BadInput, match="needs a client with the methods load_cold_data"):
-        raftstorm.run(system=Dictionary(client), results=str(tmp_path), load_shape="cold-data", **OPTIONS)
+        raftstorm.run(system=FakeSystem(client), results=str(tmp_path), load_shape="cold-data", **OPTIONS)
 
 
 def test_a_run_that_never_counted_is_unknown_and_many_losses_are_summarized():

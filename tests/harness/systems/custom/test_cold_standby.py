@@ -1,34 +1,27 @@
 """Two servers share a lock, and only its holder listens."""
 
-import socket
-
 import pytest
 
 import raftstorm
-from raftstorm.client import Client, ClientSystem, NotLeader, start_server
-
-SERVER = """
-import fcntl, socket, sys
-fcntl.flock(lock := open(sys.argv[2], "w"), fcntl.LOCK_EX)
-server = socket.create_server(("127.0.0.1", int(sys.argv[1])))
-while True:
-    server.accept()[0].close()
-"""
+from raftstorm.client import Client, NotLeader
+from tests.virtual_time import FakeSystem
 
 
-@pytest.mark.processes
+@pytest.mark.virtual_time
 def test_a_standby_that_does_not_listen_is_not_stuck_but_a_dead_server_is_no_standby(tmp_path):
-    data = {}
+    data, queue = {}, []
+
+    def holder():
+        return next((machine for machine, pid in queue if machine.pid == pid), None)
 
     class Store(Client):
         def connect(self):
-            try:
-                socket.create_connection((self.host, self.port)).close()
-            except OSError:
-                raise NotLeader("not listening") from None
+            if self.node.control is not holder():
+                raise NotLeader("not listening")
 
         def status(self):
-            socket.create_connection((self.host, self.port)).close()
+            if self.node.control is not holder():
+                raise ConnectionResetError
             return "leader"
 
         def read(self, key):
@@ -39,10 +32,9 @@ def test_a_standby_that_does_not_listen_is_not_stuck_but_a_dead_server_is_no_sta
             self.status()
             data[key] = value
 
-    class Pair(ClientSystem):
-        async def start(self, node):
-            arguments = [str(node.layout.client_port), str(tmp_path / "lock")]
-            return await start_server(node, [node.layout.python, "-c", SERVER, *arguments])
+    class Pair(FakeSystem):
+        async def boot(self, machine):
+            queue.append((machine, machine.pid))
 
     (schedule := tmp_path / "kill.toml").write_text('[[fault]]\nat = 1\nfor = 2\nkind = "kill"\nnodes = ["leader"]\n')
     options = {"cluster": "local", "nodes": 2, "time_limit": 4, "schedule": str(schedule), "results": str(tmp_path)}

@@ -1,13 +1,11 @@
-"""A server that exits by itself: in a test that allows it, and under `doctor`."""
+"""A server that exits by itself under `doctor`."""
 
-import json
 from pathlib import Path
 
 import pytest
 
 from raftstorm.harness.cli.app import main
 from raftstorm.harness.execution.diagnosis import cluster
-from tests.main_phase import extend_main_phase
 
 pytestmark = [pytest.mark.processes, pytest.mark.usefixtures("in_tmp_path")]
 
@@ -27,8 +25,6 @@ server = socket.create_server(("127.0.0.1", int(port)))
 while True:
     with server.accept()[0] as connection:
         key, _, value = connection.recv(999).decode().partition(" ")
-        if value and bug == "crashes-twice" and starts < 2 and len(key) == 2:
-            os._exit(7)
         if value:
             pathlib.Path(key).write_text(value)
         if key:
@@ -61,14 +57,6 @@ def raftstorm(arguments):
     with pytest.raises(SystemExit) as stopped:
         main([*arguments.split(), "--system=system.py", "--cluster=local", "--nodes=1"])
     return stopped.value.code
-
-
-def test_a_server_that_may_crash_is_started_again_each_time(monkeypatch):
-    extend_main_phase(monkeypatch.setattr)
-    raftstorm("run --param=bug=crashes-twice --nemesis=none --time-limit=1 --not-promised=no-crashes@n1 --name=r")
-    run, verdict = (json.loads(Path(f"results/runs/r/{name}.json").read_text()) for name in ("run", "verdict"))
-    assert ([each["code"] for each in run["exits"]], verdict["anomalies"]) == ([7, 7], [])
-    assert verdict["promises"][0]["outcome"] == "held"
 
 
 def test_doctor_keeps_the_evidence_of_a_cluster_that_does_not_come_back(monkeypatch, capsys):

@@ -1,30 +1,55 @@
 """Complete runs of a system that promises only convergence."""
 
 import json
-import sys
+import time
+from math import inf
 
 import pytest
 
 import raftstorm
+from raftstorm.client import parameter
 from tests.command import RUN_NAME, command
-from tests.harness.systems.custom.leaderless import Leaderless, System
-from tests.main_phase import extend_main_phase
+from tests.virtual_time import FakeClient, FakeSystem
 
-pytestmark = [
-    pytest.mark.processes,
-    pytest.mark.skipif(sys.platform != "linux", reason="the local backend needs Linux"),
-    pytest.mark.usefixtures("in_tmp_path"),
-]
+pytestmark = pytest.mark.virtual_time
 OPTIONS = {"cluster": "local", "nodes": 3, "nemesis": "none", "time_limit": 2, "rate": 200, "keys": 1, "seed": 1}
 
 
-@pytest.fixture(autouse=True)
-def enough_operations(monkeypatch):
-    extend_main_phase(monkeypatch.setattr)
+class Leaderless(FakeClient):
+    """A node sees the updates of the others half a second after a repair, if at all."""
+
+    read_modes = ("eventual",)
+    repairs = parameter(True)
+    loses = parameter(False)
+    convergence_timeout_s = parameter(30.0)
+
+    def before_final_reads(self):
+        if self.repairs:
+            self.machine().disk["repaired"] = time.monotonic() + 0.5
+
+    def write(self, key, value):
+        self.machine().disk.setdefault(key, []).append((time.monotonic(), value))
+
+    def set_read(self, key):
+        nodes = self.nodes.values() if time.monotonic() > self.machine().disk.get("repaired", inf) else [self.node]
+        return [value for _, value in sorted(each for node in nodes for each in node.control.disk.get(key, ()))]
+
+    def read(self, key):
+        return [None, *self.set_read(key)][-1]
+
+    def set_add(self, key, element):
+        if not (self.loses and element == 3):
+            self.write(key, element)
+
+    def counter_add(self, key, amount):
+        self.write(key, amount)
+
+    def counter_read(self, key):
+        return sum(self.set_read(key))
 
 
 def run(client=Leaderless, **options):
-    path = raftstorm.run(system=System(client), name=RUN_NAME, **OPTIONS | options).path
+    path = raftstorm.run(system=FakeSystem(client), name=RUN_NAME, **OPTIONS | options).path
     return path, json.loads((path / "verdict.json").read_text())
 
 

@@ -5,6 +5,7 @@ import re
 import sys
 import time
 from collections import defaultdict
+from pathlib import Path
 
 import pytest
 
@@ -17,10 +18,11 @@ from raftstorm.harness.run.driver import workload_mix
 from raftstorm.results.analysis.same_failure import failure_groups
 from raftstorm.results.nightly.bug_report import report_blocks
 from raftstorm.results.views.summary import summary
-from tests.end_to_end.processes import run as run_command
+from tests.command import command_output
 from tests.harness.systems.custom.dictionary import OPTIONS, Dictionary
 from tests.main_phase import extend_main_phase
 from tests.paths import manual_page
+from tests.virtual_time import FakeSystem
 
 
 class Levels(Client):
@@ -82,14 +84,12 @@ def test_the_clients_in_the_manual_load(page, name, form):
     assert any(form in names for names in select_forms(scope[name].as_system()).values())
 
 
-@pytest.fixture
-def run(tmp_path, monkeypatch):
-    extend_main_phase(monkeypatch.setattr)
-    return lambda client, **more: raftstorm.run(system=Dictionary(client), results=str(tmp_path), **OPTIONS | more)
+def run(client, **more):
+    return raftstorm.run(system=FakeSystem(client), **OPTIONS | more)
 
 
-@pytest.mark.processes
-def test_a_run_tries_each_form_and_shows_what_the_wrong_ones_sent(run):
+@pytest.mark.virtual_time
+def test_a_run_tries_each_form_and_shows_what_the_wrong_ones_sent():
     data = {}
 
     class Store(Client):
@@ -122,14 +122,14 @@ def test_a_run_tries_each_form_and_shows_what_the_wrong_ones_sent(run):
     assert sent in "".join(report_blocks(folder, failure_groups({}, verdict)[0].primary))
     assert "&lt;drops&gt; [masked password]" in folder.report_path.read_text()
     assert not any(hasattr(event, "requests") for event in folder.history().events)
-    code, out, _ = run_command(folder.path, "check", str(folder.path), "--explain")
+    code, out, _ = command_output("check", str(folder.path), "--explain")
     assert (code, "[masked password]" in out) == (1, True)
-    (folder.path.parent / "copy.jsonl").write_text(history)
-    assert run_command(folder.path.parent, "check", "copy.jsonl")[0] == 1
+    Path("copy.jsonl").write_text(history)
+    assert command_output("check", "copy.jsonl")[0] == 1
 
 
-@pytest.mark.processes
-def test_transactions_try_even_a_family_that_only_another_form_uses(run):
+@pytest.mark.virtual_time
+def test_transactions_try_even_a_family_that_only_another_form_uses():
     lists = defaultdict(list)
 
     class Tables(Client):
@@ -156,12 +156,12 @@ def test_transactions_try_even_a_family_that_only_another_form_uses(run):
     assert any({"upsert", "update"} <= {*event.get("forms", ())} for event in events)
 
 
-@pytest.mark.processes
+@pytest.mark.virtual_time
 @pytest.mark.parametrize(
     ("stale_reads", "exempt", "outcome"),
     [(10**6, [], "violated"), (10**6, ["convergence@n3"], "held"), (1, [], "held")],
 )
-def test_replicas_are_compared_beside_linearizable_reads(run, stale_reads, exempt, outcome):
+def test_replicas_are_compared_beside_linearizable_reads(stale_reads, exempt, outcome):
     data, lag = {}, iter(range(1, stale_reads + 1))
 
     class Replicated(Client):
@@ -180,9 +180,9 @@ def test_replicas_are_compared_beside_linearizable_reads(run, stale_reads, exemp
     assert all("n3 returned null" in anomaly["text"] for anomaly in verdict["anomalies"])
 
 
-@pytest.mark.processes
+@pytest.mark.virtual_time
 @pytest.mark.parametrize(("has_bug", "reason"), [(False, "no two nodes"), (True, "could not be read: exception: Type")])
-def test_replicas_that_show_no_data_are_no_witness(run, has_bug, reason):
+def test_replicas_that_show_no_data_are_no_witness(has_bug, reason):
     data = {}
 
     class Replicated(Client):
@@ -214,12 +214,13 @@ for request in map(json.loads, sys.stdin):
 
 
 @pytest.mark.processes
-def test_a_client_program_gets_forms_and_reports_its_requests(run):
+def test_a_client_program_gets_forms_and_reports_its_requests(tmp_path, monkeypatch):
     class Program(ProgramClient):
         command, operations = (sys.executable, "-E", "-c", PROGRAM), ("read", "write")
         how = Forms(["a", "b", "c"], per_key=True)
 
-    folder = run(Program)
+    extend_main_phase(monkeypatch.setattr)
+    folder = raftstorm.run(system=Dictionary(Program), results=str(tmp_path), **OPTIONS)
     assert (folder.verdict()["verdict"], folder.run()["forms"]["tested"]) == ("valid", ["a", "b"])
     assert '"text":"use b"' in folder.history_path.read_text()
 

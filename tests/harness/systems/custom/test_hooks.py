@@ -9,9 +9,15 @@ import sys
 import pytest
 
 from raftstorm.client import Client, Node, NotLeader
+from raftstorm.harness.backends.control.local import LocalControl
 from raftstorm.harness.errors import PluginError
+from raftstorm.harness.plugins.node.layout import Layout
+from raftstorm.harness.systems.custom.client import CommandFailed
+from tests.command import command_output
 from tests.end_to_end.processes import run, run_extended
-from tests.harness.execution.test_server_failures import QUIET, RUN, checker, kill_schedule, outcome, write_system
+from tests.harness.execution.test_server_failures import RUN as REAL_RUN
+from tests.harness.execution.test_server_failures import kill_schedule, outcome, write_system
+from tests.harness.systems.custom.fake_file import QUIET, RUN, checker, one_kill, verdict_of, write_fake
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="the local backend needs Linux")
 
@@ -27,36 +33,42 @@ class DictionaryClient(DictionaryClient):
 
     def after_start(self):
         self.server.unseal()
-        print(self.run_command(["echo", "started", self.node.name]), end="", file=open("calls", "a"))
+        print(self.run_command(["echo", "started", self.node.name], node="n1"), end="", file=open("calls", "a"))
 """
 
 
 @pytest.mark.processes
 def test_hooks_run_after_the_first_start_a_kill_and_the_final_restart(tmp_path):
     write_system(tmp_path, server=SEALED, client=HOOKS)
-    _, verdict, _ = outcome(tmp_path, *RUN, *kill_schedule(tmp_path), "--final-restart", run=run_extended)
+    _, verdict, _ = outcome(tmp_path, *REAL_RUN, *kill_schedule(tmp_path), "--final-restart", run=run_extended)
     assert (tmp_path / "calls").read_text().splitlines() == ["setup", *["started n1"] * 3]
     assert [phase["name"] for phase in verdict["phases"]].count("reads after restart") == 1
 
 
-@pytest.mark.processes
+@pytest.mark.virtual_time
 def test_a_failing_hook_stops_the_start(tmp_path):
-    hook = "DictionaryClient.setup_cluster = lambda self: self.run_command('echo no quorum >&2; exit 4')"
-    write_system(tmp_path, client=f"DictionaryClient.startup_timeout_s = 2; {hook}")
-    line = (tmp_path / "system.py").read_text().count("\n") - 1
-    code, _, err = run(tmp_path, *RUN, *QUIET)
+    line = write_fake("def fail(self): raise OSError('no quorum')\nStore.setup_cluster = fail") - 1
+    code, _, err = command_output(*RUN, *QUIET)
     assert code == 3
-    assert "The hook setup_cluster() did not succeed on n1 within 2 s: CommandFailed: " in err
-    assert f"exited with code 4 on n1: no quorum (at {tmp_path}/system.py:{line}," in err
+    assert "The hook setup_cluster() did not succeed on n1 within 60 s: OSError: " in err
+    assert f"no quorum (at {tmp_path}/system.py:{line}," in err
 
 
 @pytest.mark.processes
-def test_a_hook_that_fails_after_a_fault_is_not_a_finding(tmp_path):
-    # The server keeps its data in memory, so a kill would really lose any write.
-    never_writes = "from raftstorm.client import Refused\n"
-    never_writes += "def no(self, key, value): raise Refused('no')\nDictionaryClient.write = no"
-    write_system(tmp_path, client=f"{never_writes}; once = [1]; DictionaryClient.after_start = lambda self: once.pop()")
-    code, verdict, err = outcome(tmp_path, *RUN, *kill_schedule(tmp_path), "--time-limit=1000")
+def test_a_command_that_fails_on_another_node_raises_its_output(tmp_path):
+    async def main():
+        client, other = Offline(), Node("n2", "", 0, "", LocalControl("n2", {}), Layout(code=str(tmp_path)))
+        vars(client).update(timeout=60, _nodes={"n2": other}, _harness_loop=asyncio.get_running_loop())
+        await client.run_command("echo no quorum >&2; exit 4", node="n2")
+
+    with pytest.raises(CommandFailed, match=r"exited with code 4 on n2: .*no quorum$"):
+        asyncio.run(main())
+
+
+@pytest.mark.virtual_time
+def test_a_hook_that_fails_after_a_fault_is_not_a_finding():
+    write_fake("once = [1]; Store.after_start = lambda self: once.pop()", on_boot="machine.memory = machine.disk")
+    code, verdict, err = verdict_of(*RUN, *one_kill(), "--time-limit=1000")
     assert (code, checker(verdict, "server-exits")["verdict"]) == (2, "valid")
     assert "The hook after_start() failed on n1: IndexError: pop from empty list (at " in err
 
@@ -118,7 +130,7 @@ def test_a_hook_that_hangs_is_named():
 def test_a_server_that_exits_during_the_setup_is_reported_instead_of_the_hook(tmp_path):
     hook = "DictionaryClient.setup_cluster = lambda self: self.run_command('kill $PID; exit 1')"
     write_system(tmp_path, client=f"DictionaryClient.startup_timeout_s = 1000; {hook}")
-    code, _, err = run(tmp_path, *RUN, *QUIET)
+    code, _, err = run(tmp_path, *REAL_RUN, *QUIET)
     assert code == 3
     assert "A server crashed during start-up" in err
     assert "n1 was terminated by signal 15" in err
@@ -126,17 +138,17 @@ def test_a_server_that_exits_during_the_setup_is_reported_instead_of_the_hook(tm
 
 JOINING = """
 from raftstorm.client import Limit
-Dictionary.limits = {"files": 1024}  # a released system may well have an attribute of this name
+System.limits = {"files": 1024}  # a released system may well have an attribute of this name
 reasons = ["recovering", "offline"]
-DictionaryClient.why_not_joined = lambda self: reasons.pop() if self.node.name == "n2" and reasons else None
-DictionaryClient.settings_warnings = lambda self: [Limit(f"{len(reasons)} left.", ("register",), ("restart",)), "Hm."]
+Store.why_not_joined = lambda self: reasons.pop() if self.node.name == "n2" and reasons else None
+Store.settings_warnings = lambda self: [Limit(f"{len(reasons)} left.", ("register",), ("restart",)), "Hm."]
 """
 
 
-@pytest.mark.processes
+@pytest.mark.virtual_time
 def test_a_run_waits_until_its_nodes_have_joined_and_then_records_their_limits(tmp_path):
-    write_system(tmp_path, client=JOINING)
-    _, _, err = run(tmp_path, *RUN, *QUIET, "--nodes=2", "--name=limited")
+    write_fake(JOINING)
+    _, _, err = command_output(*RUN, *QUIET, "--nodes=2", "--name=limited")
     assert (
         "limit of the servers' settings: 0 left. To stop all checks of that data, pass --not-promised register\n" in err
     )

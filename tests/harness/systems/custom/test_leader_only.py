@@ -2,37 +2,30 @@
 
 from __future__ import annotations
 
-import sys
-
 import pytest
 
 import raftstorm
 from raftstorm.checkers.coverage.unread_writes import unread_writes
 from raftstorm.checkers.history import History, decode
-from tests.harness.systems.custom.dictionary import Dictionary, DictionaryClient
-from tests.main_phase import extend_main_phase
-
-pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="the local backend needs Linux")
+from tests.virtual_time import FakeSystem, Registers
 
 
 class Secondary(Exception):
     pass
 
 
-class LeaderOnly(DictionaryClient):
+class LeaderOnly(Registers):
     not_leader_errors = (Secondary,)
 
     def connect(self):
         if self.node.name != "n2":
             raise Secondary
-        super().connect()
 
 
-@pytest.mark.processes
-def test_followers_are_no_outage_and_retired_keys_are_read_before_and_after_the_restart(tmp_path, monkeypatch):
-    extend_main_phase(monkeypatch.setattr)
+@pytest.mark.virtual_time
+def test_followers_are_no_outage_and_retired_keys_are_read_before_and_after_the_restart(tmp_path):
     options = {"nodes": 3, "time_limit": 1.5, "nemesis": "none", "keys": 1, "ops_per_key": 10, "final_restart": True}
-    folder = raftstorm.run(system=Dictionary(LeaderOnly), cluster="local", results=str(tmp_path), **options)
+    folder = raftstorm.run(system=FakeSystem(LeaderOnly), cluster="local", results=str(tmp_path), **options)
     history = decode(folder.history_path.read_bytes())
     heal, restart = (next(e.index for e in history.nemesis if e.f == f) for f in ("heal", "final-restart"))
     assert len({op.key for op in history.operations}) > 2, "the workload reads only the two newest keys by itself"

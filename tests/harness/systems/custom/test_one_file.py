@@ -6,10 +6,7 @@ import json
 import shlex
 import shutil
 import sys
-from contextlib import redirect_stderr, redirect_stdout
-from io import BytesIO, TextIOWrapper
 from pathlib import Path
-from unittest.mock import patch
 
 import pytest
 
@@ -17,7 +14,6 @@ from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.coverage.unread_writes import unread_writes
 from raftstorm.checkers.history import History, decode
 from raftstorm.client import Client, operation, parameter
-from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nightly.config import read_config
 from raftstorm.harness.plugins.workload import WorkloadOptions
@@ -25,7 +21,7 @@ from raftstorm.harness.run.config.experiment import to_flags
 from raftstorm.harness.run.config.loading import read_plan
 from raftstorm.results.storage.replay_command import replay_command
 from raftstorm.testing import _flags
-from tests.command import RUN_NAME, command
+from tests.command import RUN_NAME, command_output
 from tests.harness.systems.custom import seats
 from tests.main_phase import extend_main_phase
 
@@ -44,20 +40,8 @@ def _client_file(in_tmp_path):
     shutil.copy(seats.__file__, "seats.py")
 
 
-def run(*arguments):
-    """Runs a command as a new process would, with none of the user's files loaded."""
-    out, err = (TextIOWrapper(BytesIO(), write_through=True) for _ in range(2))
-    with (
-        patch.dict(plugins._systems, clear=True),
-        patch.dict(plugins._imported, clear=True),
-        redirect_stdout(out),
-        redirect_stderr(err),
-    ):
-        return command(*arguments), out.buffer.getvalue().decode(), err.buffer.getvalue().decode()
-
-
 def verdict_of(*arguments):
-    code, out, err = run(*arguments, "--json")
+    code, out, err = command_output(*arguments, "--json")
     assert code < 3, err
     return json.loads(out.splitlines()[-1])
 
@@ -111,7 +95,7 @@ def test_a_planted_bug_is_found_and_replays_and_is_checked_again_only_with_the_f
 @pytest.mark.processes
 def test_doctor_tries_the_operations_and_finds_a_wrong_model():
     Path("seats.py").write_text(Path("seats.py").read_text().replace("op.output == free", "op.output != free"))
-    code, out, _ = run("doctor", *CLUSTER, "--json")
+    code, out, _ = command_output("doctor", *CLUSTER, "--json")
     checks = {check["item"].partition("(")[0]: check["ok"] for check in json.loads(out.splitlines()[-1])["checks"]}
     expected = {"book": True, "lookup": True, "manifest": True, "linearizable": False, "double-booking": True}
     assert (code, {item: checks[item] for item in expected}) == (3, expected)
@@ -136,7 +120,7 @@ def test_plugins_by_location_are_imported_only_when_named(monkeypatch):
     Path("imported").unlink()
     assert verdicts(verdict_of("check", "latest"))["no-adds"] == "unknown"
     monkeypatch.setenv("XDG_STATE_HOME", "another-user")
-    code, _, err = run("replay", "latest")
+    code, _, err = command_output("replay", "latest")
     assert (code, "--plugin own.py:COUNTER,own.py:no_adds" in err, Path("imported").exists()) == (3, True, False)
     assert verdicts(verdict_of(*shlex.split(replay_command(LATEST))[1:])) == found
 

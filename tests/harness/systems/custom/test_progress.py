@@ -1,11 +1,9 @@
 """Complete runs of a front end with a background worker that is stuck, slow or forgetful."""
 
-import sys
 import time
 from collections import defaultdict
 from contextlib import contextmanager
 from math import inf
-from threading import Lock
 
 import pytest
 
@@ -14,12 +12,9 @@ from raftstorm.client import Client
 from raftstorm.harness.execution import real_runner
 from raftstorm.harness.execution.dispatch import prepare_plan
 from raftstorm.harness.run.checking import progress
-from tests.harness.systems.custom.dictionary import Dictionary
+from tests.virtual_time import FakeSystem
 
-pytestmark = [
-    pytest.mark.processes,
-    pytest.mark.skipif(sys.platform != "linux", reason="the local backend needs Linux"),
-]
+pytestmark = pytest.mark.virtual_time
 
 LIMIT_S = 1.5
 KILL = """
@@ -42,15 +37,13 @@ class Worker:
         self.jobs = defaultdict(list)
         self.free_at = 0.0
         self.held = None
-        self.lock = Lock()
 
     def enqueue(self, key, element):
-        with self.lock:
-            self.free_at = max(self.free_at, time.monotonic()) + self.job_s
-            job = {"element": element, "due": inf if self.stuck and self.starts == 2 else self.free_at}
-            if self.redelivery_s is not None and self.held is None and self.starts == 2:
-                self.held, job["due"] = job, inf
-            self.jobs[key].append(job)
+        self.free_at = max(self.free_at, time.monotonic()) + self.job_s
+        job = {"element": element, "due": inf if self.stuck and self.starts == 2 else self.free_at}
+        if self.redelivery_s is not None and self.held is None and self.starts == 2:
+            self.held, job["due"] = job, inf
+        self.jobs[key].append(job)
 
     def start(self):
         self.starts += 1
@@ -78,7 +71,7 @@ def system(worker, **attributes):
         def set_read(self, key):
             return worker.done(key)
 
-    class Restarting(Dictionary):
+    class Restarting(FakeSystem):
         async def start(self, node):
             worker.start()
             return await super().start(node)
@@ -88,7 +81,6 @@ def system(worker, **attributes):
 
 @pytest.fixture
 def run(tmp_path, monkeypatch):
-    monkeypatch.setattr("raftstorm.checkers.coverage.run_outline.SchedulingDelay.overloaded", False)
     monkeypatch.setattr(real_runner, "INTERRUPT_GRACE_S", 0.4)
     enter_phase = real_runner.Runner._phase
 
@@ -130,7 +122,7 @@ def test_a_stuck_worker_is_a_stall_whatever_cures_it_later(run, final_restart, a
     verdict = run(Worker(stuck=True), final_restart=final_restart, attributes=attributes | {"startup_timeout_s": 3})
     assert outcome(verdict) == ("invalid", ["stalled"])
     text = verdict["anomalies"][0]["text"]
-    assert text.startswith(("work stopped at", "work stopped sometime between"))  # a busy machine kills slowly
+    assert text.startswith(("work stopped at", "work stopped sometime between"))
     assert "when n1 was killed" in text
     assert "after n1 returned" in text
     assert ("only after the final restart, and nothing was lost" in text) == final_restart
@@ -153,9 +145,7 @@ def test_a_later_fault_cures_the_worker(run, monkeypatch, limit_s, expected):
     )
 
 
-@pytest.mark.slow
 def test_a_slow_worker_may_take_longer_than_the_limit(run):
-    # A slow machine prolongs the main phase and thus the backlog, which must still drain within the recovery limit.
     verdict = run(Worker(job_s=0.08), attributes={"startup_timeout_s": 120})
     assert outcome(verdict) == ("valid", [])
     assert any("exceeds the workers' capacity" in gap["text"] for gap in verdict["gaps"])
@@ -183,7 +173,6 @@ def test_a_fresh_request_shows_that_the_last_jobs_are_lost_and_not_stalled(run):
     assert outcome(verdict) == ("invalid", ["lost"])
 
 
-@pytest.mark.slow
 def test_a_job_may_be_redelivered_just_inside_the_limit(run):
     assert outcome(run(Worker(redelivery_s=LIMIT_S - 0.1))) == ("valid", [])
 
@@ -194,7 +183,6 @@ def test_a_run_that_is_interrupted_before_the_limit_is_unknown(run, phase):
     assert outcome(run(worker, stop_in=phase, attributes={"convergence_timeout_s": 30})) == ("unknown", [])
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("phase", ["restarting all nodes", "reads after restart"])
 def test_an_interruption_after_the_limit_changes_nothing(run, phase):
     assert outcome(run(Worker(stuck=True), stop_in=phase, final_restart=True)) == ("invalid", ["stalled"])

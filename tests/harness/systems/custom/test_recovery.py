@@ -1,7 +1,5 @@
 """A complete run of a system in which a node is stuck after its first restart."""
 
-import socket
-import sys
 import time
 from collections import defaultdict
 from math import inf
@@ -9,11 +7,9 @@ from math import inf
 import pytest
 
 import raftstorm
-from raftstorm.client import Client, Definite
+from raftstorm.client import Definite
 from raftstorm.harness.run.driver import coordinator
-from tests.harness.systems.custom.dictionary import Dictionary
-
-pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="the local backend needs Linux")
+from tests.virtual_time import FakeClient, FakeSystem
 
 SCHEDULE = """
 [[fault]]
@@ -45,11 +41,12 @@ def system(recovery_s):
     """The data is in this process. After its first restart, a node fails until it has recovered or starts again."""
     data, starts, failing_until = {}, defaultdict(int), defaultdict(float)
 
-    class Shared(Client):
+    class Shared(FakeClient):
         startup_timeout_s = convergence_timeout_s = 3
+        definite_errors = (ConnectionError,)
 
         def status(self):
-            socket.create_connection((self.host, self.port)).close()  # a dead node must not answer
+            self.machine()  # a dead node must not answer
             return "leader" if self.node.name == "n1" else "follower"
 
         def read(self, key):
@@ -60,15 +57,12 @@ def system(recovery_s):
 
         def own_data(self):
             # The load is paused too soon after the restart to show the node's silence, which must begin at the kill.
-            try:
-                socket.create_connection((self.host, self.port)).close()
-            except OSError as error:
-                raise Definite("down") from error
+            self.machine()
             if time.monotonic() < failing_until[self.node.name]:
                 raise Definite("stuck")
             return data
 
-    class Restarting(Dictionary):
+    class Restarting(FakeSystem):
         async def start(self, node):
             starts[node.name] += 1
             failing_until[node.name] = time.monotonic() + recovery_s if starts[node.name] == 2 else 0
@@ -77,10 +71,9 @@ def system(recovery_s):
     return Restarting(Shared)
 
 
-@pytest.mark.processes
+@pytest.mark.virtual_time
 def test_the_next_fault_waits_for_a_silent_node_although_the_load_is_paused(tmp_path, monkeypatch):
     monkeypatch.setattr(coordinator, "LEADER_AFTER_HEAL_S", 3)
-    monkeypatch.setattr("raftstorm.checkers.coverage.run_outline.SchedulingDelay.overloaded", False)
     (schedule := tmp_path / "schedule.toml").write_text(SCHEDULE)
     options = {"cluster": "local", "nodes": 3, "schedule": str(schedule), "time_limit": 60, "results": str(tmp_path)}
     folder = raftstorm.run(system=system(inf), **options)

@@ -1,4 +1,7 @@
-"""A system of two roles for tests: n1 and n2 lead while they hold a lease from n3, which has no client."""
+"""A system of two roles for tests: n1 and n2 lead while they hold a lease from n3, which has no client.
+
+A lease expires after a number of requests by the rival, so a slow machine or a fault on n3 causes no failover.
+"""
 
 from xmlrpc.client import ServerProxy
 
@@ -6,35 +9,35 @@ import msgspec
 
 from raftstorm.client import Client, ClientSystem, NotLeader, start_server
 
-LEASE_S = 0.8
+LEASE_S = 2
 SERVER = f"""
-import socket, socketserver, sys, threading, time, xmlrpc.client, xmlrpc.server
+import os, socket, socketserver, sys, threading, time, xmlrpc.client, xmlrpc.server
 name, port, lock_url = sys.argv[1:]
-socket.setdefaulttimeout(0.3)
+socket.setdefaulttimeout(1)
 class Server(socketserver.ThreadingMixIn, xmlrpc.server.SimpleXMLRPCServer):
-    allow_reuse_address = True
+    allow_reuse_address, request_queue_size = True, 64
     def handle_error(self, request, address): pass
-holder, until, data, mutex = None, 0, dict(), threading.Lock()
+leads, refusals, data, mutex = False, 0, dict(), threading.Lock()
 def acquire(who):
-    global holder, until
+    global refusals
     with mutex:
-        if holder == who or time.monotonic() > until:
-            holder, until = who, time.monotonic() + {LEASE_S}
-        return holder == who
+        if not os.path.lexists("holder") or refusals >= {10 * LEASE_S}:
+            os.symlink(who, "next")
+            os.replace("next", "holder")
+        refusals = 0 if os.readlink("holder") == who else refusals + 1
+        return not refusals
 def renew():
-    global until
+    global leads
     while True:
-        asked = time.monotonic()
         try:
-            if xmlrpc.client.ServerProxy(lock_url).acquire(name):
-                until = asked + {LEASE_S}
+            leads = xmlrpc.client.ServerProxy(lock_url).acquire(name)
         except Exception:
-            pass
+            leads = False
         time.sleep(0.1)
 server = Server(("127.0.0.1", int(port)), logRequests=False, allow_none=True)
 if lock_url:
     threading.Thread(target=renew).start()
-    server.register_function(lambda: time.monotonic() < until, "leads")
+    server.register_function(lambda: leads, "leads")
     server.register_function(data.get, "read")
     server.register_function(data.__setitem__, "write")
 else:

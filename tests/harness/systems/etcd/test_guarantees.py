@@ -59,10 +59,12 @@ nodes = ["n2"]
 
 CUT_OFF = """
 [[fault]]
-at = 2.0
-for = 4.0
+at = 0.5
+for = 1.0
 kind = "partition"
 variant = "isolate-one"
+begin_when = {all_nodes = true, writes = 10, timeout = 60}
+end_when = {writes = 60, timeout = 60}
 """
 
 CHANGES = {"membership": ("leader", "followers", "hand-over"), "replacements": ("leader",)}
@@ -84,7 +86,7 @@ def test_serializable_reads_are_not_linearizable(tmp_path: Path, run: Run) -> No
     """An isolated follower keeps serving them."""
     (tmp_path / "story.toml").write_text(CUT_OFF)
     reads = ["--read-mode", "stale", "--judge-reads", "linearizable", "--workload", "register"]
-    code, verdict = run(*reads, "--schedule", "story.toml", "--time-limit", "7")
+    code, verdict = run(*reads, "--schedule", "story.toml", "--time-limit", "180")
     assert (code, verdict["verdict"]) == (1, "invalid")
     stale = [anomaly for anomaly in verdict["anomalies"] if anomaly["kind"] == "stale-read"]
     assert stale

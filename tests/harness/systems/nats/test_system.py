@@ -19,7 +19,7 @@ from raftstorm.harness.run.driver.replica_comparison import compare_states, keep
 from raftstorm.harness.systems.nats import SYNCED, SYSTEM
 from raftstorm.harness.systems.nats.system import configuration, parse_blocks
 from raftstorm.harness.world.virtual import VirtualWorld
-from tests.end_to_end.processes import run
+from tests.end_to_end.processes import run_extended
 from tests.harness.systems.nats.fake import SILENCE, FakeNats, Reply, node, record
 
 NODES = [Node(f"n{n}", "127.0.0.1", 32000 + n, f"10.0.0.{n}:7000", None) for n in (1, 2, 3)]  # type: ignore[arg-type]
@@ -94,10 +94,10 @@ def test_status_and_state(responses: list[Any], status: Any, state: Any) -> None
 @pytest.mark.skipif(platform.system() != "Linux", reason="local processes need Linux")
 @pytest.mark.skipif(which("nats-server") is None, reason="nats-server (Debian's package) is not installed")
 def test_local_run(tmp_path: Path) -> None:
-    story = '[[fault]]\nat = 3\nfor = 1\nkind = "pause"\nnodes = ["n2"]\n'
+    story = '[[fault]]\nat = 1\nfor = 1\nkind = "pause"\nnodes = ["n2"]\n'
     (tmp_path / "story.toml").write_text(story)
     command = ["run", "--system", "nats", "--cluster", "local", "--nodes", "3", "--seed", "1", "--json"]
-    code, out, err = run(tmp_path, *command, "--schedule", "story.toml", "--time-limit", "7", "--rate", "60")
+    code, out, err = run_extended(tmp_path, *command, "--schedule", "story.toml", "--time-limit", "3", "--rate", "60")
     assert code == 0, (out, err)
     verdict = json.loads(out.splitlines()[-1])
     assert verdict["operations"]["ok"] > 50

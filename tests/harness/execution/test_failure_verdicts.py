@@ -1,0 +1,115 @@
+"""Crashes, outages, suspicious logs and dying background tasks, in complete runs of a fake server."""
+
+import json
+
+import pytest
+
+from tests.command import command_output
+from tests.harness.systems.custom.fake_file import QUIET, RUN, SYSTEM, checker, one_kill, verdict_of, write_fake
+
+pytestmark = pytest.mark.virtual_time
+
+
+def test_a_server_that_cannot_recover_from_a_kill_has_crashed(tmp_path):
+    panic = ["panic: log not found", *(f"goroutine {number}" for number in range(30))]
+    write_fake(on_boot=f"if machine.starts > 1: machine.exit(134, *{panic})")
+    code, verdict, err = verdict_of(*RUN, *one_kill())
+    assert (code, "n1 keeps crashing" in err) == (1, True)
+    progress, _, summary = err.partition("INVALID")
+    assert (progress.count("panic: log not found"), "goroutine" in err) == (1, False)
+    assert "n1 cannot restart: panic: log not found" in summary
+    assert [each["title"] for each in verdict["failures"]] == ["cannot restart: panic: log not found"]
+    assert "signal 6 (SIGABRT)" in checker(verdict, "server-exits")["anomalies"][0]["text"]
+    report = next(tmp_path.rglob("report.html")).read_text()
+    assert ("n1 keeps crashing" in report, "Harness error" in report) == (True, False)
+
+
+def test_a_failed_restart_is_reported_before_the_attempts_run_out():
+    write_fake(on_boot="if machine.starts in (2, 3): machine.exit(1, 'ERROR the lock is still held')")
+    _, verdict, err = verdict_of(*RUN, *one_kill())
+    assert err.count("It logged: the lock is still held (a restart failed") == 1
+    assert not checker(verdict, "server-exits")["anomalies"]
+
+
+def test_a_server_that_fails_at_every_start_gets_the_whole_time_for_healing():
+    write_fake(on_boot="if machine.starts > 1: await asyncio.sleep(3); machine.exit(1, 'bad log')")
+    code, verdict, err = verdict_of(*RUN, *one_kill())
+    assert (code, "n1 keeps crashing" in err) == (1, True)
+    healing = next(phase for phase in verdict["phases"] if phase["name"] == "healing")
+    assert 30e9 <= healing["end"] - healing["begin"] < 45e9
+    assert verdict["failures"][0]["title"].startswith("cannot restart")
+
+
+@pytest.mark.parametrize(("role", "time_limit_s"), [("leader", 1000), ("follower", 1000), ("follower", 28)])
+def test_an_outage_ends_the_run_at_its_limit_and_records_whether_a_node_led(role, time_limit_s):
+    client = f"Store.status = lambda self: '{role}' if self.machine().starts > 1 else 'leader'"
+    write_fake(f"{client}; Store.startup_timeout_s = 30", on_write="if machine.starts > 1: raise OSError")
+    _, verdict, _ = verdict_of(*RUN, *one_kill(), "--rate=10", f"--time-limit={time_limit_s}")
+    [outage] = checker(verdict, "recovery")["anomalies"]
+    assert outage["details"]["has_leader"] is (role == "leader")
+    healing = next(phase for phase in verdict["phases"] if phase["name"] == "healing")
+    assert healing["end"] - outage["details"]["time"] < 45e9
+
+
+def test_a_panic_ends_the_run_although_a_fault_excuses_the_exit():
+    """The first attempt to restart the server fails, which is no crash in itself. The second succeeds."""
+    write_fake(on_boot="if machine.starts == 2: machine.exit(2, 'panic: out of range')")
+    code, verdict, _ = verdict_of(*RUN, *one_kill(), "--time-limit=1000")
+    assert (code, checker(verdict, "node-logs")["verdict"]) == (1, "invalid")
+
+
+def test_log_declarations_are_stored_with_the_run(tmp_path):
+    write_fake(
+        "Store.failure_log_patterns = ['^lost']; Store.ignored_log_patterns = ['noise']",
+        on_boot="machine.log += ['CRITICAL handled', 'CRITICAL noise', 'lost data']",
+    )
+    _, verdict, _ = verdict_of(*RUN, *QUIET)
+    (tmp_path / "system.py").unlink()
+    for each in (verdict, verdict_of("check", "it", "--json")[1]):
+        assert [anomaly["text"] for anomaly in each["anomalies"]] == ["n1, line 3 of its log: lost data"]
+        assert checker(each, "node-logs")["details"]["warnings"] == [
+            "n1 logged a suspicious error, at line 1 of n1's log, with CRITICAL handled."
+        ]
+
+
+def test_subclasses_of_int_and_str_are_accepted(tmp_path):
+    client = """
+from raftstorm.client import Status
+class Int64(int): pass
+class Text(str): pass
+Store.status = lambda self: Status(role=Text("leader"), term=Int64(3), detail=Text("fine"))
+Store.read = lambda self, key: None if (value := Registers.read(self, key)) is None else Int64(value)
+"""
+    write_fake(client)
+    assert verdict_of(*RUN, *QUIET)[0] == 0
+    assert '"term":3' in (tmp_path / "results/runs/it/status.jsonl").read_text()
+
+
+def test_a_background_task_that_dies_makes_the_run_unknown():
+    client = """
+async def doomed(): oops
+async def version(self, world, node, *, timeout_s): world.spawn(doomed(), name="doomed")
+System.version = version
+"""
+    write_fake(client)
+    code, verdict, _ = verdict_of(*RUN, *QUIET)
+    assert (code, "name 'oops' is not defined" in checker(verdict, "run")["reason"]) == (2, True)
+
+
+def test_doctor_quotes_the_last_error_of_the_server_that_fails_an_operation():
+    write_fake(
+        "Store.write = lambda self, key, value: None",
+        on_boot="machine.log += ['ERROR index is damaged', 'ERROR peer: connection refused', 'idle']",
+    )
+    code, out, err = command_output("doctor", *SYSTEM, "--nemesis=none")
+    assert code == 3, err
+    assert 'the last error in the log of n1 is "index is damaged"' in " ".join(out.split())
+
+
+def test_a_server_that_may_crash_is_started_again_each_time(tmp_path):
+    crash = "if machine.starts < 3 and len(key) == 2: machine.exit(7)"
+    write_fake(on_boot="machine.memory = machine.disk", on_write=crash)
+    _, verdict, _ = verdict_of(*RUN, "--nemesis=none", "--time-limit=15", "--rate=20", "--not-promised=no-crashes@n1")
+    run = json.loads((tmp_path / "results/runs/it/run.json").read_text())
+    assert ([each["code"] for each in run["exits"]], verdict["anomalies"]) == ([7, 7], [])
+    assert verdict["promises"][0]["outcome"] == "held"

@@ -1,0 +1,236 @@
+"""Complete runs, and the commands around them, in virtual time: mark a test `virtual_time`, and use a `FakeSystem`.
+
+Planning, the runner, process faults, checking and reports are the real code. Three things are replaced:
+
+- The main thread's clock stands still while anything can run, and then jumps to the event loop's next timer.
+- The local backend's nodes are `FakeMachine`s. Their servers can be killed and paused, and can log and exit.
+- A client's methods run on the harness's thread, so they must not block. Its `time.sleep` delays its response.
+
+So a limit of a minute costs little, and no outcome depends on the speed of the machine.
+"""
+
+import asyncio
+import os
+import re
+import selectors
+import threading
+import time
+from concurrent.futures import Future
+from inspect import isawaitable
+from math import ceil, inf
+from types import SimpleNamespace
+
+from raftstorm.client import Client, ClientSystem
+from raftstorm.harness.backends.local.backend import LocalBackend
+from raftstorm.harness.errors import ServerEnded
+from raftstorm.harness.execution.batch.local_executors import InlineExecutor, ProcessExecutor, ThreadExecutor
+from raftstorm.harness.nightly import real_run, shrinking
+from raftstorm.harness.plugins.backend import Cluster
+from raftstorm.harness.plugins.node import CommandResult, Node
+from raftstorm.harness.plugins.node.capabilities import Capabilities
+from raftstorm.harness.shell.process_faults import ShellProcesses
+from raftstorm.harness.shell.server import EXITS_FILE, LOG
+from raftstorm.harness.shell.user_defined_faults import ShellCommands
+from raftstorm.harness.systems.custom.client_thread import ClientThread, Job, Outcome
+from raftstorm.harness.world import Unreachable
+from raftstorm.harness.world.real import RealWorld
+from tests.command import command_output
+
+LATENCY_S = 0.002
+"""Each request and each response takes this long."""
+COMMAND_S = 0.02
+START_S = 0.1
+
+
+class FakeMachine:
+    """The `Control` of a node. It answers the commands that inspect and signal a server; others have no effect."""
+
+    def __init__(self):
+        self.starts, self.is_listening, self.is_paused, self.pid = 0, False, False, None
+        self.log, self.memory, self.disk = [], {}, {}
+        self._exits, self._started_s = [], 0.0
+
+    def start(self):
+        self.starts += 1
+        self.pid, self.is_paused, self.memory, self._started_s = 100 + self.starts, False, {}, time.monotonic()
+
+    def exit(self, code, *last_lines):
+        self.log += last_lines
+        tail = "".join(f" {line}\n" for line in self.log[-5:])
+        self._exits.append(f"exit {code} {self._started_s} {time.monotonic()}\n{tail}")
+        self.pid, self.is_listening = None, False
+
+    async def run(self, command, **options):
+        await asyncio.sleep(COMMAND_S)
+        return CommandResult(0, self._output(command), "")
+
+    def _output(self, command):
+        if signal := re.search(r" (KILL|STOP|CONT) \S+ \d+$", command):
+            self.is_paused = signal[1] == "STOP"
+            if signal[1] == "KILL" and self.pid:
+                self.exit(137)
+        if signal or f"/proc/{self.pid}/status" in command:
+            return "" if self.pid is None else "T" if self.is_paused else "S"
+        if first := re.search(rf"{EXITS_FILE} \| tail -n \+(\d+)", command):
+            return "".join(self._exits[int(first[1]) - 1 :]) + str(time.monotonic())
+        return ""
+
+    async def read_file(self, path):
+        return "".join(f"{line}\n" for line in self.log).encode() if path.endswith(LOG) else b""
+
+
+class FakeSystem(ClientSystem):
+    async def boot(self, machine):
+        """What the server does at each start."""
+
+    async def start(self, node):
+        machine = node.control
+        machine.start()
+        await asyncio.sleep(START_S)
+        await self.boot(machine)
+        machine.is_listening = machine.pid is not None
+        await asyncio.sleep(COMMAND_S)
+        if machine.pid is None:
+            raise ServerEnded(node.name, "\n".join(machine.log[-5:]))
+        return machine.pid
+
+    async def pid(self, node):
+        return node.control.pid
+
+
+class FakeClient(Client):
+    def connect(self):
+        self.machine()
+
+    def machine(self):
+        """Returns the client's node, or fails as a request would if its server is down or paused."""
+        machine = self.node.control
+        if not machine.is_listening:
+            raise ConnectionError
+        if machine.is_paused:
+            time.sleep(self.timeout)
+            raise TimeoutError
+        return machine
+
+
+class Registers(FakeClient):
+    """Each server has its own, and loses them when it exits."""
+
+    def read(self, key):
+        return self.machine().memory.get(key)
+
+    def write(self, key, value):
+        self.machine().memory[key] = value
+
+
+class _FakeCluster(Cluster):
+    engine, nodes = "fake machines", ()
+
+    def __init__(self, names):
+        self.nodes = [Node(name, name, 7000, f"{name}:7001", FakeMachine()) for name in names]
+
+    def capabilities(self, world, system):
+        arguments = world, self.nodes, system
+        return Capabilities(processes=ShellProcesses(*arguments), shell=ShellCommands(*arguments))
+
+
+def _replace_clock(patch):
+    now_ns, wall_offset_ns = time.monotonic_ns(), time.time_ns() - time.monotonic_ns()
+
+    def read_ns():
+        nonlocal now_ns
+        if threading.current_thread() is not threading.main_thread():
+            return time.clock_gettime_ns(time.CLOCK_MONOTONIC)
+        now_ns += 1000  # an effect is always later than its cause
+        return now_ns
+
+    class Selector(selectors.DefaultSelector):
+        def select(self, timeout=None):
+            nonlocal now_ns
+            if timeout is None or threading.current_thread() is not threading.main_thread():
+                return super().select(timeout)
+            now_ns += ceil(timeout * 1e9)
+            return super().select(0)
+
+    async def to_thread(function, *arguments):
+        return function(*arguments)
+
+    patch(selectors, "DefaultSelector", Selector)
+    patch(asyncio, "to_thread", to_thread)
+    patch(time, "monotonic_ns", read_ns)
+    patch(time, "monotonic", lambda: read_ns() / 1e9)
+    patch(time, "time_ns", lambda: read_ns() + wall_offset_ns)
+    patch(time, "time", lambda: (read_ns() + wall_offset_ns) / 1e9)
+
+
+def _replace_client_threads(patch):
+    sleeps_s = []
+
+    def execute(function):
+        sleeps_s.clear()
+        try:
+            return Outcome(function())
+        except Exception as error:
+            return Outcome(error=error)
+
+    async def respond(function, deadline):
+        async with asyncio.timeout_at(deadline if deadline < inf else None):
+            await asyncio.sleep(LATENCY_S)
+            outcome = execute(function)
+            assert not isawaitable(outcome.value), "an asyncio client needs real time"
+            await asyncio.sleep(LATENCY_S + sum(sleeps_s))
+            return outcome
+
+    def submit(thread, function):
+        future = Future()
+        future.set_result(execute(function))
+        return future
+
+    patch(time, "sleep", sleeps_s.append)
+    patch(ClientThread, "_serve", lambda thread: None)
+    patch(ClientThread, "submit", submit)
+    patch(ClientThread, "call", lambda _, function, loop, until: Job(function, respond(function, until), until))
+
+
+def _replace_backend(patch):
+    machines = {}
+
+    async def create(backend, spec):
+        cluster = _FakeCluster(spec.topology.names)
+        machines.update({node.host: node.control for node in cluster.nodes})
+        return cluster
+
+    async def connect(world, host, port, *, timeout_s):
+        if not machines[host].is_listening:
+            raise Unreachable(f"{host}:{port}: Connection refused")
+        return SimpleNamespace(receive_some=world.future, close=lambda: None)
+
+    patch(LocalBackend, "create", create)
+    patch(LocalBackend, "capabilities", ("processes", "shell"))
+    patch(LocalBackend, "unavailable", dict)
+    patch(RealWorld, "connect", connect)
+
+
+def _replace_child_processes(patch):
+    """A search or a night executes its runs one after another, and none is checked before its end."""
+
+    def run_child(arguments, should_abort):
+        code, *outputs = command_output(*arguments, "--json")
+        return real_run.ChildResult(code, *(text.strip().rpartition("\n")[2] for text in outputs), lag_ms=0.0)
+
+    for executor in (ThreadExecutor, ProcessExecutor):
+        patch(executor, "__init__", lambda executor, jobs=None: None)
+        patch(executor, "submit", InlineExecutor.submit)
+        patch(executor, "close", InlineExecutor.close)
+    for module in (real_run, shrinking):
+        patch(module, "run_child", run_child)
+    patch(os, "setpgid", lambda *_: None)
+    for module in ("execution.real_runner", "exploring.real_search.worker"):
+        patch(f"raftstorm.harness.{module}.run_online_checker", lambda *_: asyncio.sleep(0))
+
+
+def use_virtual_time(monkeypatch):
+    monkeypatch.setenv("RAFTSTORM_BUILDS", "")  # a search would leave its own value behind
+    monkeypatch.setattr("raftstorm.harness.execution.dispatch.MAX_SEED", 1)  # the default seed is 0
+    for replace in (_replace_child_processes, _replace_backend, _replace_client_threads, _replace_clock):
+        replace(monkeypatch.setattr)
