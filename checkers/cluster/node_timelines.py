@@ -252,7 +252,7 @@ def _shared_set(*names: str | None) -> frozenset[str]:
 
 
 def _integer(value: Any) -> int | None:
-    return value if type(value) is int else None
+    return int(value) if isinstance(value, int) and not isinstance(value, bool) else None  # a live poll has subclasses
 
 
 def _name(value: Any) -> str | None:
