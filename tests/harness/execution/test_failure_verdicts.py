@@ -10,6 +10,12 @@ from tests.harness.systems.custom.fake_file import QUIET, RUN, SYSTEM, checker, 
 pytestmark = pytest.mark.virtual_time
 
 
+def test_a_slow_final_restart_is_not_a_crash():
+    write_fake(on_boot="machine.memory = machine.disk; await asyncio.sleep(10)")
+    _, verdict, err = verdict_of(*RUN, *QUIET, "--final-restart")
+    assert (verdict["verdict"], checker(verdict, "server-exits")["operations"], "crashed" in err) == ("valid", 1, False)
+
+
 def test_a_server_that_cannot_recover_from_a_kill_has_crashed(tmp_path):
     panic = ["panic: log not found", *(f"goroutine {number}" for number in range(30))]
     write_fake(on_boot=f"if machine.starts > 1: machine.exit(134, *{panic})")

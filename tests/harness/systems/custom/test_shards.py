@@ -1,4 +1,4 @@
-"""Real runs of a system with several replication groups on each node."""
+"""Runs of a system with several replication groups on each node."""
 
 import json
 import shutil
@@ -7,12 +7,12 @@ import sys
 import pytest
 
 from raftstorm.testing import Cluster
-from tests.command import RUN_NAME
-from tests.end_to_end.processes import run, run_extended, wait
+from tests.command import RUN_NAME, command_output
+from tests.end_to_end.processes import run, wait
 from tests.harness.systems.custom import shards
+from tests.harness.systems.custom.fake_file import write_fake
 
 pytestmark = [
-    pytest.mark.processes,
     pytest.mark.skipif(sys.platform != "linux", reason="the local backend needs Linux"),
 ]
 OPTIONS = ["--system=system.py", "--cluster=local", "--nodes=3", "--json"]
@@ -27,7 +27,7 @@ def system_file(tmp_path):
 def start(tmp_path, request):
     def start_cluster(reports):
         options = {"system": "system.py", "cluster": "local", "nodes": 3, "concurrency": 6, "final_restart": False}
-        options |= {"rate": 300, "keys": 2, "ops_per_key": 10**6, "param": {"reports": reports}}
+        options |= {"rate": 100, "keys": 2, "ops_per_key": 10**6, "param": {"reports": reports}}
         cluster = Cluster(tmp_path / RUN_NAME, options, tmp_path, print)
         request.addfinalizer(cluster.close)
         cluster.wait_until_up()
@@ -36,10 +36,15 @@ def start(tmp_path, request):
     return start_cluster
 
 
+def write_shared_store(role):
+    write_fake(f"data = {{}}; Store.status = lambda self: self.machine() and ({role})", on_boot="machine.memory = data")
+
+
 def events(cluster):
     return [json.loads(line) for line in (cluster.folder / "history.jsonl").read_text().split("\n")[:-1]]
 
 
+@pytest.mark.processes
 def test_a_fault_names_a_key_and_only_its_group_fails_over(start, tmp_path):
     cluster = start("groups")
     key = events(cluster)[-1]["key"]
@@ -69,10 +74,12 @@ def test_a_fault_names_a_key_and_only_its_group_fails_over(start, tmp_path):
     )
 
 
+@pytest.mark.virtual_time
 def test_several_leaders_without_groups_get_one_hint_and_heal_at_once(tmp_path):
     (tmp_path / "kill.toml").write_text('[[fault]]\nat = 1.5\nfor = 0.3\nkind = "kill"\nnodes = ["follower-1"]\n')
-    options = ["--param=reports=one-role", "--schedule=kill.toml", "--time-limit=2", "--no-final-restart"]
-    _, out, _ = run_extended(tmp_path, "run", *OPTIONS, *options)
+    write_shared_store("'follower' if self.node.name == 'n3' else 'leader'")
+    options = ["--schedule=kill.toml", "--time-limit=2", "--no-final-restart"]
+    _, out, _ = command_output("run", *OPTIONS, *options)
     verdict, folder = json.loads(out), tmp_path / "results/runs/latest"
     assert [gap["kind"] for gap in verdict["gaps"] if "lead" in gap["text"]] == ["undeclared-groups"]
     assert not any("leader" in sentence for sentence in verdict["tested"])
@@ -80,15 +87,18 @@ def test_several_leaders_without_groups_get_one_hint_and_heal_at_once(tmp_path):
     assert "caught up" not in (folder / "harness.log").read_text()
 
 
+@pytest.mark.virtual_time
 def test_a_system_without_a_leader_never_mentions_one(tmp_path):
     (tmp_path / "kill.toml").write_text('[[fault]]\nat = 0.5\nfor = 0.3\nkind = "pause"\nvariant = "leader"\n')
-    options = ["--param=reports=ready", "--schedule=kill.toml", "--time-limit=1", "--no-final-restart"]
-    _, _, err = run_extended(tmp_path, "run", *OPTIONS, *options)
+    write_shared_store("'ready'")
+    options = ["--schedule=kill.toml", "--time-limit=1", "--no-final-restart"]
+    _, _, err = command_output("run", *OPTIONS, *options)
     folder = tmp_path / "results/runs/latest"
     assert '"variant":"one"' in (folder / "history.jsonl").read_text()
     assert "leader" not in err + (folder / "harness.log").read_text()
 
 
+@pytest.mark.processes
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("reports", "item", "found"),
