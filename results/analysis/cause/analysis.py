@@ -31,6 +31,7 @@ from raftstorm.checkers.cluster.progress import STALLED
 from raftstorm.checkers.cluster.silences import NO_RECOVERY, STUCK_NODE
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.operations.operation import OBSERVING
+from raftstorm.checkers.promises import CONVERGENCE, REPLICATION
 from raftstorm.results.analysis.cause.circumstances import (
     DEPOSED_LEADER,
     LAGGING_NODE,
@@ -200,7 +201,9 @@ def causes(
         by_events = {case: _cause_from_events(case, evidence, case.anomaly.checker in checkers) for case in unexplained}
         clearest, merged = _merge_into_clearest(by_events)
         result.append(_with_context(merged, clearest.suspects(), clearest.related, clearest.shard))
-    return result + outages
+    # A replica that has stopped says more than the data that it lacks.
+    is_replica_first = {anomaly.promise for anomaly in anomalies} == {REPLICATION, CONVERGENCE}
+    return outages + result if is_replica_first else result + outages
 
 
 class _ExampleRank(NamedTuple):

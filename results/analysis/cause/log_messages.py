@@ -56,7 +56,8 @@ _ASYNCIO_DETAIL: Final = re.compile(r"[a-z_]+: <")
 """A line such as "handle: <Handle run()>", which asyncio logs between a message and its traceback."""
 _NUMBER: Final = re.compile(r"(?<![^\W_])-?\d+")
 NETWORK_ERROR: Final = re.compile(
-    r"connection (?:refused|reset)|broken pipe|i/o timeout|deadline exceeded|no route|\bEOF\b|dial tcp|closed network",
+    r"connection (?:refused|reset)|broken pipe|i/o timeout|deadline exceeded|no route|\bEOF\b|dial tcp|closed network"
+    r"|lost connection",
     re.I,
 )
 _DENIAL_BEFORE: Final = re.compile(

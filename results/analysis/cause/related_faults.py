@@ -11,7 +11,7 @@ from collections.abc import Mapping, Sequence
 from itertools import chain
 from typing import Final, NamedTuple
 
-from raftstorm.checkers.cluster.progress import IN_PROGRESS_NS, STALLED
+from raftstorm.checkers.cluster.progress import IN_PROGRESS_NS, STALLED, is_update
 from raftstorm.checkers.cluster.silences import NO_RECOVERY, STUCK_NODE
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
@@ -140,12 +140,21 @@ def last_success_ns(outage: StoredAnomaly, nodes: Sequence[str], evidence: Evide
     return whole(outage.details.get("last_served")) or max(served_ns, default=0)
 
 
+def _stalled_by_ns(stall: StoredAnomaly, advanced_ns: int, evidence: Evidence) -> int:
+    """A replica has nothing to apply until the next write, so it may have stopped at any time before that."""
+    waiting_ns = [request.done_ns for request in evidence.operations_at(stall.operations)[:1]]
+    end_ns = max([advanced_ns, *waiting_ns]) + IN_PROGRESS_NS
+    if "node" not in stall.details:
+        return end_ns
+    writes = (op for op in evidence.operations if op.completion and is_update(op.completion))
+    return next((op.done_ns for op in writes if op.invoke.time > end_ns), end_ns)
+
+
 def _before_outage(anomaly: StoredAnomaly, nodes: Sequence[str], evidence: Evidence) -> Related:
     """The interval lasts from the last success until the system has had time to recover, and has not."""
     time_ns = whole(anomaly.details.get("time")) or 0
     if anomaly.kind == STALLED:  # the time is that of the last advance, and the operations are waiting
-        waiting_ns = [request.done_ns for request in evidence.operations_at(anomaly.operations)[:1]]
-        begin_ns, end_ns = time_ns, max([time_ns, *waiting_ns]) + IN_PROGRESS_NS
+        begin_ns, end_ns = time_ns, _stalled_by_ns(anomaly, time_ns, evidence)
     else:
         end_ns = whole(anomaly.details.get("first_failed")) or time_ns or evidence.end_ns
         begin_ns = last_success_ns(anomaly, nodes, evidence)

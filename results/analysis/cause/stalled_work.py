@@ -111,7 +111,9 @@ def logged_reason(since_ns: int, until_ns: int, replica: str | None, evidence: E
     for node in [replica] if replica else workers:
         lines = [line for line in evidence.log_lines(node) if line.text.strip()]
         lines = [line for line in lines if line.time is None or since_ns <= line.time <= until_ns]
-        for position, line in sorted(enumerate(lines), key=lambda each: -severity(each[1].text)):
+        for position, line in sorted(
+            enumerate(lines), key=lambda each: (-severity(each[1].text), "fatal" not in each[1].text)
+        ):
             level = WARNING.search(line.text)  # only the first level counts: a warning may quote an error
             if level and _ERROR.search(level[0]) and not NETWORK_ERROR.search(line.text):
                 return [_quote(node, "logged", line, exception_after(lines[position + 1 :]))]

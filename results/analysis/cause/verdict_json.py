@@ -15,6 +15,7 @@ from raftstorm.checkers.cluster.silences import NO_RECOVERY, STUCK_NODE
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.operations.canonical_json import canonical
 from raftstorm.checkers.operations.operation import OBSERVING
+from raftstorm.checkers.promises import CONVERGENCE, REPLICATION
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.results.analysis.cause.analysis import causes
 from raftstorm.results.analysis.cause.evidence import Evidence, writes
@@ -116,6 +117,8 @@ def _add_repeated_errors(verdict: dict[str, Any], found: Sequence[Cause]) -> Non
             errors = [claim.error for claim in each.claims if claim.error]
             anomalies[each.anomalies[0]] = outage | {"details": {**outage.get("details", {}), ERRORS: errors}}
             with_errors |= {outage.get("promise")} if errors else set()
+        elif outage.get("promise") == REPLICATION and any(claim.fact == "logged" for claim in each.claims):
+            with_errors |= {REPLICATION, CONVERGENCE}
     if with_errors and "promises" in verdict:
         verdict["promises"] = [
             each | {"advice": each.get("withdrawal", "")} if each["name"] in with_errors else each

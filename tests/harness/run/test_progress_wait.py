@@ -8,6 +8,7 @@ import pytest
 from raftstorm.checkers.cluster.progress import NS
 from raftstorm.checkers.cluster.silences import RecoveryTerms
 from raftstorm.checkers.events import LOAD, NEMESIS, EventType
+from raftstorm.harness.plugins.system import Status
 from raftstorm.harness.run.driver.progress_wait import FIRST_FRESH_ELEMENT, MAX_FRESH_REQUESTS, ProgressWait
 from raftstorm.harness.run.driver.recorder import MemoryRecorder
 from raftstorm.harness.world.virtual import VirtualWorld
@@ -37,7 +38,7 @@ class Application:
         if self.follower is None:
             return {}
         positions = {"leader": self.now_s, "follower": self.follower(self.now_s)}
-        statuses = {role: SimpleNamespace(role=role, applied=10 * int(at)) for role, at in positions.items()}
+        statuses = {role: Status(role=role, applied=10 * int(at)) for role, at in positions.items()}
         return {role: SimpleNamespace(time=self.world.now(), status=status) for role, status in statuses.items()}
 
     def record(self, outcome=EventType.OK, **fields):

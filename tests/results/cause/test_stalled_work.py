@@ -98,3 +98,11 @@ def test_the_first_error_of_a_worker_is_quoted_or_else_its_last_line(node, messa
 def test_the_last_line_of_one_of_several_workers_is_not_quoted():
     topology = [*APPLICATION, {"name": "n5", "role": "worker", "calls": ["db"]}]
     assert logged_reason(0, END * MS, None, run(topology=topology, logs={"n3": log((5000, "INFO waiting"))})) == []
+
+
+def test_an_idle_replica_may_have_stopped_at_any_fault_before_the_next_write():
+    lines = log((9100, "ERROR Lost connection"), (9600, "ERROR no such position"), (9700, "ERROR Got fatal error 7"))
+    evidence = run(op(4000, "read", None), hit("kill", 9000, 9500, "n1"), op(9900, "write", 1), logs={"n2": lines})
+    found = with_interval(stall_cause, anomaly("stalled", (), time=1000 * MS, node="n2"), evidence)
+    assert "n1 was stopped" in found.text
+    assert "fatal error 7" in found.text
