@@ -102,7 +102,7 @@ def _regular_needs(verdict: StoredVerdict, witness: Witness) -> Iterator[Needs]:
 
 def _may_hide(schedule: ShortSchedule, verdict: StoredVerdict, witness: Witness) -> bool:
     needs = schedule.needs or Needs(schedule.target, {}, schedule.promises)
-    has_look_alike = any(map(schedule.target.may_recur_as, sightings_in(verdict)))
+    has_look_alike = any(map(needs.may_recur_as, sightings_in(verdict)))
     return has_look_alike or bool(missing_evidence(needs, witness))
 
 

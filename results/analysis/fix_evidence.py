@@ -39,6 +39,11 @@ class Needs(msgspec.Struct, frozen=True):
     """For a failure that no operation shows, such as a crash, an outage or lost cold data: all forms of its run."""
     overtaken: tuple[tuple[int, int], ...] = ()
     """As in `Witness`. These requests were slow in the failing run too."""
+    consequences: tuple[ObservedFailure, ...] = ()
+    """The other anomalies that its run put down to it, as they would appear by themselves."""
+
+    def may_recur_as(self, seen: ObservedFailure) -> bool:
+        return any(each.may_recur_as(seen) for each in (self.sighting, *self.consequences))
 
     def promises_among(self, made: Collection[str]) -> Sequence[str]:
         """Without a record, it may have violated any promise to which its kind of anomaly can belong."""

@@ -220,6 +220,17 @@ def sightings_by_failure(verdict: AnyVerdict) -> list[list[ObservedFailure]]:
     return [*map(of_group, failure_groups({}, stored))]
 
 
+def consequences(sighting: ObservedFailure, verdict: StoredVerdict) -> tuple[ObservedFailure, ...]:
+    """Returns the anomalies that have a violated invariant or a crash as their cause, without that cause."""
+    found = []
+    for position, observed in observed_failures(verdict).items() if sighting.failure.rule else ():
+        alone = failure("", anomaly := verdict.anomalies[position])
+        if observed.failure.rule == sighting.failure.rule and not alone.rule and alone.kind != NODE_FAILED:
+            alone = replace(alone, lost=NEVER_RETURNED in anomaly.details)
+            found.append(ObservedFailure(alone, returned="returned_ns" in anomaly.details, classes=observed.classes))
+    return tuple(dict.fromkeys(found))
+
+
 def signatures(run: AnyRun, verdict: StoredVerdict) -> dict[int, Failure]:
     """Maps the position of each anomaly in a verdict to its signature."""
     return {anomaly.position: anomaly.observed.failure for anomaly in _anomalies(run, verdict)}

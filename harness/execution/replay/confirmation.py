@@ -257,7 +257,7 @@ def _lowest(rate: Tally, others: Sequence[Tally]) -> Tally:
 
 def _look_alike(baseline: Baseline, runs: Sequence[Attempt]) -> str:
     for seen in (sighting for each in runs for sighting in each.sightings):
-        if baseline.sighting.may_recur_as(replace(seen, failure=replace(seen.failure, pattern=""))):
+        if baseline.may_recur_as(replace(seen, failure=replace(seen.failure, pattern=""))):
             return f"the same bug may now show as: {seen.description}"
     return ""
 

@@ -15,7 +15,7 @@ from raftstorm.harness.run.driver import final_restart
 from raftstorm.harness.run.driver.turns import BLOCKED_S
 from raftstorm.results.analysis.failure_signature import Harm, ObservedFailure, harm_of
 from raftstorm.results.analysis.fix_evidence import Needs, Witness
-from raftstorm.results.analysis.same_failure import sightings_in
+from raftstorm.results.analysis.same_failure import consequences, sightings_in
 from raftstorm.results.analysis.sent_requests import FORMS, read_completions
 from raftstorm.results.analysis.triggers import FAILED_BY
 from raftstorm.results.storage.run_info import RunInfo
@@ -66,6 +66,7 @@ def needs_of(sighting: ObservedFailure, verdict: AnyVerdict, run: Witness) -> Ne
         needs_restart=restart_ns is not None and not any(time and time < restart_ns for time in failed_ns),
         forms=() if names_forms else run.forms,
         overtaken=run.overtaken,
+        consequences=consequences(sighting, stored),
     )
 
 

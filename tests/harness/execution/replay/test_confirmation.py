@@ -1,19 +1,25 @@
 """The three answers after a change, and what counts as a change."""
 
+import tomllib
 from functools import cache
 from types import SimpleNamespace
 
 import pytest
-from msgspec.structs import replace
+from msgspec import to_builtins
+from msgspec.structs import asdict, replace
 
+from raftstorm.checkers.traces.polled_invariants import NAME as RAFT_POLLS
 from raftstorm.harness.backends.compose.images import dockerignore_advice
 from raftstorm.harness.backends.source_digest import digest_of_files
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.execution.replay.confirmation import Attempt, Baseline, Tally, answer, stored_baseline
+from raftstorm.harness.execution.replay.witnesses import needs_of
 from raftstorm.harness.run.fingerprint import Fingerprint
 from raftstorm.harness.run.stored_code import IMAGES_SIGNATURE, sign_images, trusted_images
+from raftstorm.harness.schedules.writing import toml
 from raftstorm.results.analysis.expected_patterns import matching_pattern
 from raftstorm.results.analysis.failure_signature import Failure
+from raftstorm.results.analysis.same_failure import sightings_in
 from tests.results.test_same_failure import sighting
 
 LOST = sighting("lost/power")
@@ -192,3 +198,17 @@ def test_results_in_a_build_context_are_pointed_out(tmp_path, monkeypatch, conte
     (tmp_path / ".dockerignore").write_text(ignored)
     project = SimpleNamespace(services=dict.fromkeys("ab", SimpleNamespace(build={"context": context})))
     assert ["`results` to .dockerignore" in each for each in dockerignore_advice(project)] == [True] * advises
+
+
+def test_a_violation_is_not_gone_while_its_consequence_remains():
+    rule = "one-leader-a-term"
+    violation = {"checker": RAFT_POLLS, "kind": "two-leaders", "text": "two led", "details": {"rule": rule}}
+    loss = {"checker": "set: set-full", "kind": "lost", "text": "1 was lost"}
+    cause = {"rule": rule, "text": "two led", "claims": [{"text": "two led"}], "anomalies": [0, 1]}
+    verdict = {"anomalies": [violation, loss], "cause": cause}
+    needs = needs_of(next(iter(sightings_in(verdict))), verdict, PASS)
+    table = to_builtins(Baseline(**asdict(needs), fingerprint=OLD, rate=Tally(5, 5)))
+    baseline = stored_baseline(tomllib.loads(f"reproduces = {toml(table)}"), "reproducer.toml")
+    for kind, is_alike in (("lost-element", True), ("duplicated", False)):
+        attempt = replace(PASS, sightings=[*sightings_in({"anomalies": [loss | {"kind": kind}]})])
+        assert ("may now show as" in answer(baseline, [attempt] * 9).reason) == is_alike
