@@ -5,6 +5,7 @@ They are not in the history. The client counts on each node how much of them is 
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import Final
 
 import msgspec
@@ -29,6 +30,10 @@ class ColdData(msgspec.Struct, kw_only=True):
     """The member `cold_data` of run.json. `counts` are those of the first check that found a loss, or of the last."""
 
     counts: list[Count] = []
+    first: list[Count] = []
+    """The counts before the faults. Release 0.13 did not keep them."""
+    silent: list[str] = []
+    """The nodes that served no reads, or need not have the data."""
     after_restart: bool = False
     at_ns: int = 0
     """When that check ended. No later fault can have caused its losses."""
@@ -38,7 +43,26 @@ class ColdData(msgspec.Struct, kw_only=True):
 
     @property
     def losses(self) -> list[Count]:
-        return [each for each in self.counts if each.intact != each.expected]
+        return [each for each in self.counts if each.intact != each.expected] or [*self._shrunken()]
+
+    def _shrunken(self) -> Iterator[Count]:
+        """Yields what a node had at first, and no longer even expects, unless that has moved to another node."""
+        before = {(each.node, each.part): each.intact for each in self.first}
+        now = {(each.node, each.part): each.intact for each in self.counts}
+        reassigned = {node for node, _ in now.keys() - before.keys()}
+        for (node, part), expected in before.items():
+            if (intact := now.get((node, part), 0)) >= expected or node in self.silent or self.error:
+                continue
+            copies = [each.intact for each in self.counts if each.part == part]
+            has_moved = sum(copies) >= sum(each.intact for each in self.first if each.part == part)
+            if not has_moved and not (node in reassigned and max(copies, default=0) >= expected):
+                yield Count(node, part, intact, expected)
+
+    @property
+    def doubt(self) -> str:
+        counted = {each.part for each in self.counts}
+        unseen = (each for each in self.first if each.node in self.silent and each.part not in counted)
+        return self.error or next((f"{each.part} could not be counted again on {each.node}" for each in unseen), "")
 
 
 def check_cold_data(data: ColdData, promise: str = COLD_DATA) -> Result:
@@ -52,7 +76,7 @@ def check_cold_data(data: ColdData, promise: str = COLD_DATA) -> Result:
         text = f"after {when}, {node} had {', '.join(parts)}"
         details = {"node": node, "counts": msgspec.to_builtins(own), "at_ns": data.at_ns or None}
         anomalies.append(Anomaly(kind="lost-cold-data", text=text, details=details))
-    reason = data.error or ("" if data.counts else "the cold data was not checked")
+    reason = data.doubt or ("" if data.counts else "the cold data was not checked")
     is_unknown = bool(reason) and not anomalies and not data.is_unsupported
     return Result(
         checker=COLD_DATA,

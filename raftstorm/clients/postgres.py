@@ -28,6 +28,7 @@ from raftstorm.client import (
     parameter,
 )
 from raftstorm.clients import sql_forms as forms
+from raftstorm.clients.ready_made import as_sentences
 from raftstorm.clients.sql import SQL, LockTimeout, Rejected, at_level
 from raftstorm.clients.sql_cold_data import FILL_COLUMN
 from raftstorm.clients.sql_forms import INSERT, REPEATABLE_READ, SELECT, Duplicate, Form, Reply, Table
@@ -70,6 +71,8 @@ class Postgres(SQL):
     client_ports: Sequence[int] = (5432,)
     protocol_ports: Sequence[int] = POSTGRES_PORTS
     database = parameter("")
+    # REINDEX CONCURRENTLY builds from one snapshot, so this is no conflict with the load: the table has a key twice.
+    failure_log_patterns: Sequence[str] = (r'could not create unique index "\w+_ccnew',)
 
     tables = SQL.tables | {
         "large-values": forms.TABLES["large-values"]._replace(
@@ -263,6 +266,7 @@ class Postgres(SQL):
             return Status(role=role or "ready")
         return Status(role=role or "leader", applied=int(rows[0][0]))
 
+    @as_sentences
     def settings_warnings(self) -> Iterator[Limit]:
         def setting(name: str) -> str | None:
             if name == "synchronous_mode":  # Patroni passes it on to the server only after a standby has joined

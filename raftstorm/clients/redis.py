@@ -34,7 +34,7 @@ from raftstorm.client import (
     parameter,
 )
 from raftstorm.clients import redis_cold_data
-from raftstorm.clients.ready_made import ReadyMade
+from raftstorm.clients.ready_made import ReadyMade, as_sentences
 from raftstorm.clients.redis_forms import COUNTERS, REGISTERS, SETS, Form, data_type
 from raftstorm.clients.redis_settings import PORTS, expected_losses
 
@@ -399,8 +399,9 @@ class Redis(ReadyMade):
             with suppress(exceptions.MovedError):  # another shard has it
                 for name, piece in redis_cold_data.pieces(group):
                     if name in self._cold_types:
-                        intact[name] += piece.intact(self.command(*piece.read))
-                        expected[name] += len(piece.expected)
+                        part = f"{name} of {group}" if self._is_cluster else name  # a group may move to another node
+                        intact[part] += piece.intact(self.command(*piece.read))
+                        expected[part] += len(piece.expected)
         return {f"the cold {name}": (intact[name], expected[name]) for name in expected}
 
     def _cold_groups(self) -> list[str]:
@@ -454,6 +455,7 @@ class Redis(ReadyMade):
         info = self.info()
         return next((info[key] for key in (f"{info.get('server_name')}_version", "redis_version") if key in info), None)
 
+    @as_sentences
     def settings_warnings(self) -> Iterator[Limit]:
         def setting(name: str) -> str | None:
             return next(map(str, (self._ask("CONFIG", "GET", name) or ())[1:]), None)

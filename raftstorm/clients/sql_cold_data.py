@@ -44,8 +44,10 @@ _INSERT: Final = (
 _IS_KEPT: Final = f"unindexed like '%~' and mod(ascii(unindexed) - {ord('a')}, 2) = 0"
 _IS_INTACT: Final = "k = concat(substr(k, 1, 1), val, '~') and sk = k and unindexed = k"
 _COUNT_FOUND: Final = (
-    "select sum(case when (select count(*) from {table} where {where}) = 1 then 1 else 0 end), count(*) "
-    "from (select unindexed as wanted from {table}) as every_row where wanted not like '%~' or wanted like '%{ending}~'"
+    "select sum(case when copies = 1 and (select count(*) from {table} where {where}) = 1 then 1 else 0 end), "
+    "sum(copies), sum(is_expendable) from (select unindexed as wanted, count(*) as copies, "
+    f"max(case when unindexed like '%~' and not ({_IS_KEPT}) then 1 else 0 end) as is_expendable "
+    "from {table} where unindexed not like '%~' or unindexed like '%{ending}~' group by unindexed) as every_key"
 )
 _ALWAYS_INDEXED: Final = ("by-key", "secondary-index")
 
@@ -83,7 +85,9 @@ def added_columns(client: SQL, table: str) -> list[str]:
 
 
 def count(client: SQL, tables: Mapping[str, int], missing: Container[str]) -> Iterator[tuple[str, tuple[int, int]]]:
-    """Counts the intact rows of each table by a scan. Each index must then find each row once, also the load's."""
+    """Counts the intact rows of each table by a scan. Each index must then find each row once, also the load's.
+
+    A damaged unique index admits a key again, and then finds one of its two rows. Neither counts as intact."""
     conditions, optional = type(client).conditions.table, _used_indexes(client) - {""}
     indexes = [name for name, form in conditions.items() if name in _ALWAYS_INDEXED or form.setup in optional]
     for table, rows in tables.items():
@@ -98,5 +102,8 @@ def count(client: SQL, tables: Mapping[str, int], missing: Container[str]) -> It
                 # A look-up in an optional index, such as GIN, may cost a hundred times as much, and in BRIN yet more.
                 ending = "000" if f"-{name}" in client.cold_data_forms else "0" if conditions[name].setup else ""
                 condition = conditions[name].sql.format(key="wanted")
-                [(found, total)] = client.query(_COUNT_FOUND.format(table=table, where=condition, ending=ending)).rows
-                yield f"{table} as read with the form {name}", (found or 0, total)
+                [row] = client.query(_COUNT_FOUND.format(table=table, where=condition, ending=ending)).rows
+                found, total, expendable = (int(each or 0) for each in row)
+                if found == total:  # this is compared with the first count, so it must not fall with our own deletions
+                    found = total = total - expendable
+                yield f"{table} as read with the form {name}", (found, total)

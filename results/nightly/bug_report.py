@@ -192,6 +192,10 @@ def _failed_ns(anomaly: StoredAnomaly, evidence: Evidence) -> int:
     return whole(anomaly.details.get(triggers.FAILED_BY)) or evidence.end_ns
 
 
+def _acted_ns(fault: Fault) -> int:
+    return fault.onset().latest if fault.effects else fault.onset().earliest
+
+
 def _steps(anomaly: StoredAnomaly, evidence: Evidence) -> Iterator[str]:
     """Yields what the run did until the anomaly, and what a reader needs to know about its faults."""
     failed_ns = _failed_ns(anomaly, evidence)
@@ -199,11 +203,12 @@ def _steps(anomaly: StoredAnomaly, evidence: Evidence) -> Iterator[str]:
     faults = [
         fault for fault in evidence.during(0, failed_ns) if victims(fault) and fault.onset().earliest <= failed_ns
     ]
-    faults = [fault for fault in faults if fault.onset().latest <= failed_ns + PRECISE_NS] or faults
+    # A maintenance operation is confirmed only when it ends, but it acts all along.
+    faults = [fault for fault in faults if _acted_ns(fault) <= failed_ns + PRECISE_NS] or faults
     related = listing(anomaly.details.get(triggers.CANDIDATES))
     likeliest = sorted(faults, key=lambda fault: (fault.id not in related, -fault.from_ns))[:MAX_FAULTS]
     steps = [f"Start {join_and(evidence.nodes or ['the system'])} without any data.", *_load(evidence)]
-    timed = [(fault.onset().latest, _fault_step(fault, failed_ns, evidence)) for fault in faults if fault in likeliest]
+    timed = [(_acted_ns(fault), _fault_step(fault, failed_ns, evidence)) for fault in faults if fault in likeliest]
     steps += [step for _, step in sorted([*timed, *_pause_steps(likeliest, evidence)])]
     if operations := evidence.operations_at(anomaly.operations):
         last = max(operations, key=lambda op: op.done_ns)
@@ -269,6 +274,10 @@ def _cells(line: Line, lines: Sequence[Line], ending: str) -> Iterator[tuple[int
 
 
 def _load(evidence: Evidence) -> Iterator[str]:
+    cold_data = mapping(evidence.info.content.get("cold_data"))
+    if counts := listing(cold_data.get("first") or cold_data.get("counts")):
+        part, entries = plain(mapping(counts[0]).get("part"), 80), whole(mapping(counts[0]).get("expected")) or 0
+        yield f"Load cold data, which the requests will not touch, such as {entries:,} entries or more into {part}."
     if not evidence.operations:
         return
     kinds = sorted({"delete" if is_delete(op) else op.f for op in evidence.operations})
@@ -307,7 +316,7 @@ def _fault_step(fault: Fault, failed_ns: int, evidence: Evidence, when: str = ""
         verb = "block network traffic" if Effect.CUTS_LINKS in fault.effects else f"inject the {fault.noun}"
         action = f"{verb} ({nodes[0]} {fault_event(fault, nodes[0], evidence).text})"
     leader = f"while {leaders[-1]} is the leader, " if leaders and len(evidence.nodes) > 1 else ""
-    when = when or f"At {format_time(min(fault.onset().latest, failed_ns))}"
+    when = when or f"At {format_time(min(_acted_ns(fault), failed_ns))}"
     return f"{when}, {leader}{action}."
 
 

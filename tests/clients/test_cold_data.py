@@ -115,3 +115,17 @@ def test_each_type_of_redis_is_counted(tmp_path, monkeypatch):
     system.flags = ["--rename-command", "ZADD", ""]
     found = losses(system, ["snapshot"], tmp_path, forms="plain")
     assert found == {"the cold strings": 2, "the cold hashes": 1, "the cold sets": 1, "the cold lists": 0}
+
+
+@needs_postgres
+def test_a_second_row_that_no_index_finds_is_counted(tmp_path, monkeypatch):
+    extend_main_phase(monkeypatch.setattr)
+    monkeypatch.setattr(sql_cold_data, "ROWS", sql_cold_data.BATCH)
+
+    class Duplicated(Postgres):
+        def before_final_reads(self):
+            with self.transaction():
+                self.query("insert into items values (1, 'hidden', 'hidden', 'e100000~', '1') on conflict do nothing")
+
+    found = losses(PostgresServer(Duplicated), ["checkpoint"], tmp_path, forms="plain")
+    assert found["items as read with the form by-key"] == 2

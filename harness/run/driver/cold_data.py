@@ -31,6 +31,7 @@ class ColdDataSteps:
         self._may_lag = len(plan.topology) > 1  # a single node for clients may be a proxy
         self._limit_ns = traits(plan.system).convergence_timeout_s * NS
         self._is_loaded = False
+        self._first: list[Count] = []
         self.result = ColdData()
 
     async def load(self) -> None:
@@ -47,6 +48,7 @@ class ColdDataSteps:
         found = await self._count_until_intact()
         text = f"{found.losses[0].node} lacked cold data even before the faults" if found.losses else found.error
         self.result, self._is_loaded = ColdData(error=text), not text
+        self._first = found.counts
 
     async def check(self, *, after_restart: bool) -> None:
         if self._is_loaded and not self.result.losses:
@@ -60,19 +62,31 @@ class ColdDataSteps:
             waited_ns = self._world.now() - began_ns
             counting = {node.name: self._count(node) for node in self._replicas or self._nodes}
             by_node = [*(await gather(self._world, counting, name="cold data")).values()]
+            found = self._combined(by_node)
             if not self._replicas:  # no node need catch up, so one that has the data is enough
-                by_node = [each for each in by_node if each.counts and not each.losses] or by_node
-            errors = "; ".join(each.error for each in by_node if each.error)
-            found = ColdData(counts=[count for each in by_node for count in each.counts], error=errors)
-            if waited_ns >= self._limit_ns or not (errors or (found.losses and self._may_lag)):
+                lacking = [each.node for each in found.losses]
+                intact = self._combined(
+                    [each for each in by_node if each.counts and each.counts[0].node not in lacking]
+                )
+                intact.silent = sorted(counting.keys() - {each.node for each in intact.counts})
+                found = intact if intact.counts and not intact.doubt else found
+            if waited_ns >= self._limit_ns or not (found.doubt or (found.losses and self._may_lag)):
                 return found
             await self._world.sleep(RETRY_S)
+
+    def _combined(self, by_node: Sequence[ColdData]) -> ColdData:
+        return ColdData(
+            counts=[count for each in by_node for count in each.counts],
+            first=self._first,
+            silent=[node for each in by_node for node in each.silent],
+            error="; ".join(each.error for each in by_node if each.error),
+        )
 
     async def _count(self, node: Node) -> ColdData:
         try:
             parts = await self._call(node, "count_cold_data")
         except NotLeader:  # it serves no reads
-            return ColdData()
+            return ColdData(silent=[node.name])
         except (Definite, Indefinite) as error:
             return ColdData(error=mask(f"the cold data of {node.name} could not be read: {error}", foreign=True))
         try:

@@ -28,12 +28,13 @@ EVENTS = [op(1000, "write", 3), op(2000, "write", None), POWER, op(6000, "read",
 
 @pytest.fixture
 def report(tmp_path):
-    def write(kind="stale-read", param="sync=true", loads=(), **details):
+    def write(kind="stale-read", param="sync=true", loads=(), cold_data=None, **details):
         evidence = run(
             *EVENTS,
             *loads,
             options={"param": [param], "system": "system.py", "compose": "compose.yml", "rate": 30.0},
             images={"n1": {"name": "store:1.2", "id": "sha256:abc"}},
+            cold_data=cold_data,
             shrunk="power off n1, once: fails in 4 of 5 runs",
         )
         found = anomaly(kind, () if details else evidence.operations, **details)
@@ -187,3 +188,10 @@ def test_a_night_has_the_same_report_in_its_issue_and_on_its_page(report, tmp_pa
     [issue] = (night / "issues" / "open").iterdir()
     assert text.partition("\n")[2] in issue.read_text()
     assert copy_box("Bug report in Markdown", text) in (night / "index.html").read_text()
+
+
+def test_the_steps_have_the_cold_data_and_maintenance_that_was_still_running(report):
+    reindex = with_result(hit("reindex", 5500, 8100, "n1", effects=[]), time=8000 * MS)
+    text = report(loads=[reindex], cold_data={"first": [{"part": "the table t", "expected": 5000}]})
+    assert re.search(r"2\. Load cold data.* 5,000 entries", text)
+    assert re.search(r"\d\. At 5\.5 s, .*reindex", text)

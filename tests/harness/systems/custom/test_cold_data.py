@@ -135,3 +135,36 @@ def test_a_run_that_never_counted_is_unknown_and_many_losses_are_summarized():
     [anomaly] = check_cold_data(ColdData(counts=counts, after_restart=True)).anomalies
     assert anomaly.text.startswith("after the final restart, n1 had 9 of 10 entries intact in index 0")
     assert anomaly.text.endswith("and losses in 2 more parts")
+
+
+@pytest.mark.parametrize(
+    ("first", "last", "silent", "verdict"),
+    [
+        ("1a5 2b5", "1a5", [], "invalid"),
+        ("1a5 2b5", "1a5 2b4", [], "invalid"),
+        ("1a5 2a5", "1a5", [], "invalid"),
+        ("1a5", "", [], "invalid"),
+        ("1a5 2b5", "1a5 2a5", [], "invalid"),
+        ("1a5 2b5", "1a5 1b5", [], "valid"),
+        ("1a5 2a5", "1a7 2a3", [], "valid"),
+        ("1a5 2a5 3b5", "1a5 2b5 3b5", [], "valid"),
+        ("1a5", "2a5", ["1"], "valid"),
+        ("1a5 2b5", "1a5", ["2"], "unknown"),
+    ],
+)
+def test_counts_are_compared_with_the_first(first, last, silent, verdict):
+    """Each word has a node, a part and its entries."""
+    first, last = ([Count(node, part, int(n), int(n)) for node, part, n in each.split()] for each in (first, last))
+    assert check_cold_data(ColdData(first=first, counts=last, silent=silent)).verdict == verdict
+
+
+@pytest.mark.processes
+def test_a_part_that_vanishes_is_lost(tmp_path):
+    class Sharded(store(lambda node, call: call)):
+        def count_cold_data(self):
+            [(call, _)] = super().count_cold_data().values()
+            return {} if call > 1 and self.node.name == "n2" else {self.node.name: (5, 5)}
+
+    options = OPTIONS | {"nodes": 2, "load_shape": "cold-data"}
+    [anomaly] = raftstorm.run(system=Dictionary(Sharded), results=str(tmp_path), **options).verdict()["anomalies"]
+    assert "n2 had 0 of 5 entries" in anomaly["text"]
