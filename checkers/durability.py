@@ -2,7 +2,8 @@
 
 A level without real time may order a read before any write, so its checker passes a store that has lost everything. But
 an old snapshot ends and a loss does not. A key is therefore *kept* once the latest read through some node has all its
-data, and *lost* only if it has been read in vain for the time that the system has to converge.
+data, and *lost* only if it has been read in vain for the time that the system has to converge. A node that
+lacks a kept key for that long has not converged.
 
 A level may also let updates vanish without any crash: as lost updates, or as blind writes that are ordered against real
 time. A key that this could explain is neither kept nor lost. Nor is one that has changed, if its type is unknown here.
@@ -29,11 +30,12 @@ from raftstorm.checkers.operations.canonical_json import canonical, comparable
 from raftstorm.checkers.operations.key_access import Key, is_own_full_read, written_keys
 from raftstorm.checkers.operations.operation import PENDING, READS, Operation
 from raftstorm.checkers.operations.transaction_conditions import without_conditions
-from raftstorm.checkers.promises import CATALOGUE, DURABILITY, UNCLEAR
+from raftstorm.checkers.promises import CATALOGUE, CONVERGENCE, DURABILITY, UNCLEAR
 from raftstorm.checkers.transactions import ListAppend, RwRegister
 from raftstorm.checkers.verdict import Result
 
 STRONG_READS: Final = (None, "linearizable", "lease")
+_TOO_EARLY: Final = "It was not read for long enough to rule out an old snapshot"
 
 
 class Access(NamedTuple):
@@ -64,6 +66,11 @@ class KeyRecord:
     @property
     def waited_s(self) -> float:
         return (self.later[-1].op.invoke.time - self.later[0].op.invoke.time) / 1e9
+
+    def latest(self, node: str) -> tuple[Access, float]:
+        """Returns the latest read through a node, and by how many seconds it followed the first through any."""
+        read = next(each for each in reversed(self.later) if each.op.node == node)
+        return read, (read.op.invoke.time - self.later[0].op.invoke.time) / 1e9
 
 
 class Durability:
@@ -97,8 +104,34 @@ class Durability:
         """Yields the keys of which all nodes, or one of these, may still be serving an old snapshot."""
         for key, record in self.keys.items():
             doubts = {} if record.is_rewritten else self._latest_doubts(record)
-            if doubts and record.waited_s < self.limit_s and (all(doubts.values()) or any(map(doubts.get, nodes))):
+            is_awaited = any(doubts.get(node) and record.latest(node)[1] < self.limit_s for node in nodes)
+            if is_awaited or (doubts and all(doubts.values()) and record.waited_s < self.limit_s):
                 yield key
+
+    def unread(self, nodes: Collection[str]) -> Iterator[tuple[Key, str]]:
+        """Yields each key with those of the nodes that its reads after the crash have missed."""
+        for key, record in self.keys.items():
+            if self.has_level and record.updates and record.later and not record.is_rewritten:
+                yield from ((key, node) for node in nodes if all(each.op.node != node for each in record.later))
+
+    def of_nodes(self, nodes: Collection[str]) -> Result | None:
+        """Returns None unless one of these nodes lacks data that another has kept."""
+        findings, unknown = Findings(), None
+        for key, record in self.keys.items() if self.has_level else ():
+            doubts = self._latest_doubts(record)
+            for node in nodes if not all(doubts.values()) else ():
+                if (doubt := doubts.get(node)) and doubt.is_loss:
+                    read, waited_s = record.latest(node)
+                    text = f"after all nodes had crashed, {key} was {value(read.value)} on {node}, {doubt.lacks}"
+                    if waited_s >= self.limit_s:
+                        text += f". It had been read again for {waited_s:.0f} s, and another node had it all"
+                        operations = [each.op for each in (*doubt.evidence, read)]
+                        findings.report("diverged", text, *operations, key=key, promise=CONVERGENCE, node=node)
+                    elif not record.is_rewritten:
+                        unknown = unknown or f"{text}. {_TOO_EARLY}"
+        sentence = CATALOGUE[CONVERGENCE].sentence
+        result = findings.result(CONVERGENCE, sentence, operations=0, unknown=unknown, limit_s=self.limit_s)
+        return result if findings or unknown else None
 
     def result(self) -> Result | None:
         """Returns None if no key is in doubt."""
@@ -110,7 +143,7 @@ class Durability:
             if not doubt.is_loss:
                 unclear = unclear or text
             elif record.waited_s < self.limit_s:
-                unknown = unknown or f"{text}. It was not read for long enough to rule out an old snapshot"
+                unknown = unknown or f"{text}. {_TOO_EARLY}"
             else:
                 text += f". It had been read again for {record.waited_s:.0f} s"
                 operations = [each.op for each in (*doubt.evidence, read)]

@@ -2,9 +2,13 @@
 
 import json
 import time
+from unittest.mock import DEFAULT, patch
 
 import pytest
 
+from raftstorm.harness import plugins
+from raftstorm.harness.run.checking import stored_run
+from raftstorm.results.storage.store import RunFolder
 from tests.audit.auditor import audit
 
 SESSION_BEGAN = time.time()
@@ -24,6 +28,24 @@ def is_fresh_real_run(directory):
         return False
 
 
+def differences(directory):
+    """Checks a run again as `check` does without --system. Causes and reports are left out, since they cost most."""
+    with (
+        patch.multiple(stored_run, _save=DEFAULT, _explain=lambda stored, results, verdict: verdict),
+        patch.object(plugins, "is_available", lambda name: not plugins.system_loader.is_location(name)),
+    ):
+        again = stored_run.check_run(RunFolder(directory), jobs=1)
+    if "not_kept" in again:  # the run has checks of its own, which say that they were left out
+        return
+    old, new = (
+        {"verdict": each["verdict"]} | {row["name"]: (row["outcome"], row["limit_s"]) for row in each["promises"]}
+        for each in (json.loads((directory / "verdict.json").read_text()), again)
+    )
+    for name in old | new:
+        if old.get(name) != new.get(name):
+            yield f"without --system, {name} is {new.get(name)} instead of {old.get(name)}"
+
+
 @pytest.fixture(autouse=True)
 def _audit_real_runs(request, tmp_path_factory):
     yield
@@ -31,5 +53,10 @@ def _audit_real_runs(request, tmp_path_factory):
         directories = {path for path in tmp_path_factory.getbasetemp().iterdir() if not path.is_symlink()} - _scanned
         _scanned.update(directories)
         runs = [path.parent for each in directories for path in each.rglob("verdict.json")]
-        problems = [f"{run}: {problem}" for run in runs if is_fresh_real_run(run) for problem in audit(run)]
+        problems = [
+            f"{run}: {problem}"
+            for run in runs
+            if is_fresh_real_run(run)
+            for problem in (*audit(run), *differences(run))
+        ]
         assert not problems, "\n".join(problems)

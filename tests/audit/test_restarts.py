@@ -77,3 +77,21 @@ def test_an_earlier_anomaly_does_not_hide_a_loss():
 def test_stale_registers_beside_linearizable_reads_get_the_time_to_converge(lag_s):
     verdict = run(Restart(1, "register", None, "stale", lag_s=lag_s, shape="symmetric"), keys=1).verdict
     assert verdict["verdict"] == ("valid" if lag_s == 2 else "invalid")
+
+
+@pytest.mark.parametrize("workload", [GRADED[0], *(pytest.param(each, marks=pytest.mark.slow) for each in GRADED[1:])])
+@pytest.mark.parametrize(
+    ("nodes", "for_s", "withdrawn", "blamed"),
+    [({"n2"}, 1000, (), {"n2"}), ({"n1", "n2"}, 5, (), set()), ({"n3"}, 1000, ("convergence@n3",), set())],
+)
+def test_a_node_that_stays_empty_has_not_converged(workload, nodes, for_s, withdrawn, blamed):
+    class Emptied(StoreSession):
+        async def view(self, mode=None):
+            data, store = await super().view(mode), self.system
+            is_empty = store.old is not None and self.node in nodes and store.now_s < store.old_until_s + for_s
+            return {} if is_empty else data
+
+    restart = Restart(1, workload, "serializable", "linearizable", shape="symmetric")
+    verdict = run(restart, type("Empties", (Store,), {"session_class": Emptied}), not_promised=withdrawn).verdict
+    assert {each["details"]["node"] for each in verdict["anomalies"] if each["promise"] == "convergence"} == blamed
+    assert outcomes(verdict, "durability") == (("invalid", "not checked") if blamed else ("valid", "held"))

@@ -25,6 +25,7 @@ from raftstorm.harness.run.config.loading import load_file
 from raftstorm.harness.run.driver.recovery_wait import recovery_terms
 from raftstorm.results.comments import read_comments
 from raftstorm.results.storage.store import RunFolder
+from tests.audit.plugin import differences
 from tests.command import command
 from tests.harness.shell.test_server_scripts import free_port
 from tests.released.conftest import oldest_and_newest_by_default, releases_with
@@ -308,3 +309,19 @@ def test_a_reproducer_counts_its_rate_and_its_earlier_replays(stored: Path, caps
 def client_events(run: Path) -> list[Any]:
     events = map(json.loads, (run / "history.jsonl").read_bytes().splitlines())
     return [event for event in events if event["process"] != "nemesis"]
+
+
+@pytest.mark.heavy
+@releases_with("runs/short-limit")
+def test_a_limit_that_was_not_recorded_costs_no_verdict(stored: Path) -> None:
+    assert command("check", "short-limit", "--results", "runs") == 2
+    assert json.loads(Path("runs/short-limit/verdict.json").read_text())["verdict"] == "invalid"
+    assert command("check", "short-limit", "--results", "runs", "--system", "forgetful.py") == 1
+
+
+@pytest.mark.processes
+@releases_with("runs/short-limit")
+def test_a_new_run_records_that_limit(stored: Path) -> None:
+    options = "--cluster local --nodes 1 --nemesis none --final-restart --time-limit 1 --workload append --name new"
+    assert command("run", "--system", "forgetful.py", *options.split()) == 1
+    assert [*differences(Path("results/runs/new"))] == []

@@ -53,7 +53,7 @@ class _MissingWorkload(NamedTuple):
 
 
 class RecordedSystem(msgspec.Struct):
-    """The `system` member of run.json."""
+    """The `system` member of run.json. It has each of the `Traits` from which a workload's options follow."""
 
     name: str
     at_least_once: bool
@@ -65,6 +65,11 @@ class RecordedSystem(msgspec.Struct):
     strict_logs: bool = False
     broker_operations: tuple[str, ...] = ()
     implements_raft: bool = False
+    isolation: str | None = None
+    idempotent: bool = False
+    watches_changes: bool = False
+    renews_leases: bool = False
+    max_value_bytes: int = 0
 
     def checkers(self) -> Sequence[Checker]:
         failures, ignored = self.failure_log_patterns, self.ignored_log_patterns
@@ -81,7 +86,9 @@ def record_system(system: System) -> Any:
     own = [checker.name for checker in checkers if checker is not logs]
     recorded = RecordedSystem(system.name, declared.at_least_once, list(declared.omitted_operations), bool(logs), own)
     recorded.broker_operations = tuple(declared.broker_operations)
-    recorded.implements_raft = declared.implements_raft
+    recorded.implements_raft, recorded.isolation = declared.implements_raft, declared.isolation
+    recorded.idempotent, recorded.max_value_bytes = bool(declared.idempotent), int(declared.max_value_bytes)
+    recorded.watches_changes, recorded.renews_leases = bool(declared.watches_changes), bool(declared.renews_leases)
     if logs is not None:
         recorded.failure_log_patterns = tuple(logs.failure_patterns)
         recorded.ignored_log_patterns = tuple(logs.ignored_patterns)

@@ -38,7 +38,7 @@ from raftstorm.checkers.invariants.final_recovery import (
     excuse_slow_recovery,
     without_endless_recoveries,
 )
-from raftstorm.checkers.promises import DURABILITY, NO_CRASHES, RAFT_INVARIANTS, is_promised, own_promise
+from raftstorm.checkers.promises import CONVERGENCE, DURABILITY, NO_CRASHES, RAFT_INVARIANTS, is_promised, own_promise
 from raftstorm.checkers.replica_agreement import ReplicaAgreement, check_replica_reads
 from raftstorm.checkers.servers.assertions import check_assertions
 from raftstorm.checkers.servers.server_exits import NAME as EXITS
@@ -53,7 +53,7 @@ from raftstorm.harness.plugins.workload import Workload, WorkloadOptions
 from raftstorm.harness.run.checking.accident import Accident, infer_accident
 from raftstorm.harness.run.checking.missing_files import HISTORY, RunMetadata, check_completeness, parse_metadata
 from raftstorm.harness.run.checking.progress import ProgressCheck
-from raftstorm.harness.run.checking.recorded_system import NOT_IMPORTED, with_recorded_system
+from raftstorm.harness.run.checking.recorded_system import NOT_IMPORTED, RecordedSystem, with_recorded_system
 from raftstorm.harness.run.checking.time_budgets import Budgets, budgets
 from raftstorm.harness.run.checking.verdict_json import verdict_object
 from raftstorm.harness.run.config.experiment import OPTION_NAMES, OPTIONS, STORED_DEFAULTS, Experiment
@@ -95,6 +95,18 @@ class _StoredRun:
     recording: Recording
     damage: str | None
     """Why the history could not be parsed, in which case the recording's history is empty."""
+
+    @property
+    def convergence_s(self) -> float:
+        """The limit for which the run waited, whatever the system's class says now."""
+        recorded = self.metadata.recovery.convergence_s if self.metadata.recovery else None
+        return traits(self.experiment.select_system()).convergence_timeout_s if recorded is None else recorded
+
+    @property
+    def lacks_limit(self) -> bool:
+        """Release 0.13 read old snapshots again for that limit, but did not record it."""
+        terms, is_stand_in = self.metadata.recovery, isinstance(self.experiment.select_system(), RecordedSystem)
+        return is_stand_in and self.metadata.version == "0.13.0" and terms is not None and terms.convergence_s is None
 
 
 def check_run(
@@ -158,7 +170,9 @@ def _check(stored: _StoredRun, time_limit_s: float, jobs: int | None) -> tuple[l
     if metadata.exits is not None:
         results.append(_check_exits(metadata.exits, trusted, accident, is_truncated=missing_files is not None))
     results += _check_polls(stored, trusted)
-    results += run_checkers(stored.experiment, without_premature_reads, simulation, time_limit_s, jobs)
+    results += run_checkers(
+        stored.experiment, without_premature_reads, simulation, time_limit_s, jobs, stored.convergence_s
+    )
     waive_minimums(results, trusted.history, metadata.operations_in_turn)
     results += [*_check_durability(results, stored, without_premature_reads, time_limit_s, jobs)]
     if metadata.states is not None:
@@ -219,13 +233,12 @@ def _check_durability(
         return
     declared, is_required = traits(experiment.select_system()), not terms or DURABILITY not in terms.withdrawn
     for workload in (plugins.load("workload", name) for name in experiment.workload):
-        check = Durability(workload.checkers(experiment.workload_options(declared)), declared.convergence_timeout_s)
+        check = Durability(workload.checkers(experiment.workload_options(declared)), stored.convergence_s)
         for op in filter(workload.owns, history.operations):
             check.observe(op, is_after_crash=op.invoked > restart)
         promise, doubts = own_promise(workload.name), check.result()
-        if doubts is not None and is_required:
-            doubts.checker, doubts.promises = f"{workload.name}: {doubts.checker}", (promise, DURABILITY)
-            yield doubts
+        if is_required:
+            yield from _after_restart(workload.name, doubts, check, stored)
         found = [each for result in results if result.promises == (promise,) for each in result.anomalies]
         late = [each for each in found if max(each.operations, default=restart) >= restart]
         if not late or (check.has_level and doubts is None):  # whatever was missing has come back
@@ -237,6 +250,19 @@ def _check_durability(
         keys = _keys_right_before(before.history, earlier, check.doubts().keys() if is_required else set())
         for anomaly in (each for each in late if each.key in keys):
             anomaly.promise, anomaly.details = DURABILITY, anomaly.details | {"only_after_restart": True}
+
+
+def _after_restart(workload: str, doubts: Result | None, check: Durability, stored: _StoredRun) -> Iterator[Result]:
+    metadata = stored.metadata
+    withdrawn = metadata.recovery.withdrawn if metadata.recovery else {}
+    nodes = [node.name for node in metadata.topology if is_promised(withdrawn, CONVERGENCE, node.name)]
+    for result in filter(None, [doubts, check.of_nodes(nodes)]):
+        result.promises = own_promise(workload), result.checker
+        result.checker = f"{workload}: {result.checker}"
+        if result.verdict is Verdict.UNKNOWN and stored.lacks_limit:
+            result.reason = f"{result.reason}, unless the system has a shorter limit: name it with --system"
+            result.details[NOT_IMPORTED] = True
+        yield result
 
 
 def _keys_right_before(history: History, results: Sequence[Result], changed: Set[str | None]) -> Set[str | None]:
@@ -465,6 +491,7 @@ def run_checkers(
     simulation: Mapping[str, Any] | None,
     time_limit_s: float,
     jobs: int | None,
+    convergence_s: float | None = None,
 ) -> list[Result]:
     """Runs all checkers of a run. `simulation` is that section of run.json, or None for real nodes."""
     system = experiment.select_system()
@@ -483,7 +510,7 @@ def run_checkers(
         *own_checkers(experiment),
     ]
     if any(event.final for event in recording.history.events):
-        common.insert(0, ReplicaAgreement(limit_s=traits(system).convergence_timeout_s))
+        common.insert(0, ReplicaAgreement(limit_s=convergence_s or traits(system).convergence_timeout_s))
     if experiment.fault_kinds:
         common.insert(0, FaultCoverage())
     with budgets(time_limit_s, len(recording.history.operations), jobs) as budget:

@@ -5,6 +5,8 @@ Each round has new connections, and goes through every node. checkers/durability
 
 from __future__ import annotations
 
+from collections.abc import Mapping, Sequence
+from itertools import product
 from math import inf
 
 import msgspec
@@ -46,21 +48,28 @@ class OldSnapshots:
 
     async def wait(self) -> None:
         """Ends once each key is complete or has been read for the limit. Reads that fail get as long again."""
+        nodes, withdrawn = self._plan.topology.client_nodes, withdrawals(self._plan)
+        promised = [node for node in nodes if is_promised(withdrawn, CONVERGENCE, node)]
+        await self._read({index: [*check.unread(promised)] for index, check in self._checks.items()})
         began_ns = self._world.now()
         while self._world.now() < began_ns + 2 * self._limit_s * 1e9:
-            due = {index: self._due_reads(index) for index in self._checks}
+            due = {index: [*product(check.unsettled(promised), nodes)] for index, check in self._checks.items()}
             if not any(due.values()):
                 return
             await self._world.sleep(ROUND_PAUSE_S)
+            await self._read(due)
+
+    async def _read(self, due: Mapping[int, Sequence[tuple[str | None, str]]]) -> None:
+        """Takes pairs of a key and a node, by the index of their workload."""
+
+        def read(index: int, key: str | None, node: str) -> Invocation:
+            return msgspec.structs.replace(read_of(key, self._checks[index].keys[key].later[-1].op.invoke), node=node)
+
+        if any(due.values()):
             await self._interpreter.replace_processes()
             seconds = read_limit_s(ROUND_TIMEOUT_S, max(due.values(), key=len))
-            await self._interpreter.run(self._mix.combine(seconds, {index: gen.lift(due[index]) for index in due}))
-
-    def _due_reads(self, index: int) -> list[Invocation]:
-        check, nodes, withdrawn = self._checks[index], self._plan.topology.client_nodes, withdrawals(self._plan)
-        keys = check.unsettled([node for node in nodes if is_promised(withdrawn, CONVERGENCE, node)])
-        reads = (read_of(key, check.keys[key].later[-1].op.invoke) for key in keys)
-        return [msgspec.structs.replace(read, node=node) for read in reads for node in nodes]
+            reads = {index: gen.lift([read(index, *each) for each in due[index]]) for index in due}
+            await self._interpreter.run(self._mix.combine(seconds, reads))
 
     def _observe(self, event: Event) -> None:
         if event.process == NEMESIS:
