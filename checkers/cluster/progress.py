@@ -309,6 +309,7 @@ class ReplicaLag:
         self._has_fixed_members = True
         self._followers_report = False
         """Whether any follower has reported an index. In some systems only the leader does."""
+        self._highest = 0
         self._base: int | None = None
         """The leader's index in its latest poll since the last fault."""
         self._sent: dict[int | str, tuple[int, int]] = {}
@@ -359,9 +360,10 @@ class ReplicaLag:
     def _observe_leader(self, time_ns: int) -> None:
         if (index := self.leader_index) is None:
             return
+        self._highest = max(self._highest, index)  # a leader that goes back brings no follower closer
         for replica in self._replicas.values():
             if replica.is_follower:  # its poll is the older one, so this is never less than its true lag
-                replica.least_lag = min(replica.least_lag, max(0, index - replica.applied))
+                replica.least_lag = min(replica.least_lag, max(0, self._highest - replica.applied))
         if index < (self._base or 0):
             self.commits, self._acknowledged = [each for each in self.commits if each.applied <= index], None
         if self._acknowledged and index > self._acknowledged[1]:

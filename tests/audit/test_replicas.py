@@ -18,6 +18,8 @@ pytestmark = pytest.mark.heavy
         Replicas(1, "empty", final_restart=True, breaks_in_restart=True),
         Replicas(1, "ahead", 2),  # two writes make it level
         Replicas(1, "ahead", 100, is_idle=False),
+        Replicas(1, "ahead", 95, "offset"),
+        Replicas(417, followers="delayed", is_idle=False, workload="lock"),
     ],
 )
 def test_the_verdict_is_what_the_replica_did(replicas):

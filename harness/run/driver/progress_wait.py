@@ -83,6 +83,9 @@ class ProgressWait:
         """The set that has most recently accepted an element."""
         self._has_fresh_response = False
         """Whether the current fresh request has had its response."""
+        # The first polls count twice, so that the leader is compared with every follower while they are still idle.
+        self.observe_polls()
+        self._polled_ns.clear()
         recorder.subscribe(self._observe_in_order)
         if terms.work_limit_s is not None:
             recorder.subscribe(self.backlog.observe)
