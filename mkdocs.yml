@@ -83,6 +83,7 @@ nav:
       - reference/read-modes.md
       - reference/transactions.md
       - reference/invariants.md
+      - reference/scenarios.md
       - reference/assertions.md
       - reference/causes.md
       - reference/sql.md

@@ -60,6 +60,7 @@ def run(experiment: str | PathLike[str] | None = None, /, **options: Any) -> Run
     reproducer stops at its first failure, unless `runs` is given here."""
     from rich.console import Console
 
+    from raftstorm.checkers.scenario_log import remaining
     from raftstorm.checkers.verdict import Verdict, merge
     from raftstorm.harness.backends.search_cache import shared_between_runs
     from raftstorm.harness.errors import CannotRun
@@ -67,6 +68,7 @@ def run(experiment: str | PathLike[str] | None = None, /, **options: Any) -> Run
     from raftstorm.harness.run.config.loading import REPRODUCES, normalize, override, read_experiment
     from raftstorm.harness.run.interrupts import treat_hangup_as_sigterm
     from raftstorm.harness.run.progress import PlainDisplay, Progress
+    from raftstorm.results.storage.stored_verdict import decode_verdict
 
     treat_hangup_as_sigterm()
     options = {name.replace("_", "-"): value for name, value in options.items()}
@@ -78,8 +80,10 @@ def run(experiment: str | PathLike[str] | None = None, /, **options: Any) -> Run
     plan, _ = dispatch.prepare_plan(options)
     first_run_by_verdict: dict[Verdict, RunFolder] = {}
     cache: dict[str, Any] = {}
-    for number in range(plan.experiment.runs):
-        seeded, folder = dispatch.create_run(plan, number)
+    started, runs, rest = 0, 0, tuple[str, ...]()
+    while rest or runs < plan.experiment.runs:  # the scenarios that a violation has cut off get a fresh cluster
+        seeded, folder = dispatch.create_run(plan.with_scenarios(rest) if rest else plan, started)
+        started, runs = started + 1, runs + (not rest)
         progress = Progress()
         with shared_between_runs(cache):
             verdict, interrupted = dispatch.execute(
@@ -88,6 +92,7 @@ def run(experiment: str | PathLike[str] | None = None, /, **options: Any) -> Run
         if verdict.get("not_kept"):
             raise CannotRun(f"The run, whose verdict is {verdict['verdict']}, was not stored: {verdict['not_kept']}")
         first_run_by_verdict.setdefault(Verdict(verdict["verdict"]), folder)
+        rest = remaining(decode_verdict(verdict).scenarios)
         if interrupted or (stops_at_failure and Verdict.INVALID in first_run_by_verdict):
             break
     worst = merge(first_run_by_verdict.keys())

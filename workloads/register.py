@@ -44,12 +44,12 @@ class RegisterWorkload:
     numbered_update: ClassVar[str] = "write"
 
     @property
-    def _cold_prefix(self) -> str:
+    def deletable_prefix(self) -> str:
         return f"{self.prefix}c"
 
     def client(self, system: System, nodes: Sequence[Node], options: WorkloadOptions) -> ClientFactory:
         return client_factory(
-            system, nodes, partial(cold_registers.call, self._cold_prefix), timeout_s=options.call_timeout_s
+            system, nodes, partial(cold_registers.call, self.deletable_prefix), timeout_s=options.call_timeout_s
         )
 
     def generator(self, options: WorkloadOptions, processes: int) -> Generator:
@@ -67,12 +67,12 @@ class RegisterWorkload:
         # Under weaker guarantees, the checkers could not tell a deleted register from one that is not yet written.
         deletes = options.deletes and is_strong(mode_of(options))
         if options.first_key:  # probes cannot wait until a cold register is due to be deleted
-            delete = gen.repeat(Invocation(f="write", key=key_name(self._cold_prefix, options.first_key)))
+            delete = gen.repeat(Invocation(f="write", key=key_name(self.deletable_prefix, options.first_key)))
             return gen.mix([busy, delete]) if deletes else busy
         if not deletes and not options.max_value_bytes:
             return busy
         cold = cold_registers.ColdRegisters(
-            self._cold_prefix, mode_of(options), deletes, options.max_value_bytes, nodes=len(options.nodes)
+            self.deletable_prefix, mode_of(options), deletes, options.max_value_bytes, nodes=len(options.nodes)
         )
         return gen.mix([busy, cold], weights=[1 - COLD_SHARE, COLD_SHARE])
 
@@ -81,13 +81,13 @@ class RegisterWorkload:
         mode = mode_of(options)
         nodes = final_readers(options.nodes, mode)
         busy = final_reads(self.prefix, mode, keys, in_use=options.keys, nodes=nodes)
-        if not any(is_key(self._cold_prefix, key) for key in keys):
+        if not any(is_key(self.deletable_prefix, key) for key in keys):
             return busy
-        cold = final_reads(self._cold_prefix, mode, keys, in_use=cold_registers.LIVE_KEYS, nodes=nodes)
+        cold = final_reads(self.deletable_prefix, mode, keys, in_use=cold_registers.LIVE_KEYS, nodes=nodes)
         return gen.lift([busy, cold])
 
     def owns(self, operation: Operation) -> bool:
-        return is_key(self.prefix, operation.key) or is_key(self._cold_prefix, operation.key)
+        return is_key(self.prefix, operation.key) or is_key(self.deletable_prefix, operation.key)
 
     def checkers(self, options: WorkloadOptions) -> Sequence[Checker]:
         minimum = {f: count for f, count in MINIMUM.items() if f not in options.omitted_operations}

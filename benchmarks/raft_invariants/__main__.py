@@ -1,10 +1,11 @@
 """Searches the bundled node, seen as a user's Raft server, for its bugs in elections, replication and persistence.
 
-    python -m benchmarks.raft_invariants WORK [BUG ...] [--textbook] [--without] [--minutes 3] [--seed 1]
+    python -m benchmarks.raft_invariants WORK [BUG ...] [--textbook] [--without | --scenarios] [--minutes 3] [--seed 1]
 
 Each bug gets one uninformed search on local processes, whose output stays in WORK. The name `none` is the correct node.
-`--without` does not state that the system is Raft. `--textbook` searches textbook.py instead, which has four of the
-bugs, and no checksums against disk faults. Power and disk faults need root and /dev/fuse.
+`--without` does not state that the system is Raft. `--textbook` searches textbook.py instead, which has mistakes of
+its own, and no checksums against disk faults. `--scenarios` only plays the scenarios.
+Power and disk faults need root and /dev/fuse.
 """
 
 import argparse
@@ -16,21 +17,22 @@ from pathlib import Path
 
 from tabulate import tabulate
 
+from benchmarks.raft_invariants.textbook import MISTAKES
 from raftstorm.node_image.bugs import BUGS
 
 GROUPS = ("votes", "log", "commit")
-TEXTBOOK_BUGS = ["vote-without-log-check", "no-previous-check", "count-old-votes", "commit-old-terms"]
 
 
 def search(bug: str, given: argparse.Namespace) -> list:
     folder = given.work.resolve() / f"{bug}{'-without' if given.without else ''}-{given.seed}"
     folder.mkdir(parents=True)
-    command = [sys.executable, "-m", "raftstorm", "explore", "--system", str(Path(__file__).with_name("system.py"))]
+    verb = ["run", "--scenario", "all"] if given.scenarios else ["explore", "--jobs", "1", "--minutes", given.minutes]
+    command = [sys.executable, "-m", "raftstorm", *verb, "--system", str(Path(__file__).with_name("system.py"))]
     if given.textbook:
         command[-1] += ":TEXTBOOK"
-        command += ["--nemesis", "partition,kill,pause,packets"]
-    command += ["--cluster", "local", "--nodes", "3", "--jobs", "1", "--json", "--param"]
-    command += [f"implements_raft={not given.without}".lower(), "--minutes", given.minutes, "--seed", given.seed]
+        command += [] if given.scenarios else ["--nemesis", "partition,kill,pause,packets"]
+    command += ["--cluster", "local", "--nodes", "3", "--json", "--seed", given.seed]
+    command += ["--param", f"implements_raft={not given.without}".lower()]
     command += [] if bug == "none" else ["--bug", bug]
     began_s = time.monotonic()
     with (folder / "search.log").open("w") as log:
@@ -48,11 +50,12 @@ def main() -> None:
     parser.add_argument("bugs", nargs="*")
     parser.add_argument("--textbook", action="store_true")
     parser.add_argument("--without", action="store_true")
+    parser.add_argument("--scenarios", action="store_true")
     parser.add_argument("--minutes", default="3")
     parser.add_argument("--seed", default="1")
     given = parser.parse_intermixed_args()
     rows = []
-    known = TEXTBOOK_BUGS if given.textbook else [name for name, each in BUGS.items() if each.group in GROUPS]
+    known = MISTAKES if given.textbook else [name for name, each in BUGS.items() if each.group in GROUPS]
     for bug in given.bugs or known:
         rows.append(search(bug, given))
         print(*rows[-1], sep="\t", file=sys.stderr, flush=True)

@@ -1,13 +1,16 @@
 """The bundled node and a textbook server as a user's own Raft servers: an ordinary client, and no traces."""
 
 import json
+import runpy
 import socket
 from pathlib import Path
 
 from raftstorm.client import Client, ClientSystem, Definite, Indefinite, NotLeader, Status, parameter, start_server
-from raftstorm.harness.systems.raft.system import ENVIRONMENT, SMALL_FILES, config_path
+from raftstorm.harness.plugins.system import Bug
+from raftstorm.harness.systems.raft.system import ENVIRONMENT, config_path
 from raftstorm.harness.systems.raft.system import SYSTEM as BUNDLED
 
+SCRIPT = Path(__file__).with_name("textbook.py")
 BASIC = ("role", "term", "leader", "commit", "applied")
 FOR_INVARIANTS = ("vote", "last_index", "last_term", "hash")
 
@@ -59,22 +62,37 @@ class Node(Client):
         return self.call("log", first=first, last=last)["entries"]
 
 
-class Textbook(ClientSystem):
-    script = "textbook.py"
-    sends_on_outbound_only, bugs = True, BUNDLED.bugs
+class BundledNode(Node):
+    def transfer_leadership(self, to):
+        self.call("transfer", to=to)
+
+
+class TextbookNode(Node):
+    def delete(self, key):
+        self.call("delete", key=key)
+
+
+class Bundled(ClientSystem):
+    sends_on_outbound_only, bugs, start = True, BUNDLED.bugs, BUNDLED.start
+    tcp_user_timeout_s, files, membership = BUNDLED.tcp_user_timeout_s, BUNDLED.files, BUNDLED.membership
 
     async def install(self, nodes, options):
-        await BUNDLED.install(nodes, {**options, "config": SMALL_FILES})
+        await BUNDLED.install(nodes, {**options, "small_files": True})
+
+
+class Textbook(ClientSystem):
+    sends_on_outbound_only = True
+
+    def bugs(self, options):
+        return {name: Bug(name=name, description=text) for name, text in runpy.run_path(SCRIPT)["MISTAKES"].items()}
+
+    async def install(self, nodes, options):
+        config = {**options["config"], "bug": options["bug"]}
+        await BUNDLED.install(nodes, {"small_files": True, "config": config})
 
     async def start(self, node):
-        program = Path(__file__).with_name(self.script).read_text()
-        command = [node.layout.python, "-c", program, "--config", config_path(node)]
+        command = [node.layout.python, "-c", SCRIPT.read_text(), "--config", config_path(node)]
         return await start_server(node, command, environment=ENVIRONMENT)
 
 
-class Bundled(Textbook):
-    script = "serve.py"
-    tcp_user_timeout_s, files, membership = BUNDLED.tcp_user_timeout_s, BUNDLED.files, BUNDLED.membership
-
-
-SYSTEM, TEXTBOOK = Bundled(Node), Textbook(Node)
+SYSTEM, TEXTBOOK = Bundled(BundledNode), Textbook(TextbookNode)

@@ -206,7 +206,7 @@ def _neglected_nodes(history: History, run: RunOutline) -> Iterator[Gap]:
     hanging: set[tuple[str, int]] = set()  # a node that holds its clients can get no other request
     for op in history.operations:
         node = (op.completion or op.invoke).node
-        if node is not None and run.main[0] <= op.invoke.time <= run.main[1]:
+        if node is not None and max(run.main[0], run.scenarios_end_ns) <= op.invoke.time <= run.main[1]:
             second = op.invoke.time // NS
             reached["update" if is_write(op) else "read"][second].add(node)
             if op.done_ns - op.invoke.time >= NS:

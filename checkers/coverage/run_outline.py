@@ -67,6 +67,8 @@ class RunOutline:
     client_nodes: Sequence[str] = ()
     simulated: bool = False
     """The simulator inspects every node after every step, so it needs no client to see a lost write."""
+    scenarios_end_ns: int = 0
+    """Until then, scenarios chose the node of each request."""
     chosen_faults: bool = False
     """True if the user chose the faults, and so may have intended an outage."""
     omitted_workloads: Sequence[str] = ()

@@ -193,15 +193,15 @@ def _is_graceful_stop(event: Event) -> bool:
     return bool(evidence_with(event, FORCED))  # such a stop always records whether it had to be forced
 
 
-def downtimes(nemesis: Iterable[Event]) -> list[Downtime]:
-    """Returns the periods of the faults, and of the final restart, that can make a server exit."""
+def downtimes(nemesis: Iterable[Event], effects: Effects = CRASHES | MAKES_SERVERS_QUIT) -> list[Downtime]:
+    """Returns the periods of the faults, and of the final restart, that can make a server exit or have `effects`."""
     events = [event for event in nemesis if isinstance(event.value, dict)]
     faults = fault_intervals(events, FaultInterval)
     final_heal_failed = any(event.f == HEAL and event.type is EventType.FAIL for event in events)
     periods = [
         _downtime(fault, final_heal_failed)
         for fault in faults
-        if fault.effects & (CRASHES | MAKES_SERVERS_QUIT)
+        if fault.effects & effects
         if fault.in_force or fault.deviation is None  # a failure without that record may have done something
     ]
     if restart := [event for event in events if event.f == FINAL_RESTART]:

@@ -8,7 +8,7 @@ The checks use only the records that each node writes about itself (docs/referen
     membership.py       nodes with the same log use the same configuration
 
 A user's Raft server writes no traces, so polled_invariants.py applies these rules to records that polls.py makes from
-its status polls. Those also have log entries, which entries.py compares.
+its status polls. Those also have log entries, which entries.py compares. In scenarios, quorums.py counts majorities.
 
 A false alarm would be worse than a miss, so each rule explains why only a bug can violate it.
 """

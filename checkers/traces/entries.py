@@ -8,10 +8,13 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from itertools import pairwise
+from typing import Final
 
 from raftstorm.checkers.traces.records import Entry, Poll, Polls, cited, records
 from raftstorm.checkers.traces.state_hashes import Digest, differences
 from raftstorm.checkers.verdict import Anomaly
+
+DISCARD_NS: Final = 3_000_000_000
 
 
 def _entries(traces: Polls) -> Iterator[tuple[str, Poll, Entry]]:
@@ -95,3 +98,29 @@ def replaced_commits(traces: Polls) -> Iterator[Anomaly]:
                 "committed there (leader completeness, Raft paper, figure 3)",
                 details={"node": leader, "index": entry.position, **cited(earlier, record)},
             )
+
+
+def logs_behind_snapshots(traces: Polls) -> Iterator[Anomaly]:
+    """Terms never decrease in a log, so one that ends in an older term than its snapshot should have been discarded.
+
+    A server may take a moment for that, and if it crashes meanwhile, it may leave that to the next append."""
+    first_of_term: dict[int, int] = {}
+    for _, _, entry in _committed(traces):
+        first_of_term[entry.term] = min(entry.position, first_of_term.get(entry.term, entry.position))
+    for node, trace in traces.items():
+        covered, sound, first = 0, None, None
+        for poll in trace:
+            covered = min(poll.reached, max(covered, poll.snapshot_index or 0))
+            term = max((term for term, index in first_of_term.items() if index <= covered), default=0)
+            if poll.last_term is None or not 0 < poll.last_term < term:
+                sound, first = poll, None
+                continue
+            first = first or poll
+            if sound and sound.pid == poll.pid and poll.sent - first.polled >= DISCARD_NS:
+                yield Anomaly(
+                    kind="log-behind-snapshot",
+                    text=f"{node} had a snapshot with entries of term {term}, but {DISCARD_NS / 1e9:g} s later its log "
+                    f"still ended with entry {poll.last_index} of term {poll.last_term} (Raft paper, figure 13)",
+                    details={"node": node, "index": poll.reached, **cited(first, poll)},
+                )
+                break

@@ -6,6 +6,7 @@ broken, anything can follow, so only the first violation in each replication gro
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import pairwise
@@ -15,9 +16,10 @@ from typing import Any, Final, NamedTuple
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.counterexample import join_and
 from raftstorm.checkers.fault_effects import Effect, declaration_advice
-from raftstorm.checkers.promises import DURABILITY, RAFT_INVARIANTS
+from raftstorm.checkers.promises import DURABILITY, RAFT_INVARIANTS, RECOVERY
+from raftstorm.checkers.scenario_log import Play, ScenarioLog
 from raftstorm.checkers.servers.server_exits import Downtime
-from raftstorm.checkers.traces import elections, entries, state_hashes
+from raftstorm.checkers.traces import elections, entries, quorums, state_hashes
 from raftstorm.checkers.traces.polls import first_loss, poll_traces
 from raftstorm.checkers.traces.records import POLLS, Poll, Polls, records
 from raftstorm.checkers.traces.state_hashes import count_compared
@@ -97,6 +99,29 @@ def _incomplete_leaders(traces: Polls) -> Iterator[Anomaly]:
     yield from elections.incomplete_leaders(traces)
 
 
+def _steps(is_occasion: Callable[[Poll, Poll], object]) -> Callable[[Polls], int]:
+    def count(traces: Polls) -> int:
+        pairs = (pair for trace in traces.values() for pair in pairwise(trace))
+        return sum(later.quorum > 1 and bool(is_occasion(earlier, later)) for earlier, later in pairs)
+
+    return count
+
+
+def _got_old_entries(earlier: Poll, later: Poll) -> bool:
+    return later.end > earlier.end and later.last_term is not None and later.last_term < later.term
+
+
+def _got_snapshot(earlier: Poll, later: Poll) -> bool:
+    return earlier.last_term != later.last_term and (later.snapshot_index or 0) > earlier.reached
+
+
+_won = _steps(lambda earlier, later: later.role == "leader" != earlier.role)
+_won_with_log = _steps(lambda earlier, later: later.role == "leader" != earlier.role and earlier.last_term is not None)
+_followed = _steps(
+    lambda earlier, later: later.reached > earlier.reached and later.last_index and later.role != "leader"
+)
+_NO_ELECTION: Final = "no leader was elected"
+_NO_LOG: Final = "no follower reported its log"
 _BLANK_ADVICE: Final = "If status() returns None until the server has read its files, the term was lost."
 _POLLED_TWICE: Final = "no node was polled twice"
 _COMPARED: Final = "no two nodes reported the same index"
@@ -132,8 +157,41 @@ RULES: Final[Mapping[str, Rule]] = {
         lambda traces: count_compared(state_hashes.polled_hashes(traces)), ("applied", "hash"), _COMPARED),
 }
 """By invariant id. A violation of one may well cause a violation of a later one."""
+SCENARIO_RULES: Final[Mapping[str, Rule]] = {
+    "elected-by-a-quorum": Rule(quorums.leaders_without_quorum, "leader-without-quorum", _won, (), _NO_ELECTION),
+    "votes-are-durable-first": Rule(
+        quorums.leaders_without_quorum, "unsynced-vote", _steps(lambda _, later: later.restarted), (),
+        "no node restarted"),
+    "voters-compare-logs": Rule(
+        quorums.votes_for_older_logs, "vote-for-older-log", _won_with_log, ("last_index", "last_term"), _NO_ELECTION),
+    "entries-are-kept": Rule(
+        quorums.commits_without_quorum, "lost-copy", _steps(lambda _, later: later.restarted and later.last_index),
+        ("last_index",), "no node reported its log after a restart"),
+    "only-conflicts-are-cut": Rule(quorums.commits_without_quorum, "removed-copy", _followed, ("last_index",), _NO_LOG),
+    "only-committed-is-applied": Rule(
+        quorums.commits_without_quorum, "applied-without-commit", _followed, ("commit", "applied", "last_index"),
+        _NO_LOG),
+    "committed-by-a-quorum": Rule(
+        quorums.commits_without_quorum, "commit-without-quorum", _followed, ("last_index",), _NO_LOG),
+    "own-term-is-counted": Rule(
+        quorums.commits_of_old_terms, "committed-old-term", _steps(_got_old_entries),
+        ("commit", "last_index", "last_term"), "no leader copied entries of an earlier term alone"),
+    "snapshots-replace-other-logs": Rule(
+        entries.logs_behind_snapshots, "log-behind-snapshot", _steps(_got_snapshot), ("last_index", "last_term"),
+        "no node got a snapshot of a later term"),
+}
+"""Only scenarios make these provable. They come before those `RULES` that their violation goes on to break."""
 # fmt: on
-_NEED_ONE_LEADER: Final = ("one-vote-a-term", "votes-are-kept", "logs-match")
+RECOVERS: Final = "everything-heals"
+CATCH_UP: Final = "everybody-catches-up"
+SERVES: Final = "requests-are-served"
+ABANDONS_TRANSFER: Final = "transfers-are-given-up"
+PROGRESS_RULES: Final = (RECOVERS, CATCH_UP, SERVES, ABANDONS_TRANSFER)
+"""A scenario waits for these, and records a `Stall` at the recovery limit."""
+_OF_TERMS: Final = ("terms-are-kept", "votes-are-kept", "terms-only-grow", "one-vote-a-term", "one-leader-a-term")
+_NEED_ONE_LEADER: Final = (
+    "one-vote-a-term", "votes-are-kept", "logs-match", "elected-by-a-quorum", "votes-are-durable-first"
+)  # fmt: skip
 """A system that allows several leaders in a term lets nodes vote again, and fill an index twice."""
 
 
@@ -141,6 +199,7 @@ _NEED_ONE_LEADER: Final = ("one-vote-a-term", "votes-are-kept", "logs-match")
 class PolledInvariants:
     withdrawn: Collection[str] = ()
     name: str = NAME
+    scenarios: ScenarioLog | None = None
     judges = (RAFT_INVARIANTS,)
 
     def check(self, recording: Recording, budget: Budget) -> Result:
@@ -149,7 +208,9 @@ class PolledInvariants:
         groups, loss = self._groups(recording)
         counts = {name: sum(map(rule.count, groups.values())) for name, rule in self._rules().items()}
         reported = reported_fields(groups)
-        unchecked = {name: self._why_unchecked(name, reported) for name in RULES if not counts.get(name)}
+        counts |= {name: 0 for name in counts if name in SCENARIO_RULES and missing_fields(name, reported)}
+        counts |= Counter(rule for play in self._plays for rule in play.progress if self._promises_progress(rule))
+        unchecked = {name: self._why_unchecked(name, reported) for name in self._catalogue() if not counts.get(name)}
         missing = [each for name in self._rules() if name in unchecked for each in missing_fields(name, reported)]
         warnings = [] if loss is None else [_describe_loss(loss)]
         if "terms-are-kept" in counts and (doubt := _blank_restart(groups)):
@@ -178,29 +239,51 @@ class PolledInvariants:
 
     def _groups(self, recording: Recording) -> tuple[Mapping[str, Polls], Downtime | None]:
         loss = first_loss(recording, is_durable=DURABILITY not in self.withdrawn)
-        return poll_traces(recording, inf if loss is None else loss.begin), loss
+        return poll_traces(recording, inf if loss is None else loss.begin, self.scenarios), loss
+
+    @property
+    def _plays(self) -> Sequence[Play]:
+        return self.scenarios.plays if self.scenarios else ()
+
+    def _catalogue(self) -> Mapping[str, Rule]:
+        return {**{name: RULES[name] for name in _OF_TERMS}, **SCENARIO_RULES, **RULES} if self._plays else RULES
+
+    def _promises_progress(self, rule: str) -> bool:
+        return rule not in self.withdrawn and RECOVERY not in self.withdrawn
+
+    def _stalls(self, traces: Polls) -> Iterator[tuple[str, Anomaly]]:
+        for stall in (play.stall for play in self._plays if play.stall and self._promises_progress(play.stall.rule)):
+            if own := [poll for poll in traces.get(stall.node, ()) if poll.polled <= stall.until]:
+                first = next((poll for poll in own if poll.polled >= stall.since), own[-1])
+                details = {"node": stall.node, "index": own[-1].reached, POLLS: [first, own[-1]]}
+                yield stall.rule, Anomaly(kind="no-progress", text=stall.text, details=details)
 
     def _rules(self) -> dict[str, Rule]:
         withdrawn = {*self.withdrawn, *(_NEED_ONE_LEADER if "one-leader-a-term" in self.withdrawn else ())}
-        return {name: rule for name, rule in RULES.items() if name not in withdrawn}
+        return {name: rule for name, rule in self._catalogue().items() if name not in withdrawn}
 
     def _why_unchecked(self, name: str, reported: Collection[str]) -> str:
         if name not in self._rules():
             return "not promised" if name in self.withdrawn else "not promised, since a term may have several leaders"
         missing = missing_fields(name, reported)
-        return f"needs {join_and(missing)}" if missing else RULES[name].occasion
+        return f"needs {join_and(missing)}" if missing else self._catalogue()[name].occasion
+
+    def _at_once_ns(self, rule: str) -> int:
+        """Scenarios poll often enough to show the order, but ruling out a majority takes a while."""
+        return AT_ONCE_NS // 20 if self._plays and rule not in (*_OF_TERMS, *SCENARIO_RULES) else AT_ONCE_NS
 
     def _violations(self, groups: Mapping[str, Polls]) -> list[Anomaly]:
         first = []
         for group, traces in groups.items():
+            anomalies = {find: [*find(traces)] for find in {rule.find for rule in self._rules().values()}}
             found = [
                 (name, anomaly)
                 for name, rule in self._rules().items()
-                for anomaly in rule.find(traces)
+                for anomaly in anomalies[rule.find]
                 if anomaly.kind == rule.kind
-            ]
+            ] or [*self._stalls(traces)]
             earliest_ns = min((_found_ns(anomaly) for _, anomaly in found), default=0)
-            at_once = (each for each in found if _found_ns(each[1]) <= earliest_ns + AT_ONCE_NS)
+            at_once = (each for each in found if _found_ns(each[1]) <= earliest_ns + self._at_once_ns(each[0]))
             if violation := next(at_once, None):
                 first.append(_with_evidence(*violation, group, traces))
         return first
@@ -210,14 +293,14 @@ def reported_fields(groups: Mapping[str, Polls]) -> set[str]:
     """Returns the fields and methods from which the polls have any data."""
     reported: set[str] = set()
     for _, record in (each for traces in groups.values() for each in records(traces)):
-        reported.update(name for name in _SHOWN_FIELDS if getattr(record, name) is not None)
+        reported.update(name for name in (*_SHOWN_FIELDS, "last_term") if getattr(record, name) is not None)
         if record.entries:
             reported.add(LOG)
     return reported
 
 
 def missing_fields(rule: str, reported: Collection[str]) -> list[str]:
-    return [name for name in ("term", *RULES[rule].needs) if name not in reported]
+    return [name for name in ("term", *{**RULES, **SCENARIO_RULES}[rule].needs) if name not in reported]
 
 
 def _describe_loss(loss: Downtime) -> str:

@@ -14,8 +14,10 @@ A poll is weaker evidence than a trace, and the records state no more than it pr
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from itertools import accumulate
 from math import inf
 from typing import Any, Final
 
@@ -24,7 +26,9 @@ import msgspec
 from raftstorm.checkers.checker import Recording
 from raftstorm.checkers.cluster.version_changes import version_changes
 from raftstorm.checkers.fault_effects import CRASHES, Effect, Effects
+from raftstorm.checkers.scenario_log import ScenarioLog
 from raftstorm.checkers.servers.server_exits import Downtime, downtimes
+from raftstorm.checkers.traces.quorums import mark_deciding_votes
 from raftstorm.checkers.traces.records import Poll, Polls, RaftPoll, records
 
 RAFT: Final = "raft"
@@ -47,13 +51,20 @@ class _Faults:
     periods: Sequence[Downtime]
     exits: Sequence[Mapping[str, Any]]
 
-    def had(self, node: str, effects: Effects, begin_ns: int, end_ns: int) -> bool:
-        """Returns whether a fault with one of these effects may have acted on a node in a period."""
-        return any(
-            each.begin <= end_ns and (each.end is None or each.end >= begin_ns)
-            for each in self.periods
-            if each.effects & effects and (node in each.targets or not each.targets)
-        )
+    _spans: dict[tuple[str | None, Effects], tuple[list[int], list[float]]] = field(default_factory=dict)
+    """The faults' beginnings in order, each with the latest end so far."""
+
+    def had(self, node: str | None, effects: Effects, begin_ns: int, end_ns: int) -> bool:
+        """Returns whether a fault with one of these effects may have acted on a node, or on any, in a period."""
+        if (node, effects) not in self._spans:
+            on_node = (each for each in self.periods if node is None or node in each.targets or not each.targets)
+            spans = sorted(
+                (each.begin, inf if each.end is None else each.end) for each in on_node if each.effects & effects
+            )
+            self._spans[node, effects] = [span[0] for span in spans], [*accumulate((span[1] for span in spans), max)]
+        begins, ends = self._spans[node, effects]
+        begun = bisect_right(begins, end_ns)
+        return begun > 0 and ends[begun - 1] >= begin_ns
 
     def has_exited(self, node: str, begin_ns: int, end_ns: int) -> bool:
         exits = (each for each in self.exits if each["node"] == node)
@@ -66,6 +77,8 @@ class _Replica:
 
     node: str
     faults: _Faults
+    crashes: _Faults
+    """The same without slow disks, which stop no server."""
     trace: list[Poll] = field(default_factory=list)
     has_missed_poll: bool = False
     has_left_group: bool = False
@@ -85,7 +98,7 @@ class _Replica:
         last = self.trace[-1] if self.trace else poll
         period = last.sent, time_ns
         is_new = self.has_left_group or self.faults.had(self.node, _MAY_EMPTY, *period)
-        had_crash = self.faults.had(self.node, CRASHES, *period)
+        had_crash = self.crashes.had(self.node, CRASHES, *period)
         has_exited = self.faults.has_exited(self.node, *period)
         was_away = self.has_missed_poll or time_ns - last.sent > MAX_GAP_NS
         poll.pid, poll.member = (last.pid or 0) + (is_new or had_crash or has_exited or was_away), last.member + is_new
@@ -142,9 +155,12 @@ def first_loss(recording: Recording, *, is_durable: bool) -> Downtime | None:
     return min(periods, key=lambda each: each.begin, default=None)
 
 
-def poll_traces(recording: Recording, until_ns: float = inf) -> dict[str, Polls]:
+def poll_traces(recording: Recording, until_ns: float = inf, scenarios: ScenarioLog | None = None) -> dict[str, Polls]:
     """Returns the traces of each replication group. Raises ValidationError for a malformed poll."""
-    faults = _Faults(downtimes(recording.history.nemesis), recording.exits)
+    faults = _Faults(downtimes(recording.history.nemesis, _DELAYS_START | _MAY_EMPTY), recording.exits)
+    nemesis = recording.history.nemesis
+    slow_disks = {event.fault for event in nemesis if isinstance(event.value, dict) and "sync_s" in event.value}
+    crashes = _Faults(downtimes(event for event in nemesis if event.fault not in slow_disks), ())
     # Another version may well compute its hash in another way.
     upgraded_ns = min((each.time for each in version_changes(recording.history.nemesis)), default=inf)
     groups: dict[str, dict[str, _Replica]] = {}
@@ -153,7 +169,7 @@ def poll_traces(recording: Recording, until_ns: float = inf) -> dict[str, Polls]
         for group, poll in msgspec.convert(line.get(RAFT, {}), dict[str, RaftPoll]).items():
             poll.hash = poll.hash if line["time"] < upgraded_ns else None
             replicas = groups.setdefault(group, {})
-            replicas.setdefault(node, _Replica(node, faults)).add(poll, line["sent"], line["time"])
+            replicas.setdefault(node, _Replica(node, faults, crashes)).add(poll, line["sent"], line["time"])
         for group, replicas in groups.items():
             if replica := replicas.get(node):
                 has_term = group in line.get(RAFT, ()) or line.get("groups", {}).get(group, line).get("term")
@@ -168,6 +184,10 @@ def poll_traces(recording: Recording, until_ns: float = inf) -> dict[str, Polls]
     for polls in traces.values():
         _forget_bootstrap_contents(polls)
         _forget_syncs_of_lone_voter(polls)
+        if scenarios is not None:
+            for _, poll in records(polls):
+                poll.quorum = 0 if faults.had(None, _MAY_EMPTY, 0, poll.polled) else scenarios.quorum_at(poll.polled)
+            mark_deciding_votes(polls)
     return traces
 
 

@@ -44,6 +44,8 @@ class RaftPoll(State, kw_only=True):
     applied: int | None = None
     hash: str | None = None
     last_term: int | None = None
+    snapshot_index: int | None = None
+    """A snapshot covers the log at least up to here."""
     entries: list[Entry] = []
 
 
@@ -63,6 +65,22 @@ class Poll(RaftPoll, kw_only=True):
     """Since its previous poll, it has reported term 0 and no log, as a server does that has not read its files yet."""
     synced: bool = False
     """Its term and its vote must be on its disk."""
+    quorum: int = 0
+    """How many nodes a majority has at least, or 0 if that is unknown."""
+
+    @property
+    def end(self) -> int:
+        """The highest index that its log is known to have."""
+        return max(self.last_index or 0, self.reached)
+
+    @property
+    def uncommitted(self) -> int:
+        return self.end - self.reached
+
+    @property
+    def log_end(self) -> tuple[int, int]:
+        """Orders logs as voters do."""
+        return self.last_term or 0, self.end
 
     @property
     def reached(self) -> int:
@@ -83,6 +101,8 @@ class Poll(RaftPoll, kw_only=True):
         """`entries`, and the log's last entry if only the status has told of that."""
         last, term = self.last_index, self.last_term
         if not last or not term or any(entry.position >= last for entry in self.entries[-1:]):
+            return self.entries
+        if self.snapshot_index and last <= self.reached and self.role != "leader":  # a snapshot may have made it void
             return self.entries
         return [*self.entries, Entry(last, term, None)]
 

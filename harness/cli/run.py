@@ -13,6 +13,7 @@ import click
 import msgspec
 
 from raftstorm.checkers.formatting.plural import plural
+from raftstorm.checkers.scenario_log import Ending, Play, tally
 from raftstorm.checkers.verdict import Verdict, merge
 from raftstorm.harness.cli.app import EXIT_INTERRUPTED
 from raftstorm.harness.cli.options import EXIT_CODES, debug_option, json_option, verbose_option
@@ -35,10 +36,11 @@ from raftstorm.results.analysis.failure_signature import ObservedFailure
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.run_info import RunInfo
 from raftstorm.results.storage.store import RunFolder
+from raftstorm.results.storage.stored_verdict import decode_verdict
 
 USUAL_OPTIONS: Final = (
-    *("compose", "system", "param", "workload", "nemesis", "schedule"),
-    *("cluster", "nodes", "bug", "time-limit", "rate", "seed", "runs", "name", "json"),
+    *("compose", "system", "param", "workload", "nemesis", "schedule", "scenario"),
+    *("cluster", "nodes", "bug", "time-limit", "rate", "seed", "runs", "json"),
 )
 _WORST_FIRST: Final = (Verdict.INVALID, Verdict.UNKNOWN, Verdict.VALID)
 
@@ -108,6 +110,7 @@ class RunSession:
         self._is_series = self._until_answered or self._requested > 1
         notices = set[str]() if self._is_series and not verbose else None
         self._series = Series(plan, partial(planner, given), self._until_answered and "seed" not in given, notices)
+        self._summarizes_each_run = verbose or not (self._is_series or plan.experiment.scenario)
         self._series.max_jobs = jobs
         self._confirmation = Confirmation(self._series, baselines, planner, given, self._echo) if baselines else None
         self._verdicts: list[dict[str, Any]] = []
@@ -131,7 +134,7 @@ class RunSession:
                     self._echo(
                         f"run {len(verdicts)}: {outcome} (seed {verdict['seed']}, {size}) {verdict['run'] or ''}"
                     )
-                if self._series.notices is None:
+                if self._summarizes_each_run:
                     self._print_summary(verdict)
         except KeyboardInterrupt:
             if not verdicts:
@@ -140,8 +143,10 @@ class RunSession:
         finally:  # the earlier results come before any error message
             if self._until_answered:
                 self._requested = len(verdicts)
-            if self._series.notices is not None:
+            if not self._summarizes_each_run:
                 self._print_distinct_results()
+            if len(verdicts) > 1 and not self._confirmation and (plays := _played(verdicts)):
+                self._echo(f"\nScenarios of all {len(verdicts)} runs: {tally(plays)}")
             if 0 < len(verdicts) < self._requested:
                 self._echo(f"\nstopped early: {len(verdicts)} of {self._requested} runs finished")
         return verdicts
@@ -150,7 +155,11 @@ class RunSession:
         if self._confirmation:
             yield from self._confirmation.run(until_answered=self._until_answered)
         while not (self._confirmation or self._series.is_interrupted) and self._series.started < self._requested:
-            yield from self._series.run()
+            for verdict in self._series.run():
+                yield verdict
+                for further in self._series.play_rest(verdict):
+                    self._requested += 1
+                    yield further
 
     def _print_distinct_results(self) -> None:
         """Summarizes the first run with each failure, or else the worst run. Passes need nothing but their answer."""
@@ -167,7 +176,7 @@ class RunSession:
         from raftstorm.results.views.summary import summary  # late, so that it does not delay the first run
 
         text = summary(verdict, RunFolder(Path(verdict["run"] or "")).report_path, verbose=self._verbose)
-        self._echo(f"\n{text}" if self._is_series else text)
+        self._echo(f"\n{text}" if self._is_series or "scenarios" in verdict else text)
 
     def finish(self, comparison: Comparison | None, command: str) -> None:
         """Prints the answers and the JSON object, and exits. `command` continues the series."""
@@ -184,6 +193,12 @@ class RunSession:
         raise click.exceptions.Exit(
             EXIT_INTERRUPTED if is_cut_short and verdict is not Verdict.INVALID else EXIT_CODES[verdict]
         )
+
+
+def _played(verdicts: Sequence[Mapping[str, Any]]) -> list[Play]:
+    """Leaves out the scenarios that a run has left to the next one."""
+    *earlier, last = (decode_verdict(verdict).scenarios for verdict in verdicts)
+    return [*(play for plays in earlier for play in plays if play.outcome is not Ending.NOT_PLAYED), *last]
 
 
 def _rank(verdict: Mapping[str, Any]) -> int:
@@ -204,4 +219,5 @@ def _combine(verdicts: Sequence[dict[str, Any]], requested: int) -> dict[str, An
             for outcome in verdicts
         ],
         "runs_asked": requested,
+        **({"scenarios": msgspec.to_builtins(plays)} if (plays := _played(verdicts)) else {}),
     }

@@ -37,6 +37,7 @@ from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.phase_names import phase_label
 from raftstorm.results.storage.sanitize import encodable
 from raftstorm.results.storage.store import RunFolder, create
+from raftstorm.results.storage.stored_verdict import decode_verdict
 
 if TYPE_CHECKING:
     from raftstorm.harness.live.time_travel.session import VirtualSession
@@ -195,7 +196,11 @@ def _simulate_and_check(
         interrupted = error.simulated.interrupted is not None
         verdict = verdict_in_memory(error.simulated) | {"not_kept": encodable(str(error))}
         return _unknown_if_not_stored(verdict), interrupted
-    return _check(folder, progress, display), interrupted
+    verdict = _check(folder, progress, display)
+    for play in decode_verdict(verdict).scenarios if plan.experiment.scenario and progress.notices is None else ():
+        if play.begin:
+            display.echo(play.line())
+    return verdict, interrupted
 
 
 def _simulate(plan: Plan, folder: RunFolder, progress: Progress, display: Display) -> bool:

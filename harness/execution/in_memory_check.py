@@ -7,8 +7,10 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
-from raftstorm.checkers.checker import Recording
+from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.history import History, decode
+from raftstorm.checkers.scenario_log import check_reached, judged
+from raftstorm.checkers.traces.polled_invariants import PolledInvariants
 from raftstorm.checkers.verdict import Result
 from raftstorm.harness.run.checking.stored_run import incomplete_run_results, run_checkers
 from raftstorm.harness.run.checking.verdict_json import verdict_object
@@ -29,9 +31,12 @@ def check_simulated(simulated: Simulated, history: History) -> list[Result]:
     experiment = simulated.experiment
     logs = {name: "\n".join(lines) for name, lines in simulated.logs.items()}
     statuses = [msgspec.json.decode(line) for line in simulated.statuses]
-    recording = Recording(history, traces_of(simulated), logs, experiment.fault_kinds, statuses=statuses)
+    recording = Recording(history, traces_of(simulated), logs, experiment.required_faults, statuses=statuses)
     simulation = {"findings": msgspec.to_builtins(simulated.findings), "steps": simulated.steps}
     results = run_checkers(experiment, recording, simulation, CHECKER_LIMIT_S, 1)
+    if simulated.scenarios is not None:
+        results.append(PolledInvariants(scenarios=simulated.scenarios).check(recording, Budget()))
+        results.append(check_reached(judged(simulated.scenarios.plays, results)))
     return results if simulated.states is None else [*results, compare_states(simulated.states)]
 
 

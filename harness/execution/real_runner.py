@@ -33,7 +33,7 @@ from raftstorm.checkers.promises import NO_CRASHES, RAFT_INVARIANTS, is_promised
 from raftstorm.checkers.raft_invariants import invariant_title
 from raftstorm.checkers.servers.node_logs import NodeLogs
 from raftstorm.checkers.servers.server_exits import ServerExit
-from raftstorm.checkers.traces.polled_invariants import PolledInvariants
+from raftstorm.checkers.traces.polled_invariants import PROGRESS_RULES, PolledInvariants
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import CannotRun, ControlError, HealFailed, RaftstormError, ServerEnded, StartFailed
 from raftstorm.harness.execution.accidents import AccidentDetector
@@ -71,6 +71,7 @@ from raftstorm.harness.run.driver.form_trials import FormTrials
 from raftstorm.harness.run.driver.parts import Environment
 from raftstorm.harness.run.driver.readiness import wait_leader
 from raftstorm.harness.run.driver.recorder import Recorder
+from raftstorm.harness.run.driver.scenario_player import ScenarioViolated
 from raftstorm.harness.run.driver.status_monitor import Monitor
 from raftstorm.harness.run.driver.turns import has_turns, require_playable
 from raftstorm.harness.run.progress import REFRESH_S, Display, Progress
@@ -87,6 +88,7 @@ from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.masking import mask
 from raftstorm.results.storage.phase_names import phase_label
 from raftstorm.results.storage.store import DATA, STACKS, RunFolder, make_folder, write_atomically
+from raftstorm.results.storage.untrusted_values import plain
 
 log = logging.getLogger("raftstorm")
 
@@ -154,6 +156,9 @@ class _Servers:
         )
         self.watcher.on_failed_restart = self._on_failed_restart
         self.watcher.read_log = self.read_log
+
+    def has_crashed(self) -> bool:
+        return bool(self._crashed)
 
     async def read_log(self, name: str) -> str | None:
         """Returns the log of a node or a sidecar so far, or None if it cannot be read."""
@@ -455,6 +460,10 @@ class Runner:
         if coordinator.main.steering is not None:
             coordinator.main.steering.listen(self._control.publish)
             coordinator.main.steering.read_log = servers.read_log
+        if (player := coordinator.main.scenarios) is not None:
+            player.exits, player.has_crashed = lambda: msgspec.to_builtins(servers.watcher.exits), servers.has_crashed
+            player.on_step = lambda play, step: log.info("%s: %s", play.name, step.text)
+            player.on_end = lambda play: self._echo_detail(plain(play.line(), 1000))
         if self.stopped:
             coordinator.main.stop()
         return coordinator
@@ -516,7 +525,7 @@ class Runner:
 
     async def _end_at_violation(self, servers: _Servers) -> None:
         """A violation of Raft's invariants decides the run. One that a user watches, or wants to keep, goes on."""
-        if (poller := servers.monitor.raft) is None:
+        if (poller := servers.monitor.raft) is None or self._plan.experiment.scenario:  # scenarios check by themselves
             return
         checker = PolledInvariants(withdrawals(self._plan))
         found = await poller.wait_for_violation(checker, lambda: servers.watcher.exits)
@@ -567,6 +576,10 @@ class Runner:
         except (StartFailed, HealFailed, RestartFailed):
             self._failed_to_recover = True
             raise
+        except ScenarioViolated as violation:
+            self._failed_to_recover = violation.anomaly.details.get("rule") in PROGRESS_RULES
+            self._run_file.save(violated=violation.anomaly.details.get("rule", violation.anomaly.kind))
+            raise
         except TimeoutError:
             if not cutoff.expired():
                 raise
@@ -587,6 +600,8 @@ class Runner:
         if (length_s := coordinator.main.extended_to_s or coordinator.main.stopped_after_s) is not None:
             as_run = msgspec.structs.replace(self._plan.experiment, time_limit=length_s)
             self._run_file.save(options=as_run.stored_options())
+        if coordinator.main.scenarios is not None:
+            self._run_file.save(scenarios=msgspec.to_builtins(coordinator.main.scenarios.log))
         if coordinator.main.manual_requests:
             self._run_file.save(manual_faults=coordinator.main.manual_requests)
         if coordinator.states is not None:

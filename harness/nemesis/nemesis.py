@@ -169,7 +169,10 @@ class Nemesis:
         if is_triggered(kind) and isinstance(events, NodeEvents):
             self.start(NodeTrigger(self._context, command, events, self._kinds, self))
         else:
-            self.start(FaultLifecycle(self._context, kind, command))
+            self.start(self.create(kind, command))
+
+    def create(self, kind: FaultKind, command: Begin) -> FaultLifecycle:
+        return FaultLifecycle(self._context, kind, command)
 
     def start(self, lifecycle: FaultLifecycle) -> Task[None]:
         """Runs a fault in the background. It holds its nodes, and is healed at the end, like any other."""

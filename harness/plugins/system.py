@@ -78,12 +78,14 @@ class Status(msgspec.Struct, kw_only=True, frozen=True):
     detail: str | None = None
     """Why the node does not serve requests, if that is known."""
     vote: Any = None
-    """The node for which this one has voted in `term`, if any. This and the next three are for `implements_raft`."""
+    """The node for which this one has voted in `term`, if any. This and the next four are for `implements_raft`."""
     last_index: int | None = None
     last_term: int | None = None
     """The index and the term of the last entry of the log, or of the snapshot if that is later."""
     hash: Any = None
     """A hash of the state machine after it has applied exactly the entries up to `applied`."""
+    snapshot_index: int | None = None
+    """The last index that its newest snapshot covers, or 0 if it has none."""
     groups: Mapping[str, Status] | None = None
     """In a sharded system, the node's status in each of its replication groups. `role` is "leader" if it leads any."""
 
@@ -287,6 +289,12 @@ class ReportsLog(Protocol):
     ) -> Sequence[tuple[int, int, Any]] | None:
         """Returns the index, the term and the content of each entry from `first` to `last` that no snapshot covers, or
         None if the node does not respond in time. `group` is empty unless `Status.groups` is set."""
+
+
+@runtime_checkable
+class TransfersLeadership(Protocol):
+    async def transfer_leadership(self, world: World, node: Node, to: str, *, timeout_s: float) -> None:
+        """Asks a leader once to hand over to the node of this name. Raises Definite or Indefinite."""
 
 
 class ReplicaSummary(msgspec.Struct, frozen=True, omit_defaults=True):

@@ -255,6 +255,16 @@ class SimulatedSystem(RaftSystem):
         await world.sleep(STATUS_S)
         return statuses[0]
 
+    async def log_entries(
+        self, world: World, node: Node, first: int, last: int, *, group: str, timeout_s: float
+    ) -> list[tuple[int, int, Any]] | None:
+        """Leaves out the contents, which the simulator compares itself."""
+        if (running := self.cluster.machines[node.name].node) is None:
+            return None
+        raft = running.raft
+        indexes = range(max(first, raft.first_index), min(last, raft.last_index) + 1)
+        return [(index, raft.term_at(index) or 0, None) for index in indexes]
+
     async def start(self, node: Node) -> int:
         machine = self.cluster.machines[node.name]
         machine.start()
@@ -279,6 +289,11 @@ def _status(node: Any, clocks: Any) -> Status:
         leader=raft.leader,
         commit=raft.commit,
         applied=node.replica.applied,
+        vote=raft.vote,
+        last_index=raft.last_index,
+        last_term=raft.term_at(raft.last_index),
+        hash=node.replica.applied_hash,
+        snapshot_index=raft.first_index - 1,
         wall=int(clocks.wall * NS),
         mono=int(clocks.monotonic * NS),
     )

@@ -103,6 +103,7 @@ def _run_metadata(plan: Plan, folder: RunFolder, simulated: Simulated, command: 
         "run_seconds": simulated.end / 1e9,
         **({} if simulated.interrupted is None else {"interrupted": msgspec.to_builtins(simulated.interrupted)}),
         **({} if simulated.states is None else {"states": msgspec.to_builtins(simulated.states)}),
+        **({} if simulated.scenarios is None else {"scenarios": msgspec.to_builtins(simulated.scenarios)}),
         "evidence": file_sizes(
             folder, [HISTORY, *(f"nodes/{name}/{file}" for name in simulated.traces for file in FILES)]
         ),

@@ -22,6 +22,7 @@ import msgspec
 from raftstorm.checkers.coverage.run_outline import PlannedStep
 from raftstorm.checkers.events import NEMESIS, NOTE, Event, EventType
 from raftstorm.checkers.raft_invariants import APPLICATION, INVARIANTS, describe_violation
+from raftstorm.checkers.scenario_log import ScenarioLog
 from raftstorm.harness.errors import CannotRun, HealFailed, RaftstormError
 from raftstorm.harness.nemesis.commands import kinds_for
 from raftstorm.harness.nemesis.trigger import is_triggered
@@ -34,6 +35,7 @@ from raftstorm.harness.run.driver.parts import Environment
 from raftstorm.harness.run.driver.readiness import wait_leader
 from raftstorm.harness.run.driver.recorder import MemoryRecorder
 from raftstorm.harness.run.driver.replica_comparison import States
+from raftstorm.harness.run.driver.scenario_player import ScenarioViolated
 from raftstorm.harness.run.driver.status_monitor import Monitor
 from raftstorm.harness.schedules import Script
 from raftstorm.harness.simulation import legacy_swarm, swarm
@@ -87,6 +89,7 @@ class Simulated:
     planned_steps: list[PlannedStep] = field(default_factory=list)
     states: States | None = None
     """Each node's final state, or None if the run ended early."""
+    scenarios: ScenarioLog | None = None
     end: int = 0
     messages: int = 0
     steps: int = 0
@@ -208,6 +211,8 @@ class Simulation:
             self._record_violation("safety", rule, text, **details)
             for machine in self.cluster.machines.values():
                 machine.write_final_trace()
+        except ScenarioViolated:
+            pass  # checking the run finds it again
         except RestartFailed as error:
             self._record_violation("liveness", "data-survives-a-restart", str(error))
         except CannotRun as error:
@@ -269,6 +274,7 @@ class Simulation:
 
         async def before_restart() -> bool:
             await self._check_recovery(coordinator)
+            coordinator.parts.monitor.raft = None  # the history lacks the faults of the final checks
             with self._phase(PROBING):
                 await checks.before_restart(with_faults=bool(self._plan.kinds or self._plan.script))
             return not self._blocking_findings
@@ -364,6 +370,7 @@ class Simulation:
             outcome.logs[name] = machine.log
         if self.coordinator is not None:
             outcome.interrupted = self.coordinator.main.interrupted
+            outcome.scenarios = self.coordinator.main.scenarios.log if self.coordinator.main.scenarios else None
             outcome.states = self.coordinator.states
             outcome.planned_steps = [*self.coordinator.steps.values()]
             if self.coordinator.main.stopped_after_s is not None:

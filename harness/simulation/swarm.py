@@ -192,8 +192,8 @@ def configurations(
         snapshot_chunk_bytes=300 if small_snapshots else rng.choice((300, 4_000, 256 * 1024)),
         segment_bytes=rng.choice((1_500, 10_000, 8 << 20)),
         session_ttl_entries=rng.choice((600, 3_000, 100_000)),
-        **overrides,
     )
+    shared = replace(shared, **overrides)
     return {name: replace(shared, node=name) for name in names}
 
 

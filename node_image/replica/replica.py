@@ -14,6 +14,7 @@ buffered until `take_effects`, so that those that arrive together share one mess
 
 from __future__ import annotations
 
+import zlib
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from heapq import heappop, heappush
@@ -37,6 +38,7 @@ from .requests import (
     Read,
     ReadMode,
     parse_command,
+    parse_range,
     parse_read,
     parse_reconfigure,
     parse_transfer,
@@ -140,6 +142,8 @@ class Replica:
                     self._read(client, parse_read(request, self._config.read_timeout_s), clocks)
                 case "status":
                     self._respond(client, self._status(clocks))
+                case "log":
+                    self._respond(client, self._log(*parse_range(request)))
                 case "state":
                     self._respond(client, state_response(self._machine.digests(), self._machine.applied))
                 case str(op) if op in COMMANDS:
@@ -149,7 +153,9 @@ class Replica:
                 case "transfer":
                     self._administration.transfer(client, parse_transfer(request), clocks.monotonic)
                 case _:
-                    raise BadRequest(f"op must be read, status, state, reconfigure, transfer, {', '.join(COMMANDS)}")
+                    raise BadRequest(
+                        f"op must be read, status, state, log, reconfigure, transfer, {', '.join(COMMANDS)}"
+                    )
         except (BadRequest, ValueError) as error:
             self._respond(client, error_response("bad-request", definite=True, detail=str(error)))
 
@@ -417,6 +423,11 @@ class Replica:
         else:
             self._responses_out.setdefault(origin.node, []).append((origin.number, response))
 
+    def _log(self, first: int, last: int) -> Response:
+        entries = self._raft.last_entries(max(0, self._raft.last_index - first + 1))
+        rows = [[each.index, each.term, zlib.crc32(each.data)] for each in entries if each.index <= last]
+        return {"ok": True, "entries": rows}
+
     def _status(self, clocks: Clocks) -> Response:
         raft = self._raft
         return {
@@ -430,6 +441,9 @@ class Replica:
             "wall": round(clocks.wall * 1e9),
             "mono": round(clocks.monotonic * 1e9),
             "last_index": raft.last_index,
+            "last_term": raft.term_at(raft.last_index),
+            "vote": raft.vote,
+            "hash": self.applied_hash,
             "first_index": raft.first_index,
             **members(raft.configuration),
             "outgoing": sorted(raft.configuration.outgoing),

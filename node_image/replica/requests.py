@@ -69,6 +69,14 @@ def parse_reconfigure(request: dict[str, Any]) -> Configuration:
     return Configuration(_node_names(request, "voters"), frozenset(), _node_names(request, "learners", default=()))
 
 
+def parse_range(request: dict[str, Any]) -> tuple[int, int]:
+    """Parses a request for log entries. Raises BadRequest if it is invalid."""
+    first, last = request.get("first"), request.get("last")
+    if type(first) is not int or type(last) is not int:
+        raise BadRequest("first and last must be log indexes")
+    return first, last
+
+
 def parse_transfer(request: dict[str, Any]) -> str:
     """Parses a leadership transfer request and returns the target node. Raises BadRequest if it is invalid."""
     return _name(request, "to")

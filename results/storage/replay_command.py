@@ -20,7 +20,7 @@ NOT_REPLAYED: Final = frozenset({"name", "results", "runs", "keep", "schedule", 
 """Options that a replay does not inherit."""
 _DATA_OPTIONS: Final = frozenset(
     {"cluster", "concurrency", "fork", "read-mode", "judge-reads", "schedule-shape", "services", "node-settings"}
-    | {"param", "expect", "expected", "focus", "load-shape", "not-promised", "forms"}
+    | {"param", "expect", "expected", "focus", "load-shape", "not-promised", "forms", "scenario"}
 )
 _NAME_OPTIONS: Final = frozenset({"system", "workload", "nemesis", "checker", "bug"})
 """Options that are safe when they select something installed by its plain name, rather than a file or a module."""

@@ -15,6 +15,7 @@ import msgspec
 from msgspec import Struct, field
 
 from raftstorm.checkers.promises import PromiseRecord
+from raftstorm.checkers.scenario_log import Play
 from raftstorm.checkers.verdict import Gap, Verdict
 from raftstorm.results.storage.claims import Cause
 from raftstorm.results.storage.untrusted_values import mapping, whole
@@ -179,6 +180,7 @@ class StoredVerdict(Struct, dict=True):
     anomalies: list[StoredAnomaly] = []
     checkers: list[CheckerResult] = []
     promises: list[PromiseRecord] = []
+    scenarios: list[Play] = []
     tested: list[str] = []
     gaps: list[Gap] = []
     operations: OperationCounts | None = None

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from itertools import chain
 from typing import Any, Final, NamedTuple
 
 import msgspec
 
+from raftstorm.checkers.scenario_log import remaining
 from raftstorm.harness.backends.search_cache import shared_between_runs
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.execution import dispatch
@@ -20,6 +21,7 @@ from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.run.progress import PlainDisplay, Progress, RunConsole, display
 from raftstorm.results.storage.store import RunFolder
+from raftstorm.results.storage.stored_verdict import decode_verdict
 
 MIN_PARALLEL_S: Final = 8.0
 """Shorter runs are not worth starting a worker process."""
@@ -81,6 +83,15 @@ class Series:
         if meter.elapsed_s > MIN_PARALLEL_S and not has_one_cluster:
             self.jobs = affordable_jobs(meter.read(), 1 + len(others), available_cpus())
             self.jobs = min(self.jobs, self.max_jobs or self.jobs)
+
+    def play_rest(self, verdict: Mapping[str, Any]) -> Iterator[dict[str, Any]]:
+        """Plays the scenarios that a violation has cut off on fresh clusters, so that one bug hides no other."""
+        while not self.is_interrupted and (rest := remaining(decode_verdict(verdict).scenarios)):
+            self.started += 1
+            with shared_between_runs(self.cache):
+                run = SeriesRun(*dispatch.create_run(self.plan.with_scenarios(rest), self.started - 1))
+                verdict, self.is_interrupted = execute_with_display(run, self.notices)
+            yield verdict
 
     def _create(self) -> SeriesRun:
         plan = self.plan

@@ -21,6 +21,7 @@ import msgspec
 
 from raftstorm.checkers.crash_points import LINUX_ANY_BYTE, SEMANTICS
 from raftstorm.checkers.history import History
+from raftstorm.checkers.scenario_log import Ending
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.execution.dispatch import prepare_plan
 from raftstorm.harness.execution.replay.recorded_timing import fault_period, roles_in
@@ -43,6 +44,7 @@ from raftstorm.harness.schedules import Bounds, Script, read_script, script_from
 from raftstorm.results.nightly.versions import checkout_command, is_commit_id
 from raftstorm.results.storage.replay_command import NOT_REPLAYED, explicit_options
 from raftstorm.results.storage.store import RunFolder, write_atomically
+from raftstorm.results.storage.stored_verdict import decode_verdict
 from raftstorm.results.storage.untrusted_values import mapping
 
 SCHEDULE: Final = "schedule.toml"
@@ -187,8 +189,13 @@ def _commands(simulation: _SimulationRecord, source: _StoredRun) -> tuple[Record
 
 
 def _read_faults(source: _StoredRun, inherited: Mapping[str, Any]) -> _Recording:
-    script, length_s = _recorded_timeline(source)
     options = {name: value for name, value in inherited.items() if name not in _SIMULATOR_OPTIONS}
+    if source.experiment.scenario:  # their faults depend on what the nodes do
+        violated = [
+            play.name for play in decode_verdict(source.folder.verdict()).scenarios if play.outcome is Ending.VIOLATED
+        ]
+        return _Recording(source.experiment, options | {"scenario": violated or options["scenario"]}, None)
+    script, length_s = _recorded_timeline(source)
     options["time-limit"] = length_s
     if not source.experiment.simulated:
         if _tore_at_any_byte(source.metadata, source.folder):

@@ -39,7 +39,6 @@ from raftstorm.harness.nemesis.power import TORN_ON_ONE
 from raftstorm.harness.nemesis.targets import ALL
 from raftstorm.harness.plugins.fault import stage_of
 from raftstorm.harness.plugins.node.trigger_steps import ABSENT, APPLIED, HEALED
-from raftstorm.harness.plugins.system import traits
 
 TIMERS_S: Final = 3.0
 """This outlasts a short lease or session."""
@@ -170,24 +169,6 @@ def _crashes_under_load(context: RunContext) -> Steps:
     return [Load(background.full_rate), *steps, Load(background.rate)] if background.is_limited else steps
 
 
-def _late_vote(context: RunContext) -> Steps:
-    """A vote reaches its candidate many terms later, when the others have committed entries without it."""
-    leader, (candidate, voter, *_), timing = context.leader, context.followers, context.timing
-    hold, away = exact("packets", links=[[voter, candidate]], clogged=True), context.leader_outage()
-    cut = exact("partition", links=[[candidate, voter], [candidate, leader], [leader, candidate]])
-    election: Steps = [Load(0), ARMING_S, hold, away, timing.outage_s]
-    return [*election, cut, Heal(away), Load(context.rate), timing.served, Heal(hold), timing.outage_s]
-
-
-def _old_entries(context: RunContext) -> Steps:
-    """Figure 8 of the Raft paper. Two isolated leaders each append entries, and then lead again in turn.
-
-    The load pauses for those elections, since one entry of its own term lets a leader commit the older ones safely."""
-    away, election_s = context.leader_outage(), context.timing.outage_s
-    diverge: Steps = [Load(0), ARMING_S, away, election_s, away, Load(context.rate), MAX_WRITING_S, Load(0)]
-    return [*diverge, Heal(away), 2 * election_s, away, Heal(away), 2 * election_s, Heal(away), Load(context.rate)]
-
-
 def _long_outage(fault: Fault, context: RunContext) -> Steps:
     return [fault, context.timing.failover_s + TIMERS_S]
 
@@ -252,11 +233,6 @@ TABLE: Final = (
     Row(TIMERS, "take a node away for long",
         lambda run: _long_outage(run.any_outage(run.any_follower()), run), Has.NOTHING),
 )
-RAFT_TABLE: Final = (
-    Row("late vote", "deliver a vote in a later term", _late_vote, stage=1),
-    Row("entries of old terms", "let two leaders with old entries lead again", _old_entries, stage=1),
-)
-"""For three nodes with `implements_raft`. More would elect a leader without the two that these episodes keep apart."""
 # fmt: on
 
 
@@ -299,6 +275,4 @@ def _rows_of_role(role: Role) -> Iterator[Row]:
 def applicable_rows(context: RunContext, extra_rows: Iterable[Row] = ()) -> list[Row]:
     """Returns the rows that suit each role, and whose faults the search may inject."""
     of_roles = [row for role in context.roles.values() for row in _rows_of_role(role)]
-    if traits(context.space.plan.system).implements_raft and len(context.followers) == 2:
-        of_roles += RAFT_TABLE
     return [row for row in (*of_roles, *_rows_of_kinds(context), *extra_rows) if context.allows(row.episode(context))]

@@ -22,6 +22,7 @@ from raftstorm.checkers.cold_data import ColdData
 from raftstorm.checkers.coverage.form_coverage import FormCoverage
 from raftstorm.checkers.coverage.run_outline import PlannedStep, RunOutline, SchedulingDelay
 from raftstorm.checkers.limits import Limit
+from raftstorm.checkers.scenario_log import ScenarioLog
 from raftstorm.checkers.servers.server_exits import ServerExit
 from raftstorm.checkers.verdict import Result, Verdict
 from raftstorm.harness import plugins
@@ -71,6 +72,7 @@ class RunMetadata(RunInfo):
     """Each node's final state, if the system reports it."""
     replica_reads: ReplicaReads | None = None
     cold_data: ColdData | None = None
+    scenarios: ScenarioLog | None = None
     forms: FormCoverage | None = None
     exits: list[ServerExit] | None = None
     """The exits of the servers, on backends where the run watched for them."""
@@ -94,7 +96,8 @@ class RunMetadata(RunInfo):
             final_reads_ns=None if reads is None else reads.begin,
             client_nodes=[node.name for node in self.topology or self.nodes if node.clients],
             simulated=self.simulation is not None,
-            chosen_faults=experiment.schedule is not None or bool(self.manual_faults),
+            scenarios_end_ns=self.scenarios.end if self.scenarios else 0,
+            chosen_faults=experiment.schedule is not None or bool(self.manual_faults or experiment.scenario),
             omitted_workloads=[str(name) for name in requested if name not in experiment.workload],
             omitted_faults=self.omitted_faults,
             delay=self.scheduling_delay,

@@ -40,6 +40,7 @@ from raftstorm.checkers.invariants.final_recovery import (
 )
 from raftstorm.checkers.promises import CONVERGENCE, DURABILITY, NO_CRASHES, RAFT_INVARIANTS, is_promised, own_promise
 from raftstorm.checkers.replica_agreement import ReplicaAgreement, check_replica_reads
+from raftstorm.checkers.scenario_log import check_reached, judged
 from raftstorm.checkers.servers.assertions import check_assertions
 from raftstorm.checkers.servers.server_exits import NAME as EXITS
 from raftstorm.checkers.servers.server_exits import ServerExit, check_exits, exit_advice
@@ -136,7 +137,7 @@ def check_run(
         experiment = msgspec.structs.replace(experiment, expect=expect)
     history, damage = _history(folder, metadata)
     statuses, exits = folder.statuses(), metadata.records("exits")
-    recording = Recording(history, folder.traces(), folder.logs(), experiment.fault_kinds, statuses, exits)
+    recording = Recording(history, folder.traces(), folder.logs(), experiment.required_faults, statuses, exits)
     stored = _StoredRun(folder, metadata, experiment, recording=recording, damage=damage)
 
     results, progress = _check(stored, experiment.judge_time_limit if time_limit_s is None else time_limit_s, jobs)
@@ -190,6 +191,7 @@ def _check(stored: _StoredRun, time_limit_s: float, jobs: int | None) -> tuple[l
     ]
     if real_run is not None:
         results = _without_consequences([*map(excuse_slow_recovery, results)] if real_run.overloaded else results)
+    results += _check_scenarios(stored, results)
 
     ended_early = incomplete_run_results(metadata.trouble, metadata.interrupted)
     # An accident comes first, because it explains the other unknown results, and a search prints only one reason.
@@ -199,8 +201,15 @@ def _check(stored: _StoredRun, time_limit_s: float, jobs: int | None) -> tuple[l
 
 def _check_polls(stored: _StoredRun, trusted: Recording) -> Iterator[Result]:
     """What the system stated when the run was made decides, since only then were its polls extended."""
-    if stored.metadata.system.get("implements_raft") and (terms := stored.metadata.recovery):
-        yield runner.run_checker(PolledInvariants(terms.withdrawn), trusted, Budget(), time.monotonic)
+    terms, scenarios = stored.metadata.recovery, stored.metadata.scenarios
+    if scenarios or (stored.metadata.system.get("implements_raft") and terms):
+        checker = PolledInvariants(terms.withdrawn if terms else (), scenarios=scenarios)
+        yield runner.run_checker(checker, trusted, Budget(), time.monotonic)
+
+
+def _check_scenarios(stored: _StoredRun, results: Sequence[Result]) -> list[Result]:
+    log = stored.metadata.scenarios
+    return [check_reached(judged(log.plays, results))] if log and stored.experiment.scenario else []
 
 
 def _check_cold_data(stored: _StoredRun) -> Iterator[Result]:
@@ -324,9 +333,10 @@ def _build_verdict(
         max_recovery_s=experiment.longest_recovery,
         lag=progress.lag if progress else ReplicaLag(0),
     ).records()
-    return verdict_object(results, stored.recording.history, experiment.fault_kinds, findings, promises) | {
+    return verdict_object(results, stored.recording.history, experiment.required_faults, findings, promises) | {
         "run": encodable(str(stored.folder.path)),
         "seed": metadata.seed,
+        **({"scenarios": msgspec.to_builtins(judged(metadata.scenarios.plays, results))} if metadata.scenarios else {}),
         "phases": metadata.records("phases"),
         "interrupted": msgspec.to_builtins(metadata.interrupted),
         "seconds": round((metadata.run_seconds or 0.0) + time.monotonic() - began, 3),

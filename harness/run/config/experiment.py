@@ -30,6 +30,10 @@ MAX_PROCESSES: Final = 1000
 DEFAULT_CONCURRENCY: Final = "2n"
 DRIFT_BOUND: Final = 10.0
 """The clock drift, in percent, that nodes tolerate by default."""
+SCENARIO_SETTINGS: Final = {
+    "snapshot_every_entries": 25, "trailing_entries": 5, "max_entries_per_message": 20, "max_inflight": 2
+}  # fmt: skip
+"""With these, a few dozen entries make the bundled node take a snapshot, or need several round trips."""
 
 
 class Experiment(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_fields=True, rename="kebab"):
@@ -55,6 +59,10 @@ class Experiment(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_field
         FAULTS, "A TOML file of scripted faults, and optionally operations, to use instead of random ones.",
         metavar="FILE",
     )] = None
+    scenario: Annotated[tuple[str, ...], Option(
+        FAULTS, "Raft scenarios to play instead of random faults, comma-separated, or 'all'.",
+        metavar="NAMES", repeatable=True,
+    )] = ()
     schedule_shape: Annotated[str, Option(
         FAULTS, "'random', or 'swizzled' to hit nodes one after another and heal them in a different order.",
         metavar="SHAPE", choices=("schedule shape", SHAPES),
@@ -275,6 +283,11 @@ class Experiment(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_field
         return kind_names(self.nemesis)
 
     @property
+    def required_faults(self) -> tuple[str, ...]:
+        """The kinds that must take effect. Scenarios use only those that they need."""
+        return () if self.scenario else self.fault_kinds
+
+    @property
     def rarity(self) -> float:
         """The factor by which the fault interval grows when many kinds of fault are selected.
 
@@ -299,7 +312,8 @@ class Experiment(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_field
     @property
     def node_config(self) -> dict[str, Any]:
         """Node settings that differ from the defaults."""
-        return {} if self.drift_bound is None else {"clock_drift_bound": self.drift_bound / 100}
+        drift = {} if self.drift_bound is None else {"clock_drift_bound": self.drift_bound / 100}
+        return {**(SCENARIO_SETTINGS if self.scenario else {}), **drift}
 
     @property
     def lease_share(self) -> float | None:

@@ -50,6 +50,12 @@ from raftstorm.harness.run.config.plugin_selection import (
     resolve_workloads,
     select_system,
 )
+from raftstorm.harness.run.config.scenario_options import (
+    check_scenarios,
+    resolve_scenarios,
+    safe_settings,
+    scenario_faults,
+)
 from raftstorm.harness.run.config.server_binary import read_program
 from raftstorm.harness.run.config.stated_promises import check_promises
 from raftstorm.harness.run.config.validation import (
@@ -142,9 +148,18 @@ def read_plan(*layers: Mapping[str, Any]) -> Plan:
     if options.get("param"):  # the parameters of a stored run have their secrets masked
         latest = {str(setting).partition("=")[0]: str(setting) for setting in options["param"]}
         options["param"] = [known_secrets().reveal(setting) for setting in latest.values()]
-    is_system_given = "system" in options
+    is_system_given, given_settings = "system" in options, options.get("param", ())
     options["system"] = plugins.register_system(options.get("system", OPTIONS["system"].default))
     system = select_plugins(options)  # this also rewrites `options`
+    if options.get("scenario") and (settings := safe_settings(system)):
+        options["param"] = [*settings, *given_settings]
+        system = select_plugins(options)
+        # A default that the user has chosen must be stored too, or a replay would replace it.
+        stored = {setting.partition("=")[0] for setting in options["param"]}
+        options["param"] = [
+            *options["param"],
+            *(each for each in given_settings if each.partition("=")[0] not in stored),
+        ]
     if is_system_given:
         for key, default in _defaults_of(system, options).items():
             options.setdefault(key, default)
@@ -208,14 +223,18 @@ def _resolve(experiment: Experiment, backend: Backend) -> Plan:
         # If the backend had to guess which services are nodes, they are filled in only once the cluster is up.
         services=experiment.services if backend.has_guesses else tuple(backend.selection()),
         workload=resolve_workloads(experiment.workload, backend.system),
+        scenario=resolve_scenarios(experiment.scenario),
     )
     script = read_schedule(experiment, read_topology(backend))
     limitations = find_limitations(experiment, backend)
     swarm = experiment.swarm
     if swarm is None:
         swarm = backend.simulated and list(experiment.nemesis) in ([ALL], [USUAL]) and script is None
+        swarm = swarm and not experiment.scenario
 
-    if script is None:
+    if experiment.scenario:
+        faults = scenario_faults(experiment, backend, limitations)
+    elif script is None:
         faults = _with_upgrade(
             resolve_faults(experiment.nemesis, backend, limitations, swarm=swarm, not_promised=experiment.not_promised),
             experiment,
@@ -230,6 +249,8 @@ def _resolve(experiment: Experiment, backend: Backend) -> Plan:
     plan = create_plan(msgspec.structs.replace(experiment, nemesis=faults, swarm=swarm), script, backend=backend)
     check_faults(list(plan.kinds), experiment, backend, limitations)  # triggers add the kinds of their actions
     check_promises(plan)
+    if experiment.scenario:
+        check_scenarios(plan)
     if backend.provides_servers:
         return plan
     server = None if experiment.server is None else read_program(experiment.server)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Annotated, Any
 
 import msgspec
@@ -77,6 +77,9 @@ class Plan:
     @property
     def node_names(self) -> list[str]:
         return self.topology.names
+
+    def with_scenarios(self, names: tuple[str, ...]) -> Plan:
+        return replace(self, experiment=msgspec.structs.replace(self.experiment, scenario=names))
 
     @property
     def system_options(self) -> dict[str, Any]:

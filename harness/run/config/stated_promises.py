@@ -19,7 +19,7 @@ from raftstorm.checkers.promises import (
     own_promise,
 )
 from raftstorm.checkers.servers import assertions
-from raftstorm.checkers.traces.polled_invariants import RULES
+from raftstorm.checkers.traces.polled_invariants import PROGRESS_RULES, RULES, SCENARIO_RULES
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.plugins.fault import IN_ROLE
@@ -98,7 +98,7 @@ def _expand(entry: str, plan: Plan) -> Iterator[str]:
         *CATALOGUE,
         COLD_DATA,
         *map(own_promise, [*plugins.names("workload"), *own, *plugins.names("checker"), assertions.NAME]),
-        *(RULES if traits(plan.system).implements_raft else ()),
+        *((*RULES, *SCENARIO_RULES, *PROGRESS_RULES) if traits(plan.system).implements_raft else ()),
     ]
     if name not in names:
         raise plugins.unknown("promise", name, list(dict.fromkeys(names)))

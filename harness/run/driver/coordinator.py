@@ -106,7 +106,7 @@ class Coordinator:
         self.backend_steps = (
             SimulatedSteps(parts, LEADER_AFTER_HEAL_S) if plan.backend.simulated else RealSteps(parts, terms)
         )
-        self.main = MainPhase(parts, manual_faults)
+        self.main = MainPhase(parts, manual_faults, terms.limit_s)
         has_cold_data = COLD_DATA in plan.experiment.load_shape
         self.cold_data = ColdDataSteps(plan, parts.world, parts.client_nodes) if has_cold_data else None
         self._phase = phase
@@ -182,7 +182,8 @@ class Coordinator:
                 await self.cold_data.load()
         if not self.main.is_stopped():
             await self.backend_steps.before_faults(self.main)
-        with self._phase("main", self.parts.plan.experiment.time_limit):
+        experiment = self.parts.plan.experiment
+        with self._phase("main", None if experiment.scenario else experiment.time_limit):
             await self.main.run(self.backend_steps.apply_load, self.backend_steps.play_with_conditions)
 
     # 2. Healing

@@ -109,6 +109,10 @@ class Interpreter:
         """All keys with at least one operation, oldest first."""
         return tuple(self._keys)
 
+    def add_key(self, key: str) -> None:
+        """Adds a key that other clients use, so that the final reads include it."""
+        self._keys[key] = None
+
     @property
     def processes(self) -> tuple[int | str, ...]:
         """The current process of each thread."""

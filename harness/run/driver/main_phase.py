@@ -11,7 +11,7 @@ from typing import Any
 
 import msgspec
 
-from raftstorm.checkers.events import LOAD, NEMESIS, Event
+from raftstorm.checkers.events import LOAD, NEMESIS, Event, EventType
 from raftstorm.harness.nemesis.commands import Begin, Command, End, Load, Stop
 from raftstorm.harness.nemesis.nemesis import leader_of
 from raftstorm.harness.nemesis.schedule import ScheduledCommand, generate_schedule, play_schedule, splice_schedules
@@ -20,6 +20,7 @@ from raftstorm.harness.plugins.generator import Generator
 from raftstorm.harness.run.config.load_shapes import BURSTS, burst_schedule
 from raftstorm.harness.run.driver.conditions import ConditionalSchedule
 from raftstorm.harness.run.driver.parts import Parts
+from raftstorm.harness.run.driver.scenario_player import ScenarioPlayer
 from raftstorm.harness.run.steering.controller import Controller
 from raftstorm.harness.world.sync import Queue
 
@@ -59,7 +60,7 @@ class _ScheduleSwitch:
 class MainPhase:
     """`manual_faults` are the fault kinds that a user may request during the run; None disables steering."""
 
-    def __init__(self, parts: Parts, manual_faults: Mapping[str, FaultKind] | None) -> None:
+    def __init__(self, parts: Parts, manual_faults: Mapping[str, FaultKind] | None, recovery_s: float = 20.0) -> None:
         self._parts, self._plan, self._world = parts, parts.plan, parts.world
         self._began_ns: int | None = None
         self.is_over = False
@@ -76,6 +77,16 @@ class MainPhase:
         self._schedule_switch = _ScheduleSwitch(self._plan.experiment.rate, self._commands.put)
         parts.recorder.subscribe(self._forward_to_load)
         self.steering = None if manual_faults is None else self._create_steering(manual_faults)
+        self.scenarios = (
+            ScenarioPlayer(
+                parts,
+                {**(manual_faults or {}), **self._plan.kinds} if self._plan.experiment.steered else self._plan.kinds,
+                recovery_s,
+                self.is_stopped,
+            )
+            if self._plan.experiment.scenario
+            else None
+        )
 
     def _create_steering(self, manual_faults: Mapping[str, FaultKind]) -> Controller:
         steering = Controller(
@@ -112,6 +123,7 @@ class MainPhase:
             return
         is_early = self._elapsed_ns() < int(self._plan.experiment.time_limit * 1e9)
         is_early |= self.player is not None and self.player.is_holding and not self.is_over
+        is_early |= bool(self._plan.experiment.scenario) and not self.is_over
         if is_early and self.interrupted is None:
             self.interrupted = Interrupted(self.elapsed_s, self._plan.experiment.time_limit)
         self._parts.interpreter.stop()
@@ -136,8 +148,15 @@ class MainPhase:
     async def run(self, apply_load: Step, play_with_conditions: Step) -> None:
         """The arguments are the steps in which real and simulated runs differ."""
         self._began_ns = self._world.now()
+        if self.scenarios is not None and self._plan.experiment.scenario:
+            self._record_load(0)
+            if not await self.scenarios.play(self.scenarios.log.plays):
+                self.end()
+            self._record_load(self._plan.experiment.rate or None)
         nemesis_task = self._world.spawn(self._parts.nemesis.run(self._commands), name="nemesis")
-        if self._plan.script is not None and self._plan.script.has_conditions:
+        if self._plan.experiment.scenario:
+            schedule = self._end_after_enough_operations()
+        elif self._plan.script is not None and self._plan.script.has_conditions:
             schedule = self._play_to_end(play_with_conditions)
         else:
             schedule = play_schedule(self._world, self.schedule(), self.put_scheduled)
@@ -156,6 +175,18 @@ class MainPhase:
             if self.steering is not None:
                 self.steering.over()
 
+    def _record_load(self, per_second: float | None) -> None:
+        self._parts.recorder.record(process=NEMESIS, type=EventType.OK, f=LOAD, value={"per_second": per_second})
+
+    async def _end_after_enough_operations(self) -> None:
+        """A short load follows the scenarios, so that every workload can be checked."""
+        shortfall = self._parts.mix.shortfall()
+        self._parts.recorder.subscribe(shortfall.observe)
+        await self._world.sleep(1)
+        while shortfall.remains():
+            await self._world.sleep(0.1)
+        self._parts.interpreter.stop()
+
     async def _play_to_end(self, play: Step) -> None:
         await play(self)
         if not self._plan.experiment.steered:
@@ -170,7 +201,8 @@ class MainPhase:
 
     def may_add_faults(self) -> bool:
         is_switched_on = self.steering is None or self.steering.drawn
-        return self._plan.script is None and is_switched_on and not (self._plan.experiment.steered or self.is_stopped())
+        is_random = self._plan.script is None and not self._plan.experiment.scenario
+        return is_random and is_switched_on and not (self._plan.experiment.steered or self.is_stopped())
 
     def _has_bursts(self) -> bool:
         """Returns True if bursts of load must be generated.

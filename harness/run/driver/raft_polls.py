@@ -9,7 +9,7 @@ from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from hashlib import blake2b
 from itertools import product
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
@@ -17,7 +17,7 @@ from raftstorm.checkers.checker import Recording
 from raftstorm.checkers.events import Event
 from raftstorm.checkers.history import History
 from raftstorm.checkers.traces.polled_invariants import PolledInvariants
-from raftstorm.checkers.traces.records import Entry, RaftPoll
+from raftstorm.checkers.traces.records import Entry, Poll, RaftPoll
 from raftstorm.checkers.verdict import Anomaly
 from raftstorm.harness.errors import PluginError
 from raftstorm.harness.plugins.node import Node
@@ -41,6 +41,12 @@ class UnusableResult(PluginError):
     """Its message is a whole sentence. The place at which it was raised would not help the user."""
 
 
+class LogRange(NamedTuple):
+    entries: Sequence[Entry] = ()
+    covered: int | None = None
+    """The applied entries up to here were left out, so a snapshot covers them."""
+
+
 class RaftPoller:
     def __init__(self, world: World, system: System) -> None:
         self._world, self._system = world, system
@@ -51,6 +57,11 @@ class RaftPoller:
         """When each node's log was last read. A node that is missing here is due."""
         self.nemesis: list[Event] = []
         self.lines: deque[Mapping[str, Any]] = deque(maxlen=RECENT_LINES)
+        self.observer: Callable[[Poll], None] | None = None
+        """A scenario that waits for polls. Meanwhile they are frequent, and any change of an index is news."""
+
+    def hasten(self, node: str) -> None:
+        self.polled_ns.pop(node, None)
 
     def is_due(self, node: str, status: Status) -> bool:
         """Returns True if a node's status has news, or if it can be compared with the hash of another node."""
@@ -59,35 +70,54 @@ class RaftPoller:
             last = self._latest.get((node, group))
             if is_overdue or last is None or (last.term, last.role, last.vote) != (own.term, own.role, _vote(own)):
                 return True
+            indexes = last.commit or 0, last.applied or 0, last.last_index, last.last_term
+            if self.observer and indexes != (own.commit, own.applied, own.last_index, own.last_term):
+                return True
             hashed = (poll.applied for (_, name), poll in self._latest.items() if name == group and poll.hash)
             if own.applied != last.applied and own.applied in hashed:
                 return True
         return False
 
-    async def read_logs(self, node: Node, status: Status) -> dict[str, list[Entry]]:
+    async def read_logs(self, node: Node, status: Status) -> dict[str, LogRange]:
         """Raises UnusableResult if the system returns something other than entries."""
         self.polled_ns[node.name], logs = self._world.now(), {}
         for group, own in by_group(status).items() if isinstance(self._system, ReportsLog) else ():
             committed = self._committed.get((node.name, group), own.commit or own.applied)
             end = committed if own.last_index is None else min(committed or own.last_index, own.last_index)
-            first = max(1, end - OVERLAP)
-            last = first + MAX_ENTRIES - 1
-            assert isinstance(self._system, ReportsLog)
-            rows = await self._system.log_entries(self._world, node, first, last, group=group, timeout_s=TIMEOUT_S)
-            entries = sorted(each for each in _to_entries(rows or ()) if first <= each.position <= last)
-            logs[group] = _without_leftovers(entries, min(last, own.applied))
+            logs[group] = await self._read_log(node, group, max(1, end - OVERLAP), own.applied)
         return logs
 
-    def confirm(self, node: str, first: Status, logs: Mapping[str, list[Entry]], second: Status) -> dict[str, Any]:
+    async def _read_log(self, node: Node, group: str, first: int, applied: int) -> LogRange:
+        assert isinstance(self._system, ReportsLog)
+        last = first + MAX_ENTRIES - 1
+        rows = await self._system.log_entries(self._world, node, first, last, group=group, timeout_s=TIMEOUT_S)
+        entries = sorted(each for each in _to_entries(rows or ()) if first <= each.position <= last)
+        covered = min(entries[0].position - 1 if entries else last, applied)
+        is_covered = rows is not None and covered >= first
+        return LogRange(_without_leftovers(entries, min(last, applied)), covered if is_covered else None)
+
+    async def snapshot_index(self, node: Node, above: int) -> int:
+        """Returns an index that a node's snapshot covers. It is above the given one if the snapshot is."""
+        group, poll = next((group, poll) for (name, group), poll in self._latest.items() if name == node.name)
+        if (poll.snapshot_index or 0) > above or not isinstance(self._system, ReportsLog):
+            return poll.snapshot_index or 0
+        return (await self._read_log(node, group, above + 1, poll.applied or poll.commit or 0)).covered or 0
+
+    def confirm(
+        self, node: str, first: Status, logs: Mapping[str, LogRange], second: Status, period: tuple[int, int]
+    ) -> dict[str, Any]:
         """Returns the `RaftPoll` of each group in which both responses have the same term and vote."""
-        polls, later = {}, _checked(second)
+        polls, later, (sent_ns, now_ns) = {}, _checked(second), period
         for group, one in by_group(first).items():
             other = later.get(group)
             if other is not None and (one.term, _vote(one)) == (other.term, _vote(other)):
-                poll = polls[group] = self._latest[node, group] = _agreed(one, other, logs.get(group, []))
+                poll = polls[group] = self._latest[node, group] = _agreed(one, other, logs.get(group, LogRange()))
                 self._committed[node, group] = max(
                     poll.commit or poll.applied or 0, self._committed.get((node, group), 0)
                 )
+                if self.observer:
+                    times: dict[str, Any] = {"sent": sent_ns, "polled": now_ns, "previous": sent_ns}
+                    self.observer(Poll(**msgspec.structs.asdict(poll) | times, node=node))
         builtins: dict[str, Any] = msgspec.to_builtins(polls)
         return builtins
 
@@ -111,7 +141,9 @@ def by_group(status: Status) -> dict[str, Status]:
 
 def _checked(status: Status) -> dict[str, Status]:
     groups = by_group(status)
-    for own, name in product(groups.values(), ("term", "commit", "applied", "last_index", "last_term")):
+    for own, name in product(
+        groups.values(), ("term", "commit", "applied", "last_index", "last_term", "snapshot_index")
+    ):
         number = getattr(own, name)
         if type(number) is not int and number is not None and name not in own.omitted:
             raise UnusableResult(f"The `{name}` of a Status must be an integer, not {number!r:.60}.")
@@ -124,7 +156,7 @@ def _vote(status: Status) -> str | None:
     return None if vote in ("", "0") or vote.startswith("-") else vote
 
 
-def _agreed(one: Status, other: Status, entries: list[Entry]) -> RaftPoll:
+def _agreed(one: Status, other: Status, log: LogRange) -> RaftPoll:
     omitted = one.omitted + other.omitted
     poll = RaftPoll(
         term=one.term,
@@ -133,7 +165,8 @@ def _agreed(one: Status, other: Status, entries: list[Entry]) -> RaftPoll:
         leader=None if other.leader is None else str(other.leader),
         commit=None if "commit" in omitted else max(0, min(one.commit, other.commit)),
         applied=None if "applied" in omitted else max(0, min(one.applied, other.applied)),
-        entries=entries,
+        snapshot_index=log.covered if other.snapshot_index is None else other.snapshot_index,
+        entries=[*log.entries],
     )
     if one.hash is not None and (one.applied, one.hash) == (other.applied, other.hash):
         poll.hash = _digest(one.hash)

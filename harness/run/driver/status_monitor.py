@@ -30,6 +30,7 @@ from raftstorm.results.storage.untrusted_values import mapping
 
 INTERVAL_S = 0.5
 FAST_INTERVAL_S = 0.05
+SCENARIO_INTERVAL_S = 0.03
 ELECTION_S = 0.2
 """Raft's nodes are polled faster for this long after a change of role."""
 RESTART_NS = 10_000_000_000
@@ -98,9 +99,9 @@ class Monitor:
         if isinstance(self._system, LocatesKeys):
             self._tasks.append(self._world.spawn(self._locate_keys(), name="monitor-keys"))
 
-    def watch_raft(self) -> None:
+    def watch_raft(self, *, for_scenarios: bool = False) -> None:
         """Call it once the cluster has formed. Until then, each server may lead a cluster of its own."""
-        if traits(self._system).implements_raft:
+        if self.raft is None and (for_scenarios or traits(self._system).implements_raft):
             self.raft = RaftPoller(self._world, self._system)
 
     def stop(self) -> None:
@@ -217,7 +218,8 @@ class Monitor:
                     self._restarting_until = event.time + RESTART_NS
 
     def _poll_faster_at_least(self, seconds: float) -> None:
-        self.poll_faster(max(seconds, (self._fast_until - self._world.now()) / 1e9))
+        if self.raft is not None and not self.raft.observer:
+            self.poll_faster(max(seconds, (self._fast_until - self._world.now()) / 1e9))
 
     async def _watch_fast(self, node: Node) -> None:
         while self._world.now() < self._fast_until:
@@ -227,6 +229,9 @@ class Monitor:
     async def _watch(self, node: Node) -> None:
         while True:
             await self._poll(node)
+            if self.raft is not None and self.raft.observer and node.name not in self._supporting:
+                await self._world.sleep(SCENARIO_INTERVAL_S)
+                continue
             is_starting = self._world.now() < self._restarting_until and node.name not in self._supporting
             is_starting = is_starting and not (
                 (status := self.view()[node.name]) and any(own.term for own in by_group(status).values())
@@ -246,8 +251,10 @@ class Monitor:
 
     async def _poll(self, node: Node) -> None:
         sent = self._world.now()
+        # A simulated node that is down uses up the timeout, and a scenario would miss its first moments.
+        timeout_s = FAST_INTERVAL_S if self._is_simulated and self.raft is not None else TIMEOUT_S
         try:
-            status = await node_status(self._world, self._system, node, timeout_s=TIMEOUT_S)
+            status = await node_status(self._world, self._system, node, timeout_s=timeout_s)
             is_free = node.name not in self._extended_polls and node.name not in self._supporting
             if self.raft is not None and status is not None and is_free and self.raft.is_due(node.name, status):
                 await self._extend_poll(self.raft, node, sent, status)
@@ -270,8 +277,9 @@ class Monitor:
         before = self.view()[node.name]
         if before is not None and before.role != first.role:
             self._poll_faster_at_least(ELECTION_S)
-        polls = second and raft.confirm(node.name, first, logs, second)
-        self._record(node, sent, second, {"sent": began, RAFT: polls} if polls else None)
+        now_ns = self._world.now()
+        polls = second and raft.confirm(node.name, first, logs, second, (began, now_ns))
+        self._record(node, sent, second, {"time": now_ns, "sent": began, RAFT: polls} if polls else None)
 
     def _record(self, node: Node, sent: int, status: Status | None, more: Mapping[str, Any] | None = None) -> None:
         if status is not None and node.name in self._supporting and status.role != UNAVAILABLE:

@@ -183,8 +183,14 @@ async def _log_entries(self: ProgramClient, first: int, last: int, group: str = 
     return None if response.value is msgspec.UNSET else response.value
 
 
+@_on_harness_loop
+async def _transfer_leadership(self: ProgramClient, to: str) -> None:
+    await self._exchange("transfer_leadership", {"to": to})
+
+
 _OTHER_METHODS: Final[Mapping[str, Callable[..., Any]]] = {
     STATUS: _status,
     "delete": _delete,
     LOG_ENTRIES: _log_entries,
+    "transfer_leadership": _transfer_leadership,
 }

@@ -83,6 +83,8 @@ class ClientSystem(BaseSystem):
             self.group_of = self._group_of
         if hasattr(client, "log_entries") and traits(self).implements_raft:
             self.log_entries = self._log_entries
+        if callable(getattr(client, "transfer_leadership", None)):  # a fault of that name is not callable on its class
+            self.transfer_leadership = self._transfer_leadership
         self.session_class = session_class(client)
         self.broker_operations = [name for name in BROKER_OPERATIONS if hasattr(self.session_class, name)]
         if "abandon" in self.broker_operations:
@@ -201,6 +203,10 @@ class ClientSystem(BaseSystem):
         self, world: World, node: Node, first: int, last: int, *, group: str, timeout_s: float
     ) -> Any:
         return await self._poller(world, node).ask("log_entries", timeout_s, first, last, *filter(None, [group]))
+
+    async def _transfer_leadership(self, world: World, node: Node, to: str, *, timeout_s: float) -> None:
+        with closing(self.connect(world, node, timeout_s=timeout_s, session="transfer")) as client:
+            await client.call("transfer_leadership", to)
 
     def _poller(self, world: World, node: Node) -> StatusPoller:
         self._enter(world)

@@ -28,14 +28,13 @@ from raftstorm.harness.shell.server import remove_data
 from raftstorm.harness.systems.etcd import wire
 from raftstorm.harness.systems.etcd.key_operations import DELETE
 from raftstorm.harness.systems.etcd.requester import Requester
-from raftstorm.harness.systems.etcd.status import MEMBERS
+from raftstorm.harness.systems.etcd.status import MEMBERS, TRANSFER
 from raftstorm.harness.world import World
 from raftstorm.harness.world.sync import Lock, gather
 
 ADD: Final = "/v3/cluster/member/add"
 REMOVE: Final = "/v3/cluster/member/remove"
 PROMOTE: Final = "/v3/cluster/member/promote"
-TRANSFER: Final = "/v3/maintenance/transfer-leadership"
 ABSENT_KEY: Final = "nothing"
 """A key that never exists."""
 REQUEST_TIMEOUT_S: Final = 1.0

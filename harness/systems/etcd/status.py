@@ -16,11 +16,13 @@ from raftstorm.harness.plugins.system import Definite, Indefinite, ReplicaSummar
 from raftstorm.harness.systems.etcd import wire
 from raftstorm.harness.systems.etcd.connection import VERSION
 from raftstorm.harness.systems.etcd.requester import Requester
+from raftstorm.results.storage.untrusted_values import mapping
 
 VARIABLES: Final = "/debug/vars"
 RAFT: Final = "raft.status"
 MEMBERS: Final = "/v3/cluster/member/list"
 STATUS: Final = "/v3/maintenance/status"
+TRANSFER: Final = "/v3/maintenance/transfer-leadership"
 HASH_KV: Final = "/v3/maintenance/hashkv"
 HASH_KV_SINCE: Final = (3, 5, 10)
 """Older gateways only expose Hash, which is meant for etcd's own tests and covers more than the keys."""
@@ -40,7 +42,14 @@ async def query_status(requester: Requester, name: str) -> Status:
         commit=wire.integer(raft, "commit"),
         applied=wire.integer(raft, "applied"),
         vote=raft.get("vote"),
+        last_index=mapping(mapping(raft.get("progress")).get(str(raft.get("id")))).get("match"),  # only a leader tells
     )
+
+
+async def request_transfer(requester: Requester, to: str) -> None:
+    for member, name in (await _names(requester)).items():
+        if name == to:
+            await requester.call(TRANSFER, {"targetID": str(int(member, 16))})
 
 
 async def wait_until_applied(requester: Requester) -> None:

@@ -25,7 +25,7 @@ from raftstorm.harness.systems.etcd.connection import VERSION
 from raftstorm.harness.systems.etcd.key_operations import READ_MODES
 from raftstorm.harness.systems.etcd.membership import EtcdMembership, EtcdReplacements, peer_url
 from raftstorm.harness.systems.etcd.requester import Requester
-from raftstorm.harness.systems.etcd.status import query_state, query_status, wait_until_applied
+from raftstorm.harness.systems.etcd.status import query_state, query_status, request_transfer, wait_until_applied
 from raftstorm.harness.world import World
 from raftstorm.harness.world.real import RealWorld
 from raftstorm.harness.world.sync import gather
@@ -63,6 +63,7 @@ class EtcdSystem(TunableSystem):
     snapshot_count = parameter(100_000, safe=(20, 50))
     snapshot_catchup_entries = parameter(5000, safe=(5, 1))
     election_timeout = parameter(1000, safe=(250, 500))
+    pre_vote = parameter("default", choices=("true", "false"))
     backend_batch_limit = parameter(10_000, safe=(10, 1))
 
     @property
@@ -82,6 +83,8 @@ class EtcdSystem(TunableSystem):
         flags = self._flags()
         if CATCH_UP in flags and version < CATCH_UP_SINCE:  # 3.6 refuses both names
             flags |= dict.fromkeys(CATCH_UP_KEYS, flags.pop(CATCH_UP))
+        if "pre-vote" in flags:
+            flags["pre-vote"] = self.pre_vote == "true"
         return configuration(node, nodes) | flags
 
     async def _installed_version(self, node: Node) -> tuple[int, ...]:
@@ -137,6 +140,10 @@ class EtcdSystem(TunableSystem):
                 return await query_status(requester, node.name)
         except (Definite, Indefinite):
             return None
+
+    async def transfer_leadership(self, world: World, node: Node, to: str, *, timeout_s: float) -> None:
+        with closing(Requester(world, node, timeout_s=timeout_s)) as requester:
+            await request_transfer(requester, to)
 
     async def before_final_reads(self, nodes: Sequence[Node]) -> None:
         world = RealWorld(0)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import runpy
 import shlex
 from collections.abc import Mapping, Sequence
-from contextlib import closing
+from contextlib import closing, suppress
 from pathlib import Path
 from typing import Any, Final
 
@@ -135,6 +135,20 @@ class RaftSystem:
                 return msgspec.convert({**response, "id": response.get("node")}, Status)
         except (Definite, Indefinite, msgspec.ValidationError):
             return None
+
+    async def log_entries(
+        self, world: World, node: Node, first: int, last: int, *, group: str, timeout_s: float
+    ) -> list[tuple[int, int, Any]] | None:
+        with (
+            suppress(Definite, Indefinite),
+            closing(RaftSession(world, node, timeout_s=timeout_s, session="")) as client,
+        ):
+            return [*(await client.request({"op": "log", "first": first, "last": last}))["entries"]]
+        return None
+
+    async def transfer_leadership(self, world: World, node: Node, to: str, *, timeout_s: float) -> None:
+        with closing(RaftSession(world, node, timeout_s=timeout_s, session="")) as client:
+            await client.request({"op": "transfer", "to": to})
 
     async def state(self, world: World, node: Node, *, timeout_s: float) -> Mapping[str, ReplicaSummary] | None:
         """Returns digests of the node's state. They are empty for older nodes that do not support the request."""

@@ -8,6 +8,7 @@ from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.events import NEMESIS, Event, EventType
 from raftstorm.checkers.history import History
 from raftstorm.checkers.raft_invariants import INVARIANTS
+from raftstorm.checkers.scenario_log import Ending, Play, ScenarioLog
 from raftstorm.checkers.traces.polled_invariants import RULES, PolledInvariants
 from raftstorm.harness.errors import PluginError
 from raftstorm.harness.execution.startup import wait_whole
@@ -236,6 +237,51 @@ def test_the_result_says_what_would_add_more():
     assert [*details["invariants"]] == ["terms-only-grow", "one-vote-a-term", "one-leader-a-term"]
     assert details["missing"] == ["last_index", "commit", "log_entries()", "applied", "hash"]
     assert details["unchecked"]["terms-are-kept"].startswith("no node with a synced term was polled")
+
+
+# Majorities, in a run with scenarios
+
+LEADS = poll(1, "n1", 3, "leader", vote="n1", commit=7, last_index=7, last_term=3)
+ABSENT = poll(1.5, "n3", 2, commit=5, last_index=5, last_term=2)
+HAS = poll(1, "n2", 3, vote="n1", commit=5, last_index=7, last_term=3)
+SHORT = {"vote": "n1", "commit": 5, "last_index": 5, "last_term": 2}
+RESTART = [{"time": 2 * S + 9, "node": "n2"}], fault(2.1, 2.2, "n2", "stops-process")
+OLD_ENTRY = poll(1, "n1", 3, "leader", commit=7, last_index=7, last_term=2)
+OLD_COPY = poll(1.1, "n2", 3, commit=5, last_index=7, last_term=2)
+QUORUM_CASES = {
+    "a bare majority": ([LEADS, HAS, ABSENT], (), None),
+    "nobody voted": ([LEADS, poll(1.5, "n2", 2), ABSENT], (), "elected-by-a-quorum"),
+    "the voter's status is a little late": ([LEADS, poll(1.1, "n2", 2, last_index=5), ABSENT], (), None),
+    "the members have changed": (
+        [LEADS, poll(1.5, "n2", 2), ABSENT], fault(0.1, 0.2, "n2", "changes-membership"), None),
+    "each node has its own ids": ([LEADS, poll(1.5, "n2", 3, vote="10.0.0.1"), ABSENT], (), None),
+    "the voter lost the term": (
+        [HAS, LEADS, ABSENT, *RESTART[0], poll(2.5, "n2", 2)], RESTART[1], "votes-are-durable-first"),
+    "the deciding vote is gone": (
+        [LEADS, poll(1.1, "n2", 3, vote="n1"), ABSENT, *RESTART[0], poll(2.5, "n2", 3)], RESTART[1], "votes-are-kept"),
+    "a vote that was not needed is gone": (
+        [LEADS, poll(1.1, "n2", 3, vote="n1"), poll(1.5, "n3", 3), *RESTART[0], poll(2.5, "n2", 3)], RESTART[1], None),
+    "nobody has the entry": ([LEADS, poll(1.5, "n2", 3, **SHORT), ABSENT], (), "committed-by-a-quorum"),
+    "its copy was removed": ([LEADS, HAS, poll(1.5, "n2", 3, **SHORT), ABSENT], (), "only-conflicts-are-cut"),
+    "its copy was lost": (
+        [LEADS, HAS, ABSENT, *RESTART[0], poll(2.5, "n2", 3, **SHORT)], RESTART[1], "entries-are-kept"),
+    "its copy is in a snapshot": ([LEADS, poll(1.5, "n2", 3, **SHORT, applied=7), ABSENT], (), None),
+    "figure 8": ([poll(0.9, "n2", 3, **SHORT), OLD_ENTRY, OLD_COPY, ABSENT], (), "own-term-is-counted"),
+    "an earlier leader may have committed it": ([poll(0.9, "n2", 2, **SHORT), OLD_ENTRY, OLD_COPY, ABSENT], (), None),
+    "every node has the old entry": (
+        [*(poll(0.9, node, 3, **SHORT) for node in ("n2", "n3")), OLD_ENTRY, OLD_COPY, OLD_COPY | {"node": "n3"}], (),
+        None),
+}  # fmt: skip
+
+
+@pytest.mark.parametrize(("polls", "faults", "rule"), QUORUM_CASES.values(), ids=QUORUM_CASES)
+def test_a_majority_is_missing_only_if_later_polls_rule_out_too_many_known_voters(polls, faults, rule):
+    def violated(*voters):
+        checker = PolledInvariants(scenarios=ScenarioLog([Play("any", Ending.PASSED)], dict.fromkeys(voters, 0)))
+        return [each.details["rule"] for each in checker.violations(Recording(History(faults), statuses=polls))]
+
+    assert violated("n1", "n2", "n3") == ([rule] if rule else [])
+    assert violated("n1") == []
 
 
 # What the monitor asks of a system

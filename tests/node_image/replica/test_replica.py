@@ -22,6 +22,7 @@ class ScriptedRaft:
     def __init__(self, role: Role, leader: str | None) -> None:
         self.role, self.leader = role, leader
         self.term, self.commit, self.last_index, self.first_index = 2, 0, 0, 1
+        self.vote = leader
         self.log: list[Entry] = []
         self.read_contexts: list[int] = []
         self.lease_index: int | None = None
@@ -36,6 +37,12 @@ class ScriptedRaft:
             self.last_index += 1
             self.log.append(Entry(self.term, self.last_index, EntryKind.COMMAND, command))
         return [(self.term, index) for index in range(first, self.last_index + 1)]
+
+    def term_at(self, index):
+        return self.log[index - 1].term if index else 0
+
+    def last_entries(self, count):
+        return self.log[max(0, len(self.log) - count) :]
 
     def read_index(self, context: int, now: float) -> None:
         self.read_contexts.append(context)
@@ -365,6 +372,9 @@ def test_status() -> None:
         "wall": 1_000_000_500_000_000,
         "mono": 100_000_000_000,
         "last_index": 0,
+        "last_term": 0,
+        "vote": "n1",
+        "hash": host.replica.applied_hash,
         "first_index": 1,
         "voters": ["n1", "n2", "n3"],
         "outgoing": [],
@@ -372,6 +382,17 @@ def test_status() -> None:
         "changing": False,
         "version": 1,
     }
+
+
+def test_log_returns_the_entries_of_a_range():
+    host = leading()
+    host.raft.propose([b"a", b"b", b"a", b"c"], 0)
+    host.send(op="log", first=1, last=3)
+    host.send(op="log", first="1")
+    found, refused = host.responses()
+    assert [entry[:2] for entry in found["entries"]] == [[1, 2], [2, 2], [3, 2]]
+    assert found["entries"][0][2] == found["entries"][2][2] != found["entries"][1][2]
+    assert refused["error"] == "bad-request"
 
 
 def test_too_many_pending_bytes_are_rejected() -> None:

@@ -1,0 +1,115 @@
+"""What a run records about its Raft scenarios (harness/scenarios). Times are in nanoseconds of the run."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from enum import StrEnum
+from typing import Final
+
+import msgspec
+
+from raftstorm.checkers.verdict import Result, Verdict
+
+NAME: Final = "scenarios"
+
+
+class Ending(StrEnum):
+    PASSED = "passed"
+    VIOLATED = "violated"
+    NOT_REACHED = "not reached"
+    NOT_PLAYED = "not played"
+    """The run ended before the scenario did."""
+
+
+SYMBOLS: Final = {Ending.PASSED: "✓", Ending.VIOLATED: "✗", Ending.NOT_REACHED: "?", Ending.NOT_PLAYED: "-"}
+
+
+class Step(msgspec.Struct, frozen=True):
+    time: int
+    """When the step was complete."""
+    text: str
+
+
+class Stall(msgspec.Struct, frozen=True):
+    """Progress that an invariant requires of a node, and that it did not make within the recovery limit."""
+
+    rule: str
+    node: str
+    since: int
+    until: int
+    text: str
+
+
+class Play(msgspec.Struct, omit_defaults=True):
+    """One scenario in one run, with all its attempts."""
+
+    name: str
+    outcome: Ending
+    text: str = ""
+    """The situation that the polls showed, or the violation, or what was missing."""
+    begin: int = 0
+    end: int = 0
+    steps: list[Step] = []
+    """Those of the last attempt."""
+    witness: list[tuple[str, int]] = []
+    """The node and the time of each line of status.jsonl that shows the situation."""
+    progress: list[str] = []
+    """The invariants about progress that it saw hold."""
+    stall: Stall | None = None
+
+    def line(self) -> str:
+        return f"{SYMBOLS[self.outcome]} {self.name} {self.outcome}{': ' if self.text else ''}{self.text}"
+
+
+class ScenarioLog(msgspec.Struct):
+    plays: list[Play] = []
+    voters: dict[str, int] = {}
+    """When each node first campaigned or led, which shows that it is no learner."""
+
+    @property
+    def end(self) -> int:
+        return max((play.end for play in self.plays), default=0)
+
+    def quorum_at(self, time_ns: int) -> int:
+        """Returns how many nodes a majority has at least."""
+        return sum(since_ns <= time_ns for since_ns in self.voters.values()) // 2 + 1
+
+
+def judged(plays: Sequence[Play], results: Sequence[Result]) -> list[Play]:
+    """Corrects the outcomes by the check of the whole run, which sees more than the one after each scenario."""
+    anomalies, corrected = [each for result in results for each in result.anomalies], []
+    for play in plays:
+        own = [each for each in anomalies if play.begin <= each.details.get("at_ns", -1) <= play.end]
+        if own and play.outcome is not Ending.VIOLATED:
+            corrected.append(msgspec.structs.replace(play, outcome=Ending.VIOLATED, text=own[0].text))
+        elif play.outcome is Ending.VIOLATED and not anomalies:
+            corrected.append(msgspec.structs.replace(play, outcome=Ending.NOT_REACHED))
+        else:
+            corrected.append(play)
+    return corrected
+
+
+def check_reached(plays: Sequence[Play]) -> Result:
+    """A run that reached none of its scenarios has not tested what it was asked to."""
+    if reached := sum(play.outcome in (Ending.PASSED, Ending.VIOLATED) for play in plays):
+        details = {"unit": "scenario"}
+        return Result(checker=NAME, verdict=Verdict.VALID, operations=reached, details=details, promises=())
+    reason = next((f" ({play.name}: {play.text})" for play in plays if play.text), "")
+    return Result(checker=NAME, verdict=Verdict.UNKNOWN, reason=f"no scenario was reached{reason}", promises=())
+
+
+def remaining(plays: Sequence[Play]) -> tuple[str, ...]:
+    """Returns the scenarios that are left for another run, unless this one got nowhere."""
+    rest = tuple(play.name for play in plays if play.outcome is Ending.NOT_PLAYED)
+    return rest if len(rest) < len(plays) else ()
+
+
+def tally(plays: Sequence[Play]) -> str:
+    """Returns a text such as "19 passed; 1 violated (figure-8)"."""
+    names = {outcome: [play.name for play in plays if play.outcome is outcome] for outcome in Ending}
+    listed = (Ending.VIOLATED, Ending.NOT_REACHED)
+    return "; ".join(
+        f"{len(own)} {outcome}" + (f" ({', '.join(dict.fromkeys(own))})" if outcome in listed else "")
+        for outcome, own in names.items()
+        if own
+    )

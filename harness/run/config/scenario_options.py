@@ -1,0 +1,77 @@
+"""Validates `--scenario`, and chooses the faults and the server settings of such a run."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from typing import Final
+
+from raftstorm.checkers.promises import DURABILITY, RAFT_INVARIANTS
+from raftstorm.harness import plugins
+from raftstorm.harness.errors import BadInput
+from raftstorm.harness.plugins.backend import Backend
+from raftstorm.harness.plugins.declarations import setting_text
+from raftstorm.harness.plugins.fault import kind_names
+from raftstorm.harness.plugins.system import ReportsLog, System, traits
+from raftstorm.harness.plugins.workload import Workload
+from raftstorm.harness.run.config.experiment import Experiment
+from raftstorm.harness.run.config.plan import Plan
+from raftstorm.harness.run.config.plugin_selection import ALL, USUAL, resolve_faults
+from raftstorm.harness.run.config.stated_promises import withdrawals
+from raftstorm.harness.scenarios import SCENARIOS
+from raftstorm.harness.scenarios.faults import DISK, KILL, KINDS, PARTITION, POWER
+
+SIZES: Final = (3, 5, 7)
+
+
+def resolve_scenarios(requested: Sequence[str]) -> tuple[str, ...]:
+    """Returns names in the order in which they are played. Raises BadInput."""
+    for name in requested:
+        if name not in (ALL, *SCENARIOS):
+            raise plugins.unknown("scenario", name, [ALL, *SCENARIOS])
+    return tuple(name for name in SCENARIOS if name in requested or ALL in requested)
+
+
+def safe_settings(system: System) -> list[str]:
+    """Returns the first `safe` value of each parameter, which makes elections quick and snapshots frequent."""
+    declared = traits(system).declared_parameters()
+    return [f"{name}={setting_text(each.safe[0])}" for name, each in declared.items() if each.safe]
+
+
+def scenario_faults(experiment: Experiment, backend: Backend, unavailable: Collection[str]) -> tuple[str, ...]:
+    """Returns the kinds that scenarios may use: those of `--nemesis`, or by default all that can work."""
+    requested = [ALL] if list(experiment.nemesis) == [USUAL] else experiment.nemesis
+    allowed, declared = set(kind_names(resolve_faults(requested, backend, unavailable))), traits(backend.system)
+    if not declared.durable or DURABILITY in (*declared.not_promised, *experiment.not_promised):
+        allowed -= {KILL, POWER}
+    if not backend.simulated and not backend.uses_faulty_disks([plugins.load("fault", DISK).needs], ()):
+        allowed -= {DISK}
+    return tuple(kind for kind in KINDS if kind in allowed)
+
+
+def scenario_workload(plan: Plan) -> Workload:
+    return next(each for each in plan.workloads if getattr(each, "numbered_update", None))
+
+
+def why_no_scenarios(plan: Plan, kinds: Collection[str]) -> str:
+    """Completes "Scenarios need ...", or returns an empty string if they can be played with these kinds of fault."""
+    nodes = len(plan.topology.client_nodes)
+    needs = {
+        "a Raft system: set implements_raft = True in its client": (
+            traits(plan.system).implements_raft or isinstance(plan.system, ReportsLog)
+        ),
+        f"the promise {RAFT_INVARIANTS}, which is withdrawn": RAFT_INVARIANTS not in withdrawals(plan),
+        f"3, 5 or 7 nodes that serve clients, not {nodes}": nodes in SIZES,
+        "the workload register or set": any(getattr(each, "numbered_update", None) for each in plan.workloads),
+        "partition faults: add them to --nemesis, or leave that option out": PARTITION in kinds,
+    }
+    return next((need for need, is_met in needs.items() if not is_met), "")
+
+
+def check_scenarios(plan: Plan) -> None:
+    experiment = plan.experiment
+    conflicts = {"schedule": experiment.schedule, "interactive": experiment.steered, "swarm": experiment.swarm}
+    for name, value in (conflicts | {"upgrade-to": experiment.upgrade_to}).items():
+        if value:
+            raise BadInput(f"--scenario chooses its own faults, so it cannot be combined with --{name}.")
+    if need := why_no_scenarios(plan, plan.kinds):
+        raise BadInput(f"Scenarios need {need}.")

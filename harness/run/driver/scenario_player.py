@@ -1,0 +1,291 @@
+"""Plays Raft scenarios (harness/scenarios) on a running cluster, and checks each one before the next begins.
+
+Anything can follow a violation, so it ends the run. The caller may play the remaining scenarios on a fresh cluster.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from typing import Any, Final
+
+from raftstorm.checkers.checker import Budget, Recording
+from raftstorm.checkers.events import NEMESIS, NOTE, Event, EventType
+from raftstorm.checkers.history import History
+from raftstorm.checkers.promises import own_promise
+from raftstorm.checkers.raft_invariants import invariant_title
+from raftstorm.checkers.runner import run_checkers
+from raftstorm.checkers.scenario_log import Ending, Play, ScenarioLog, Step
+from raftstorm.checkers.traces.polled_invariants import PolledInvariants
+from raftstorm.checkers.traces.polls import LEARNERS
+from raftstorm.checkers.traces.records import Poll
+from raftstorm.checkers.verdict import Anomaly
+from raftstorm.harness import plugins
+from raftstorm.harness.errors import CannotRun, PluginError
+from raftstorm.harness.plugins.client import NULL, READ_MODES, Completion, Invocation
+from raftstorm.harness.plugins.fault import FaultKind
+from raftstorm.harness.plugins.system import Definite, Indefinite, ReportsLog, TransfersLeadership, traits
+from raftstorm.harness.run.config.scenario_options import scenario_workload
+from raftstorm.harness.run.config.stated_promises import withdrawals
+from raftstorm.harness.run.driver.parts import Parts
+from raftstorm.harness.scenarios import SCENARIOS
+from raftstorm.harness.scenarios.faults import Faults, NotHealed, NotRestarted
+from raftstorm.harness.scenarios.observer import NotReached, Observer, Unsupported, campaigns
+from raftstorm.harness.scenarios.progress import Stalled, read_back, serve, settle
+from raftstorm.harness.scenarios.requests import Requests
+from raftstorm.harness.scenarios.stage import Stage, Witness
+from raftstorm.results.storage.masking import mask
+
+ATTEMPTS: Final = 3
+CHECK_INTERVAL_NS: Final = 2_000_000_000
+HISTORY_CHECK_S: Final = 5.0
+MIN_STEP_S: Final = 6.0
+"""After a partition, TCP and a server's own back-off can each take seconds to try again."""
+ELECTIONS_PER_STEP: Final = 10
+
+
+class ScenarioViolated(CannotRun):
+    def __init__(self, scenario: str, anomaly: Anomaly) -> None:
+        super().__init__(f"The run ended early, because the scenario {scenario} showed a violation.")
+        self.anomaly = anomaly
+
+
+class _Stopped(Exception):
+    """The main phase has ended."""
+
+
+class ScenarioPlayer:
+    def __init__(
+        self, parts: Parts, kinds: Mapping[str, FaultKind], recovery_s: float, is_stopped: Callable[[], bool]
+    ) -> None:
+        plan, world, system = parts.plan, parts.world, parts.system
+        parts.monitor.watch_raft(for_scenarios=True)
+        assert parts.monitor.raft is not None
+        self._parts, self._world, self._poller, self._is_stopped = parts, world, parts.monitor.raft, is_stopped
+        self._nodes = {node.name: node for node in parts.client_nodes}
+        self._withdrawn = withdrawals(plan)
+        self.log = ScenarioLog([Play(name, Ending.NOT_PLAYED) for name in plan.experiment.scenario])
+        self.on_step: Callable[[Play, Step], object] = lambda play, step: None
+        self.on_end: Callable[[Play], object] = lambda play: None
+        self.exits: Callable[[], Sequence[Mapping[str, Any]]] = tuple
+        self.has_crashed: Callable[[], bool] = bool
+        self._play = Play("", Ending.NOT_PLAYED)
+        self._events: list[Event] = []
+        self._next_check_ns = 0
+
+        workload, options = scenario_workload(plan), plan.experiment.workload_options(traits(system))
+        self._checkers = () if own_promise(workload.name) in self._withdrawn else workload.checkers(options)
+        mode = options.read_mode or READ_MODES[0]
+        can_delete = traits(system).deletes_keys and hasattr(workload, "deletable_prefix") and mode == READ_MODES[0]
+        factory = workload.client(system, parts.client_nodes, options)
+        self._observer = Observer(world, [*self._nodes], self._poller.hasten, self._on_wait, recovery_s)
+        has_snapshots = any(each and each.snapshot_index is not None for each in parts.monitor.view().values())
+        self._stage = Stage(
+            self._observer,
+            Faults(parts.nemesis, kinds, self._observer, recovery_s),
+            Requests(world, [*self._nodes], workload, factory, mode, self._record, can_delete),
+            self._narrate,
+            recovery_s,
+            self._snapshot_index if has_snapshots or isinstance(system, ReportsLog) else None,
+            self._transfer if isinstance(system, TransfersLeadership) else None,
+            world.random("scenarios"),
+            parts.monitor.unawaited,
+        )
+        parts.recorder.subscribe(self._observe)
+
+    async def play(self, plays: Sequence[Play]) -> bool:
+        """Fills in these entries of `log`. Returns False if the main phase cannot go on. Raises ScenarioViolated."""
+        self._poller.observer = self._add_poll
+        try:
+            for play in plays:
+                await self._play_one(play)
+            while self._stage.requests.pending:
+                await self._world.sleep(0.05)
+        except (_Stopped, NotHealed, Stalled):
+            return False
+        finally:
+            self._poller.observer = None
+            await self._stage.requests.close()
+        return True
+
+    async def _play_one(self, play: Play) -> None:
+        stage, self._play, play.begin = self._stage, play, self._world.now()
+        for records in (self._events, self._observer.polls, stage.requests.keys, stage.progress):
+            records.clear()
+        stage.rng = self._world.random(f"scenario-{play.name}")
+        self._note(f"scenario {play.name}")
+        try:
+            await self._attempt_until_reached(play)
+        except ScenarioViolated as violation:
+            rule, text = violation.anomaly.details.get("rule"), violation.anomaly.text
+            play.outcome, play.text = Ending.VIOLATED, f'"{invariant_title(rule)}": {text}' if rule else text
+            raise
+        except NotHealed as error:
+            play.outcome, play.text = (
+                Ending.VIOLATED if isinstance(error, NotRestarted) else Ending.NOT_REACHED,
+                str(error),
+            )
+            raise
+        except _Stopped:
+            play.outcome, play.text = (
+                (Ending.VIOLATED, "a server crashed") if self.has_crashed() else (play.outcome, "")
+            )
+            raise
+        finally:
+            play.end, play.progress, play.text = (
+                self._world.now(),
+                sorted(stage.progress),
+                mask(play.text, foreign=True),
+            )
+            self.on_end(play)
+        await stage.requests.disconnect(*self._nodes)
+
+    async def _attempt_until_reached(self, play: Play) -> None:
+        stage, witness = self._stage, None
+        try:
+            for stage.attempt in range(ATTEMPTS):
+                play.steps = []
+                try:
+                    witness = await self._attempt(play)
+                    break
+                except Unsupported as reason:
+                    play.text = str(reason)
+                    await self._clean_up()
+                    break
+                except NotReached as reason:
+                    play.text = str(reason)
+                    await self._clean_up()
+        except Stalled as stalled:
+            play.stall = stalled.stall
+            self._check(with_history=True)
+            play.outcome, play.text = Ending.NOT_REACHED, str(stalled)  # that progress is not promised
+            raise
+        self._check(with_history=True)
+        play.outcome = Ending.PASSED if witness else Ending.NOT_REACHED
+        if witness:
+            play.text, play.witness = witness.text, [(poll.node, poll.polled) for poll in witness.polls]
+
+    async def _attempt(self, play: Play) -> Witness:
+        stage = self._stage
+        await self._require_one_group()
+        if not stage.election_s:
+            await self._measure_elections()
+            play.steps = []
+        witness = await SCENARIOS[play.name](stage)
+        for remaining in reversed(range(ATTEMPTS)):
+            try:
+                await settle(stage)
+                await stage.lead(witness.affected)
+                await serve(stage, witness.affected)
+                await read_back(stage, witness.affected)
+                break
+            except NotReached:
+                if not remaining:
+                    raise
+        await settle(stage)
+        return witness
+
+    async def _clean_up(self) -> None:
+        """An attempt that has missed its situation may still have shown a bug."""
+        if self._play.steps or self._stage.faults.active:
+            with suppress(NotReached):
+                await self._stage.look()
+            with suppress(NotReached):
+                await settle(self._stage)
+                await read_back(self._stage, await self._stage.elect())
+            self._check(with_history=True)
+
+    async def _require_one_group(self) -> None:
+        statuses = [each for name, each in self._parts.monitor.view().items() if each and name in self._nodes]
+        if any(len(each.groups or ()) > 1 or each.role in LEARNERS for each in statuses):
+            raise Unsupported("needs one Raft group, in which every node is a voter")
+        own = [each for status in statuses for each in (status.groups or {"": status}).values()]
+        if own and all("term" in each.omitted or each.position is None for each in own):
+            raise Unsupported("needs term, and commit or applied")
+        await self._observer.refresh()
+
+    async def _measure_elections(self) -> None:
+        """Times a failover, and lets all nodes campaign alone. That shows who votes, and whether there is pre-vote."""
+        stage = self._stage
+        rest, began_ns = stage.others(await stage.commit()), stage.now()
+        term = max(stage[node].term for node in rest)
+        await stage.connect(rest)
+        first = await stage.see(rest, lambda poll: poll.term > term, "no node began an election", began_ns)
+        election_s, leader = (first.polled - began_ns) / 1e9, await stage.elect(*rest)
+        term, followers = stage[leader].term, [node for node in rest if node != leader]
+        await stage.connect()
+        await stage.within(3 * election_s, lambda: all(campaigns(stage[n]) or stage[n].term > term for n in followers))
+        await stage.look()
+        stage.election_s, stage.has_pre_vote = election_s, all(stage[node].term <= term for node in followers)
+        stage.hears_candidates = not stage.has_pre_vote
+        self._observer.limit_s = max(MIN_STEP_S, ELECTIONS_PER_STEP * election_s)
+        await settle(stage)
+
+    # Checking
+
+    def _on_wait(self) -> None:
+        self._parts.monitor.raise_error()
+        if self._stage.requests.error is not None:
+            raise self._stage.requests.error
+        if self._is_stopped():
+            raise _Stopped
+        if self._world.now() >= self._next_check_ns:
+            self._check(with_history=False)
+
+    def _check(self, *, with_history: bool) -> None:
+        began_ns, play = self._world.now(), self._play
+        lines = [line for line in self._poller.lines if line["time"] >= play.begin]
+        recording = Recording(History(self._events), statuses=lines, exits=self.exits())
+        found = PolledInvariants(self._withdrawn, scenarios=ScenarioLog([play], self.log.voters)).violations(recording)
+        if with_history and not found:
+            budget = Budget(lambda: HISTORY_CHECK_S - (self._world.now() - began_ns) / 1e9)
+            results = run_checkers(self._checkers, recording, lambda: budget, float)
+            found = [anomaly for result in results for anomaly in result.anomalies]
+        if found:
+            raise ScenarioViolated(play.name, found[0])
+        self._next_check_ns = self._world.now() + CHECK_INTERVAL_NS
+
+    # What the stage needs of the run
+
+    def _add_poll(self, poll: Poll) -> None:
+        self._observer.add(poll)
+        if poll.role == "leader" or campaigns(poll):
+            self.log.voters.setdefault(poll.node, poll.polled)
+
+    def _observe(self, event: Event) -> None:
+        if event.process == NEMESIS:
+            self._stage.faults.observe(event)
+        if event.process == NEMESIS or event.key in self._stage.requests.keys:
+            self._events.append(event)
+
+    def _narrate(self, step: Step) -> None:
+        self._play.steps.append(step)
+        self.on_step(self._play, step)
+
+    def _note(self, text: str) -> None:
+        self._parts.recorder.record(process=NEMESIS, type=EventType.OK, f=NOTE, value={"text": text})
+
+    def _record(self, invocation: Invocation, completion: Completion | None) -> None:
+        fields = {name: getattr(invocation, name) for name in ("process", "f", "key", "value", "read")}
+        if completion is None:
+            self._parts.interpreter.add_key(str(invocation.key))
+            self._parts.recorder.record(type=EventType.INVOKE, **fields)
+            return
+        if completion.value is not None:
+            fields["value"] = None if completion.value is NULL else completion.value
+        names = ("type", "node", "log_index", "min_index", "session", "served_by", "refused")
+        fields |= {name: getattr(completion, name) for name in names}
+        self._parts.recorder.record(error=completion.error and " ".join(completion.error.splitlines()), **fields)
+
+    async def _snapshot_index(self, node: str, above: int) -> int:
+        return await self._poller.snapshot_index(self._nodes[node], above)
+
+    async def _transfer(self, leader: str, to: str) -> None:
+        system, timeout_s = self._parts.system, self._stage.election_s
+        assert isinstance(system, TransfersLeadership)
+        try:
+            await system.transfer_leadership(self._world, self._nodes[leader], to, timeout_s=timeout_s)
+        except (Definite, Indefinite):
+            pass  # it is meant to fail
+        except Exception as error:
+            self._stage.requests.error = PluginError(f"transfer_leadership() raised {plugins.describe(error)}.")

@@ -1,0 +1,89 @@
+"""Injects a scenario's faults through the nemesis, so that they are verified and recorded like any other."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+from itertools import count
+from typing import Any, Final
+
+from raftstorm.checkers.events import Event, EventType
+from raftstorm.harness.nemesis.commands import Begin
+from raftstorm.harness.nemesis.disk import DiskFault
+from raftstorm.harness.nemesis.fault_lifecycle import FaultLifecycle
+from raftstorm.harness.nemesis.nemesis import Nemesis
+from raftstorm.harness.plugins.fault import FaultKind
+from raftstorm.harness.scenarios.observer import NotReached, Observer, Unsupported
+from raftstorm.harness.world import Task
+
+KINDS: Final = ("partition", "packets", "pause", "kill", "power", "disk", "membership")
+PARTITION, PACKETS, PAUSE, KILL, POWER, DISK, MEMBERSHIP = KINDS
+
+
+class NotHealed(Exception):
+    """No further scenario can be played. The run's own healing reports what is wrong."""
+
+
+class NotRestarted(NotHealed):
+    """A server cannot start again."""
+
+
+@dataclass(eq=False)
+class Fault:
+    lifecycle: FaultLifecycle
+    task: Task[None]
+    stops: Sequence[str]
+    result: Event | None = None
+    """The completion of its injection."""
+
+
+class Faults:
+    def __init__(self, nemesis: Nemesis, kinds: Mapping[str, FaultKind], observer: Observer, limit_s: float) -> None:
+        self._nemesis, self._observer, self._limit_s = nemesis, observer, limit_s
+        self.kinds = dict(kinds)
+        if DISK in self.kinds:  # a disk that is only slow need not keep other faults from its node
+            self.kinds[DISK] = replace(DiskFault(), exclusive=False)
+        self.active: list[Fault] = []
+        self._numbers = count(1)
+
+    def observe(self, event: Event) -> None:
+        for fault in self.active:
+            if event.fault == fault.lifecycle.fault and event.type is not EventType.INVOKE and fault.result is None:
+                fault.result = event
+                self._observer.stopped.update(fault.stops)
+
+    def begin(self, kind: str, **details: Any) -> Fault:
+        """Starts to inject a fault, with the details that a schedule would give."""
+        if kind not in self.kinds:
+            raise Unsupported(f"needs {kind} faults")
+        command = Begin(f"s{next(self._numbers)}", kind, exact=details, once=True)
+        lifecycle = self._nemesis.create(self.kinds[kind], command)
+        stops = details["nodes"] if kind in (PAUSE, KILL, POWER) else ()
+        self.active.append(Fault(lifecycle, self._nemesis.start(lifecycle), stops))
+        return self.active[-1]
+
+    async def confirm(self, fault: Fault) -> Fault:
+        """Waits until the fault is verified."""
+        result = await self._observer.wait(lambda: fault.result, "a fault was not verified in time", self._limit_s)
+        if result.type is not EventType.OK:
+            raise NotReached(f"the {result.f} fault did not take effect ({result.error})")
+        return fault
+
+    async def inject(self, kind: str, **details: Any) -> Fault:
+        return await self.confirm(self.begin(kind, **details))
+
+    async def undo(self, *faults: Fault, seconds: float | None = None) -> None:
+        """Heals these faults at the same time. With `seconds`, one that takes longer only ends the attempt."""
+        for fault in faults:
+            fault.lifecycle.give_up()
+        await self._observer.within(seconds or 2 * self._limit_s, lambda: all(fault.task.done() for fault in faults))
+        for fault in faults:
+            if not fault.task.done():
+                raise (NotReached if seconds else NotHealed)(f"the fault {fault.lifecycle.label} did not end in time")
+            await fault.task
+            if error := fault.lifecycle.heal_error:
+                raise (NotRestarted if fault.stops else NotHealed)(f"a fault could not be healed ({error})")
+            self._observer.stopped.difference_update(fault.stops)
+        self.active = [fault for fault in self.active if fault not in faults]
+        if started := [node for fault in faults for node in fault.stops]:
+            await self._observer.refresh(*started, seconds=seconds or self._limit_s)

@@ -1,0 +1,102 @@
+"""Sends a scenario's requests to chosen nodes, as ordinary operations of a workload.
+
+The run's own clients are too few for a hundred writes that wait at once, so each request takes an idle client of its
+node, or a new one with a new process number.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+from itertools import count
+from typing import Any, Final
+
+from raftstorm.checkers.events import EventType
+from raftstorm.harness import plugins
+from raftstorm.harness.errors import PluginError
+from raftstorm.harness.plugins.client import Client, ClientFactory, Completion, Invocation
+from raftstorm.harness.world import Task, World
+from raftstorm.harness.world.sync import cancel_all
+
+FIRST_KEY: Final = 500_000
+FIRST_PROCESS: Final = 100_000
+"""Both are far above the numbers that the load uses."""
+
+
+@dataclass(eq=False)
+class Request:
+    invocation: Invocation
+    completion: Completion | None = None
+
+    def done(self) -> bool:
+        return self.completion is not None
+
+    @property
+    def is_ok(self) -> bool:
+        return self.completion is not None and self.completion.type is EventType.OK
+
+
+@dataclass
+class Requests:
+    world: World
+    nodes: Sequence[str]
+    workload: Any
+    """It has a `prefix` and a `numbered_update`."""
+    factory: ClientFactory
+    read_mode: str
+    record: Callable[[Invocation, Completion | None], None]
+    can_delete: bool
+    keys: list[str] = field(default_factory=list)
+    """Those of the current scenario."""
+    error: PluginError | None = None
+
+    def __post_init__(self) -> None:
+        self._keys, self._values, self._processes = count(FIRST_KEY), count(1), count(FIRST_PROCESS)
+        self._idle: dict[str, list[tuple[int, Client]]] = {node: [] for node in self.nodes}
+        self.pending: dict[Request, Task[None]] = {}
+
+    def new_key(self, *, deletable: bool = False) -> str:
+        """Each step writes a key of its own, so that no later write hides its loss."""
+        self.keys.append(f"{self.workload.deletable_prefix if deletable else self.workload.prefix}{next(self._keys)}")
+        return self.keys[-1]
+
+    def write(self, node: str, key: str) -> Request:
+        return self._send(node, f=self.workload.numbered_update, key=key, value=next(self._values))
+
+    def delete(self, node: str, key: str) -> Request:
+        return self._send(node, f=self.workload.numbered_update, key=key)
+
+    def read(self, node: str, key: str) -> Request:
+        return self._send(node, f="read", key=key, read=self.read_mode)
+
+    def _send(self, node: str, **fields: Any) -> Request:
+        if not self._idle[node]:
+            process = next(each for each in self._processes if self.nodes[each % len(self.nodes)] == node)
+            self._idle[node].append((process, self.factory(self.world, process)))
+        process, client = self._idle[node].pop()
+        request = Request(Invocation(process=process, node=node, time=self.world.now(), **fields))
+        self.record(request.invocation, None)
+        self.pending[request] = self.world.spawn(self._call(request, node, process, client), name="request")
+        return request
+
+    async def _call(self, request: Request, node: str, process: int, client: Client) -> None:
+        try:
+            request.completion = await client.invoke(request.invocation)
+            self.record(request.invocation, request.completion)
+        except Exception as error:
+            self.error = PluginError(f"The run ended early, because the client raised {plugins.describe(error)}.")
+        finally:
+            del self.pending[request]
+            if request.completion is not None and request.completion.type is not EventType.INFO:
+                self._idle[node].append((process, client))
+            else:
+                await client.close()
+
+    async def disconnect(self, *nodes: str) -> None:
+        for node in nodes:
+            while self._idle[node]:
+                await self._idle[node].pop()[1].close()
+
+    async def close(self) -> None:
+        await cancel_all([*self.pending.values()])
+        await self.disconnect(*self.nodes)

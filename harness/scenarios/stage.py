@@ -1,0 +1,351 @@
+"""The verbs of scenarios.
+
+Most scenarios split a leader's followers into two `halves`. The leader has a bare majority with either half, and so has
+any node of one half with the other half. That makes the same steps work for three and for five nodes.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from itertools import permutations, product
+from random import Random
+from typing import Any, Final, NamedTuple
+
+from raftstorm.checkers.counterexample import join_and
+from raftstorm.checkers.formatting.plural import plural
+from raftstorm.checkers.scenario_log import Step
+from raftstorm.checkers.traces.quorums import LAG_NS
+from raftstorm.checkers.traces.records import Poll
+from raftstorm.harness.scenarios.faults import DISK, KILL, PACKETS, PARTITION, PAUSE, POWER, Fault, Faults
+from raftstorm.harness.scenarios.observer import NotReached, Observer, Unsupported, campaigns
+from raftstorm.harness.scenarios.requests import Request, Requests
+
+Nodes = Sequence[str]
+CONCURRENT_WRITES: Final = 12
+RETRY_S: Final = 0.05
+ARMING_S: Final = 0.25
+"""How long it takes until a disk waits for the sync in which it is to lose power."""
+SNAPSHOT_WRITES: Final = (24, 12, 24, 60, 120, 360)
+"""The batches after which a leader should have taken a snapshot."""
+
+
+class Witness(NamedTuple):
+    affected: str
+    """The node that must lead and serve afterwards."""
+    text: str
+    polls: Sequence[Poll]
+
+
+class Divergence(NamedTuple):
+    old: Poll
+    """The former leader with its stale entries, before it was deposed."""
+    leader: str
+    common: int
+    """The logs agree at least up to this index."""
+
+
+@dataclass
+class Stage:
+    observer: Observer
+    faults: Faults
+    requests: Requests
+    narrate: Callable[[Step], None]
+    recovery_s: float
+    snapshot_index: Callable[[str, int], Awaitable[int]] | None
+    """Returns the last index that a node's snapshot covers, if that is above the given one."""
+    transfer: Callable[[str, str], Awaitable[None]] | None
+    """Asks the first node once to hand over to the second."""
+    rng: Random
+    unawaited: Collection[str]
+    """The nodes that do not promise to catch up."""
+    attempt: int = 0
+    election_s: float = 0.0
+    """How long the cluster takes to replace a leader."""
+    has_pre_vote: bool = False
+    hears_candidates: bool = True
+    """False if followers seem to ignore candidates for as long as they have a leader."""
+    starts_alone: bool = True
+    """False if a server that restarts without a majority does not respond."""
+    progress: set[str] = field(default_factory=set)
+    """The invariants about progress that have held in this scenario (progress.py)."""
+
+    def __post_init__(self) -> None:
+        self.nodes, self.now = self.observer.nodes, self.observer.world.now
+        self.wait, self.within, self.since = self.observer.wait, self.observer.within, self.observer.since
+        self._cut: Fault | None = None
+        self._open: set[tuple[str, str]] = set()
+        self._write_s = RETRY_S
+        self._kept_entries = 10
+        """How many of the entries that its snapshot covers a leader is assumed to keep."""
+        self._no_snapshots = "" if self.snapshot_index else "needs snapshot_index or log_entries()"
+
+    # What the nodes report
+
+    def __getitem__(self, node: str) -> Poll:
+        return self.observer.latest[node]
+
+    def others(self, *nodes: str) -> list[str]:
+        """Returns the remaining nodes in random order."""
+        rest = [node for node in self.nodes if node not in nodes]
+        return self.rng.sample(rest, len(rest))
+
+    def halves(self, leader: str, *first: str) -> tuple[list[str], list[str]]:
+        followers = [*first, *self.others(leader, *first)]
+        return followers[: len(followers) // 2], followers[len(followers) // 2 :]
+
+    def needs(
+        self, *fields: str, faults: Iterable[str] = (), snapshots: bool = False, lone_start: bool = False
+    ) -> None:
+        missing = [name for name in fields if all(getattr(poll, name) is None for poll in self.observer.polls)]
+        if missing := missing + [f"{kind} faults" for kind in faults if kind not in self.faults.kinds]:
+            raise Unsupported(f"needs {join_and(missing)}")
+        if lone_start and not self.starts_alone:
+            raise Unsupported("needs a server that reports its status after a restart without a majority")
+        if snapshots and self._no_snapshots:
+            raise Unsupported(self._no_snapshots)
+
+    def say(self, text: str) -> None:
+        self.narrate(Step(self.now(), text))
+
+    async def sleep(self, seconds: float) -> None:
+        await self.within(seconds, bool)
+
+    async def look(self) -> None:
+        """Keeps the cluster as it is until polls can prove which nodes lack a vote or an entry."""
+        await self.observer.refresh()
+        await self.sleep(LAG_NS / 1e9)
+        await self.observer.refresh()
+
+    async def see(self, nodes: Nodes, shows: Callable[[Poll], object], otherwise: str, since_ns: int = 0) -> Poll:
+        """Waits for a poll of one of these nodes, which may also be any since `since_ns`."""
+        since_ns = since_ns or min(self[node].polled for node in nodes)
+        return await self.wait(lambda: next(filter(shows, self.since(since_ns, *nodes)), None), otherwise)
+
+    async def elect(self, *among: str) -> str:
+        """Waits until one of these nodes leads."""
+        among = among or tuple(self.nodes)
+        return await self.wait(lambda: self.observer.leader(among), f"{join_and(sorted(among))} elected no leader")
+
+    async def follow(self, node: str) -> str:
+        """Waits until a node is in the term of a leader, and returns that leader."""
+
+        def leader() -> str | None:
+            found = self.observer.leader(self.nodes)
+            return found if found and self[found].term == self[node].term and not campaigns(self[node]) else None
+
+        return await self.wait(leader, f"{node} followed no leader")
+
+    # Faults
+
+    async def connect(self, *groups: Nodes, one_way: Iterable[tuple[str, str]] = ()) -> None:
+        """Leaves only the links within these groups, which may overlap."""
+        await self.replace_cut(self.begin_cut(groups, [*one_way]), groups)
+
+    def begin_cut(self, groups: Sequence[Nodes], one_way: Sequence[tuple[str, str]] = ()) -> Fault | None:
+        kept = self._open = {*one_way, *(link for group in groups for link in permutations(group, 2))}
+        sides = [*map(sorted, groups), *([node] for node in self.nodes if all(node not in group for group in groups))]
+        if not (links := [link for link in permutations(self.nodes, 2) if link not in kept]):
+            return None
+        are_disjoint = sum(map(len, sides)) == len(self.nodes) and not one_way
+        return self.faults.begin(PARTITION, **({"groups": sides} if are_disjoint else {"links": links}))
+
+    async def replace_cut(self, cut: Fault | None, groups: Sequence[Nodes]) -> None:
+        """The new cut begins before the old one ends, so that no message passes in between."""
+        old, self._cut = self._cut, cut and await self.faults.confirm(cut)
+        await self.faults.undo(*filter(None, [old]))
+        connected = "; ".join(join_and(sorted(group)) for group in groups)
+        text = f"connect {f'only {connected}' if cut else 'all nodes'}" if groups else "disconnect all nodes"
+        one_way = [f"{sender} to {to}" for sender, to in sorted(self._open) if (to, sender) not in self._open]
+        self.say(f"{text}, but let messages pass from {join_and(one_way)}" if one_way else text)
+
+    async def _inject(self, text: str, kind: str, **details: Any) -> Fault:
+        fault = await self.faults.inject(kind, **details)
+        self.say(text)
+        return fault
+
+    async def pause(self, *nodes: str) -> Fault:
+        """Messages wait for a paused node, and its term stands still."""
+        return await self._inject(f"pause {join_and(nodes)}", PAUSE, nodes=nodes)
+
+    @property
+    def crash_kind(self) -> str:
+        return POWER if POWER in self.faults.kinds else KILL
+
+    async def crash(self, *nodes: str) -> Fault:
+        verb = "cut the power of" if self.crash_kind == POWER else "kill"
+        await self.requests.disconnect(*nodes)
+        return await self._inject(f"{verb} {join_and(nodes)}", self.crash_kind, nodes=nodes)
+
+    async def crash_in_next_sync(self, node: str) -> Fault:
+        """`faults.confirm` waits for the crash."""
+        fault = self.faults.begin(POWER, nodes=[node], torn=True)
+        await self.sleep(ARMING_S)
+        self.say(f"let {node} lose power during its next sync")
+        return fault
+
+    async def slow_disk(self, node: str, seconds: float) -> Fault:
+        text = f"let each sync of {node} take {seconds * 1000:.0f} ms"
+        return await self._inject(text, DISK, nodes=[node], shape="slow", sync_s=round(seconds, 3))
+
+    async def delay(self, senders: Nodes, receivers: Nodes, share: float = 0.2) -> Fault:
+        """Delays messages by this share of an election: long enough for a poll to see each, and too short for one."""
+        seconds = round(share * self.election_s, 3)
+        text = f"delay the messages from {join_and(senders)} to {join_and(receivers)} by {seconds * 1000:.0f} ms"
+        links = [link for link in product(senders, receivers) if link[0] != link[1]]
+        if self._cut is not None and self._open.isdisjoint(links):  # a fault can be verified only on an open link
+            links += sorted(self._open)[:1]
+        return await self._inject(text, PACKETS, links=links, delay_s=seconds)
+
+    async def hold(self, sender: str, receiver: str) -> Fault:
+        """Holds messages back until the fault is undone."""
+        text = f"hold the messages from {sender} to {receiver}"
+        return await self._inject(text, PACKETS, links=[(sender, receiver)], clogged=True)
+
+    async def undo(self, *faults: Fault) -> None:
+        crashed = [node for fault in faults if fault.result and fault.result.f != PAUSE for node in fault.stops]
+        is_alone = bool(crashed) and self._cut is not None and all(link[0] not in crashed for link in self._open)
+        self.needs(lone_start=is_alone)
+        try:
+            await self.faults.undo(*faults, seconds=max(self.observer.limit_s, self.recovery_s / 3))
+        except NotReached:
+            self.starts_alone &= not is_alone
+            raise
+        for fault in faults:
+            if fault.stops:
+                self.say(f"{join_and(fault.stops)} {'runs' if len(fault.stops) == 1 else 'run'} again")
+            elif fault.result is not None:
+                self.say(f"end the {fault.result.f} fault on {join_and(fault.result.value['targets'])}")
+
+    async def heal(self) -> None:
+        if self.faults.active:
+            # The repair of a disk would start its server, so the faults that stop one end first.
+            await self.faults.undo(*(fault for fault in self.faults.active if fault.stops or fault is self._cut))
+            await self.faults.undo(*self.faults.active)
+            self.say("heal all faults")
+        self._cut = None
+
+    # Requests
+
+    async def responses(self, leader: str, requests: Sequence[Request]) -> int:
+        """Waits for these requests while the node leads. Returns how many have succeeded."""
+
+        def is_over() -> bool:
+            return self[leader].role != "leader" or all(each.completion for each in requests)
+
+        await self.within(self.recovery_s, is_over)
+        return sum(each.is_ok for each in requests)
+
+    async def commit(self, *among: str, count: int = 1, key: str | None = None) -> str:
+        """Commits entries through whichever of these nodes leads, and returns that node."""
+        key, remaining, progress_ns = key or self.requests.new_key(), count, self.now()
+        while remaining:
+            leader, began_ns = await self.elect(*among), self.now()
+            writes = [self.requests.write(leader, key) for _ in range(min(remaining, CONCURRENT_WRITES))]
+            if done := await self.responses(leader, writes):
+                remaining, progress_ns, self._write_s = remaining - done, self.now(), (self.now() - began_ns) / 1e9
+            elif self.now() > progress_ns + self.observer.limit_s * 1e9:
+                raise NotReached(f"{leader} led, but acknowledged no write")
+            else:
+                await self.sleep(RETRY_S)
+        await self.observer.refresh(leader)
+        self.say(f"{leader} commits {plural(count, 'write')} in term {self[leader].term}")
+        return leader
+
+    async def append(self, leader: str, count: int, *groups: Nodes) -> Poll:
+        """Connects only these groups, and lets a leader without a majority append entries. Returns its longest log.
+
+        A leader may step down before the partition is verified. So writes begin as soon as one goes unanswered."""
+        self.needs("last_index")
+        key = self.requests.new_key()
+        await self.responses(leader, [self.requests.read(leader, key) for _ in range(count)])  # connects the clients
+        began_ns, term, cut = self.now(), self[leader].term, self.begin_cut(groups)
+        assert cut is not None
+        writes: list[Request] = []
+        while self[leader].role == "leader" and all(each.is_ok for each in writes[:1]):
+            was_cut, writes = cut.result, [self.requests.write(leader, key)]
+            if not await self.within(0 if was_cut else min(2 * self._write_s, self.election_s / 5), writes[0].done):
+                writes += [self.requests.write(leader, key) for _ in range(count - 1)]
+                await self.within(self.recovery_s, lambda: cut.result or writes[0].completion)  # noqa: B023
+            if was_cut:
+                break
+        await self.replace_cut(cut, groups)
+        await self.within(self.election_s, lambda: self[leader].uncommitted >= count or self[leader].role != "leader")
+        await self.observer.refresh()
+        longest = max(self.since(began_ns, leader), key=lambda poll: (poll.end, poll.reached))
+        cut_off = [node for node in self.nodes if node != leader and (leader, node) not in self._open]
+        is_copied = any(self[node].last_term == term and self[node].end >= longest.end for node in cut_off)
+        if is_copied or not longest.uncommitted or longest.last_term not in (None, term):
+            raise NotReached(f"{leader} appended no entry once it was cut off")
+        self.say(f"{leader} appends up to entry {longest.end} in term {term}, and cannot commit")
+        return longest
+
+    @contextmanager
+    def transferring(self, leader: str, to: str) -> Iterator[None]:
+        """Keeps asking a node to hand over, for as long as it leads."""
+
+        async def ask() -> None:
+            while self.transfer is not None and self[leader].role == "leader":
+                await self.transfer(leader, to)
+                await self.observer.world.sleep(RETRY_S / 2)
+
+        self.say(f"ask {leader} to hand over to {to}")
+        task = self.observer.world.spawn(ask(), name="transfer")
+        try:
+            yield
+        finally:
+            task.cancel()
+
+    # Sequences that several scenarios share
+
+    async def lead(self, node: str) -> None:
+        """Gives a node a newer log than its only neighbours have, so that it alone can win."""
+        if (leader := await self.elect()) != node:
+            near, far = self.halves(leader, node)
+            await self.connect([leader, *near])
+            await self.commit(leader, *near)
+            await self.connect([node, *far])
+            if (winner := await self.elect(node, *far)) != node:
+                raise NotReached(f"{winner} was elected instead of {node}")
+            self.say(f"{node} leads term {self[node].term}")
+
+    async def depose(self, leader: str, among: Nodes = ()) -> None:
+        """Waits until a leader that is cut off has stepped down, or will at its next contact. Otherwise it crashes."""
+
+        def is_deposed() -> bool:
+            running = set(among or self.nodes) - {leader} - self.observer.stopped
+            return self[leader].role != "leader" or all(self[node].term > self[leader].term for node in running)
+
+        if not await self.within(4 * self.election_s, is_deposed):
+            await self.undo(await self.crash(leader))
+
+    async def diverge(self, stale: int, committed: int) -> Divergence:
+        """Leaves the leader cut off with `stale` entries of its own, while the others commit different ones."""
+        rest = self.others(old := await self.elect())
+        longest = await self.append(old, stale, rest)
+        return Divergence(longest, await self.commit(*rest, count=committed), longest.reached)
+
+    async def compact(self, among: Nodes, beyond: int) -> int:
+        """Commits until all these nodes have a snapshot well beyond an index. Returns the lowest such snapshot."""
+        assert self.snapshot_index is not None
+        beyond += self._kept_entries
+        for count in SNAPSHOT_WRITES:
+            await self.commit(*among, count=count)
+            for _ in range(5):
+                if (lowest := min([await self.snapshot_index(node, beyond) for node in among])) > beyond:
+                    self.say(f"the snapshots of {join_and(sorted(among))} cover entry {lowest}")
+                    return lowest
+                await self.sleep(0.1)
+        self._no_snapshots = f"needs smaller snapshot settings: {sum(SNAPSHOT_WRITES)} writes did not compact the log"
+        raise Unsupported(self._no_snapshots)
+
+    async def installed(self, node: str, index: int) -> Poll:
+        """Waits until a node that is behind gets a snapshot of this index or a later one."""
+        assert self.snapshot_index is not None
+        poll = await self.see([node], lambda each: each.reached >= index, f"{node} got no snapshot")
+        if await self.snapshot_index(node, index - 1) < index:
+            self._kept_entries *= 6
+            raise NotReached(f"needs a smaller setting for the entries that a leader keeps: {node} got no snapshot")
+        self.say(f"{node} has a snapshot that covers entry {index}")
+        return poll

@@ -1,0 +1,100 @@
+"""`raftstorm run --scenario`, on a textbook server without pre-vote, in virtual time."""
+
+import json
+
+import pytest
+
+from tests.command import command_output
+from tests.harness.scenarios import virtual_textbook
+from tests.sampling import sizes
+
+pytestmark = [pytest.mark.usefixtures("textbook"), pytest.mark.heavy]
+SYSTEM = ("--system", virtual_textbook.__file__)
+CLUSTER = (*SYSTEM, "--cluster", "local", "--nodes", "3")
+
+
+def run(scenarios, *arguments, **parameters):
+    settings = [f"--param={name}={value}" for name, value in parameters.items()]
+    _, out, _ = command_output("run", *CLUSTER, "--scenario", scenarios, *settings, *arguments, "--json")
+    return json.loads(out)
+
+
+def outcomes(verdict):
+    return {each["name"]: each["outcome"] for each in verdict["scenarios"]}
+
+
+@pytest.mark.parametrize(
+    ("mistake", "scenario", "rule"),
+    [
+        ("forget-term", "crash-after-vote", "terms-are-kept"),
+        ("never-sync", "crash-after-acknowledgement", "entries-are-kept"),
+        ("vote-by-length", "old-log-campaigns", "voters-compare-logs"),
+        ("vote-twice", "two-candidates", "one-leader-a-term"),
+        ("count-old-votes", "late-vote", "elected-by-a-quorum"),
+        ("commit-alone", "short-stale-log", "committed-by-a-quorum"),
+        ("keep-match", "late-acknowledgement", "committed-by-a-quorum"),
+        ("commit-old-terms", "figure-8", "own-term-is-counted"),
+        ("keep-log-after-snapshot", "long-stale-log-gets-snapshot", "snapshots-replace-other-logs"),
+        ("merge-snapshot", "short-stale-log-gets-snapshot", "same-log-same-state"),
+        ("no-back-up", "short-log-campaigns", "everybody-catches-up"),
+    ],
+)
+def test_a_mistake_is_named_by_the_rule_that_it_breaks(mistake, scenario, rule):
+    verdict = run(scenario, "--nodes", "5" if mistake == "keep-match" else "3", mistake=mistake)
+    assert (verdict["verdict"], outcomes(verdict)) == ("invalid", {scenario: "violated"})
+    assert verdict["anomalies"][0]["details"]["rule"] == rule
+
+
+@sizes("seeds", 1, slow=12)
+def test_the_correct_server_is_valid_whichever_fields_it_reports(seeds):
+    fields = ["nothing", "vote+hash+snapshot_index", "last_term", "last_index+last_term", "applied+hash", "commit"]
+    for seed in range(seeds):
+        verdict = run("all", f"--seed={seed}", f"--nodes={3 + seed // 6 * 2}", left_out=fields[seed % 6])
+        assert verdict["verdict"] == "valid", seed
+        assert [*outcomes(verdict).values()].count("passed") >= (19 if seed == 0 else 8)
+
+
+def test_after_a_violation_the_rest_are_played_on_a_fresh_cluster_and_a_replay_plays_the_violated_one():
+    verdict = run("short-stale-log,figure-8,two-candidates", mistake="commit-old-terms")
+    assert outcomes(verdict) == {"two-candidates": "passed", "figure-8": "violated", "short-stale-log": "passed"}
+    assert [each["verdict"] for each in verdict["runs"]] == ["invalid", "valid"]
+    code, out, _ = command_output("replay", verdict["run"], *SYSTEM, "--json")
+    assert (code, outcomes(json.loads(out))) == (1, {"figure-8": "violated"})
+
+
+@pytest.mark.parametrize(
+    ("scenario", "argument", "missing"),
+    [
+        ("figure-8", "--param=left_out=last_term", "needs last_term"),
+        ("figure-8", "--param=left_out=commit+applied", "needs term, and commit or applied"),
+        ("late-acknowledgement", "--nodes=3", "needs five nodes"),
+        ("transfer-loses-leader", "--nodes=3", "needs transfer_leadership()"),
+        ("crash-after-vote", "--not-promised=durability", "needs kill faults"),
+        ("two-candidates", "--nemesis=partition", "needs pause faults"),
+        ("crash-around-snapshot", "--param=snapshot_every=1000", "needs smaller snapshot settings"),
+    ],
+)
+def test_a_run_that_reaches_nothing_is_unknown_and_says_what_was_missing(scenario, argument, missing):
+    verdict = run(scenario, argument)
+    assert (verdict["verdict"], outcomes(verdict)) == ("unknown", {scenario: "not reached"})
+    assert verdict["scenarios"][0]["text"].startswith(missing)
+
+
+def test_a_rule_can_be_withdrawn():
+    assert run("figure-8", "--not-promised=own-term-is-counted", mistake="commit-old-terms")["verdict"] == "valid"
+
+
+@pytest.mark.parametrize(
+    ("argument", "text"),
+    [
+        ("--scenario=figure8", "figure-8"),
+        ("--nodes=4", "3, 5 or 7 nodes"),
+        ("--nemesis=none", "need partition faults"),
+        ("--not-promised=raft-invariants", "which is withdrawn"),
+        ("--interactive", "cannot be combined with --interactive"),
+    ],
+)
+def test_bad_input_is_refused(argument, text):
+    code, _, error = command_output("run", *CLUSTER, "--scenario=all", argument)
+    assert code == 3
+    assert text in error

@@ -1,0 +1,63 @@
+"""Each scenario is reached on a correct server, and exposes a bug from polls and the history alone."""
+
+import pytest
+
+from raftstorm.checkers.raft_invariants import INVARIANTS
+from raftstorm.checkers.scenario_log import Ending
+from raftstorm.checkers.traces.polled_invariants import PROGRESS_RULES, SCENARIO_RULES
+from raftstorm.harness.scenarios import SCENARIOS
+from tests.harness.scenarios.simulated import play
+from tests.paths import manual_page
+from tests.sampling import sizes
+
+EXPOSES = {
+    "short-log-campaigns": ("vote-without-log-check", "Election restriction"),
+    "old-log-campaigns": ("vote-without-log-check", "Election restriction"),
+    "two-candidates": ("vote-twice", "Election safety"),
+    "late-vote": ("count-old-votes", "Election quorum"),
+    "figure-8": ("commit-old-terms", "Current-term commit rule"),
+    "follower-commit-bound": ("commit-past-match", "State machine safety"),
+    "new-leader-reads": ("read-before-own-commit", "had been acknowledged"),
+    "late-acknowledgement": ("match-from-last-index", "State machine safety"),
+    "deposed-leader-is-asked": ("read-without-confirming", "had been acknowledged"),
+    "deposed-leader-appends": ("answer-overwritten", "had been acknowledged"),
+    "short-stale-log": ("commit-past-match", "Log matching"),
+    "long-stale-log": ("apply-before-commit", "Commit before apply"),
+    "short-stale-log-gets-snapshot": ("skip-after-snapshot", "Replica state agreement"),
+    "long-stale-log-gets-snapshot": ("keep-log-after-snapshot", "State machine safety"),
+    "crash-after-vote": ("forget-vote", "Vote persistence"),
+    "crash-during-vote": ("ack-before-sync", "Log persistence"),
+    "crash-after-acknowledgement": ("count-own-before-sync", "Log persistence"),
+    "crash-during-append": ("count-follower-before-sync", "Log persistence"),
+    "crash-around-truncation": ("count-follower-before-sync", "State machine safety"),
+    "crash-around-snapshot": ("skip-after-snapshot", "Replica state agreement"),
+    "newer-term-during-sync": ("lose-what-replaces-a-write", "Log matching"),
+    "snapshot-loses-leader": ("never-send-snapshot", "Follower catch-up"),
+    "transfer-loses-leader": ("never-give-up-transfer", "Leadership transfer timeout"),
+    "removal-loses-leader": ("deny-what-may-come", "certainly failed"),
+}
+
+
+@pytest.mark.parametrize("scenario", SCENARIOS)
+def test_it_is_reached_on_the_correct_node_and_exposes_a_bug(scenario):
+    (bug, text), nodes = EXPOSES[scenario], 5 if scenario == "late-acknowledgement" else 3
+    (correct,), (wrong,) = play(scenario, nodes=nodes), play(scenario, nodes=nodes, bug=bug)
+    assert correct.outcome is Ending.PASSED, correct.text
+    assert correct.witness
+    assert wrong.outcome is Ending.VIOLATED
+    assert text in wrong.text
+
+
+@pytest.mark.heavy
+@sizes("seeds", 1, slow=15)
+@pytest.mark.parametrize("nodes", [3, 5])
+def test_the_correct_node_passes_one_after_another(nodes, seeds):
+    plays = [each for seed in range(seeds) for each in play("all", nodes=nodes, seed=seed)]
+    assert [each.line() for each in plays if each.outcome in (Ending.VIOLATED, Ending.NOT_PLAYED)] == []
+    assert sum(each.outcome is Ending.PASSED for each in plays) > 0.85 * len(plays)
+
+
+def test_the_manual_has_every_scenario_and_rule():
+    manual = manual_page("scenarios.md").read_text()
+    assert [name for name in SCENARIOS if f"`{name}`" not in manual] == []
+    assert all(f"| {INVARIANTS[rule].title} | `{rule}` |" in manual for rule in (*SCENARIO_RULES, *PROGRESS_RULES))

@@ -1,0 +1,178 @@
+"""The textbook Raft server on fake machines in virtual time, with faults of its network and its power.
+
+This is a client file: pass it as `--system` after `use_textbook_backend`.
+"""
+
+import asyncio
+import json
+import time
+from collections import defaultdict, deque
+from random import Random
+
+from benchmarks.raft_invariants.textbook import TICK_S, Raft
+from raftstorm.client import Client, Definite, NotLeader, Status, parameter
+from raftstorm.harness.backends.local.backend import LocalBackend
+from raftstorm.harness.plugins.node.capabilities import Capabilities, Evidence
+from raftstorm.harness.shell.process_faults import ShellProcesses
+from raftstorm.harness.systems.custom.program_client import _on_harness_loop
+from tests import virtual_time
+
+LATENCY_S, FAULT_S = 0.002, 0.03
+
+
+class Links:
+    """The capabilities `network` and `packets`. Each link keeps its order, and a cut loses what is sent meanwhile."""
+
+    def __init__(self):
+        self.faults, self.queues, self.servers = {}, defaultdict(deque), {}
+
+    def _on(self, link):
+        return [impairment for links, impairment in self.faults.values() if link in links]
+
+    def send(self, link, text):
+        if None not in (impairments := self._on(link)):
+            delay_s = LATENCY_S + sum(each.delay_s for each in impairments)
+            self.queues[link].append((time.monotonic() + delay_s, text))
+            asyncio.get_running_loop().call_later(delay_s, self.deliver, link)
+
+    def deliver(self, link):
+        queue, server = self.queues[link], self.servers.get(link[1])
+        is_held = any(each and each.clogged for each in self._on(link)) or (server and server.machine.is_paused)
+        while queue and queue[0][0] <= time.monotonic() and not is_held:
+            message = json.loads(queue.popleft()[1])
+            if server:
+                server.step(server.raft.receive, message)
+
+    async def impair(self, fault, links, impairment=None):
+        await asyncio.sleep(FAULT_S)
+        self.faults[fault] = set(links), impairment
+        return await self.verify_healed()
+
+    async def heal(self, fault):
+        self.faults.pop(fault, None)
+        return await self.verify_healed()
+
+    async def verify_healed(self, fault=None):
+        await asyncio.sleep(FAULT_S)
+        return Evidence(effective=True)
+
+    cut, verify_active = impair, verify_healed
+
+
+class Power:
+    def __init__(self, links, processes):
+        self._links, self._kill = links, processes.kill
+        self.restore, self.verify_healed = processes.restart, processes.verify_healed
+
+    async def cut(self, names, *, after_effects=None, torn=False):
+        servers, deadline_s = [self._links.servers[name] for name in names], time.monotonic() + 3
+        servers[0].fails_in_sync = torn
+        while torn and servers[0].has_power and time.monotonic() < deadline_s:  # noqa: ASYNC110
+            await asyncio.sleep(0.01)
+        evidence = await self._kill(names)
+        for server in servers:
+            del server.records[server.synced :]
+        return evidence
+
+
+class Server:
+    def __init__(self, name, machine, links, config):
+        self.name, self.machine, self.pid, self.links = name, machine, machine.pid, links
+        self.records = machine.disk.setdefault("log", [])
+        self.synced, self.fails_in_sync, self.has_power = len(self.records), False, True
+        records, rng = [*map(json.loads, self.records)], Random(f"{name} {machine.pid}")
+        self.raft = Raft({**config, "node": name}, records, self.write, self.send, time.monotonic, rng)
+        links.servers[name] = machine.memory["server"] = self
+        self.tick()
+
+    def write(self, record, sync):
+        self.records.append(json.dumps(record))
+        self.has_power &= not (sync and self.fails_in_sync)
+        if sync and self.has_power:
+            self.synced = len(self.records)
+
+    def send(self, peer, text):
+        if self.has_power:
+            self.links.send((self.name, peer), text)
+
+    def step(self, function, *arguments):
+        if self.machine.pid == self.pid and self.has_power and not self.machine.is_paused:
+            try:
+                function(*arguments)
+            except (ValueError, LookupError, TypeError) as error:
+                self.machine.exit(1, f"{type(error).__name__}: {error}")
+
+    def tick(self):
+        if self.machine.pid == self.pid:
+            for peer in self.raft.peers:
+                self.links.deliver((peer, self.name))
+            self.step(self.raft.tick)
+            asyncio.get_running_loop().call_later(TICK_S, self.tick)
+
+
+class Textbook(Client):
+    implements_raft, recovery_timeout_s = True, 10
+    mistake = parameter("none")
+    left_out = parameter("nothing")
+    snapshot_every = parameter(1000, safe=(25,))
+
+    async def call(self, op, **fields):
+        machine, response = self.node.control, asyncio.Future()
+        await asyncio.sleep(LATENCY_S)
+        if not machine.is_listening:
+            raise Definite("refused")
+        while machine.is_paused:  # noqa: ASYNC110
+            await asyncio.sleep(0.02)
+        server = machine.memory["server"]
+        server.step(server.raft.request, {"op": op, **fields}, lambda it: response.done() or response.set_result(it))
+        while not response.done():
+            await asyncio.wait([response], timeout=0.1)
+            if machine.pid != server.pid:
+                raise ConnectionResetError
+        if "error" in response.result():
+            raise NotLeader
+        return response.result()
+
+    @_on_harness_loop
+    async def read(self, key):
+        return (await self.call("read", key=key))["value"]
+
+    @_on_harness_loop
+    async def write(self, key, value):
+        await self.call("write", key=key, value=value)
+
+    @_on_harness_loop
+    async def delete(self, key):
+        await self.call("delete", key=key)
+
+    @_on_harness_loop
+    async def status(self):
+        return Status(**await self.call("status") | dict.fromkeys({*self.left_out.split("+")} - {"nothing"}))
+
+    @_on_harness_loop
+    async def log_entries(self, first, last):
+        return (await self.call("log", first=first, last=last))["entries"]
+
+
+class TextbookSystem(virtual_time.FakeSystem):
+    async def install(self, nodes, options):
+        links, members = Links(), [node.name for node in nodes]
+        config = {"members": members, "bug": self.client.mistake, "snapshot_every_entries": self.client.snapshot_every}
+        for node in nodes:
+            node.control.arguments = node.name, node.control, links, config
+
+    async def boot(self, machine):
+        Server(*machine.arguments)
+
+
+def use_textbook_backend(monkeypatch):
+    def capabilities(cluster, world, system):
+        links, processes = cluster.nodes[0].control.arguments[2], ShellProcesses(world, cluster.nodes, system)
+        return Capabilities(processes=processes, network=links, packets=links, power=Power(links, processes))
+
+    monkeypatch.setattr(virtual_time._FakeCluster, "capabilities", capabilities)
+    monkeypatch.setattr(LocalBackend, "capabilities", ("processes", "network", "packets", "power"))
+    monkeypatch.setattr(LocalBackend, "uses_faulty_disks", lambda *_: False)
+
+
+SYSTEM = TextbookSystem(Textbook)
