@@ -7,6 +7,7 @@ from unittest.mock import DEFAULT, patch
 import pytest
 
 from raftstorm.harness import plugins
+from raftstorm.harness.errors import BadInput
 from raftstorm.harness.run.checking import stored_run
 from raftstorm.results.storage.store import RunFolder
 from tests.audit.auditor import audit
@@ -34,7 +35,12 @@ def differences(directory):
         patch.multiple(stored_run, _save=DEFAULT, _explain=lambda stored, results, verdict: verdict),
         patch.object(plugins, "is_available", lambda name: not plugins.system_loader.is_location(name)),
     ):
-        again = stored_run.check_run(RunFolder(directory), jobs=1)
+        try:
+            again = stored_run.check_run(RunFolder(directory), jobs=1)
+        except BadInput as error:
+            if str(error).startswith("There is no "):  # the test installed a plug-in only for its own commands
+                return
+            raise
     if "not_kept" in again:  # the run has checks of its own, which say that they were left out
         return
     old, new = (

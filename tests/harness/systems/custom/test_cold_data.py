@@ -158,7 +158,7 @@ def test_counts_are_compared_with_the_first(first, last, silent, verdict):
     assert check_cold_data(ColdData(first=first, counts=last, silent=silent)).verdict == verdict
 
 
-@pytest.mark.processes
+@pytest.mark.virtual_time
 def test_a_part_that_vanishes_is_lost(tmp_path):
     class Sharded(store(lambda node, call: call)):
         def count_cold_data(self):
@@ -166,5 +166,5 @@ def test_a_part_that_vanishes_is_lost(tmp_path):
             return {} if call > 1 and self.node.name == "n2" else {self.node.name: (5, 5)}
 
     options = OPTIONS | {"nodes": 2, "load_shape": "cold-data"}
-    [anomaly] = raftstorm.run(system=Dictionary(Sharded), results=str(tmp_path), **options).verdict()["anomalies"]
+    [anomaly] = raftstorm.run(system=FakeSystem(Sharded), results=str(tmp_path), **options).verdict()["anomalies"]
     assert "n2 had 0 of 5 entries" in anomaly["text"]
