@@ -16,6 +16,13 @@ def test_a_slow_final_restart_is_not_a_crash():
     assert (verdict["verdict"], checker(verdict, "server-exits")["operations"], "crashed" in err) == ("valid", 1, False)
 
 
+def test_a_crash_during_a_fault_on_another_node_is_reported_once(tmp_path):
+    (tmp_path / "pause.toml").write_text('[[fault]]\nat = 0.3\nfor = 20\nkind = "pause"\nnodes = ["n2"]\n')
+    write_fake(on_write="if machine.starts == 1 and self.nodes['n2'].control.is_paused: machine.exit(7)")
+    code, _, err = verdict_of(*RUN, "--nodes=2", "--schedule=pause.toml", "--time-limit=30")
+    assert (code, err.count("server crashed at"), "keeps crashing" in err) == (1, 1, False)
+
+
 def test_a_server_that_cannot_recover_from_a_kill_has_crashed(tmp_path):
     panic = ["panic: log not found", *(f"goroutine {number}" for number in range(30))]
     write_fake(on_boot=f"if machine.starts > 1: machine.exit(134, *{panic})")
