@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from enum import StrEnum
-from typing import Final
+from typing import Final, NamedTuple
 
 import msgspec
 
 from raftstorm.checkers.verdict import Result, Verdict
 
 NAME: Final = "scenarios"
+NO_PROGRESS: Final = "no-progress"
+"""The kind of anomaly for a `Stall`."""
 
 
 class Ending(StrEnum):
@@ -24,10 +26,21 @@ class Ending(StrEnum):
 SYMBOLS: Final = {Ending.PASSED: "✓", Ending.VIOLATED: "✗", Ending.NOT_REACHED: "?", Ending.NOT_PLAYED: "-"}
 
 
+class NodeState(NamedTuple):
+    role: str
+    term: int
+    commit: int
+    last_index: int | None
+    log: list[tuple[int, int, int]]
+    """Each term in the entries that a poll has read, with its first and its last index."""
+
+
 class Step(msgspec.Struct, frozen=True):
     time: int
     """When the step was complete."""
     text: str
+    nodes: dict[str, NodeState | None] = {}
+    """None stands for a node that a fault had stopped."""
 
 
 class Stall(msgspec.Struct, frozen=True):
@@ -56,6 +69,11 @@ class Play(msgspec.Struct, omit_defaults=True):
     progress: list[str] = []
     """The invariants about progress that it saw hold."""
     stall: Stall | None = None
+
+    @property
+    def brief(self) -> Play:
+        """The part that a search or a night keeps of a run."""
+        return Play(self.name, self.outcome, self.text, self.begin, self.end)
 
     def line(self) -> str:
         return f"{SYMBOLS[self.outcome]} {self.name} {self.outcome}{': ' if self.text else ''}{self.text}"
@@ -102,6 +120,24 @@ def remaining(plays: Sequence[Play]) -> tuple[str, ...]:
     """Returns the scenarios that are left for another run, unless this one got nowhere."""
     rest = tuple(play.name for play in plays if play.outcome is Ending.NOT_PLAYED)
     return rest if len(rest) < len(plays) else ()
+
+
+def best_known(plays: Iterable[Play]) -> list[Play]:
+    """Returns one play of each scenario: a violation, or else the one that got furthest."""
+    order, best = (Ending.VIOLATED, Ending.PASSED, Ending.NOT_REACHED, Ending.NOT_PLAYED), dict[str, Play]()
+    for play in plays:
+        best[play.name] = min(best.get(play.name, play), play, key=lambda each: order.index(each.outcome))
+    return [*best.values()]
+
+
+def violated_in(plays: Iterable[Play]) -> tuple[str, ...]:
+    return tuple(play.name for play in plays if play.outcome is Ending.VIOLATED)
+
+
+def up_to_violation(plays: Sequence[Play]) -> list[Play]:
+    """Returns the plays that did something, without any after the first violation."""
+    end = next((at + 1 for at, play in enumerate(plays) if play.outcome is Ending.VIOLATED), None)
+    return [play for play in plays[:end] if play.steps or play.outcome is Ending.VIOLATED]
 
 
 def tally(plays: Sequence[Play]) -> str:

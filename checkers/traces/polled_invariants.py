@@ -17,7 +17,7 @@ from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.counterexample import join_and
 from raftstorm.checkers.fault_effects import Effect, declaration_advice
 from raftstorm.checkers.promises import DURABILITY, RAFT_INVARIANTS, RECOVERY
-from raftstorm.checkers.scenario_log import Play, ScenarioLog
+from raftstorm.checkers.scenario_log import NO_PROGRESS, Play, ScenarioLog
 from raftstorm.checkers.servers.server_exits import Downtime
 from raftstorm.checkers.traces import elections, entries, quorums, state_hashes
 from raftstorm.checkers.traces.polls import first_loss, poll_traces
@@ -256,7 +256,7 @@ class PolledInvariants:
             if own := [poll for poll in traces.get(stall.node, ()) if poll.polled <= stall.until]:
                 first = next((poll for poll in own if poll.polled >= stall.since), own[-1])
                 details = {"node": stall.node, "index": own[-1].reached, POLLS: [first, own[-1]]}
-                yield stall.rule, Anomaly(kind="no-progress", text=stall.text, details=details)
+                yield stall.rule, Anomaly(kind=NO_PROGRESS, text=stall.text, details=details)
 
     def _rules(self) -> dict[str, Rule]:
         withdrawn = {*self.withdrawn, *(_NEED_ONE_LEADER if "one-leader-a-term" in self.withdrawn else ())}

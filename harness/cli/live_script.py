@@ -15,7 +15,7 @@ from typing import Any, Final, TextIO
 from raftstorm.harness.cli.do import format_event
 from raftstorm.harness.cli.output import echo
 from raftstorm.harness.errors import BadInput, CannotRun
-from raftstorm.harness.live.control_client import ControlClient
+from raftstorm.harness.live.control_client import LONG_COMMANDS, ControlClient
 
 Event = dict[str, Any]
 
@@ -87,7 +87,7 @@ class LiveScript:
             if not words:
                 return []
             echo(f"> {line.strip()}")
-            response = self._client.request(words, self._show if words[0] == "wait" else None)["text"]
+            response = self._client.request(words, self._show if words[0] in LONG_COMMANDS else None)["text"]
         except (BadInput, CannotRun) as error:
             response = str(error)
             self._failed.append(f"`{line.strip()}`: {error}")

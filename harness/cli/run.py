@@ -5,6 +5,7 @@ from __future__ import annotations
 import shlex
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
@@ -13,12 +14,13 @@ import click
 import msgspec
 
 from raftstorm.checkers.formatting.plural import plural
-from raftstorm.checkers.scenario_log import Ending, Play, tally
+from raftstorm.checkers.scenario_log import Ending, Play, tally, violated_in
 from raftstorm.checkers.verdict import Verdict, merge
 from raftstorm.harness.cli.app import EXIT_INTERRUPTED
 from raftstorm.harness.cli.options import EXIT_CODES, debug_option, json_option, verbose_option
 from raftstorm.harness.cli.output import echo, echo_json
 from raftstorm.harness.cli.run_options import RunCommand, given_options, run_options
+from raftstorm.harness.errors import RaftstormError
 from raftstorm.harness.execution import dispatch
 from raftstorm.harness.execution.batch.sequential_runs import Series
 from raftstorm.harness.execution.replay.comparison import Comparison, compare_replays, with_answers
@@ -42,6 +44,7 @@ USUAL_OPTIONS: Final = (
     *("compose", "system", "param", "workload", "nemesis", "schedule", "scenario"),
     *("cluster", "nodes", "bug", "time-limit", "rate", "seed", "runs", "json"),
 )
+MEASURING_MINUTES: Final = 6
 _WORST_FIRST: Final = (Verdict.INVALID, Verdict.UNKNOWN, Verdict.VALID)
 
 
@@ -74,6 +77,9 @@ def run(experiment: str | None, verbose: bool, as_json: bool, **flags: Any) -> N
         echo(notice, err=True)
     session = RunSession(plan, planner, given, [baseline] if baseline else [], as_json=as_json, verbose=verbose)
     verdicts = session.execute()
+    is_single = "runs" not in (*options, *given) and not (baseline or plan.experiment.keep)
+    if plan.experiment.scenario and is_single and not plan.backend.simulated:
+        session.write_reproducers()
     comparison = compare_replays(str(experiment), RunInfo(), {}, verdicts) if baseline else None
     session.finish(comparison, command_again("run", str(experiment), given) if baseline else "")
 
@@ -114,6 +120,7 @@ class RunSession:
         self._series.max_jobs = jobs
         self._confirmation = Confirmation(self._series, baselines, planner, given, self._echo) if baselines else None
         self._verdicts: list[dict[str, Any]] = []
+        self._reproducers: list[str] = []
 
     def execute(self) -> list[dict[str, Any]]:
         from raftstorm.results.views.formatting import interrupted_text
@@ -161,15 +168,41 @@ class RunSession:
                     self._requested += 1
                     yield further
 
-    def _print_distinct_results(self) -> None:
-        """Summarizes the first run with each failure, or else the worst run. Passes need nothing but their answer."""
+    def _first_of_each_failure(self) -> Iterator[dict[str, Any]]:
         known: list[ObservedFailure] = []
         for verdict in self._verdicts:
             if new := distinct_failures([verdict], known):
                 known += new
-                self._print_summary(verdict)
+                yield verdict
+
+    def write_reproducers(self) -> None:
+        """Measures each violated scenario. Whatever goes wrong with that must not replace the verdict."""
+        from raftstorm.harness.cli.shrink import NotReproduced, make_reproducer
+        from raftstorm.harness.exploring.real_shrink.search import INTERRUPTED
+
+        for verdict in self._first_of_each_failure():
+            is_violated = violated_in(decode_verdict(verdict).scenarios)
+            if not (is_violated and verdict["run"]) or self._was_aborted or self._series.is_interrupted:
+                continue
+            source, plan = RunFolder(Path(verdict["run"])), self._series.plan
+            plan = replace(plan, experiment=msgspec.structs.replace(plan.experiment, seed=verdict["seed"]))
+            self._echo("")
+            try:
+                result = make_reproducer(source, plan, source.path.parent, None, MEASURING_MINUTES, self._as_json, None)
+                self._reproducers.append(result["experiment"])
+                self._was_aborted = result["incomplete"] == INTERRUPTED
+            except NotReproduced as error:
+                self._echo(f"{source.name} has no reproducer: {'; '.join(filter(None, error.args))}.")
+                self._was_aborted = error.caveat == INTERRUPTED
+            except (RaftstormError, StoreError) as error:
+                self._echo(f"{source.name} has no reproducer: {error}")
+
+    def _print_distinct_results(self) -> None:
+        """Summarizes the first run with each failure, or else the worst run. Passes need nothing but their answer."""
+        for verdict in (failing := [*self._first_of_each_failure()]):
+            self._print_summary(verdict)
         worst = min(self._verdicts, key=_rank, default=None)
-        if worst and not known and not (self._confirmation and worst["verdict"] == Verdict.VALID):
+        if worst and not failing and not (self._confirmation and worst["verdict"] == Verdict.VALID):
             self._print_summary(worst)
 
     def _print_summary(self, verdict: Mapping[str, Any]) -> None:
@@ -181,6 +214,8 @@ class RunSession:
     def finish(self, comparison: Comparison | None, command: str) -> None:
         """Prints the answers and the JSON object, and exits. `command` continues the series."""
         combined = _combine(self._verdicts, self._requested)
+        if self._reproducers:
+            combined = combined | {"reproducers": self._reproducers}
         if comparison:
             if runs := self._confirmation:
                 comparison = with_answers(comparison, runs.baselines, self._verdicts, runs.attempts, runs.earlier)

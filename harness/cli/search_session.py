@@ -20,6 +20,7 @@ import msgspec
 from raftstorm.checkers.coverage.form_coverage import describe_search
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.promises import never_checked
+from raftstorm.checkers.scenario_log import tally
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness import node_loader
 from raftstorm.harness.errors import BadInput, CannotRun
@@ -30,6 +31,7 @@ from raftstorm.harness.exploring.expected_counts import ExpectedCount, count_exp
 from raftstorm.harness.exploring.explorer import Explorer
 from raftstorm.harness.exploring.real_search.reduction import Reducer
 from raftstorm.harness.exploring.real_search.retrial import Retrial
+from raftstorm.harness.exploring.real_search.scenario_runs import checklist
 from raftstorm.harness.exploring.real_search.space import SearchSpace
 from raftstorm.harness.exploring.real_search.strategy import RealStrategy
 from raftstorm.harness.exploring.real_search.summary import add_up, avoided_in, warnings
@@ -356,7 +358,7 @@ class RealSession(Session):
     def _strategy_factory(self, trials: RealTrials, progress: BatchProgress) -> partial[RealStrategy]:
         """The strategy chooses the runs. With --keep-going, its reducer shrinks each new bug to a schedule."""
         reductions = [*self.store.reductions.read()]
-        reducer = Reducer(self.space, self.store, trials, progress, reductions) if self.explorer.keep_going else None
+        reducer = Reducer(self.space, self.store, trials, progress, reductions, not self.explorer.keep_going)
         return partial(
             RealStrategy, self.space, time_left_s=progress.time_left_s, reductions=reductions, reducer=reducer
         )
@@ -383,6 +385,8 @@ class RealSession(Session):
         yield f"{verdict}; {survey.shortfall}" if survey and survey.pending else verdict
         yield from details
         yield from (f"not seen again: {bug}" for bug in self._not_seen_again())
+        if plays := checklist(self.space.scenarios, self.explorer.totals.scenario_runs):
+            yield f"scenarios: {tally(plays)}"
         if survey:
             yield f"{TITLE.lower()}:"
             yield from survey.lines()
@@ -392,7 +396,8 @@ class RealSession(Session):
             yield f"avoided, and so hardly tested: {plain('; '.join(avoided), 1200)}"
         if forms := [run.forms for run in self.explorer.totals.real if run.forms]:
             yield f"forms: {plain(describe_search(forms), 600)}"
-        if unchecked := never_checked([run.promises for run in self.explorer.totals.real]):
+        runs = [*self.explorer.totals.real, *self.explorer.totals.scenario_runs]
+        if unchecked := never_checked([run.promises for run in runs]):
             yield f"promises that no run checked: {plain(', '.join(unchecked), 600)}"
         if self.verdict is Verdict.INVALID:
             if not all(bug.schedule for bug in self._save_and_list_bugs()):
@@ -454,5 +459,6 @@ class RealSession(Session):
         reached = msgspec.to_builtins(add_up(self.explorer.totals.real))
         avoided = sorted({label for run in self.explorer.totals.real if run.reach for label in run.reach.avoided})
         facts = {"tested": self.tested, "reached": reached, "avoided": avoided, "warnings": self._warnings()}
+        facts["scenarios"] = msgspec.to_builtins(checklist(self.space.scenarios, self.explorer.totals.scenario_runs))
         facts["not_seen_again"] = self._not_seen_again()
         return super().to_json() | facts | {"survey": msgspec.to_builtins(self._survey())}

@@ -26,7 +26,7 @@ from raftstorm.harness.execution.replay.confirmation import MEASURED_RUNS, Tally
 from raftstorm.harness.execution.replay.planning import SCHEDULE
 from raftstorm.harness.exploring.real_search.trials import open_trials
 from raftstorm.harness.exploring.real_search.worker import RealTrial
-from raftstorm.harness.exploring.real_shrink.candidate import Schedule
+from raftstorm.harness.exploring.real_shrink.candidate import Schedule, scenario_candidates, schedule_of
 from raftstorm.harness.exploring.real_shrink.recording import main_failure, read_recording
 from raftstorm.harness.exploring.real_shrink.search import STRICT_ONLY, RealShrinker, Shrunk
 from raftstorm.harness.exploring.real_shrink.settings import settings_of
@@ -217,10 +217,29 @@ def shrink_real(
     source: RunFolder, replay: Plan, results: Path, name: str | None, minutes: float, as_json: bool, jobs: int | None
 ) -> None:
     """Shrinks `source`, a run on real nodes that `replay` repeats, into a new run."""
+    try:
+        result = make_reproducer(source, replay, results, name, minutes, as_json, jobs)
+    except NotReproduced as error:
+        _exit_not_reproduced(source, f"was not shrunk: {error.attempts}", error.caveat, as_json)
+    if as_json:
+        echo_json(result)
+
+
+class NotReproduced(Exception):
+    def __init__(self, attempts: str, caveat: str | None) -> None:
+        self.attempts, self.caveat = attempts, caveat
+
+
+def make_reproducer(
+    source: RunFolder, replay: Plan, results: Path, name: str | None, minutes: float, as_json: bool, jobs: int | None
+) -> dict[str, Any]:
+    """Does the work of `shrink_real`, and returns its JSON object. Raises NotReproduced."""
     failure = main_failure(source, [*chain(*select_forms(replay.system, replay.experiment.forms).values())])
     recording = read_recording(source, replay, failure)
     recorded_script = Script(tuple(fault.by_name for fault in recording.faults))
     before = Schedule(recorded_script, round(recording.length_s, 1), recording.final_restart)
+    if recording.scenarios:
+        before = schedule_of([*scenario_candidates(recording)][-1], recording)
     # Every trial is `template` with a number and a schedule of its own, so the options for random faults are dropped.
     experiment = msgspec.structs.replace(replay.experiment, schedule=None, nemesis_interval=None)
     options = {key: value for key, value in msgspec.to_builtins(experiment).items() if key != "schedule-shape"}
@@ -232,7 +251,12 @@ def shrink_real(
         show_progress("reproducing", minutes * 60) as progress,
         open_trials(store=None, progress=progress, executor=ProcessExecutor(jobs), jobs=jobs) as trials,
     ):
-        progress.echo(f"shrinking {source.path} ({before}), keeping the failure: {failure.description}")
+        if recording.scenarios:
+            progress.echo(
+                f"playing {recording.scenarios[-1].name} alone, to measure the rate of: {failure.description}"
+            )
+        else:
+            progress.echo(f"shrinking {source.path} ({before}), keeping the failure: {failure.description}")
         progress.status = trials.status
         shrinker = RealShrinker(trials, template, folder.path / TRIALS, recording, Target(failure), progress)
         shrunk = shrinker.shrink()
@@ -255,17 +279,12 @@ def shrink_real(
                 folder.discard()
             raise CannotRun(shrinker.errors[-1])
         folder.discard()
-        _exit_not_reproduced(source, f"was not shrunk: {shrinker.attempts}", shrinker.caveat, as_json)
+        raise NotReproduced(shrinker.attempts, shrinker.caveat)
     shutil.rmtree(folder.path / TRIALS, ignore_errors=True)
     _mention_other_forms(source, shrunk, as_json)
     echo("\n".join(_real_summary(before, shrunk, shrinker, folder, replay)), err=as_json)
-    if as_json:
-        kept = [
-            {"id": other.failure.id, "failure": other.description, "run": str(path)} for other, path in others.items()
-        ]
-        echo_json(
-            _real_json(source, before, shrunk, shrinker, folder=folder, verdict=verdict) | {"other_failures": kept}
-        )
+    kept = [{"id": other.failure.id, "failure": other.description, "run": str(path)} for other, path in others.items()]
+    return _real_json(source, before, shrunk, shrinker, folder=folder, verdict=verdict) | {"other_failures": kept}
 
 
 def _mention_other_forms(source: RunFolder, shrunk: Shrunk, as_json: bool) -> None:
@@ -290,6 +309,23 @@ def _keep_other_failures(shrinker: RealShrinker, folder: RunFolder) -> dict[Obse
 
 
 def _real_summary(
+    before: Schedule, shrunk: Shrunk, shrinker: RealShrinker, folder: RunFolder, replay: Plan
+) -> Iterator[str]:
+    if not shrunk.schedule.scenarios:
+        yield from _what_is_left(before, shrunk, shrinker, folder, replay)
+    failure = shrunk.example.reproductions[0]
+    yield f"{failure.sighting.description}: {failure.listed.text}"
+    yield f"  {portable_path(folder.path / BUG_REPORT)}"
+    if shrunk.standalone and shrunk.standalone.program:
+        yield f"  {portable_path(folder.path / PROGRAM)}"
+    yield f"  {portable_path(folder.report_path)}"
+    yield f"This {shrunk.rate}:"
+    yield f"  {folder.info().command}"
+    if not Tally(shrunk.rate.failed, shrunk.rate.runs).is_measured:
+        yield f"Confirming a fix needs a rate, so run that with --runs {MEASURED_RUNS} before you change anything."
+
+
+def _what_is_left(
     before: Schedule, shrunk: Shrunk, shrinker: RealShrinker, folder: RunFolder, replay: Plan
 ) -> Iterator[str]:
     yield str(before)
@@ -323,16 +359,6 @@ def _real_summary(
         yield f"  no script of requests: {shrinker.why_no_script}"
     if shrinker.caveat:
         yield f"  may not be minimal: {shrinker.caveat}"
-    failure = shrunk.example.reproductions[0]
-    yield f"{failure.sighting.description}: {failure.listed.text}"
-    yield f"  {portable_path(folder.path / BUG_REPORT)}"
-    if shrunk.standalone and shrunk.standalone.program:
-        yield f"  {portable_path(folder.path / PROGRAM)}"
-    yield f"  {portable_path(folder.report_path)}"
-    yield f"This {shrunk.rate}:"
-    yield f"  {folder.info().command}"
-    if not Tally(shrunk.rate.failed, shrunk.rate.runs).is_measured:
-        yield f"Confirming a fix needs a rate, so run that with --runs {MEASURED_RUNS} before you change anything."
 
 
 def _real_json(

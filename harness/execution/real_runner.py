@@ -71,7 +71,7 @@ from raftstorm.harness.run.driver.form_trials import FormTrials
 from raftstorm.harness.run.driver.parts import Environment
 from raftstorm.harness.run.driver.readiness import wait_leader
 from raftstorm.harness.run.driver.recorder import Recorder
-from raftstorm.harness.run.driver.scenario_player import ScenarioViolated
+from raftstorm.harness.run.driver.scenario_player import ScenarioPlayer, ScenarioViolated
 from raftstorm.harness.run.driver.status_monitor import Monitor
 from raftstorm.harness.run.driver.turns import has_turns, require_playable
 from raftstorm.harness.run.progress import REFRESH_S, Display, Progress
@@ -453,6 +453,10 @@ class Runner:
                 await self._run_watching_exits(self._coordinator, servers)
 
     def _create_coordinator(self, environment: Environment, servers: _Servers, recorder: Recorder) -> Coordinator:
+        def with_exits(player: ScenarioPlayer) -> ScenarioPlayer:
+            player.exits, player.has_crashed = lambda: msgspec.to_builtins(servers.watcher.exits), servers.has_crashed
+            return player
+
         variants = supported_variants(self._plan.backend, faulty_disks=self._plan.faulty_disks)
         manual_faults = restrict_variants(kinds_for(environment.capabilities), variants)
         coordinator = Coordinator(self._plan, environment, servers.monitor, recorder, self._phase, manual_faults)
@@ -460,8 +464,9 @@ class Runner:
         if coordinator.main.steering is not None:
             coordinator.main.steering.listen(self._control.publish)
             coordinator.main.steering.read_log = servers.read_log
-        if (player := coordinator.main.scenarios) is not None:
-            player.exits, player.has_crashed = lambda: msgspec.to_builtins(servers.watcher.exits), servers.has_crashed
+            coordinator.main.steering.scenario_player = lambda: with_exits(coordinator.main.manual_scenarios())
+        if coordinator.main.scenarios is not None:
+            player = with_exits(coordinator.main.scenarios)
             player.on_step = lambda play, step: log.info("%s: %s", play.name, step.text)
             player.on_end = lambda play: self._echo_detail(plain(play.line(), 1000))
         if self.stopped:

@@ -18,7 +18,8 @@ Forms of the client that a reduction has not been able to remove become part of 
 not use them are then another bug.
 
 Add no rule that shortens the list (results/analysis/failure_signature.py says why). If a run had several kinds of
-fault, the class may be unknown. Only a reduction of that same run can establish it.
+fault, the class may be unknown. Only a reduction of that same run can establish it, or a Raft scenario that shows the
+same symptom after one of its possible classes.
 """
 
 from __future__ import annotations
@@ -278,7 +279,7 @@ def _reliability(reduction: Reduction) -> tuple[float, int]:
 def _established_key(occurrence: Occurrence, reductions: Sequence[Reduction]) -> Key:
     """Returns an occurrence's key. An unknown class is replaced if the reductions of its run agree on one."""
     for reduction in reductions:
-        if key := _key_with_forms(occurrence, reduction):
+        if key := _key_with_forms(occurrence, reduction) or _key_of_scenario(occurrence, reduction):
             return key
     if occurrence.key.trigger != triggers.UNKNOWN:
         return occurrence.key
@@ -287,6 +288,15 @@ def _established_key(occurrence: Occurrence, reductions: Sequence[Reduction]) ->
         if reduction.source == occurrence.outcome.number and not reduction.kept_forms:
             keys |= {key for key in reduction.keys if key.symptom == occurrence.key.symptom}
     return keys.pop() if len(keys) == 1 else occurrence.key
+
+
+def _key_of_scenario(occurrence: Occurrence, reduction: Reduction) -> Key | None:
+    """Returns the key of a measured scenario that shows the same failure. That needs no reduction of its own."""
+    if not (schedule := reduction.schedule) or not schedule.scenarios:
+        return None
+    key = Key(schedule.group.primary.symptom, schedule.trigger, reduction.kept_forms)
+    is_same = occurrence.key.symptom == key.symptom and schedule.target.recurs_as(occurrence.sighting)
+    return key if is_same or reduction.was_for(occurrence) else None
 
 
 def _key_with_forms(occurrence: Occurrence, reduction: Reduction) -> Key | None:

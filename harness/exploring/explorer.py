@@ -10,6 +10,7 @@ from itertools import count, islice
 from typing import Any, Final, Protocol
 
 from raftstorm.checkers.formatting.plural import plural
+from raftstorm.checkers.scenario_log import Ending
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.execution.batch.progress import BatchProgress
@@ -45,7 +46,8 @@ class SearchTotals:
     """The outcomes with an unknown verdict. If a run only had too few operations or faults, it is removed from this
     list once all runs together have had enough."""
     real: list[Outcome] = field(default_factory=list)
-    """The outcomes of the runs that took place on real nodes."""
+    """The outcomes of the runs that took place on real nodes, except for the following."""
+    scenario_runs: list[Outcome] = field(default_factory=list)
 
     def add(self, outcome: Outcome) -> None:
         self.runs += 1
@@ -59,6 +61,8 @@ class SearchTotals:
             self.failures.append(outcome)
         if outcome.reach is not None:
             self.real.append(outcome)
+        if outcome.scenarios:
+            self.scenario_runs.append(outcome)
         if outcome.expected:
             self.expected.append(outcome)
         if outcome.verdict is Verdict.UNKNOWN:
@@ -102,6 +106,9 @@ class SearchTotals:
             return f"{plural(len(self.errors), 'run')} hit a harness error (seed {first.seed}: {last_line})"
         if not self.faults and any(outcome.choices.get("nemesis") for outcome in self.real):
             return "no fault took effect"
+        endings = {play.outcome for run in self.scenario_runs for play in run.scenarios}
+        if endings and not self.real and endings.isdisjoint((Ending.PASSED, Ending.VIOLATED)):
+            return "no scenario was reached"
         if is_conclusive(self.runs - self.unknown, self.runs, MIN_CONCLUSIVE_SHARE):
             return None
         return self.describe_unknown() if self.runs else "no run was completed"

@@ -15,6 +15,7 @@ from typing import Final
 import msgspec
 
 from raftstorm.checkers.formatting.plural import plural
+from raftstorm.checkers.scenario_log import best_known, tally
 from raftstorm.harness.exploring.bug_entries import bug_entries, headings_of, not_seen_again
 from raftstorm.harness.exploring.explorer import SearchTotals
 from raftstorm.harness.exploring.real_search.summary import add_up, avoided_in, item_rows, version_notice
@@ -70,6 +71,8 @@ def render_search_page(store: SearchStore, run_page: str | None = PAGE) -> str:
         bug_report=lambda run: copy_box("Bug report in Markdown", stored_bug_report(store.kept_run(run))),
         script_policy=SCRIPT_POLICY,
         survey_table=lambda: survey_table(store, outcomes),
+        scenarios=best_known(play for run in outcomes for play in run.scenarios),
+        tally=tally,
         expected=runs_by_pattern,
         avoided=avoided_in(outcomes),
         warnings=_stored_warnings(store),

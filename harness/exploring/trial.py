@@ -21,6 +21,7 @@ from raftstorm.checkers.coverage.form_coverage import FormCoverage
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import History, decode
 from raftstorm.checkers.limits import Limit
+from raftstorm.checkers.scenario_log import Play
 from raftstorm.checkers.verdict import Result, Verdict, merge
 from raftstorm.harness.errors import BadInput, RaftstormError
 from raftstorm.harness.execution.batch.runner import BatchRunner, Executor, WorkerDied
@@ -215,6 +216,7 @@ class Outcome(msgspec.Struct, frozen=True, kw_only=True):
     """The figures of a run on real nodes."""
     witness: Witness | None = None
     """What a trial of a reduced schedule has done. Its directory is not kept if it passes."""
+    scenarios: tuple[Play, ...] = ()
 
     @property
     def groups(self) -> list[FailureGroup]:

@@ -17,7 +17,8 @@ from raftstorm.results.storage.store import list_runs
 from raftstorm.socket_address import SOCKET_NAME, socket_path
 
 RESPONSE_TIMEOUT_S: Final = 60.0
-"""Exceeds the timeout of `heal`, the slowest command apart from `wait`."""
+"""Exceeds the timeout of `heal`, the slowest command apart from the following."""
+LONG_COMMANDS: Final = ("wait", "scenario")
 
 
 class ControlClient:
@@ -57,7 +58,7 @@ class ControlClient:
         Events that arrive meanwhile go to `on_event`, or else are kept for `events`."""
         self._request_id += 1
         line = encode_request(self._request_id, words)
-        is_wait = list(words[:1]) == ["wait"]
+        is_wait = bool(words) and words[0] in LONG_COMMANDS
         self._socket.settimeout(None if is_wait else RESPONSE_TIMEOUT_S)
         handle_event = on_event or self._events.append
         try:

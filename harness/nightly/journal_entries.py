@@ -44,7 +44,7 @@ class RunResult(NamedTuple):
     """The new runs of a search."""
     search_page: bytes = b""
     further: tuple[JournalEntry, ...] = ()
-    """The entries of the other runs that a search has kept."""
+    """The entries of the other runs that a search has kept, or that played the scenarios after a violation."""
 
 
 def verdict_entry(
@@ -81,6 +81,7 @@ def verdict_entry(
         faults=tuple(row["kind"] for row in verdict.get("faults", ()) if row["effective"]),
         missing_faults=_missing_faults(verdict),
         promises=were_checked(stored.promises),
+        scenarios=tuple(play.brief for play in stored.scenarios),
         recurred=bool(same) if run.schedule else None,
         may_hide_it=run.schedule is not None and not same and _may_hide(run.schedule, stored, witness),
         circumstances=tuple(dict.fromkeys(circumstances)),

@@ -26,6 +26,7 @@ from raftstorm.harness.plugins.system import traits
 from raftstorm.harness.run.config.experiment import OPTIONS, Experiment
 from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.run.config.plugin_selection import OWN_PLUGINS
+from raftstorm.harness.run.config.scenario_options import resolve_scenarios
 from raftstorm.harness.run.provenance import repository_root
 from raftstorm.harness.schedules import Script
 from raftstorm.results.nightly.journal_entry import ShortSchedule
@@ -119,7 +120,10 @@ def search_cell(name: str, table: Mapping[str, Any], folder: Path, seconds: floa
     """Returns the one cell of a search, whose lists of workloads and faults are pools to draw from."""
     if "schedule" in table:
         raise BadInput("a cell with 'explore' chooses its own faults, so it cannot have a 'schedule'")
-    cell = _create_cell(name, {"runs": 1, **table}, folder, canary=False)
+    cell = _create_cell(name, {"runs": 1, **_without(table, "scenario")}, folder, canary=False)
+    if "scenario" in table:  # it must not narrow the faults of the search's other runs
+        names = resolve_scenarios(_parse_names("scenario", table["scenario"])) or ("none",)
+        cell = replace(cell, experiment=msgspec.structs.replace(cell.experiment, scenario=names))
     if cell.experiment.simulated:
         raise BadInput("'explore' searches real nodes; to search in the simulator, give the cell more 'runs'")
     return replace(cell, search=Search(seconds, frozenset(table) - {"runs"}))

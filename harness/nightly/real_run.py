@@ -34,6 +34,7 @@ from typing import IO, Any, Final, NamedTuple
 import msgspec
 
 from raftstorm.checkers.promises import checked_in_any
+from raftstorm.checkers.scenario_log import best_known
 from raftstorm.harness.backends.search_cache import BUILDS_VARIABLE
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.execution.batch.machine_load import CpuMeter
@@ -63,7 +64,7 @@ from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.masking import secret_parameters
 from raftstorm.results.storage.replay_command import explicit_options, replay_command
-from raftstorm.results.storage.store import RunFolder
+from raftstorm.results.storage.store import RunFolder, make_folder
 from raftstorm.results.storage.untrusted_values import mapping, plain
 from raftstorm.results.views.contained import contained
 from raftstorm.results.views.survey_table import SurveyTable
@@ -71,6 +72,8 @@ from raftstorm.results.views.survey_table import SurveyTable
 POLL_INTERVAL_S: Final = 0.05
 TIMEOUT_MARGIN_S: Final = 900.0
 """Added to twice the main phase, for building the node image and for checking."""
+SCENARIO_S: Final = 120.0
+"""Each scenario may wait in vain for a recovery, and leave the next one to a fresh cluster."""
 SHUTDOWN_TIMEOUT_S: Final = 60.0
 VERDICT_EXIT_CODES: Final = (0, 1, 2)
 STARTUP_CRASH: Final = re.compile(
@@ -103,11 +106,13 @@ def execute_real_run(run: PlannedRun) -> RunResult:
     if run.search:
         result = _execute_search(run, run.search, should_abort)
     else:
-        child = run_child(["run", *to_flags(run.experiment)], should_abort)
-        result = RunResult(_read_entry(run, child), child.lag_ms)
+        once = ["--runs=1"] if run.experiment.scenario else []  # the night itself measures a new failure's rate
+        child = run_child(["run", *to_flags(run.experiment), *once], should_abort)
+        first, *further = _read_entries(run, child)
+        result = RunResult(first, child.lag_ms, further=tuple(further))
 
     is_kept = run.keep_valid if result.entry.outcome is Outcome.VALID else run.keep_failing
-    if not is_kept:
+    if not is_kept and not result.further:
         shutil.rmtree(run.folder, ignore_errors=True)
     stored = run.relative_folder if run.folder.exists() else None
     entry = msgspec.structs.replace(result.entry, run=stored, seconds=round(time.monotonic() - started_s, 3))
@@ -116,7 +121,7 @@ def execute_real_run(run: PlannedRun) -> RunResult:
 
 def _timeout_s(run: PlannedRun) -> float:
     search_s = run.search.seconds if run.search else 0.0
-    return TIMEOUT_MARGIN_S + 2 * run.experiment.time_limit + search_s
+    return TIMEOUT_MARGIN_S + 2 * run.experiment.time_limit + search_s + SCENARIO_S * len(run.experiment.scenario)
 
 
 # The child process.
@@ -177,13 +182,22 @@ def _last_line(file: IO[bytes]) -> str:
 # The entry of a run.
 
 
-def _read_entry(run: PlannedRun, child: ChildResult) -> JournalEntry:
+def _read_entries(run: PlannedRun, child: ChildResult) -> list[JournalEntry]:
     if child.exit_code not in VERDICT_EXIT_CODES:
-        return _entry_without_verdict(run, child)
+        return [_entry_without_verdict(run, child)]
     try:
-        return stored_entry(run, msgspec.json.decode(child.last_output, type=dict[str, Any]), child.lag_ms)
-    except (msgspec.MsgspecError, StoreError) as error:
-        return error_entry(run, f"the verdict cannot be read: {error}")
+        verdict = msgspec.json.decode(child.last_output, type=dict[str, Any])
+        if "runs" not in verdict:
+            return [stored_entry(run, verdict, child.lag_ms)]
+        # A violation has left the other scenarios to further runs, which are stored like those of a search.
+        paths = [run.folder]
+        for position, further in enumerate(verdict["runs"][1:], start=1):
+            make_folder(run.folder / FURTHER_RUNS)
+            paths.append(Path(further["run"]).rename(run.folder / FURTHER_RUNS / str(position)))
+        kept = paths if run.keep_failing and not run.schedule else paths[:1]
+        return [stored_entry(run, RunFolder(path).verdict() or {}, child.lag_ms, path) for path in kept]
+    except (msgspec.MsgspecError, StoreError, OSError) as error:
+        return [error_entry(run, f"the verdict cannot be read: {error}")]
 
 
 def _entry_without_verdict(run: PlannedRun, child: ChildResult) -> JournalEntry:
@@ -317,9 +331,11 @@ def _search_entries(
     for outcome in outcomes:
         totals.add(outcome)
     forms = sorted({name for outcome in outcomes if outcome.forms for name in outcome.forms.tested})
+    plays = tuple(best_known(play for outcome in outcomes for play in outcome.scenarios))
     whole_search = {
         "promises": promises,
-        "witness": Witness(dict(totals.faults), promises=promises, forms=tuple(forms)),
+        "witness": Witness(dict(totals.faults), promises=promises, forms=tuple(forms), scenarios=plays),
+        "scenarios": plays,
     }
     kept: list[KeptRun] = []
     with contained("the failures of this search", errors.append):

@@ -61,7 +61,7 @@ class Runners:
         batch = self._simulated.run(runs, self._tick) if simulated else self._run_real(runs)
         for run, result in batch:
             yield run, with_local_paths(run, result.entry)
-            if result.further and run.search and not run.search.is_for_bisection:
+            if result.further and not (run.search and run.search.is_for_bisection):
                 yield from _unpack_further_runs(run, result.further)
 
     def _run_real(self, runs: Iterable[PlannedRun]) -> Iterator[tuple[PlannedRun, RunResult]]:

@@ -39,6 +39,8 @@ def save_record(run: PlannedRun, new: tuple[Outcome, ...]) -> None:
     """Adds outcomes to the record, without their failures, which would count against every later version."""
     outcomes = []
     for outcome in (*load_record(run), *new):
+        if outcome.scenarios:  # each night plays them all
+            continue
         if outcome.reach:  # each night surveys its own version
             outcome = msgspec.structs.replace(
                 outcome, reach=msgspec.structs.replace(outcome.reach, cells=(), impossible=())

@@ -106,12 +106,14 @@ def find_short_schedule(
         return "there was no time to measure how often the shrunk schedule fails"
     if not response["rate"]["failed"]:
         return f"the shrunk schedule failed in 0 of {plural(response['rate']['runs'], 'run')}"
-    after = response["after"]
+    after, scenarios = response["after"], tuple(target.info().options.get("scenario", ()))
+    size = plural(len(scenarios), "scenario") if scenarios else plural(after["faults"], "fault")
     schedule = ShortSchedule(
         failure=group.primary,
         text=target.schedule() if response["schedule"] else "",
         options=options_of(target, run),
-        size=f"{plural(after['faults'], 'fault')}, {after['time_limit_s']:g} s",
+        size=f"{size}, {after['time_limit_s']:g} s",
+        scenarios=scenarios,
         failed=response["rate"]["failed"],
         runs=response["rate"]["runs"],
         sighting=main_failure(target),

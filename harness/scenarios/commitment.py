@@ -23,6 +23,7 @@ async def figure_8(stage: Stage) -> Witness:
     common, began_ns = max(stage[node].end for node in near), stage.now()
     await stage.connect([leader, *near])
     await stage.wait(lambda: all(stage[node].end >= old.end for node in near), f"{leader} did not copy its old entries")
+    stage.say(f"{leader} has copied its log up to entry {old.end}")
     await stage.look()
     for poll in stage.since(began_ns, *near):
         if poll.end > common and poll.last_term is not None and poll.last_term < poll.term:

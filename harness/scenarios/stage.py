@@ -9,13 +9,13 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from itertools import permutations, product
+from itertools import groupby, permutations, product
 from random import Random
 from typing import Any, Final, NamedTuple
 
 from raftstorm.checkers.counterexample import join_and
 from raftstorm.checkers.formatting.plural import plural
-from raftstorm.checkers.scenario_log import Step
+from raftstorm.checkers.scenario_log import NodeState, Step
 from raftstorm.checkers.traces.quorums import LAG_NS
 from raftstorm.checkers.traces.records import Poll
 from raftstorm.harness.scenarios.faults import DISK, KILL, PACKETS, PARTITION, PAUSE, POWER, Fault, Faults
@@ -44,6 +44,12 @@ class Divergence(NamedTuple):
     leader: str
     common: int
     """The logs agree at least up to this index."""
+
+
+def _state_of(poll: Poll) -> NodeState:
+    by_term = ([*entries] for _, entries in groupby(poll.log, key=lambda entry: entry.term))
+    log = [(entries[0].term, entries[0].position, entries[-1].position) for entries in by_term]
+    return NodeState(poll.role, poll.term, poll.reached, poll.last_index, log)
 
 
 @dataclass
@@ -107,7 +113,9 @@ class Stage:
             raise Unsupported(self._no_snapshots)
 
     def say(self, text: str) -> None:
-        self.narrate(Step(self.now(), text))
+        running = self.observer.latest.keys() - self.observer.stopped
+        states = {node: _state_of(self[node]) if node in running else None for node in self.nodes}
+        self.narrate(Step(self.now(), text, states))
 
     async def sleep(self, seconds: float) -> None:
         await self.within(seconds, bool)
@@ -319,6 +327,8 @@ class Stage:
 
         if not await self.within(4 * self.election_s, is_deposed):
             await self.undo(await self.crash(leader))
+        else:
+            self.say(f"wait until the term of the leader {leader} is over")
 
     async def diverge(self, stale: int, committed: int) -> Divergence:
         """Leaves the leader cut off with `stale` entries of its own, while the others commit different ones."""

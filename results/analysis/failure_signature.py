@@ -34,6 +34,7 @@ from raftstorm.checkers.cluster.progress import STALLED
 from raftstorm.checkers.cluster.silences import NO_RECOVERY, STUCK_NODE
 from raftstorm.checkers.limits import Limit
 from raftstorm.checkers.raft_invariants import invariant_title
+from raftstorm.checkers.scenario_log import NO_PROGRESS
 from raftstorm.checkers.servers.stack_traces import innermost, short_error
 from raftstorm.results.analysis.cause.direct_violations import (
     CRASH,
@@ -203,7 +204,7 @@ class Harm(IntEnum):
 def harm_of(failure: Failure) -> Harm:
     if failure.rule == CRASH or failure.kind == NODE_FAILED:
         return Harm.CANNOT_RESTART if failure.cannot_restart else Harm.CRASH
-    if failure.checker == AVAILABILITY or failure.kind in (STUCK_NODE, NO_RECOVERY, STALLED):
+    if failure.checker == AVAILABILITY or failure.kind in (STUCK_NODE, NO_RECOVERY, STALLED, NO_PROGRESS):
         return Harm.UNAVAILABILITY
     return Harm.WRONG_DATA
 

@@ -15,6 +15,7 @@ from raftstorm.checkers.cluster.silences import NO_RECOVERY
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.promises import AWAY, NODE_RECOVERY, RECOVERY
 from raftstorm.checkers.raft_invariants import invariant_title
+from raftstorm.checkers.scenario_log import Ending, Play
 from raftstorm.checkers.traces.polled_invariants import NAME as RAFT_POLLS
 from raftstorm.old_names.promise_names import violated_promise
 from raftstorm.results.analysis.failure_signature import ObservedFailure
@@ -41,6 +42,8 @@ class Needs(msgspec.Struct, frozen=True):
     """As in `Witness`. These requests were slow in the failing run too."""
     consequences: tuple[ObservedFailure, ...] = ()
     """The other anomalies that its run put down to it, as they would appear by themselves."""
+    scenarios: tuple[str, ...] = ()
+    """The Raft scenarios that must pass. Their faults depend on what the nodes do, so those are not counted."""
 
     def may_recur_as(self, seen: ObservedFailure) -> bool:
         return any(each.may_recur_as(seen) for each in (self.sighting, *self.consequences))
@@ -69,6 +72,7 @@ class Witness(msgspec.Struct, frozen=True, omit_defaults=True):
     """The requests of a script that were so slow that others went first, by their operation's and their own number."""
     works_at_end: bool = False
     """True if it did all of its final steps, and nothing still failed then."""
+    scenarios: tuple[Play, ...] = ()
 
     def has_checked(self, promise: str, needs: Needs) -> bool:
         """An outage that needs no fault violates recovery, which a run without faults never records as held."""
@@ -80,6 +84,10 @@ class Witness(msgspec.Struct, frozen=True, omit_defaults=True):
 
 def missing_evidence(needs: Needs, run: Witness) -> str:
     """Says why the absence of a failure from a run means nothing, or returns "" if the run counts."""
+    for name in needs.scenarios:
+        play = next((each for each in run.scenarios if each.name == name), Play(name, Ending.NOT_PLAYED))
+        if play.outcome is not Ending.PASSED:
+            return plain(f"the scenario {name} was {play.outcome}{play.text and f' ({play.text})'}", 300)
     for kind, count in needs.faults.items():
         if (effective := run.faults.get(kind, 0)) < MIN_FAULT_SHARE * count:
             return f"only {effective} of {plural(count, f'{plain(kind, 60)} fault')} took effect"

@@ -19,12 +19,14 @@ from msgspec.structs import replace
 
 from raftstorm.checkers.cluster.fault_intervals import FORCED, PRECISE_NS
 from raftstorm.checkers.counterexample import join_and
-from raftstorm.checkers.events import LOAD, EventType
+from raftstorm.checkers.events import FINAL_RESTART, LOAD, EventType
 from raftstorm.checkers.fault_effects import Effect
 from raftstorm.checkers.formatting.operation_text import is_delete
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.history import HistoryError, Operation
 from raftstorm.checkers.invariants.recovery_time import load_pauses
+from raftstorm.checkers.raft_invariants import INVARIANTS
+from raftstorm.checkers.scenario_log import Play, up_to_violation
 from raftstorm.results.analysis import triggers
 from raftstorm.results.analysis.cause.account import fault_event, trigger_event
 from raftstorm.results.analysis.cause.disruptions import crash_verb, last_leaders, victims
@@ -106,6 +108,7 @@ def report_blocks(folder: RunFolder, failure: Failure, used_forms: tuple[str, ..
     if position is None:
         return []
     evidence = read_evidence(folder)
+    plays = up_to_violation(verdict.scenarios) if evidence.info.options.get("scenario") else []
     verdict = explained_alone(verdict, position, evidence)
     anomaly, found = verdict.anomalies[0], headline(verdict, 0, verdict.causes)
     system = evidence.info.system.get("name") or evidence.info.options.get("system")
@@ -118,12 +121,13 @@ def report_blocks(folder: RunFolder, failure: Failure, used_forms: tuple[str, ..
     # Any other cause only repeats the events.
     is_informative = {Harm.WRONG_DATA: cause.is_known, Harm.CRASH: False}.get(harm_of(failure), True)
     lines = stored_transcript(folder, anomaly)
+    steps = _scenario_steps(plays, anomaly, evidence) if plays else _steps(anomaly, evidence)
     return [
         "# " + escape(f"{system}: {title} {triggers.describe(circumstance) if circumstance else ''}"),
         "Found by raftstorm, a test tool that sends requests to a system, injects faults, and checks the responses.",
         *([escape(f"This may be by design. {limit.text}")] if (limit := limit_of(anomaly)) else []),
         *_section("Setup", [_bullets(_setup(evidence))]),
-        *_section("Steps", _script_steps(lines, evidence) if lines else _steps(anomaly, evidence)),
+        *_section("Steps", _script_steps(lines, evidence) if lines else steps),
         *_section("Expected behaviour", _expected(failure, verdict, evidence)),
         *_section("Observed behaviour", [*_observed(found, anomaly, is_informative), *_errors(anomaly, evidence)]),
         *_section("What the clients sent", () if lines else _sent(failure, anomaly)),
@@ -221,6 +225,21 @@ def _steps(anomaly: StoredAnomaly, evidence: Evidence) -> Iterator[str]:
     others = f" It had {plural(omitted, 'other fault')} before the failure." if omitted else ""
     yield f"The times and the nodes are those of one failing run.{others}"
     if any(Effect.LOSES_UNSYNCED_DATA in fault.effects for fault in likeliest):
+        yield _POWER_FAILURE
+
+
+def _scenario_steps(plays: Sequence[Play], anomaly: StoredAnomaly, evidence: Evidence) -> Iterator[str]:
+    steps = [f"Start {join_and(evidence.nodes)} without any data."]
+    steps += [f"{format_time(step.time)}: {step.text}." for play in plays for step in play.steps]
+    if _failed_ns(anomaly, evidence) > plays[-1].end:
+        steps += _load(evidence)
+        steps += ["Restart all nodes."] if FINAL_RESTART in triggers.circumstances_of(anomaly) else []
+    yield "\n".join(_limited(f"{position}. {escape(step)}" for position, step in enumerate(steps, start=1)))
+    yield (
+        "Each step waits until the nodes report that the one before it has had its effect. The times and the nodes are "
+        "those of one failing run, which had a few elections and writes before these steps."
+    )
+    if any(Effect.LOSES_UNSYNCED_DATA in fault.effects for fault in evidence.during(0, plays[-1].end)):
         yield _POWER_FAILURE
 
 
@@ -325,6 +344,9 @@ def _expected(failure: Failure, verdict: StoredVerdict, evidence: Evidence) -> I
     if failure.kind == failure.checker:  # the user's own check
         promises = [result.details.get("promise") for result in verdict.checkers if result.checker == anomaly.checker]
         yield escape(f'The test\'s own check "{anomaly.checker}" finds nothing. {next(filter(None, promises), "")}')
+        return
+    if failure.is_invariant and (invariant := INVARIANTS.get(failure.rule)):
+        yield escape(f"{invariant.title}: {invariant.text} ({invariant.source}).")
         return
     levels = [result.details.get("promised") for result in verdict.checkers if result.checker == anomaly.checker]
     if anomaly.details.get("nodes") and any(levels):

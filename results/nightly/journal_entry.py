@@ -14,6 +14,7 @@ import msgspec
 from msgspec.structs import replace
 
 from raftstorm.checkers.formatting.plural import plural
+from raftstorm.checkers.scenario_log import Play
 from raftstorm.results.analysis.failure_signature import Failure, FailureGroup, ObservedFailure
 from raftstorm.results.analysis.fix_evidence import Needs, Witness
 from raftstorm.results.analysis.same_failure import restore_groups
@@ -102,6 +103,8 @@ class ShortSchedule(msgspec.Struct, frozen=True, kw_only=True):
     """What the failure has violated. Only releases without `needs` stored this."""
     needs: Needs | None = None
     """What a replay must do to count towards a fix."""
+    scenarios: tuple[str, ...] = ()
+    """The Raft scenarios that it plays instead of a `text`."""
 
     @property
     def trigger(self) -> str:
@@ -217,6 +220,8 @@ class JournalEntry(msgspec.Struct, frozen=True, kw_only=True):
     """What a run on real nodes, or all runs of its search, have done."""
     needs: tuple[Needs, ...] = ()
     """What a regular run must do to show each of this run's symptoms again."""
+    scenarios: tuple[Play, ...] = ()
+    """The Raft scenarios of the run, or of all runs of its search."""
 
     @property
     def simulated(self) -> bool:

@@ -1,7 +1,7 @@
 """Renders the junit.xml of a nightly run. Test names are stable, so CI systems can tell what is new, fixed or flaky.
 
 Each cell is a test class. Its `runs` test requires conclusive runs without an unexpected failure. Every failure that
-the cell has ever had is another test, which passes when the failure does not occur.
+the cell has ever had is another test, which passes when the failure does not occur. So is each Raft scenario.
 """
 
 from __future__ import annotations
@@ -12,6 +12,7 @@ from typing import Final
 from xml.etree.ElementTree import Element, SubElement, indent, tostring
 
 from raftstorm.checkers.formatting.plural import plural
+from raftstorm.checkers.scenario_log import Ending, best_known
 from raftstorm.results.analysis.expected_patterns import split_pattern
 from raftstorm.results.analysis.failure_signature import FailureGroup
 from raftstorm.results.nightly import text_summary
@@ -41,6 +42,7 @@ def render_junit(result: NightlyResult, earlier: Sequence[NightlyResult], compar
         current = [failure for failure in comparison.failures if cell in failure.cells]
         _add_runs_case(suite, cell, runs, [each.group.title for each in current if not each.expected])
         _add_failure_cases(suite, cell, runs, current, groups_in(run for run in past if run.cell == cell))
+        _add_scenario_cases(suite, cell, [run for run in runs if run.searched is None], current)
     for reproduction in result.reproductions():
         _add_reproduction_case(suite, reproduction)
     for cell, reason in result.skipped.items():
@@ -75,6 +77,22 @@ def _add_runs_case(suite: Element, cell: str, runs: Sequence[JournalEntry], unex
     else:
         message = f"too few runs were checked ({format_counts(runs)})"
         SubElement(case, "error", type="unknown", message=message).text = clean("\n".join(reasons))
+
+
+def _add_scenario_cases(
+    suite: Element, cell: str, runs: Sequence[JournalEntry], current: Sequence[CurrentFailure]
+) -> None:
+    failed = [run for run in runs if any(run.shows(each.group) for each in current if not each.expected)]
+    violated = {play.name: play for run in failed for play in run.scenarios if play.outcome is Ending.VIOLATED}
+    for play in best_known([*violated.values(), *(play for run in runs for play in run.scenarios)]):
+        case = _add_case(suite, cell, f"scenario {play.name}", (play.end - play.begin) / 1e9)
+        if play.name in violated:
+            SubElement(case, "failure", type="scenario", message=clean(play.text))
+        elif play.outcome is Ending.PASSED:
+            SubElement(case, "system-out").text = clean(play.text)
+        else:
+            outcome = "expected" if play.outcome is Ending.VIOLATED else play.outcome
+            SubElement(case, "skipped", message=clean(": ".join(filter(None, (outcome, play.text)))))
 
 
 def _add_reproduction_case(suite: Element, reproduction: Reproduction) -> None:

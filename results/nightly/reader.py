@@ -11,6 +11,7 @@ from typing import Final, TypeVar
 import msgspec
 
 from raftstorm.checkers.promises import never_checked
+from raftstorm.checkers.scenario_log import best_known, tally
 from raftstorm.checkers.servers.assertions import describe_uncovered
 from raftstorm.results.nightly.journal_entry import Bisection, JournalEntry, Outcome, is_checked, run_id
 from raftstorm.results.nightly.reproductions import Reproduction, find_reproduction
@@ -80,12 +81,15 @@ class NightlyResult:
         return describe_uncovered(self.assertions, limit)
 
     def coverage_note(self, limit: int | None = None) -> str:
-        """Says which promises no run of their system checked, and which assertions held in none."""
+        """Says which promises no run of a system checked, which assertions held in none, and how scenarios ended."""
         by_system: dict[str, list[dict[str, bool]]] = {}
         for run in self.runs:
             by_system.setdefault(run.tested.name or run.tested.system, []).append(run.promises)
         unchecked = {system: ", ".join(never_checked(runs)) for system, runs in by_system.items()}
         notes = [f"No run of {system} checked these promises: {names}." for system, names in unchecked.items() if names]
+        for cell, entries in self.by_cell().items():
+            if plays := best_known(play for run in entries for play in run.scenarios):
+                notes.append(f"Scenarios of {cell}: {tally(plays)}.")
         return " ".join(filter(None, [self.uncovered_assertions(limit), *notes]))
 
     def coverage_gaps(self) -> list[str]:

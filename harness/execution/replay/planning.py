@@ -21,7 +21,7 @@ import msgspec
 
 from raftstorm.checkers.crash_points import LINUX_ANY_BYTE, SEMANTICS
 from raftstorm.checkers.history import History
-from raftstorm.checkers.scenario_log import Ending
+from raftstorm.checkers.scenario_log import violated_in
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.execution.dispatch import prepare_plan
 from raftstorm.harness.execution.replay.recorded_timing import fault_period, roles_in
@@ -190,11 +190,11 @@ def _commands(simulation: _SimulationRecord, source: _StoredRun) -> tuple[Record
 
 def _read_faults(source: _StoredRun, inherited: Mapping[str, Any]) -> _Recording:
     options = {name: value for name, value in inherited.items() if name not in _SIMULATOR_OPTIONS}
-    if source.experiment.scenario:  # their faults depend on what the nodes do
-        violated = [
-            play.name for play in decode_verdict(source.folder.verdict()).scenarios if play.outcome is Ending.VIOLATED
-        ]
-        return _Recording(source.experiment, options | {"scenario": violated or options["scenario"]}, None)
+    violated = violated_in(decode_verdict(source.folder.verdict()).scenarios) if source.metadata.scenarios else ()
+    if names := violated or source.experiment.scenario:  # their faults depend on what the nodes do
+        if source.experiment.steered:
+            options = {name: value for name, value in options.items() if name not in ("nemesis", "time-limit")}
+        return _Recording(source.experiment, options | {"scenario": list(names)}, None)
     script, length_s = _recorded_timeline(source)
     options["time-limit"] = length_s
     if not source.experiment.simulated:

@@ -9,6 +9,7 @@ from typing import Final, NamedTuple
 from raftstorm.checkers.coverage.recovery_gaps import UNRECOVERED
 from raftstorm.checkers.events import EventType, EventWithRequests
 from raftstorm.checkers.promises import were_checked
+from raftstorm.checkers.scenario_log import Ending, violated_in
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.plugins.generator.base import NS
 from raftstorm.harness.run.driver import final_restart
@@ -38,6 +39,7 @@ def witness_of(verdict: AnyVerdict, folder: RunFolder | None) -> Witness:
     if folder and (scripted := run.operations_in_turn):
         completions = read_completions(folder.history_path, folder.history().operations[:scripted])
         overtaken = tuple(overtaken_requests([event for _, event in sorted(completions.items())]))
+    are_scenarios_the_test = run.options.get("scenario") or violated_in(stored.scenarios)  # a live run does more
     return Witness(
         {row.kind: row.effective for row in stored.faults or () if row.effective},
         plain(unknown[0], 200).rstrip(".") if unknown else "",
@@ -47,6 +49,7 @@ def witness_of(verdict: AnyVerdict, folder: RunFolder | None) -> Witness:
         forms=tuple(run.tested_forms),
         overtaken=overtaken,
         works_at_end=is_complete and all(gap.kind != UNRECOVERED for gap in stored.gaps),
+        scenarios=tuple(play.brief for play in stored.scenarios if are_scenarios_the_test),
     )
 
 
@@ -58,9 +61,12 @@ def needs_of(sighting: ObservedFailure, verdict: AnyVerdict, run: Witness) -> Ne
     restart_ns = next((phase.begin for phase in stored.phases if phase.name == final_restart.PHASE), None)
     failed_ns = [whole(each.details.get(FAILED_BY)) for each in anomalies]
     names_forms = harm_of(sighting.failure) is Harm.WRONG_DATA and any(FORMS in each.details for each in anomalies)
+    violated = violated_in(run.scenarios)
+    passed = tuple(play.name for play in run.scenarios if play.outcome is Ending.PASSED)
     return Needs(
         sighting,
-        run.faults,
+        {} if violated or passed else run.faults,
+        scenarios=violated[:1] or passed,
         promises=tuple(sorted({each.promise for each in anomalies if each.promise})),
         withdrawn=run.withdrawn,
         needs_restart=restart_ns is not None and not any(time and time < restart_ns for time in failed_ns),

@@ -81,6 +81,10 @@ class Due(NamedTuple):
     seconds: float
     """Its time limit."""
 
+    @property
+    def is_scenario(self) -> bool:
+        return bool(self.occurrence.outcome.scenarios)
+
 
 @dataclass
 class Reducer:
@@ -91,11 +95,18 @@ class Reducer:
     trials: RealTrials
     progress: BatchProgress
     reductions: list[Reduction]
+    only_scenarios: bool = False
     _spent_s: float = field(default=0.0, init=False)
 
     def due(self, outcomes: Sequence[Outcome], overhead_s: float) -> Due | None:
         """Returns what to reduce now, if anything. Starting and ending a run takes `overhead_s`."""
         queue = waiting_for_reduction(outcomes, self.reductions)
+        # A scenario needs no search, only a few runs for its rate. So it takes nothing from the other reductions.
+        left_s = min(MAX_REDUCTION_S, self.progress.time_left_s() + MAX_OVERTIME_S)
+        first = next((each for each in queue if each.outcome.scenarios), None)
+        if first and left_s > TRIAL_S + overhead_s and not self.progress.interrupted():
+            return Due(first, left_s)
+        queue = [each for each in queue if not (each.outcome.scenarios or self.only_scenarios)]
         new_areas = {entry.area for entry in queue if not reductions_in(entry.area, self.reductions)}
         seconds = self._time_limit_s(len(new_areas), trial_cost_s=TRIAL_S + overhead_s)
         if not queue or seconds is None:
@@ -136,8 +147,9 @@ class Reducer:
     ) -> list[tuple[RealTrial, Outcome]]:
         """Reduces a failure. Returns the trials that showed a new failure, as runs with the next `numbers`."""
         run = due.occurrence.outcome
+        verb = "measuring" if due.is_scenario else "reducing"
         self.progress.echo(
-            f"reducing {failure_title(due.occurrence.failure)} of run {run.number}, for up to {due.seconds:.0f} s"
+            f"{verb} {failure_title(due.occurrence.failure)} of run {run.number}, for up to {due.seconds:.0f} s"
         )
         workloads = run.choices.get("workload") or self.space.plan.experiment.workload
         experiment = msgspec.structs.replace(self.space.plan.experiment, seed=run.seed, workload=tuple(workloads))
@@ -146,7 +158,7 @@ class Reducer:
         shutil.rmtree(folder, ignore_errors=True)  # a killed session may have left it
 
         trials: Sequence[FinishedTrial] = ()
-        with self._timed_phase():
+        with self._timed_phase(is_charged=not due.is_scenario):
             try:
                 recording = self._read(due.occurrence, template)
             except (BadInput, StoreError):  # the run's directory has been removed
@@ -166,7 +178,7 @@ class Reducer:
         return new_runs
 
     @contextmanager
-    def _timed_phase(self) -> Iterator[None]:
+    def _timed_phase(self, *, is_charged: bool) -> Iterator[None]:
         """Shows the phase "reducing", and charges its time to the budget for reductions."""
         began_s = self.progress.now_s()
         earlier_phase = self.progress.phase
@@ -175,7 +187,7 @@ class Reducer:
             yield
         finally:
             self.progress.phase = earlier_phase
-            self._spent_s += self.progress.now_s() - began_s
+            self._spent_s += self.progress.now_s() - began_s if is_charged else 0
 
     # Step 1: reading the run
 

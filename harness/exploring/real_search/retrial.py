@@ -122,6 +122,8 @@ class Retrial:
         tuning = {each.item for each in settings_of(recorded, self.space.plan.system, "")}
         choices["param"] = [each for each in recorded.param if each in tuning and each.partition("=")[0] not in given]
         choices["workload"] = [each for each in recorded.workload if each in self.space.plan.experiment.workload]
+        if recorded.scenario:
+            choices |= {"nemesis": list(recorded.nemesis), "workload": list(recorded.workload)}
         return choices | {"time-limit": recorded.time_limit, "nodes": recorded.nodes}
 
     def _retry(self, short: ShortSchedule, folder: RunFolder) -> int:
@@ -133,7 +135,10 @@ class Retrial:
         target, template, passed = Target(short.target), self._template(folder), 0
         baseline = stored_baseline(folder.run(), "run.json") or baseline_of(short.target, folder)
         schedule = Schedule(
-            template.script, template.choices["time-limit"], bool(template.choices.get("final-restart"))
+            template.script,
+            template.choices["time-limit"],
+            bool(template.choices.get("final-restart")),
+            scenarios=short.scenarios,
         )
         for _ in range(MAX_RUNS):
             if self.progress.interrupted() or self.progress.now_s() > SESSION_SHARE * self.progress.budget_s:

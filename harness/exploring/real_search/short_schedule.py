@@ -37,6 +37,7 @@ def short_schedule_of(source: Occurrence, shrunk: Shrunk) -> ShortSchedule:
         runs=shrunk.rate.runs,
         recipe=shrunk.schedule.recipe,
         episodes=tuple(episode_names),
+        scenarios=shrunk.schedule.scenarios,
         circumstances=tuple(sorted(common)),
         symptoms=tuple(_symptom_shares(shrunk, triggers.harshest_class(common)).items()),
         labels=dict(_labels_to_avoid(source, episode_names)) if example.primary.hides_others else {},

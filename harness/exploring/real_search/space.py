@@ -35,6 +35,7 @@ from raftstorm.harness.plugins.topology import AssignsRoles
 from raftstorm.harness.run.config.experiment import OPTIONS
 from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.run.config.plugin_selection import ALL, NONE, resolve_workloads
+from raftstorm.harness.run.config.scenario_options import resolve_scenarios, why_no_scenarios
 from raftstorm.harness.run.config.stated_promises import volatile_roles, withdrawals
 from raftstorm.harness.run.config.validation import BACKEND_OPTIONS
 from raftstorm.results.analysis.expected_patterns import split_pattern
@@ -83,6 +84,7 @@ class SearchSpace:
     """For each server parameter that the user has not set, the NAME=VALUE settings to try. Most runs use the first."""
     resizable: bool
     """True if the search may choose the number of nodes."""
+    scenarios: tuple[str, ...] = ()
 
     @property
     def has_faulty_disks(self) -> bool:
@@ -211,6 +213,8 @@ def effects_of_kind(kind: FaultKind) -> Effects:
 def read_space(options: Mapping[str, Any]) -> tuple[SearchSpace, str]:
     """Validates normalized options. Returns the space and a possibly empty notice. Raises BadInput or CannotRun."""
     _check_options(options)
+    options = dict(options)
+    requested = options.pop("scenario", None)  # only some runs play them
     plan, notice = _choose_backend(options)
     options = {**options, "cluster": plan.experiment.cluster}
     plan, kinds = _choose_faults(options, plan)
@@ -223,8 +227,18 @@ def read_space(options: Mapping[str, Any]) -> tuple[SearchSpace, str]:
         actions=_actions(kinds, plan),
         settings=_safe_settings(plan.system, options.get("param", ())),
         resizable=not fixed_size,
+        scenarios=_scenarios(plan, requested),
     )
     return space, notice
+
+
+def _scenarios(plan: Plan, requested: Sequence[str] | None) -> tuple[str, ...]:
+    default = [ALL if traits(plan.system).implements_raft else NONE]
+    names = resolve_scenarios(default if requested is None else requested)
+    need = "a search without --upgrade-to" if plan.experiment.upgrade_to else why_no_scenarios(plan, plan.kinds)
+    if names and need and requested:
+        raise BadInput(f"Scenarios need {need}.")
+    return () if need else names
 
 
 def _check_options(options: Mapping[str, Any]) -> None:

@@ -4,6 +4,8 @@
    runs in progress finish.
 2. Reduce that failure to a short schedule (reduction.py).
 
+A Raft system first gets runs of scenarios (scenario_runs.py). What they violate is measured at once.
+
 A bug that ends run after run would hide all others, so later runs leave out what causes it. `avoided_by` lists that
 as *labels*, such as "power faults on the leader".
 """
@@ -11,12 +13,15 @@ as *labels*, such as "power faults on the leader".
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
+from itertools import filterfalse
 from math import inf
 
 from raftstorm.harness.exploring.bugs import Bug, Reduction, list_bugs, occurrences_in
 from raftstorm.harness.exploring.real_search.avoidance import form_label, what_to_avoid
 from raftstorm.harness.exploring.real_search.reduction import Due, Reducer
 from raftstorm.harness.exploring.real_search.run_plan import MIN_LENGTH_S, NextRun
+from raftstorm.harness.exploring.real_search.scenario_runs import plan_scenario_run, plays_scenarios
 from raftstorm.harness.exploring.real_search.space import SearchSpace, read_space
 from raftstorm.harness.exploring.real_search.trials import RealTrials
 from raftstorm.harness.exploring.real_search.worker import RealTrial
@@ -61,9 +66,10 @@ class RealStrategy:
                 self._outcomes.append(outcome)
                 del self._running[trial.number]
                 yield trial, outcome
-            if should_stop() or self._reducer is None:
+            due = self._due_reduction()
+            if self._reducer is None or (should_stop() and not (due and due.is_scenario)):
                 return
-            if due := self._due_reduction():
+            if due:
                 unused_numbers = (number for number, _ in runs)
                 for trial, outcome in self._reducer.reduce(due, self._outcomes, self._overhead_s(), unused_numbers):
                     self._outcomes.append(outcome)
@@ -85,7 +91,7 @@ class RealStrategy:
 
     def _due_reduction(self) -> Due | None:
         due = self._reducer.due(self._outcomes, self._overhead_s()) if self._reducer else None
-        if due and due.occurrence.may_fail_any_run:  # even those of the survey
+        if due and (due.is_scenario or due.occurrence.may_fail_any_run):  # even before the survey
             return due
         if due and not self._is_out_of_runs and self._next_run(len(self._outcomes)).is_surveying():
             return None
@@ -101,22 +107,29 @@ class RealStrategy:
 
     def trial(self, number: int, seed: int) -> RealTrial:
         """Plans a run, and counts it as running."""
-        self._running[number] = self._next_run(number).plan(seed, self._discovered_services())
+        next_run = self._next_run(number)
+        trial = plan_scenario_run(self._space, number, seed, self._outcomes, [*self._running.values()])
+        self._running[number] = trial or replace(next_run.plan(seed, self._discovered_services()), number=number)
         self._has_started = True
         return self._running[number]
 
     def _next_run(self, number: int) -> NextRun:
         services = self._discovered_services()
         if services and list(services) != list(self._space.plan.experiment.services):  # they were guessed wrongly
-            self._space, _ = read_space({**self._space.options, "services": services})
+            space, _ = read_space({**self._space.options, "services": services})
+            self._space = replace(space, scenarios=space.scenarios and self._space.scenarios)
         is_first_running = any(trial.is_first for trial in self._running.values())
         early = self._runner.early_outcome if self._runner and is_first_running else None
+        # The other runs are planned as if there were no scenarios, since their numbers choose their settings.
+        finished = [*filterfalse(plays_scenarios, self._outcomes)]
+        running = [*filterfalse(plays_scenarios, self._running.values())]
+        scenario_runs = len(self._outcomes) + len(self._running) - len(finished) - len(running)
         return NextRun(
             space=self._space,
-            number=number,
-            finished=[early, *self._outcomes] if early else self._outcomes,
-            running=list(self._running.values()),
-            avoided=frozenset(avoided_by(self._outcomes, self._reductions, self._space)),
+            number=max(0, number - scenario_runs),
+            finished=[early, *finished] if early else finished,
+            running=running,
+            avoided=frozenset(avoided_by(finished, self._reductions, self._space)),
             overhead_s=self._overhead_s(),
             time_left_s=self._time_left_s,
         )

@@ -14,6 +14,7 @@ from typing import Final, NamedTuple
 from raftstorm.checkers.cluster.roles import Has, describe_roles
 from raftstorm.checkers.fault_outcomes import Obstacle
 from raftstorm.checkers.formatting.plural import plural
+from raftstorm.checkers.scenario_log import tally
 from raftstorm.harness.exploring.real_search.items import count_situations, listed_events, without_unsynced
 from raftstorm.harness.exploring.real_search.log_events import LOG, STATUS_EVENTS, crash_point_in
 from raftstorm.harness.exploring.real_search.reach import MOSTLY_STALLED, Reach
@@ -185,6 +186,8 @@ def version_notice(outcomes: Sequence[Outcome]) -> str | None:
 
 def describe_run(outcome: Outcome) -> str:
     """Returns two lines: what the run tried, and what came of it."""
+    if outcome.scenarios:
+        return f"run {outcome.number}: scenarios\n  {_describe_verdict(outcome)}; {tally(outcome.scenarios)}"
     faults = plural(sum(outcome.faults.values()), "fault") if outcome.faults else "no faults"
     tried = ["+".join(outcome.choices["workload"]), faults, *outcome.choices["param"]]
     if outcome.reach and outcome.reach.background:
@@ -207,6 +210,8 @@ def warnings(outcomes: Sequence[Outcome], space: SearchSpace) -> Iterator[str]:
     runs = _measured(outcomes)
     reached = add_up(outcomes)
     if not reached.seconds:
+        if space.scenarios:
+            yield "no run has played anything but scenarios yet. Resume the search to try the other faults."
         return
     if failure := calibration_failure(observed(outcomes)):
         yield failure

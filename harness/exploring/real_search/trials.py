@@ -163,6 +163,9 @@ class RealTrials:
 
     def run(self, trials: Iterable[RealTrial], tick: Callable[[], object]) -> Iterator[tuple[RealTrial, Outcome]]:
         """Runs the trials and yields each outcome as it arrives. Meanwhile, it calls `tick` regularly."""
+        if self._signals == SIGNALS_TO_STOP and self._mailbox is not None:  # that was meant for earlier runs
+            self._signals = 0
+            (self._mailbox / SIGNALS_FILE).write_text("")
         self._runner.concurrency = 1  # `_register` raises it, unless the first trial must run alone
         for trial, result in self._runner.run(map(self._register, trials), lambda: self._poll(tick)):
             if result.outcome is not None and trial.number in self._building_s:  # later runs need no build

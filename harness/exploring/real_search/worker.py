@@ -19,6 +19,7 @@ import msgspec
 
 from raftstorm.checkers.fault_outcomes import Obstacle
 from raftstorm.checkers.promises import were_checked
+from raftstorm.checkers.scenario_log import NAME as SCENARIOS
 from raftstorm.checkers.traces.polled_invariants import NAME as RAFT_POLLS
 from raftstorm.checkers.verdict import Result, Verdict
 from raftstorm.harness import plugins
@@ -291,7 +292,7 @@ def plan_trial(trial: RealTrial) -> Plan:
     experiment = trial.experiment
     options = override(trial.options, {key: value for key, value in trial.choices.items() if value != []})
     options |= {name: getattr(experiment, name) for name in _RELOCATED if name in options}
-    options |= {"nemesis": NONE, "seed": experiment.seed}
+    options |= {"seed": experiment.seed} | ({} if options.get("scenario") else {"nemesis": NONE})
     # The choices and the schedule refer to a user's faults and workloads by name, so their files must be loaded too.
     options["plugin"] = experiment.plugin
     if experiment.schedule is not None:
@@ -302,10 +303,13 @@ def plan_trial(trial: RealTrial) -> Plan:
 def _classify(trial: RealTrial, verdict: Mapping[str, Any], folder: RunFolder) -> Outcome:
     """Converts a run's verdict.json to an outcome. An expected failure does not make the outcome invalid."""
     results = msgspec.convert(verdict["checkers"], list[Result])
+    plays = decode_verdict(verdict).scenarios
+    if not trial.is_for_shrinker:  # a search says what none of its runs has reached
+        results = [each for each in results if each.checker != SCENARIOS]
     findings = _findings(trial, verdict, results) if verdict["verdict"] == Verdict.INVALID else []
     unexpected = tuple(finding for finding in findings if not finding.expected)
     reasons, missing_counts = _why_unknown(verdict, results)
-    reach = None if trial.is_for_shrinker else _measure(trial, verdict, folder)  # a search learns nothing from those
+    reach = None if trial.is_for_shrinker or plays else _measure(trial, verdict, folder)  # it guides only episodes
     if reach and reach.has_latency and reach.is_mostly_stalled and not findings:
         reasons = (f"with latency, no write was served for {reach.stalled_share:.0%} of the time", *reasons)
         missing_counts = {}
@@ -332,6 +336,7 @@ def _classify(trial: RealTrial, verdict: Mapping[str, Any], folder: RunFolder) -
         promises=were_checked(decode_verdict(verdict).promises),
         forms=parse_metadata(folder.run()).forms,
         reach=reach,
+        scenarios=tuple(play.brief for play in plays),
         witness=witness_of(verdict, folder) if trial.is_for_shrinker else None,
     )
 

@@ -24,6 +24,7 @@ from typing import Any, Final
 
 from raftstorm.checkers.coverage.gaps import list_names
 from raftstorm.checkers.formatting.plural import plural
+from raftstorm.checkers.scenario_log import Ending
 from raftstorm.harness.exploring.real_search.schedule import TICK_S
 from raftstorm.harness.exploring.real_shrink.episodes import (
     ScriptedEpisode,
@@ -96,6 +97,7 @@ class FaultSelection:
     """The client's forms that it uses beside the plain ones. None stands for `Recording.suspect_forms`."""
     script: Script | None = field(default=None, hash=False)
     """A script of requests that replaces the recorded faults and load."""
+    scenarios: tuple[str, ...] = ()
 
     def used_forms(self, recording: Recording) -> tuple[str, ...]:
         return recording.suspect_forms if self.forms is None else self.forms
@@ -116,6 +118,14 @@ def up_to_failure(recording: Recording) -> FaultSelection:
     begun = {scripted_id(recording.faults[each].id) for each in faults}
     episodes = tuple(at for at in whole.episodes if any(each.note in begun for each in recording.episodes[at].faults))
     return replace(whole, faults=faults, episodes=episodes, end_s=recording.failed_s + GAP_S, final_restart=False)
+
+
+def scenario_candidates(recording: Recording) -> Iterator[FaultSelection]:
+    """Yields the last scenario alone, and then with those before it, which may have left the state that it needs."""
+    names = tuple(play.name for play in recording.scenarios)
+    restarts = recording.final_restart and recording.scenarios[-1].outcome is not Ending.VIOLATED
+    for part in dict.fromkeys([names[-1:], names]):
+        yield FaultSelection(frozenset(), final_restart=restarts, scenarios=part)
 
 
 def variations(candidate: FaultSelection, recording: Recording) -> Iterator[FaultSelection]:
@@ -149,10 +159,14 @@ class Schedule:
     varied: tuple[tuple[str, float], ...] = ()
     forms: tuple[str, ...] = ()
     """The entries of `--forms`, if the client has forms."""
+    scenarios: tuple[str, ...] = ()
+    """What it plays instead of a script. `time_limit_s` is then the time that they took."""
 
     @property
     def options(self) -> dict[str, Any]:
         """The options of a run that plays this schedule."""
+        if self.scenarios:
+            return {"scenario": list(self.scenarios), "final-restart": self.final_restart}
         # In a failed cluster, every wait of every episode may time out, and a trial should not sit through them all.
         limit_s = 2 * self.time_limit_s + TIMEOUT_S if self.episodes else time_limit_for(self.script, self.time_limit_s)
         varied = {key: str(value) if key == "concurrency" else value for key, value in self.varied}
@@ -162,7 +176,7 @@ class Schedule:
     @property
     def description(self) -> str:
         """Words such as "2 faults, 12 s: kill, partition; without --workload set"."""
-        faults = plain(self.recipe, 120) if self.episodes else ", ".join(self.script.kinds)
+        faults = plain(self.recipe, 120) if self.episodes or self.scenarios else ", ".join(self.script.kinds)
         removed = ", ".join(sorted(setting.flags for setting in self.removed))
         text = f"{self}: {faults}" if faults else str(self)
         text += "".join(f"; --{key} {value:g}" for key, value in self.varied)
@@ -179,6 +193,8 @@ class Schedule:
         if has_turns(self.script.operations):
             parts = [f"a script of {plural(len(self.script.operations), 'operation')}"]
             parts += [f"then a {fault.kind} fault" for fault in self.script.faults]
+        if self.scenarios:
+            parts = [f"the scenario {', then '.join(self.scenarios)}"]
         if self.final_restart:
             parts.append("a restart of all nodes at the end")
         return "; ".join(parts) or "no fault"
@@ -187,10 +203,14 @@ class Schedule:
         if has_turns(self.script.operations):
             return f"{plural(len(self.script.faults), 'fault')}, {plural(len(self.script.operations), 'operation')}"
         restart = ", final restart" if self.final_restart else ""
-        return f"{plural(len(self.script.faults), 'fault')}, {self.time_limit_s:g} s{restart}"
+        size = plural(len(self.scenarios), "scenario") if self.scenarios else plural(len(self.script.faults), "fault")
+        return f"{size}, {self.time_limit_s:g} s{restart}"
 
 
 def schedule_of(candidate: FaultSelection, recording: Recording) -> Schedule:
+    if names := candidate.scenarios:
+        took_ns = sum(play.end - play.begin for play in recording.scenarios if play.name in names)
+        return Schedule(Script(), ceil(took_ns / NS), candidate.final_restart, scenarios=names)
     lay_out = _schedule_of_episodes if candidate.episodes else _schedule_of_faults
     schedule = replace(lay_out(candidate, recording), varied=candidate.varied)
     if candidate.script:

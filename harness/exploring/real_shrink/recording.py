@@ -23,6 +23,7 @@ import msgspec
 
 from raftstorm.checkers.fault_effects import Effect, Effects, effects_of
 from raftstorm.checkers.history import History
+from raftstorm.checkers.scenario_log import Play, up_to_violation
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.execution.crash_points import read_crash_points
@@ -109,6 +110,8 @@ class Recording:
     plan: Plan | None = None
     anomalies: Sequence[Surroundings] = ()
     """Some anomalies of the failure, if the client has recorded their requests."""
+    scenarios: Sequence[Play] = ()
+    """If it played Raft scenarios, those up to the failure. Trials then play scenarios, and not their faults."""
 
     @property
     def other_workloads(self) -> frozenset[Setting]:
@@ -220,6 +223,7 @@ def read_recording(folder: RunFolder, replay: Plan, target: ObservedFailure) -> 
     forms = _possible_forms(folder, target)
     return Recording(
         plan=replay,
+        scenarios=up_to_violation(decode_verdict(folder.verdict()).scenarios) if replay.experiment.scenario else (),
         anomalies=_with_requests(folder, history, target, faults),
         forms=forms,
         suspect_forms=target.forms if harm_of(target.failure) is Harm.WRONG_DATA else forms,

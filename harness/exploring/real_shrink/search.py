@@ -15,6 +15,8 @@ records its requests, a script of a few of them is tried first (request_search.p
    faults, and restore those that were removed last.
 6. Run without faults for long enough to show that the result needs its own, even if time is up.
 7. Remove settings from a reliable candidate, and measure again.
+
+A Raft scenario is its own reproducer, so it is only measured.
 """
 
 from __future__ import annotations
@@ -34,6 +36,7 @@ from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.shrinking import minimize
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.execution.batch.progress import BatchProgress
+from raftstorm.harness.execution.replay.confirmation import ENOUGH_FAILURES, MAX_CONTROL_RUNS
 from raftstorm.harness.exploring.real_search.trials import RealTrials
 from raftstorm.harness.exploring.real_search.worker import RealTrial
 from raftstorm.harness.exploring.real_shrink.candidate import (
@@ -41,6 +44,7 @@ from raftstorm.harness.exploring.real_shrink.candidate import (
     FaultSelection,
     Schedule,
     episodes_of,
+    scenario_candidates,
     schedule_of,
     up_to_failure,
     whole_run,
@@ -193,7 +197,10 @@ class RealShrinker:
         removed = options_without(template.experiment, schedule.removed)
         choices = {key: value for key, value in template.choices.items() if key not in removed} | schedule.options
         run = replace(template, options={**template.options, **removed}, choices=choices, script=schedule.script)
-        ends_at = self.target.sighting if schedule.time_limit_s > WATCHED_S else None
+        ends_at = self.target.sighting if schedule.time_limit_s > WATCHED_S and not schedule.scenarios else None
+        if schedule.scenarios:  # the seed varies their steps, and the runs that confirm a fix have other seeds too
+            seed = (run.experiment.seed or 0) + number - 1
+            run = replace(run, experiment=msgspec.structs.replace(run.experiment, seed=seed))
         return replace(run, number=number, path=self.folder / f"trial-{number}", ends_at=ends_at)
 
     def _schedule(self, candidate: FaultSelection) -> Schedule:
@@ -203,7 +210,9 @@ class RealShrinker:
         """Returns the best result that time allows, or None if no candidate showed the failure."""
         passed_with_relaxed_power = False
         try:
-            if not self._reduce_requests() and self._reproduce():
+            if self.recording.scenarios:
+                self._measure_scenarios()
+            elif not self._reduce_requests() and self._reproduce():
                 self._remove_forms()
                 self._remove_faults()
                 self._remove_kinds()
@@ -234,6 +243,8 @@ class RealShrinker:
         rejected = [each for each in self._measurement_trials if each != candidate and not self._is_reliable(each)]
         if reduced := self._reduced:
             return Shrunk(example.schedule, rate, example, trials, False, 1, reduced.needed_forms, reduced.standalone)
+        if candidate.scenarios:
+            return Shrunk(example.schedule, rate, example, trials, False, len(rejected) + 1)
         forms = self._needed_forms(rate)
         shrunk = Shrunk(example.schedule, rate, example, trials, needs_strict_power, len(rejected) + 1, forms)
         on_disk = {ON_DISK.isdisjoint(self.recording.effects.get(kind, ())) for kind in example.schedule.script.kinds}
@@ -272,6 +283,21 @@ class RealShrinker:
             return False
         self._accept(candidate)
         return True
+
+    def _measure_scenarios(self) -> None:
+        """Plays a scenario until its rate is known. The faults of earlier ones may have blurred the failure's class."""
+        self.progress.begin("measuring")
+        runner = self._candidate_runner
+        self.target = runner.target = Target(msgspec.structs.replace(self.target.sighting, classes=()))
+        for candidate in scenario_candidates(self.recording):
+            for batch in runner.run_in_batches([candidate] * MAX_CONTROL_RUNS):
+                self._measurement_trials[candidate] += [result.trial for result in batch]
+                if (rate := self._rate(candidate)).failed:
+                    self._accept(candidate)
+                if rate.failed >= ENOUGH_FAILURES or rate.runs >= MAX_ATTEMPTS * (rate.failed + 1):
+                    break
+            if self._accepted:
+                return
 
     def _reduce_requests(self) -> bool:
         """Accepts a script of requests, if there is one that fails reliably in ordinary runs."""
@@ -620,6 +646,8 @@ class RealShrinker:
     @property
     def attempts(self) -> str:
         """Says what was tried, if no trial showed the failure."""
+        if self.recording.scenarios and self.trials:
+            return f"its failure did not recur in {plural(len(self.trials), 'run')} of its scenarios"
         whole = whole_run(self.recording)
         own = dict.fromkeys([up_to_failure(self.recording), whole, replace(whole, by_name=True)])
         whole_trials = [trial for each in own for trial in self._trials_of[each]]

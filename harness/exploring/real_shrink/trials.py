@@ -136,7 +136,9 @@ def keep_as_test(
     options = list(_option_lines(parse_options(run)))
     if rate.failed:
         options.append(f"runs = {min(MAX_RUNS, tally.passes_needed(best_of))}  # a single run may pass by chance\n")
-    if schedule.script == Script() or (standalone and not schedule.script.faults):
+    if schedule.scenarios:
+        options.append(f"nemesis = {toml(list(parse_options(run).nemesis))}\n")
+    elif schedule.script == Script() or (standalone and not schedule.script.faults):
         options.append(f"nemesis = {toml(NONE)}\n")
     # The file has the comment, the options, and then the schedule's tables, with [[fault]] renamed [[schedule.fault]].
     comment, _, tables = write_with_repeats(schedule.script, head=head).partition("\n\n")

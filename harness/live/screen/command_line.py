@@ -42,6 +42,7 @@ _STYLES: Final = {
     "contradiction": "bold red",
     "finding": "bold red",
     "quiet": "red",
+    "scenario": "bold",
     "answers": "green",
     "phase": "dim",
 }
@@ -115,8 +116,8 @@ def _next(before: Sequence[str], vocabulary: Mapping[str, Any], faults: Sequence
         return ()
     if verb == "undo":
         return () if rest else faults
-    if verb == "logs":
-        return () if rest else vocabulary.get("nodes", ())
+    if verb in ("logs", "scenario"):
+        return () if rest else vocabulary.get("nodes" if verb == "logs" else "scenarios", ())
     if before[-1] == "--for":
         return TIMES
     if verb in _ARGUMENTS:

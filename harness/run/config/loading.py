@@ -151,7 +151,7 @@ def read_plan(*layers: Mapping[str, Any]) -> Plan:
     is_system_given, given_settings = "system" in options, options.get("param", ())
     options["system"] = plugins.register_system(options.get("system", OPTIONS["system"].default))
     system = select_plugins(options)  # this also rewrites `options`
-    if options.get("scenario") and (settings := safe_settings(system)):
+    if {*options.get("scenario", ())} - {NONE} and (settings := safe_settings(system)):
         options["param"] = [*settings, *given_settings]
         system = select_plugins(options)
         # A default that the user has chosen must be stored too, or a replay would replace it.

@@ -2,20 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import Final
+
+from msgspec.structs import replace
 
 from raftstorm.checkers.promises import DURABILITY, RAFT_INVARIANTS
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.plugins.backend import Backend
 from raftstorm.harness.plugins.declarations import setting_text
-from raftstorm.harness.plugins.fault import kind_names
+from raftstorm.harness.plugins.fault import FaultKind, kind_names
 from raftstorm.harness.plugins.system import ReportsLog, System, traits
 from raftstorm.harness.plugins.workload import Workload
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.config.plan import Plan
-from raftstorm.harness.run.config.plugin_selection import ALL, USUAL, resolve_faults
+from raftstorm.harness.run.config.plugin_selection import ALL, NONE, USUAL, resolve_faults
 from raftstorm.harness.run.config.stated_promises import withdrawals
 from raftstorm.harness.scenarios import SCENARIOS
 from raftstorm.harness.scenarios.faults import DISK, KILL, KINDS, PARTITION, POWER
@@ -26,7 +28,7 @@ SIZES: Final = (3, 5, 7)
 def resolve_scenarios(requested: Sequence[str]) -> tuple[str, ...]:
     """Returns names in the order in which they are played. Raises BadInput."""
     for name in requested:
-        if name not in (ALL, *SCENARIOS):
+        if name not in (ALL, NONE, *SCENARIOS):
             raise plugins.unknown("scenario", name, [ALL, *SCENARIOS])
     return tuple(name for name in SCENARIOS if name in requested or ALL in requested)
 
@@ -46,6 +48,15 @@ def scenario_faults(experiment: Experiment, backend: Backend, unavailable: Colle
     if not backend.simulated and not backend.uses_faulty_disks([plugins.load("fault", DISK).needs], ()):
         allowed -= {DISK}
     return tuple(kind for kind in KINDS if kind in allowed)
+
+
+def manual_scenario_faults(plan: Plan, available: Mapping[str, FaultKind]) -> dict[str, FaultKind]:
+    """In a live run, `--nemesis` limits only the random faults. Raises BadInput if scenarios cannot be played."""
+    names = scenario_faults(replace(plan.experiment, nemesis=(ALL,)), plan.backend, plan.limitations)
+    kinds = {name: available[name] for name in names if name in available and (name != DISK or plan.faulty_disks)}
+    if need := why_no_scenarios(plan, kinds):
+        raise BadInput(f"Scenarios need {need}.")
+    return kinds
 
 
 def scenario_workload(plan: Plan) -> Workload:

@@ -12,12 +12,14 @@ from typing import Any
 import msgspec
 
 from raftstorm.checkers.events import LOAD, NEMESIS, Event, EventType
+from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.commands import Begin, Command, End, Load, Stop
 from raftstorm.harness.nemesis.nemesis import leader_of
 from raftstorm.harness.nemesis.schedule import ScheduledCommand, generate_schedule, play_schedule, splice_schedules
 from raftstorm.harness.plugins.fault import FaultKind
 from raftstorm.harness.plugins.generator import Generator
 from raftstorm.harness.run.config.load_shapes import BURSTS, burst_schedule
+from raftstorm.harness.run.config.scenario_options import manual_scenario_faults
 from raftstorm.harness.run.driver.conditions import ConditionalSchedule
 from raftstorm.harness.run.driver.parts import Parts
 from raftstorm.harness.run.driver.scenario_player import ScenarioPlayer
@@ -77,16 +79,22 @@ class MainPhase:
         self._schedule_switch = _ScheduleSwitch(self._plan.experiment.rate, self._commands.put)
         parts.recorder.subscribe(self._forward_to_load)
         self.steering = None if manual_faults is None else self._create_steering(manual_faults)
+        self._manual_faults, self._recovery_s = manual_faults or {}, recovery_s
         self.scenarios = (
-            ScenarioPlayer(
-                parts,
-                {**(manual_faults or {}), **self._plan.kinds} if self._plan.experiment.steered else self._plan.kinds,
-                recovery_s,
-                self.is_stopped,
-            )
+            ScenarioPlayer(parts, self._plan.kinds, recovery_s, self.is_stopped)
             if self._plan.experiment.scenario
             else None
         )
+
+    def manual_scenarios(self) -> ScenarioPlayer:
+        """Returns the player of the scenarios that a user requests. Raises BadInput."""
+        plan = self._plan
+        if not plan.experiment.steered:
+            raise BadInput("Scenarios can be requested only in a run that `raftstorm live` has started.")
+        if self.scenarios is None:
+            kinds = manual_scenario_faults(plan, self._manual_faults)
+            self.scenarios = ScenarioPlayer(self._parts, kinds, self._recovery_s, self.is_stopped)
+        return self.scenarios
 
     def _create_steering(self, manual_faults: Mapping[str, FaultKind]) -> Controller:
         steering = Controller(

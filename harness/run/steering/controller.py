@@ -16,8 +16,9 @@ import msgspec
 from raftstorm.checkers.events import LOAD, NEMESIS, NOTE, Event, EventType
 from raftstorm.checkers.fault_effects import Effects, effects_of
 from raftstorm.checkers.fault_outcomes import deviation_of
+from raftstorm.checkers.scenario_log import Ending, Play
 from raftstorm.harness import plugins
-from raftstorm.harness.errors import BadInput
+from raftstorm.harness.errors import BadInput, RaftstormError
 from raftstorm.harness.nemesis.commands import MAX_LOAD, Begin, Command, End, Load, Note, check_command
 from raftstorm.harness.nemesis.fault_arguments import FOLLOWER, KEY, named_groups, node_list, select_group, target_names
 from raftstorm.harness.nemesis.nemesis import leader_of
@@ -27,6 +28,7 @@ from raftstorm.harness.plugins.fault import IN_ROLE, ClusterView, FaultKind, NoT
 from raftstorm.harness.plugins.generator.base import NS
 from raftstorm.harness.plugins.topology import Topology
 from raftstorm.harness.run.config.plan import Plan
+from raftstorm.harness.run.driver.scenario_player import ScenarioPlayer, ScenarioViolated
 from raftstorm.harness.run.driver.status_monitor import Monitor
 from raftstorm.harness.run.steering import parser
 from raftstorm.harness.run.steering.client_stats import ClientStats
@@ -40,6 +42,7 @@ from raftstorm.harness.run.steering.event_text import (
 from raftstorm.harness.run.steering.help_text import HELP_COMMANDS, SIMULATOR_VERBS, help_text, simulator_only
 from raftstorm.harness.run.steering.phrasing import Phrasing
 from raftstorm.harness.run.steering.random_faults import default_kinds, endless_schedule
+from raftstorm.harness.scenarios import SCENARIOS
 from raftstorm.harness.world import Future, Task, World
 from raftstorm.results.model.fault_intervals import load_text
 from raftstorm.results.storage.masking import mask
@@ -130,6 +133,9 @@ class Controller:
         """Whether randomly scheduled faults are enabled."""
         self.read_log: Callable[[str], Awaitable[str | None]] | None = None
         """Returns a node's log, or None if it cannot be read. Only real nodes have this."""
+        self.scenario_player: Callable[[], ScenarioPlayer] | None = None
+        self._playing, self._played_until_ns = "", 0
+        self._is_fit_for_scenarios = True
 
     # Commands.
 
@@ -140,6 +146,8 @@ class Controller:
         if not request:
             raise BadInput(parser.NO_COMMAND)
         verb, *rest = words = self.interpret(request, [*self.verbs, *_VERBS])
+        if self._playing and verb not in _PASSIVE_VERBS:
+            raise BadInput(f"The scenario {self._playing} controls the faults and the load until it has ended.")
         if verb in _VERBS and verb not in self._kinds:  # a client's fault may be older than a command of its name
             response: dict[str, Any] = await _VERBS[verb](self, rest)
             return response
@@ -285,6 +293,40 @@ class Controller:
         self._put(Load(self._load))
         return {"text": load_text(self._load)}
 
+    async def _scenario(self, rest: Sequence[str]) -> dict[str, Any]:
+        if self.scenario_player is None:
+            raise BadInput("`scenario` needs real nodes. In the simulator, use `raftstorm run --scenario NAME`.")
+        if not rest:
+            return {"text": f"scenarios: {', '.join(SCENARIOS)}"}
+        if (name := " ".join(rest)) not in SCENARIOS:
+            raise plugins.unknown("scenario", name, [*SCENARIOS])
+        if not self._is_fit_for_scenarios:
+            raise BadInput("An earlier scenario has left this cluster in an unknown state, so start a new run.")
+        player = self.scenario_player()
+        if self._active or self._pending or self.drawn:
+            raise BadInput("A scenario begins without faults, random or not: use `heal` first.")
+        self._playing = name
+        # It must restore the cluster even if the user's connection closes.
+        self._world.spawn(self._play(player, play := Play(name, Ending.NOT_PLAYED)), name="scenario")
+        await self._wait_until(lambda: not self._playing, None)
+        return {"text": printable(play.line()), "scenario": msgspec.to_builtins(play)}
+
+    async def _play(self, player: ScenarioPlayer, play: Play) -> None:
+        player.on_step = lambda _, step: self._publish("scenario", f"{play.name}: {step.text}")
+        player.log.plays.append(play)
+        load, self._load, self._is_fit_for_scenarios = self._load, 0, False
+        self._put(Load(0))
+        try:
+            self._is_fit_for_scenarios = await player.play([play])
+        except ScenarioViolated:
+            pass  # the play says so
+        except RaftstormError as error:
+            play.text = str(error)
+        finally:
+            self._give_up()
+            self._load, self._playing, self._played_until_ns = load, "", self._world.now()
+            self._put(Load(load))
+
     async def _note(self, rest: Sequence[str]) -> dict[str, Any]:
         text = " ".join(rest).strip()
         if not text or len(text) > MAX_NOTE_LENGTH:
@@ -418,6 +460,7 @@ class Controller:
                 *(self._topology.sidecars if self._topology else ()),
             ],
             "load": self._initial_load,
+            "scenarios": [*SCENARIOS],
         }
 
     async def _help(self, rest: Sequence[str]) -> dict[str, Any]:
@@ -597,6 +640,7 @@ class Controller:
             text = f"responses resume after a gap of {(last_ok - quiet_since) / 1e6:.0f} ms"
             self._publish("answers", text, after_ms=_elapsed(last_ok, self._last_change)[0])
             return None
+        last_ok = max(last_ok, self._played_until_ns)  # a scenario sends few requests
         expected = max(GAP_NS, round(10 * NS / self._load)) if self._load else GAP_NS
         if quiet_since is None and self._load != 0 and self._stats.waiting and now - last_ok > expected:
             after_ms, since = _elapsed(now, self._last_change)
@@ -645,10 +689,12 @@ def _seconds(time_ns: int) -> float:
     return round(time_ns / NS, 3)
 
 
-_REAL_VERBS: Final = ("wait", "logs")
+_REAL_VERBS: Final = ("wait", "logs", "scenario")
+_PASSIVE_VERBS: Final = ("wait", "logs", "note", "status", "words", "stop", *HELP_COMMANDS)
 _VERBS: Final = {
     "wait": Controller._wait,
     "logs": Controller._logs,
+    "scenario": Controller._scenario,
     "undo": Controller._undo,
     "heal": Controller._heal,
     "again": Controller._again,

@@ -23,6 +23,7 @@ stop                    heal, check the history, write the report"""
 REAL_COMMANDS: Final = """\
 On real nodes:
 logs NODE [LINES]       show the end of a node's log
+scenario [NAME]         play a Raft scenario, or list them
 wait 5s                 let time pass before the next command
 wait until CONDITION    serving (writes succeed), healed (timed faults end)"""
 SIMULATOR_COMMANDS: Final = """\

@@ -15,7 +15,7 @@ CLUSTER = (*SYSTEM, "--cluster", "local", "--nodes", "3")
 
 def run(scenarios, *arguments, **parameters):
     settings = [f"--param={name}={value}" for name, value in parameters.items()]
-    _, out, _ = command_output("run", *CLUSTER, "--scenario", scenarios, *settings, *arguments, "--json")
+    _, out, _ = command_output("run", *CLUSTER, "--scenario", scenarios, *settings, *arguments, "--runs=1", "--json")
     return json.loads(out)
 
 

@@ -1,0 +1,63 @@
+"""Plans the runs in which a search plays Raft scenarios: all of them at first, and later a few among its other runs."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from typing import Any, Final
+
+import msgspec
+
+from raftstorm.checkers.scenario_log import Ending, Play, best_known, violated_in
+from raftstorm.harness.exploring.real_search.space import SearchSpace
+from raftstorm.harness.exploring.real_search.worker import RealTrial
+from raftstorm.harness.exploring.trial import Outcome
+from raftstorm.harness.run.config.scenario_options import SIZES, scenario_faults, scenario_workload
+from raftstorm.harness.schedules import Script
+
+PER_RUN: Final = 6
+"""Several clusters can share the list, and a violation need not wait long for the others to end."""
+SHARE: Final = 0.15
+"""Of the time, once each scenario has been played."""
+FIRST_PASS_S: Final = 600.0
+"""A bug that ends every scenario must not keep the other runs waiting for longer."""
+
+
+def plays_scenarios(run: Outcome | RealTrial) -> bool:
+    return "scenario" in run.choices
+
+
+def checklist(names: Iterable[str], outcomes: Iterable[Outcome]) -> list[Play]:
+    """Returns what the runs together have shown about each scenario."""
+    unplayed = [Play(name, Ending.NOT_PLAYED) for name in names]
+    return best_known([*unplayed, *(play for run in outcomes for play in run.scenarios)])
+
+
+def plan_scenario_run(
+    space: SearchSpace, number: int, seed: int, finished: Sequence[Outcome], running: Sequence[RealTrial]
+) -> RealTrial | None:
+    """Returns a run of the least played scenarios that no run has violated, if one is due."""
+    own = [*filter(plays_scenarios, finished)]
+    pending = [name for trial in running for name in trial.choices.get("scenario", ())]
+    counts = Counter(pending)
+    for run in own:
+        played = [play.name for play in run.scenarios if play.outcome is not Ending.NOT_PLAYED]
+        counts.update(played or run.choices["scenario"])  # a run that got nowhere is not repeated at once
+    violated = violated_in(play for run in own for play in run.scenarios)
+    if not (names := [name for name in space.scenarios if name not in violated]):
+        return None
+    turn, spent_s = min(counts[name] for name in names), sum(run.wall_s for run in own)
+    has_share = not pending and spent_s < SHARE * sum(run.wall_s for run in finished)
+    if not has_share and (turn > 0 or spent_s > FIRST_PASS_S):
+        return None
+
+    plan = space.plan
+    choices: dict[str, Any] = {"final-restart": False, **({"nodes": SIZES[turn % 2]} if space.resizable else {})}
+    choices = {name: value for name, value in choices.items() if name not in space.options} | {
+        "scenario": [name for name in names if counts[name] == turn][:PER_RUN],
+        "nemesis": [*scenario_faults(plan.experiment, plan.backend, plan.limitations)],
+        "workload": [scenario_workload(plan).name],
+        "param": [values[0] for values in space.settings.values()],
+    }
+    experiment = msgspec.structs.replace(plan.experiment, seed=seed)
+    return RealTrial(experiment, space.options, number, choices, Script(), is_first=not (finished or running))

@@ -1,0 +1,97 @@
+"""From a violated scenario to a confirmed fix, in a search, a run and a night. All of it is in virtual time."""
+
+import json
+from pathlib import Path
+from xml.etree import ElementTree
+
+import pytest
+
+from raftstorm.checkers.scenario_log import Ending, Play
+from raftstorm.checkers.verdict import Verdict
+from raftstorm.harness.exploring.real_search.scenario_runs import SHARE, plan_scenario_run
+from raftstorm.harness.exploring.real_search.space import read_space
+from raftstorm.harness.exploring.trial import Outcome
+from raftstorm.harness.scenarios import SCENARIOS
+from tests.command import command_output
+from tests.harness.scenarios.test_command import CLUSTER, SYSTEM, outcomes
+
+pytestmark = [pytest.mark.usefixtures("textbook"), pytest.mark.heavy]
+SLOW = ("forget-term", "never-sync", "vote-by-length", "vote-twice", "count-old-votes", "commit-alone", "no-back-up")
+
+
+def answer(reproducer, *settings):
+    code, out, _ = command_output("run", reproducer, *(f"--param={each}" for each in settings))
+    return code, out
+
+
+@pytest.mark.parametrize("mistake", ["commit-old-terms", *(pytest.param(x, marks=pytest.mark.slow) for x in SLOW)])
+def test_a_search_writes_a_reproducer_that_only_the_fix_passes(mistake):
+    search = json.loads(command_output("explore", *CLUSTER, f"--param=mistake={mistake}", "--json")[1])
+    assert "violated" in outcomes(search).values()
+    assert search["bugs"]
+    for bug in search["bugs"]:
+        assert bug["trigger"].startswith("the scenario ")
+        code, out = answer(bug["experiment"], "mistake=none")
+        assert (code, "Gone: " in out) == (0, True), out
+        code, out = answer(bug["experiment"], "snapshot_every=26")
+        assert (code, "Still fails: " in out) == (1, True), out
+
+
+def test_a_run_writes_a_reproducer_whose_passes_count_only_with_the_witness():
+    arguments = ("--scenario=two-candidates,figure-8", "--param=mistake=commit-old-terms", "--json")
+    code, out, _ = command_output("run", *CLUSTER, *arguments)
+    [reproducer] = json.loads(out)["reproducers"]
+    assert code == 1
+    assert 'scenario = ["figure-8"]' in Path(reproducer).read_text()
+    report = Path(reproducer).with_name("bug-report.md").read_text()
+    assert "and cannot commit." in report
+    assert "a leader commits only entries of its own term" in report.partition("## Expected behaviour")[2]
+    assert '<span class="entries kind-' in Path(reproducer).with_name("report.html").read_text()
+    _, out = answer(reproducer, "left_out=last_term")
+    assert "It did not recur, but the scenario figure-8 was not reached (needs last_term)" in out
+
+
+def test_a_search_plays_every_scenario_first_and_then_gives_them_their_share():
+    space, _ = read_space({"system": SYSTEM[1], "cluster": "local"})
+    finished = []
+    for number in range(200):
+        trial = plan_scenario_run(space, number, number, finished, [])
+        names = trial.choices["scenario"] if trial else ()
+        plays = [Play(name, Ending.VIOLATED if name == "figure-8" else Ending.PASSED) for name in names]
+        run = {"number": number, "seed": number, "verdict": Verdict.VALID, "wall_s": 30.0}
+        finished.append(Outcome(**run, choices=trial.choices if trial else {}, scenarios=tuple(plays)))
+    assert [play.name for run in finished[:4] for play in run.scenarios] == [*SCENARIOS]
+    assert not finished[4].scenarios
+    assert {play.name for run in finished[4:] for play in run.scenarios} == {*SCENARIOS} - {"figure-8"}
+    assert sum(bool(run.scenarios) for run in finished) == pytest.approx(200 * SHARE, abs=1)
+    assert {run.choices["nodes"] for run in finished if run.scenarios} == {3, 5}
+
+
+@pytest.mark.parametrize("options", [{"scenario": ["none"]}, {"nemesis": ["kill"]}, {"nodes": 2}])
+def test_a_search_can_do_without_scenarios(options):
+    assert read_space({"system": SYSTEM[1], "cluster": "local", **options})[0].scenarios == ()
+
+
+@pytest.mark.parametrize(("expected", "result"), [([], "failure"), (["Current-term commit rule"], "skipped")])
+def test_a_night_has_a_test_case_for_each_scenario(expected, result):
+    Path("night.toml").write_text(f"""
+        budget = "20m"
+        expected = {expected}
+        [[cell]]
+        name = "raft"
+        system = "{SYSTEM[1]}"
+        cluster = "local"
+        nodes = 3
+        runs = 1
+        scenario = ["figure-8", "late-acknowledgement", "short-stale-log"]
+        param = ["mistake=commit-old-terms"]
+    """)
+    code, out, error = command_output("nightly", "night.toml")
+    assert code == (0 if expected else 1), out + error
+    assert "Scenarios of raft: 1 passed; 1 violated (figure-8); 1 not reached (late-acknowledgement)." in out
+    cases = ElementTree.parse(next(Path().glob("**/junit.xml"))).iter("testcase")
+    assert {case.get("name"): case[0].tag for case in cases if case.get("name").startswith("scenario ")} == {
+        "scenario figure-8": result,
+        "scenario late-acknowledgement": "skipped",
+        "scenario short-stale-log": "system-out",
+    }
