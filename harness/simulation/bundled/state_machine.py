@@ -100,11 +100,13 @@ class _RaftFacade:
     """Presents a `Consensus` with the types and exceptions of the bundled node's `Raft`."""
 
     term = property(attrgetter("_state.term"))
+    vote = property(attrgetter("_state.vote"))
     leader = property(attrgetter("_state.leader"))
     commit = property(attrgetter("_state.commit"))
     first_index = property(attrgetter("_state.first_index"))
     last_index = property(attrgetter("_state.last_index"))
     configuration = property(attrgetter("_state.configuration"))
+    term_at = property(attrgetter("_state.term_at"))
     is_changing = property(attrgetter("_consensus.is_changing"))
 
     def __init__(self, consensus: Consensus) -> None:
@@ -114,6 +116,11 @@ class _RaftFacade:
     @property
     def role(self) -> Role:
         return _ROLES[self._state.role]
+
+    def last_entries(self, count: int) -> list[Entry]:
+        """A library reports only the terms of its entries."""
+        indexes = range(max(self.first_index, self.last_index - count + 1), self.last_index + 1)
+        return [Entry(term, index, EntryKind.NOOP, b"") for index in indexes if (term := self.term_at(index))]
 
     def propose(self, data: Sequence[bytes], now: float) -> list[tuple[int, int]]:
         self._require_leader()
