@@ -46,6 +46,8 @@ OTHER_SESSION: Final = "acquired-in-another-session"
 """Replaces "not-held" if the session's name has changed since the acquire, because it may identify the holder."""
 RECENT_NS: Final = 500_000_000
 """A node that served a request this recently keeps its clients despite an error, such as a transaction conflict."""
+SILENT_NS: Final = 200_000_000
+"""Once all other clients have waited this long for a response from one node, the last one tries the other nodes."""
 HOME_EVERY: Final = 5
 HOME_PAUSE_NS: Final = 200_000_000
 """Of each operation, a follower gets one in HOME_EVERY of its own clients' requests, at least this far apart."""
@@ -119,8 +121,10 @@ class SessionClient:
         self._holders: dict[str | None, str] = {}
         """The name of the session that last acquired each lock."""
         self._reads = 0
+        self.writes = False
         self._highest_index = 0
         self._search = search or LeaderSearch(nodes)
+        self._search.waits[self] = None
 
     def extend_timeout(self, timeout_s: float) -> None:
         """Gives the sessions that are opened from now on at least this timeout."""
@@ -142,6 +146,12 @@ class SessionClient:
     async def _invoke(self, invocation: Invocation) -> Completion:
         kind = _RequestKind(is_read_only(invocation.f, invocation.value, invocation.read), invocation.read)
         node = self._choose_node(invocation, kind)
+        self.writes |= not kind.read_only
+        # Stored simulations were recorded without this, and a script's sessions wait for each other by design.
+        if invocation.node is None and self._search.is_last(self, node, kind):
+            is_exempt = invocation.parts or traits(self._system).simulated
+            node = node if is_exempt else await self._search.avoid_silence(self, node, kind, self._world)
+        self._search.waits[self] = node.name, self._world.now()
         min_index = self._highest_index if invocation.read == SEQUENTIAL else None
         try:
             response = await self._call(self._session(node, invocation, kind), invocation, min_index or 0)
@@ -151,6 +161,9 @@ class SessionClient:
             is_by_other = str(error) == "not-held" and self._holders.get(invocation.key, name) != name
             failure = self._handle_error(Refused(OTHER_SESSION) if is_by_other else error, node, kind)
             return msgspec.structs.replace(failure, min_index=min_index, served_by=self._other_service(node))
+        finally:
+            if self in self._search.waits:
+                self._search.waits[self] = None
         self._search.tried(node, kind, invocation.f, self._world.now(), answered=True)
         if response.matched:  # even a follower may see that a comparison fails
             self._search.served(node, kind, self._world.now())
@@ -160,6 +173,7 @@ class SessionClient:
         return self._ok(invocation, response, node, min_index)
 
     async def close(self) -> None:
+        self._search.waits.pop(self, None)
         for session in self._sessions.values():
             session.close()
         self._sessions.clear()
@@ -271,6 +285,31 @@ class LeaderSearch:
         self._answers: dict[Hashable, bool] = {}
         self._sent_away: Counter[Hashable] = Counter()
         self._due_ns: dict[Hashable, float] = {}
+        self.waits: dict[SessionClient, tuple[str, int] | None] = {}
+        """For each open client, the node whose response it awaits, and since when."""
+
+    def is_last(self, client: SessionClient, node: Node, kind: Hashable) -> bool:
+        """Returns True if this request would leave no client to find the successor of a leader that hangs."""
+        if kind not in self._leader_only or len(self._nodes) == 1:
+            return False
+        waits = self._waits_of_peers(client).values()
+        return bool(waits) and all(wait and wait[0] == node.name for wait in waits)
+
+    def _waits_of_peers(self, client: SessionClient) -> dict[SessionClient, tuple[str, int] | None]:
+        """A workload may keep some clients for reads, and those cannot stand in for one that writes."""
+        peers = (each for each in self.waits if each is not client and (each.writes or not client.writes))
+        return {each: self.waits[each] for each in peers}
+
+    async def avoid_silence(self, client: SessionClient, node: Node, kind: Hashable, world: World) -> Node:
+        """Returns the node as soon as it has responded to another client, or else the next guess."""
+        waits = {other: wait for other, wait in self._waits_of_peers(client).items() if wait}
+        silent_ns = max((since_ns for _, since_ns in waits.values()), default=0) + SILENT_NS
+        while waits.items() <= self.waits.items():
+            if world.now() >= silent_ns:
+                self.rejected(node, kind)
+                return self._guess
+            await world.sleep(0.002)
+        return node
 
     def node_for(self, home: Node, kind: Hashable, f: str, now_ns: int, timeout_s: float) -> Node:
         route = home.name, kind, f
