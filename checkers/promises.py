@@ -49,7 +49,7 @@ CATALOGUE: Final = {
     DURABILITY: Promise("Acknowledged data survives a crash of all nodes.", "if the system is durable"),
     CONVERGENCE: Promise(
         "After all faults and writes, the nodes agree.",
-        "if reads may be stale, or nodes report their state",
+        "if reads may be stale, or a system plug-in has state()",
         "convergence_timeout_s",
         is_per_node=True,
     ),

@@ -25,6 +25,7 @@ from raftstorm.checkers.checker import Recording
 from raftstorm.checkers.cluster.fault_intervals import injected_faults
 from raftstorm.checkers.cluster.leadership import ReplicationGroup, polled_groups
 from raftstorm.checkers.cluster.node_timelines import LEADER, Leadership, is_up
+from raftstorm.checkers.cluster.quorum import reaches_majority
 from raftstorm.checkers.cluster.replication_groups import DECLARE_GROUPS, key_groups
 from raftstorm.checkers.cluster.responses import NOT_CONNECTED, error_code, is_redirected, is_served, is_write
 from raftstorm.checkers.cluster.service_columns import service_columns
@@ -320,6 +321,8 @@ def _failovers(recording: Recording, run: RunOutline) -> Iterator[CoverageNote]:
         if len(leaders := groups[""].usual_leaders) > 1:
             yield Gap("undeclared-groups", f"{len(leaders)} nodes led without any fault. {DECLARE_GROUPS}")
         if had_faults and not vacancies:
+            if run.chosen_faults and _spared_leaders(groups[""], recording):
+                advice = "No fault took the leader away: stop it, or cut it off from the majority."
             yield from _unsharded_failovers(groups[""], run, advice)
         return
     with_keys = set(key_groups(recording.statuses).values())
@@ -335,6 +338,14 @@ def _failovers(recording: Recording, run: RunOutline) -> Iterator[CoverageNote]:
     if unchanged:
         text = f"No failover was tested in {_listed(unchanged)}. {advice}"
         yield Gap("undisturbed-leader", text, count=len(unchanged))
+
+
+def _spared_leaders(group: ReplicationGroup, recording: Recording) -> bool:
+    """Returns True if the faults only hit other nodes or cut links, and all cuts together left a majority."""
+    faults, leaders = injected_faults(recording.history.nemesis), {each.node for each in group.leaderships}
+    cut = {link for fault in faults for link in fault.names("cut")}
+    targets = {node for fault in faults if not fault.names("cut") for node in fault.names("targets")}
+    return all(node not in targets and reaches_majority(node, {*group.timelines}, cut) for node in leaders)
 
 
 def _failover_advice(run: RunOutline) -> str:

@@ -59,7 +59,7 @@ class FailoverEvidence:
 
     def witness(self) -> Witness | str:
         """Prefers the loss of a leader, and then the slowest failover."""
-        found, reason = list[Witness](), "no write succeeded in time while a fault kept a node away"
+        found, reason = list[Witness](), "no fault kept a single node away"
         has_leaders = any(poll.get("role") == LEADER for poll in self._polls)
         for fault in self._faults:
             if Effect.CHANGES_MEMBERSHIP in fault.effects:
@@ -70,6 +70,8 @@ class FailoverEvidence:
                 away = [
                     node for node in self._leaders_before(fault.requested_ns) or fault.names("targets") if node in away
                 ][:1]
+            if away:
+                reason = "no write succeeded in time while a fault kept a node away"
             if away and (write := self._first_write(fault, away)):
                 found += [
                     self._describe(fault, node, write, has_leaders)

@@ -70,12 +70,17 @@ def runs(text: tuple[str, ...], results: Path, as_json: bool, **filters: Any) ->
         echo_json(rows)
         return
     search_folders = sorted({path.parent.parent for path in results.parent.glob("explore/*/runs/*/verdict.json")})
+    nights = results.parent / "nights"
+    of_nights = [each for each in _find_runs(results, wanted, nights) if "/" in each.name] if nights.is_dir() else []
     if rows:
         echo(_table(rows))
     elif is_filtered:
         echo(f"No run in {results} matches the filters.")
-    elif not search_folders:
+    elif not (search_folders or of_nights):
         echo(f"There are no runs in {results} yet. `raftstorm run` starts one.")
+    if of_nights:
+        echo(f"\nNights have kept these runs in {nights}:")
+        echo(_table(map(describe, of_nights)))
     for folder in search_folders[-MAX_SEARCHES:]:
         found = [_with_progress(entry, folder) for entry in _find_runs(folder, wanted)]
         if found:
@@ -87,11 +92,11 @@ def _table(rows: Iterable[Mapping[str, Any]]) -> str:
     return tabulate([[_cell(row, name) for name in COLUMNS] for row in rows], headers=COLUMNS)
 
 
-def _find_runs(results: Path, filters: Filters) -> list[Entry]:
+def _find_runs(results: Path, filters: Filters, nights: Path | None = None) -> list[Entry]:
     try:
-        return _query(Index(results), filters)
+        return _query(Index(results, nightly=nights), filters)
     except StoreError:  # the stored index is unusable, so build one in memory
-        return _query(Index(results, kept=False), filters)
+        return _query(Index(results, kept=False, nightly=nights), filters)
 
 
 def _query(index: Index, filters: Filters) -> list[Entry]:

@@ -212,6 +212,7 @@ class LiveScreen(App[None]):
             self.run_worker(self._fetch_vocabulary())
         self._status = status
         self._started.set()
+        self._prompt.placeholder = "Type a command, ? for help, or quit to detach"
         if status.get("load") != 0:
             self._resume_load = status.get("load")
         width = self.size.width - 2

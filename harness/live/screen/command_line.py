@@ -55,7 +55,7 @@ class CommandLine(Input):
 
     def __init__(self, candidates: Callable[[str], list[str]], submit: Callable[[str], object]) -> None:
         super().__init__(
-            compact=True, select_on_focus=False, placeholder="Type a command, ? for help, or quit to detach"
+            compact=True, select_on_focus=False, placeholder="Wait for the cluster, or type quit to detach"
         )
         self.cursor_blink = False
         self.keys: Mapping[str, Callable[[], object]] = {}

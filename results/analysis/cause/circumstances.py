@@ -449,7 +449,7 @@ def _applied_twice(operations: Sequence[Operation], evidence: Evidence) -> Circu
 
 def _write_claims(write: Operation, leader: Leadership | None) -> list[Claim]:
     """Says where and when a write was served. Any node but the leader may have forwarded it, hence "through"."""
-    verb = "acknowledged" if write.outcome is EventType.OK else "left unanswered"
+    verb = {EventType.OK: "acknowledged", EventType.FAIL: "refused"}.get(write.outcome, "left unanswered")
     what, when = describe_operation(write), format_time(write.done_ns)
     if leader is not None and leader.node == write.node:
         return [operation_claim(f"{write.node} {verb} {what} at {when}", write, "served-by-leader")]

@@ -82,6 +82,7 @@ def _missed_write(kind: str, witness: Operation, reader: Operation, on_key: Sequ
     if is_listing(witness) and is_listing(reader):
         missing = {*map(canonical, witness.value)} - {*map(canonical, reader.value)}
         added = [op for op in on_key if op.f in ADDITIONS and canonical(op.invoke.value) in missing]
+        added = [op for op in added if op.outcome is not EventType.FAIL]  # a refused one is right to be missing
         return next((op for op in added if op.outcome is EventType.OK), next(iter(added), None))
     if reader.f not in (*READS, "cas") or witness.f not in (*READS, *REGISTER_UPDATES):
         return None
