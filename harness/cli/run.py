@@ -192,7 +192,7 @@ class RunSession:
                 self._reproducers.append(result["experiment"])
                 self._was_aborted = result["incomplete"] == INTERRUPTED
             except NotReproduced as error:
-                self._echo(f"{source.name} has no reproducer: {'; '.join(filter(None, error.args))}.")
+                self._echo(f"{source.name} has no measured rate: {'; '.join(filter(None, error.args))}.")
                 self._was_aborted = error.caveat == INTERRUPTED
             except (RaftstormError, StoreError) as error:
                 self._echo(f"{source.name} has no reproducer: {error}")

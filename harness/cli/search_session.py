@@ -9,7 +9,6 @@ from __future__ import annotations
 import shlex
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
@@ -23,7 +22,7 @@ from raftstorm.checkers.promises import never_checked
 from raftstorm.checkers.scenario_log import tally
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness import node_loader
-from raftstorm.harness.errors import BadInput, CannotRun
+from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.execution.batch.progress import BatchProgress, show_progress
 from raftstorm.harness.execution.batch.runner import Executor
 from raftstorm.harness.exploring.bug_entries import BugEntry, bug_entries, list_lines, not_seen_again
@@ -36,8 +35,7 @@ from raftstorm.harness.exploring.real_search.space import SearchSpace
 from raftstorm.harness.exploring.real_search.strategy import RealStrategy
 from raftstorm.harness.exploring.real_search.summary import add_up, avoided_in, warnings
 from raftstorm.harness.exploring.real_search.survey_results import survey_table
-from raftstorm.harness.exploring.real_search.trials import RealTrials, open_trials
-from raftstorm.harness.exploring.real_shrink.recording import main_failure
+from raftstorm.harness.exploring.real_search.trials import open_trials
 from raftstorm.harness.exploring.search_store import SearchStore
 from raftstorm.harness.exploring.strategy import with_choices
 from raftstorm.harness.exploring.trial import Outcome, Trial, store_simulation, trial_runner
@@ -48,7 +46,6 @@ from raftstorm.results.analysis.expected_patterns import no_fault_warning
 from raftstorm.results.analysis.triggers import describe
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.replay_command import explicit_options, replay_command
-from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.untrusted_values import plain
 from raftstorm.results.views.contained import contained
 from raftstorm.results.views.survey_table import TITLE, SurveyTable
@@ -342,7 +339,11 @@ class RealSession(Session):
                 Retrial(self.space, self.store, trials, progress).run(self.last_search)
                 if not self.explorer.keep_going and any(self.store.journal.read()):  # it has its failure
                     max_runs = 0
-            create_strategy = self._strategy_factory(trials, progress)
+            reductions = [*self.store.reductions.read()]
+            reducer = Reducer(self.space, self.store, trials, progress, reductions, not self.explorer.keep_going)
+            create_strategy = partial(
+                RealStrategy, self.space, time_left_s=progress.time_left_s, reductions=reductions, reducer=reducer
+            )
             try:
                 for _, outcome in self.explorer.explore(trials, progress, max_runs, create_strategy):
                     titles = "; ".join(group.title for group in outcome.groups)
@@ -354,14 +355,8 @@ class RealSession(Session):
                     raise
                 self.explorer.journal_error = str(error)  # the command prints the results so far, and then this error
         self.tested = trials.tested
-
-    def _strategy_factory(self, trials: RealTrials, progress: BatchProgress) -> partial[RealStrategy]:
-        """The strategy chooses the runs. With --keep-going, its reducer shrinks each new bug to a schedule."""
-        reductions = [*self.store.reductions.read()]
-        reducer = Reducer(self.space, self.store, trials, progress, reductions, not self.explorer.keep_going)
-        return partial(
-            RealStrategy, self.space, time_left_s=progress.time_left_s, reductions=reductions, reducer=reducer
-        )
+        with contained("the reproducers", self.errors.add):
+            reducer.write_remaining_reproducers(self.explorer.totals.failures)
 
     def _coverage_phrases(self) -> list[str]:
         return add_up(self.explorer.totals.real).facts() if self.explorer.totals.real else []
@@ -401,7 +396,7 @@ class RealSession(Session):
             yield f"promises that no run checked: {plain(', '.join(unchecked), 600)}"
         if self.verdict is Verdict.INVALID:
             if not all(bug.schedule for bug in self._save_and_list_bugs()):
-                yield "confirming a fix needs a rate: shrink or replay a failure before you change anything"
+                yield "confirming a fix needs a rate: shrink or run its reproducer before you change anything"
             return
         if coverage := add_up(self.explorer.totals.real).coverage():
             yield f"tried: {coverage}"
@@ -442,15 +437,10 @@ class RealSession(Session):
         return self._part("the warnings", lambda: warnings(self.explorer.totals.real, self.space))
 
     def _to_shrink(self) -> Path | None:
-        """Returns a run in which `shrink` would choose the clearest of the bugs that have no schedule."""
+        """Returns the reproducer of the clearest of the bugs that have no short schedule."""
         unreduced = [bug for bug in self._save_and_list_bugs() if not bug.schedule]
-        for bug in sorted(unreduced, key=lambda bug: bug.sightings[0].obscurity):
-            for run in self.explorer.totals.failures:
-                if run.seed in bug.seeds and (path := self._first_stored_run([run])):
-                    with suppress(BadInput, StoreError):
-                        if bug.sightings[0].recurs_as(main_failure(RunFolder(path))):
-                            return path
-        return None
+        unreduced.sort(key=lambda bug: bug.sightings[0].obscurity)
+        return next(filter(None, (bug.unreduced_file(self.store) for bug in unreduced)), None)
 
     def _run_command(self, outcome: Outcome) -> str | None:
         return replay_command(path) if (path := self._first_stored_run([outcome])) else None

@@ -5,6 +5,8 @@ from __future__ import annotations
 import shlex
 import shutil
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from functools import partial
 from itertools import chain, count
 from pathlib import Path
 from typing import Any, Final, NoReturn
@@ -22,15 +24,15 @@ from raftstorm.harness.cli.run_options import given_options, run_options
 from raftstorm.harness.errors import BadInput, CannotRun
 from raftstorm.harness.execution.batch.local_executors import ProcessExecutor, local_executor
 from raftstorm.harness.execution.batch.progress import show_progress
-from raftstorm.harness.execution.replay.confirmation import MEASURED_RUNS, Tally
+from raftstorm.harness.execution.replay.confirmation import MEASURED_RUNS, Tally, stored_baseline
 from raftstorm.harness.execution.replay.planning import SCHEDULE
 from raftstorm.harness.exploring.real_search.trials import open_trials
 from raftstorm.harness.exploring.real_search.worker import RealTrial
-from raftstorm.harness.exploring.real_shrink.candidate import Schedule, scenario_candidates, schedule_of
+from raftstorm.harness.exploring.real_shrink.candidate import Schedule, schedule_of, up_to_failure
 from raftstorm.harness.exploring.real_shrink.recording import main_failure, read_recording
 from raftstorm.harness.exploring.real_shrink.search import STRICT_ONLY, RealShrinker, Shrunk
 from raftstorm.harness.exploring.real_shrink.settings import settings_of
-from raftstorm.harness.exploring.real_shrink.trials import UNCONFIRMED, Target, copy_as_run
+from raftstorm.harness.exploring.real_shrink.trials import UNCONFIRMED, Target, copy_as_run, write_unreduced
 from raftstorm.harness.exploring.scenario import Scenario
 from raftstorm.harness.exploring.shrink import FailingRun, Shrinker, candidate_runner, capture_failing_run
 from raftstorm.harness.exploring.stored_plan import load_plan
@@ -38,7 +40,7 @@ from raftstorm.harness.exploring.trial import findings_in
 from raftstorm.harness.plugins.forms import select_forms
 from raftstorm.harness.run.checking.stored_run import check_run, parse_options
 from raftstorm.harness.run.config.experiment import BOOKKEEPING_OPTIONS, OPTIONS, run_command
-from raftstorm.harness.run.config.loading import read_schedule
+from raftstorm.harness.run.config.loading import read_experiment, read_schedule
 from raftstorm.harness.run.config.plan import Plan, create_plan
 from raftstorm.harness.schedules import Script, write_script
 from raftstorm.harness.schedules.writing import toml
@@ -47,7 +49,8 @@ from raftstorm.results.analysis.same_failure import sightings_in
 from raftstorm.results.analysis.sent_requests import describe_forms
 from raftstorm.results.analysis.transcript import PROGRAM
 from raftstorm.results.nightly.artifacts import REPRODUCER, portable_path
-from raftstorm.results.storage.replay_command import replay_command
+from raftstorm.results.storage.errors import StoreError
+from raftstorm.results.storage.replay_command import command_for, replay_command
 from raftstorm.results.storage.store import BUG_REPORT, RunFolder, create, find
 from raftstorm.results.storage.untrusted_values import plain
 
@@ -94,19 +97,29 @@ def shrink(
     simulator, and workloads and settings on real nodes. The result is stored as a new run, with the schedule that
     reproduces it. On real nodes, one file has that schedule and the options, and says how often it fails.
 
+    To choose one of a run's failures, give the reproducer that a search has listed for it as RUN.
+
     As with `raftstorm replay`, a run from elsewhere needs the options that name code again, such as --system.
 
     Exit codes: 0 shrunk, 2 the failure could not be reproduced from a schedule, 3 could not run.
     """
     require_positive(minutes=minutes, jobs=jobs)
-    source = find(results, run)
+    failure = _failure_of(Path(run)) if Path(run).suffix == ".toml" and Path(run).is_file() else None
+    source = RunFolder(Path(run).absolute().parent) if failure else find(results, run)
     stored = source.info()
     is_real_run = stored.options and stored.simulation is None
     if is_real_run:
         main_failure(source)  # raises for a run without a failure, before `load_plan` asks the user for its options
     plan = load_plan(source, given_options({**flags, "node_command": node_command}))
-    shrink_run = shrink_simulated if plan.backend.simulated else shrink_real
+    shrink_run = shrink_simulated if plan.backend.simulated else partial(shrink_real, failure=failure)
     shrink_run(source, plan, results, name, minutes, as_json, jobs)
+
+
+def _failure_of(reproducer: Path) -> ObservedFailure:
+    baseline = stored_baseline(read_experiment(str(reproducer))[1].content, str(reproducer))
+    if baseline is None or not (reproducer.parent / "run.json").exists():
+        raise BadInput(f"{reproducer} is not a reproducer in the directory of its run: run it, and shrink that run.")
+    return baseline.sighting
 
 
 def shrink_simulated(
@@ -214,11 +227,18 @@ def _report_simulated(
 
 
 def shrink_real(
-    source: RunFolder, replay: Plan, results: Path, name: str | None, minutes: float, as_json: bool, jobs: int | None
+    source: RunFolder,
+    replay: Plan,
+    results: Path,
+    name: str | None,
+    minutes: float,
+    as_json: bool,
+    jobs: int | None,
+    failure: ObservedFailure | None = None,
 ) -> None:
     """Shrinks `source`, a run on real nodes that `replay` repeats, into a new run."""
     try:
-        result = make_reproducer(source, replay, results, name, minutes, as_json, jobs)
+        result = make_reproducer(source, replay, results, name, minutes, as_json, jobs, failure)
     except NotReproduced as error:
         _exit_not_reproduced(source, f"was not shrunk: {error.attempts}", error.caveat, as_json)
     if as_json:
@@ -231,15 +251,23 @@ class NotReproduced(Exception):
 
 
 def make_reproducer(
-    source: RunFolder, replay: Plan, results: Path, name: str | None, minutes: float, as_json: bool, jobs: int | None
+    source: RunFolder,
+    replay: Plan,
+    results: Path,
+    name: str | None,
+    minutes: float,
+    as_json: bool,
+    jobs: int | None,
+    failure: ObservedFailure | None = None,
 ) -> dict[str, Any]:
     """Does the work of `shrink_real`, and returns its JSON object. Raises NotReproduced."""
-    failure = main_failure(source, [*chain(*select_forms(replay.system, replay.experiment.forms).values())])
+    forms = [*chain(*select_forms(replay.system, replay.experiment.forms).values())]
+    failure = failure or main_failure(source, forms)
     recording = read_recording(source, replay, failure)
     recorded_script = Script(tuple(fault.by_name for fault in recording.faults))
     before = Schedule(recorded_script, round(recording.length_s, 1), recording.final_restart)
     if recording.scenarios:
-        before = schedule_of([*scenario_candidates(recording)][-1], recording)
+        before = schedule_of(up_to_failure(recording), recording)
     # Every trial is `template` with a number and a schedule of its own, so the options for random faults are dropped.
     experiment = msgspec.structs.replace(replay.experiment, schedule=None, nemesis_interval=None)
     options = {key: value for key, value in msgspec.to_builtins(experiment).items() if key != "schedule-shape"}
@@ -279,6 +307,9 @@ def make_reproducer(
                 folder.discard()
             raise CannotRun(shrinker.errors[-1])
         folder.discard()
+        with suppress(StoreError):  # the run may be read-only
+            command = command_for("run", write_unreduced(source, recording, failure))
+            echo(f"This repeats the run up to its failure:\n  {command}", err=True)
         raise NotReproduced(shrinker.attempts, shrinker.caveat)
     shutil.rmtree(folder.path / TRIALS, ignore_errors=True)
     _mention_other_forms(source, shrunk, as_json)

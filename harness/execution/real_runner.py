@@ -84,6 +84,8 @@ from raftstorm.harness.shell.reachability_probe import peer_host_and_port
 from raftstorm.harness.shell.server import LOG, start_node
 from raftstorm.harness.shell.sockets import read_sockets
 from raftstorm.harness.world.real import RealWorld, start_background
+from raftstorm.results.analysis.expected_patterns import may_be_expected
+from raftstorm.results.analysis.failure_signature import Failure
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.masking import mask
 from raftstorm.results.storage.phase_names import phase_label
@@ -529,14 +531,17 @@ class Runner:
             self._save_results_of(coordinator)
 
     async def _end_at_violation(self, servers: _Servers) -> None:
-        """A violation of Raft's invariants decides the run. One that a user watches, or wants to keep, goes on."""
+        """A violation of Raft's invariants decides the run. It goes on if a user watches, keeps or expects it."""
         if (poller := servers.monitor.raft) is None or self._plan.experiment.scenario:  # scenarios check by themselves
             return
         checker = PolledInvariants(withdrawals(self._plan))
         found = await poller.wait_for_violation(checker, lambda: servers.watcher.exits)
         event = {"event": "contradiction", "at_s": round(found.details["at_ns"] / 1e9, 3), "text": found.text}
         self._announce(event | {"checker": checker.name, "kind": found.kind, "key": None})
-        if self._cutoff is not None and not (self._plan.experiment.steered or self._plan.experiment.keep):
+        experiment = self._plan.experiment
+        failure = Failure(experiment.system, "", checker.name, found.kind, found.details["rule"])
+        is_expected = may_be_expected(failure, experiment.expected)
+        if self._cutoff is not None and not (experiment.steered or experiment.keep or is_expected):
             self._run_file.save(violated=found.details["rule"])
             self._cutoff.reschedule(asyncio.get_running_loop().time())
 

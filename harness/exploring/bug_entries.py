@@ -26,7 +26,7 @@ from raftstorm.checkers.limits import Limit
 from raftstorm.harness.execution.replay.planning import SCHEDULE
 from raftstorm.harness.exploring.bugs import CARRIED_OVER, Bug, Occurrence, Reduction, list_bugs
 from raftstorm.harness.exploring.real_shrink.search import STRICT_ONLY
-from raftstorm.harness.exploring.real_shrink.trials import UNCONFIRMED, Rate, Target
+from raftstorm.harness.exploring.real_shrink.trials import UNCONFIRMED, Rate, Target, unreduced_name
 from raftstorm.harness.exploring.search_store import SearchStore
 from raftstorm.harness.exploring.trial import Outcome
 from raftstorm.results.analysis import triggers
@@ -38,6 +38,7 @@ from raftstorm.results.nightly.artifacts import REPRODUCER, repeat_command
 from raftstorm.results.nightly.bug_report import encode, explained_alone, read_evidence, report_blocks
 from raftstorm.results.nightly.journal_entry import ShortSchedule
 from raftstorm.results.storage.errors import StoreError
+from raftstorm.results.storage.replay_command import command_for, replay_command
 from raftstorm.results.storage.store import BUG_REPORT, RunFolder, write_atomically
 from raftstorm.results.storage.stored_verdict import decode_verdict
 from raftstorm.results.storage.untrusted_values import plain
@@ -87,6 +88,8 @@ class BugEntry(msgspec.Struct, frozen=True, kw_only=True):
     """Says which part of the entry is missing because of an error in raftstorm."""
     limit: Limit | None = None
     """The limit of the servers' settings that explains it."""
+    unreduced: str = ""
+    """Without a `schedule`, the reproducer that has a run's own faults up to the failure."""
 
     @property
     def sightings(self) -> list[ObservedFailure]:
@@ -158,7 +161,17 @@ class BugEntry(msgspec.Struct, frozen=True, kw_only=True):
         """Returns the best run for reproducing the bug, if one still exists."""
         return store.kept_run(self.reduced_run) or store.kept_run(self.found_in)
 
+    def unreduced_file(self, store: SearchStore) -> Path | None:
+        file = _file_in(store.kept_run(str(Path(self.unreduced).parent)), Path(self.unreduced).name)
+        return Path(file) if file else None
+
+    def shrink_command(self, store: SearchStore) -> str | None:
+        file = self.unreduced_file(store)
+        return replay_command(file.parent, command="shrink", file=file.name) if file else None
+
     def command(self, store: SearchStore) -> str | None:
+        if file := self.unreduced_file(store):
+            return command_for("run", file)
         path = self.path(store)
         return _command(path) if path else None
 
@@ -200,8 +213,7 @@ class BugEntry(msgspec.Struct, frozen=True, kw_only=True):
         yield from (f"   {label.lower()}: {text}" for label, text in self.explanation.items())
         if self.schedule:
             yield f"   trigger: {self.trigger}. It {Rate(self.schedule.failed, self.schedule.runs)}"
-        if command := self.command(store):
-            yield f"   {command}"
+        yield from (f"   {command}" for command in (self.command(store), self.shrink_command(store)) if command)
         if report := self.bug_report(store):
             yield f"   bug report: {report}"
         for recipe, command in self.alternatives(store).items():
@@ -232,7 +244,8 @@ class BugEntry(msgspec.Struct, frozen=True, kw_only=True):
             "also_covers": self.also_covers,
             "run": str(path) if path else None,
             "schedule": _file_in(reduced_run, SCHEDULE),
-            "experiment": _file_in(reduced_run, REPRODUCER),
+            "experiment": str(file) if (file := self.unreduced_file(store)) else _file_in(reduced_run, REPRODUCER),
+            "shrink_command": self.shrink_command(store),
             "bug_report": self.bug_report(store),
             "command": self.command(store),
             "other_schedules": self.alternatives(store),
@@ -260,7 +273,8 @@ def list_lines(entries: Sequence[BugEntry], store: SearchStore, *, verbose: bool
                 if verbose or entry.error or (is_example and has_details):
                     lines += entry.lines(store)
                 else:
-                    command = (is_example or store.kept_run(entry.reduced_run)) and entry.command(store)
+                    has_own_command = is_example or entry.unreduced or store.kept_run(entry.reduced_run)
+                    command = has_own_command and entry.command(store)
                     lines.append(f"{entry.name}: {command}" if command else entry.name)
                 if verbose and entry.patterns:
                     lines.append(f"   to pass over it: {entry.expected_flags}")
@@ -378,7 +392,9 @@ def _bare_entry(number: int, bug: Bug, store: SearchStore, runs: int) -> BugEntr
     occurrences = _examples_first(bug)
     run_names = (store.run_name(occurrence.outcome) for occurrence in occurrences)
     symptom_ids = [symptom.id for occurrence in occurrences for symptom in occurrence.group.symptoms]
+    files = (f"{store.run_name(each.outcome)}/{unreduced_name(each.sighting)}" for each in bug.occurrences)
     return BugEntry(
+        unreduced="" if bug.schedule else next((name for name in files if (store.folder / name).exists()), ""),
         number=number,
         evidence=(ObservedFailure(replace(bug.failure, system=""), text=""),),
         symptoms=list(dict.fromkeys([bug.failure.id, *symptom_ids])),

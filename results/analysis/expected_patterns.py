@@ -71,6 +71,12 @@ def matching_pattern(
     return ""
 
 
+def may_be_expected(failure: Failure, patterns: Iterable[str]) -> bool:
+    """Compares only the names, since a failure's circumstances are not known until its run has been checked."""
+    names = (split_pattern(pattern)[0] for pattern in patterns)
+    return any(is_named(failure, name) or is_named(failure, split_name(name)[0]) for name in names)
+
+
 def narrowest_pattern(failure: Failure, circumstance: str) -> str:
     """Returns a pattern for a failure under a circumstance, which may be empty."""
     name = f"{failure.workload or failure.checker}: {failure.kind.replace('-', ' ')}"

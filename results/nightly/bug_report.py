@@ -210,7 +210,9 @@ def _steps(anomaly: StoredAnomaly, evidence: Evidence) -> Iterator[str]:
     # A maintenance operation is confirmed only when it ends, but it acts all along.
     faults = [fault for fault in faults if _acted_ns(fault) <= failed_ns + PRECISE_NS] or faults
     related = listing(anomaly.details.get(triggers.CANDIDATES))
-    likeliest = sorted(faults, key=lambda fault: (fault.id not in related, -fault.from_ns))[:MAX_FAULTS]
+    ranked = sorted(faults, key=lambda fault: (fault.id not in related, -fault.from_ns))
+    each_kind = {fault.kind: fault for fault in reversed(ranked)}  # the reproducer may need any of them
+    likeliest = [fault for at, fault in enumerate(ranked) if at < MAX_FAULTS or each_kind[fault.kind] is fault]
     steps = [f"Start {join_and(evidence.nodes or ['the system'])} without any data.", *_load(evidence)]
     timed = [(_acted_ns(fault), _fault_step(fault, failed_ns, evidence)) for fault in faults if fault in likeliest]
     steps += [step for _, step in sorted([*timed, *_pause_steps(likeliest, evidence)])]

@@ -18,7 +18,7 @@ from raftstorm.results.analysis.failure_signature import FailureGroup
 from raftstorm.results.nightly import text_summary
 from raftstorm.results.nightly.comparison import Comparison, CurrentFailure, groups_in
 from raftstorm.results.nightly.journal_entry import JournalEntry, format_counts, is_checked, is_conclusive
-from raftstorm.results.nightly.reader import NightlyResult
+from raftstorm.results.nightly.reader import NO_WORKLOAD, NightlyResult
 from raftstorm.results.nightly.reproductions import Reproduction
 from raftstorm.results.storage.untrusted_values import plain
 from raftstorm.results.views.junit import clean
@@ -35,6 +35,8 @@ def render_junit(result: NightlyResult, earlier: Sequence[NightlyResult], compar
             SubElement(case, "error", type="canary", message=f"not found in {plural(len(result.canary), 'run')}")
     if comparison.unexplained:  # these failures have no test of their own
         _add_error(_add_case(suite, "summary", "lists every failure"), " ".join(comparison.errors))
+    if result.has_checked_no_workload:
+        _add_error(_add_case(suite, "summary", "checks a workload"), NO_WORKLOAD)
     for pattern in comparison.unmatched:
         SubElement(_add_case(suite, "expected", pattern), "skipped", message="the pattern matched nothing")
     past = [run for older in earlier for run in older.conclusive if run.failures]

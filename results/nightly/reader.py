@@ -10,7 +10,8 @@ from typing import Final, TypeVar
 
 import msgspec
 
-from raftstorm.checkers.promises import never_checked
+from raftstorm.checkers.promises import CATALOGUE, checked_in_any, never_checked
+from raftstorm.checkers.raft_invariants import INVARIANTS
 from raftstorm.checkers.scenario_log import best_known, tally
 from raftstorm.checkers.servers.assertions import describe_uncovered
 from raftstorm.results.nightly.journal_entry import Bisection, JournalEntry, Outcome, is_checked, run_id
@@ -22,6 +23,7 @@ E = TypeVar("E")
 JOURNAL: Final = "journal.jsonl"
 PAIRS: Final = "pairs.jsonl"
 """Alternating runs of an old and a new commit. Two entries with the same cell and seed form a pair."""
+NO_WORKLOAD: Final = "no run has checked a workload"
 SHRUNK: Final = "small.jsonl"
 """Entries for shrunk runs, which supersede their entries in the main journal."""
 BISECTIONS: Final = "bisect.jsonl"
@@ -92,6 +94,14 @@ class NightlyResult:
                 notes.append(f"Scenarios of {cell}: {tally(plays)}.")
         return " ".join(filter(None, [self.uncovered_assertions(limit), *notes]))
 
+    @property
+    def has_checked_no_workload(self) -> bool:
+        """A run that ends at an expected failure has a verdict, but may have checked nothing else."""
+        runs = [run for run in self.runs if run.cell not in self.expectations]
+        promises = checked_in_any([run.promises for run in runs])
+        own = [is_checked for name, is_checked in promises.items() if name not in (*CATALOGUE, *INVARIANTS)]
+        return bool(own) and not any(own) and any(run.is_expected for run in runs)
+
     def coverage_gaps(self) -> list[str]:
         """Lists the reasons why this result cannot pass even if nothing failed."""
         gaps = ["the canary was not found"] if self.canary_found is False else []
@@ -108,6 +118,7 @@ class NightlyResult:
                 gaps.append(f"most runs of cell {cell} were inconclusive")
             elif cell in self.expectations:
                 gaps.append(f"the expected failure did not occur in cell {cell}")
+        gaps += [NO_WORKLOAD] if self.has_checked_no_workload else []
         return gaps if cells else [*gaps, "no runs were executed"]
 
 

@@ -42,8 +42,8 @@ def documented_options(options: Mapping[str, Any]) -> dict[str, Any]:
     return {_DOCUMENTED_NAMES.get(key, key): value for key, value in options.items()}
 
 
-def replay_command(directory: Path, *, command: str = "replay") -> str:
-    """Returns the command that replays or shrinks a run.
+def replay_command(directory: Path, *, command: str = "replay", file: str = "") -> str:
+    """Returns the command that replays or shrinks a run, or a reproducer `file` in it.
 
     Paths are relative to the working directory if possible, so that they also fit another checkout.
     """
@@ -54,7 +54,7 @@ def replay_command(directory: Path, *, command: str = "replay") -> str:
         if Path(explicit[name]).is_absolute():
             explicit[name] = _portable(Path(explicit[name]))
     flags = [word for name, value in explicit.items() for word in (f"--{name}", value)]
-    return shlex.join(["raftstorm", command, _portable(directory), *flags])
+    return shlex.join(["raftstorm", command, _portable(directory / file), *flags])
 
 
 def command_for(verb: str, directory: Path) -> str:

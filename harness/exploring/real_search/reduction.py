@@ -42,7 +42,7 @@ from raftstorm.harness.exploring.real_search.trials import RealTrials
 from raftstorm.harness.exploring.real_search.worker import RealTrial, plan_trial
 from raftstorm.harness.exploring.real_shrink.recording import Recording, read_recording
 from raftstorm.harness.exploring.real_shrink.search import RealShrinker
-from raftstorm.harness.exploring.real_shrink.trials import FinishedTrial, Target, copy_as_run
+from raftstorm.harness.exploring.real_shrink.trials import FinishedTrial, Target, copy_as_run, write_unreduced
 from raftstorm.harness.exploring.search_store import SearchStore
 from raftstorm.harness.exploring.trial import Outcome
 from raftstorm.harness.nemesis.power import TORN_ON_ONE
@@ -151,9 +151,7 @@ class Reducer:
         self.progress.echo(
             f"{verb} {failure_title(due.occurrence.failure)} of run {run.number}, for up to {due.seconds:.0f} s"
         )
-        workloads = run.choices.get("workload") or self.space.plan.experiment.workload
-        experiment = msgspec.structs.replace(self.space.plan.experiment, seed=run.seed, workload=tuple(workloads))
-        template = RealTrial(experiment, self.space.options, run.number, run.choices, Script())
+        template = self._template(run)
         folder = self.store.folder / FOLDER / str(len(self.reductions) + 1)
         shutil.rmtree(folder, ignore_errors=True)  # a killed session may have left it
 
@@ -176,6 +174,20 @@ class Reducer:
         new_runs = [(template, self._store_as_run(trial, number)) for trial, number in numbered_trials]
         _remove_trials(folder, keep=self.store.folder / reduction.run)
         return new_runs
+
+    def write_remaining_reproducers(self, outcomes: Sequence[Outcome]) -> None:
+        """Gives each bug that has no short schedule that of its first run which can still be read."""
+        for bug in list_bugs(outcomes, self.reductions):
+            for each in () if bug.schedule else bug.occurrences:
+                with suppress(BadInput, StoreError):
+                    recording = self._read(each, self._template(each.outcome))
+                    write_unreduced(RunFolder(self.store.run_path(each.outcome)), recording, each.sighting)
+                    break
+
+    def _template(self, run: Outcome) -> RealTrial:
+        workloads = run.choices.get("workload") or self.space.plan.experiment.workload
+        experiment = msgspec.structs.replace(self.space.plan.experiment, seed=run.seed, workload=tuple(workloads))
+        return RealTrial(experiment, self.space.options, run.number, run.choices, Script())
 
     @contextmanager
     def _timed_phase(self, *, is_charged: bool) -> Iterator[None]:
@@ -257,7 +269,7 @@ class Reducer:
 
     def _record(self, reduction: Reduction) -> None:
         schedule = reduction.schedule
-        self.progress.echo(f"  {schedule.recipe}: {schedule}" if schedule else "  no schedule was found")
+        self.progress.echo(f"  {schedule.recipe}: {schedule}" if schedule else "  no shorter schedule was found")
         if schedule and (report := self.store.folder / reduction.run / BUG_REPORT).exists():
             self.progress.echo(f"  bug report: {report}")
         self.reductions.append(reduction)

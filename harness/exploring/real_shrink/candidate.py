@@ -27,6 +27,7 @@ from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.scenario_log import Ending
 from raftstorm.harness.exploring.real_search.schedule import TICK_S
 from raftstorm.harness.exploring.real_shrink.episodes import (
+    RESUMED_S,
     ScriptedEpisode,
     lasting,
     play,
@@ -36,12 +37,14 @@ from raftstorm.harness.exploring.real_shrink.episodes import (
 )
 from raftstorm.harness.exploring.real_shrink.recording import Recording
 from raftstorm.harness.exploring.real_shrink.settings import Setting
+from raftstorm.harness.nemesis.commands import Load
 from raftstorm.harness.nemesis.fault_arguments import STEPS
 from raftstorm.harness.plugins.forms import narrowed
 from raftstorm.harness.plugins.generator.base import NS
 from raftstorm.harness.run.driver.turns import has_turns
 from raftstorm.harness.schedules import Script, ScriptedFault
 from raftstorm.harness.schedules.observed_conditions import TIMEOUT_S, scripted_id, time_limit_for
+from raftstorm.harness.schedules.timeline import TimedCommand
 from raftstorm.results.storage.untrusted_values import plain
 
 GAP_S: Final = 3.0
@@ -111,6 +114,8 @@ def whole_run(recording: Recording) -> FaultSelection:
 
 def up_to_failure(recording: Recording) -> FaultSelection:
     """Returns the run's own schedule, with all its forms, until just after its failure first showed."""
+    if recording.scenarios:
+        return [*scenario_candidates(recording)][-1]
     whole = replace(whole_run(recording), forms=recording.forms or None)
     if recording.failed_s >= recording.length_s:
         return whole
@@ -260,10 +265,18 @@ def _schedule_of_faults(candidate: FaultSelection, recording: Recording) -> Sche
 
     moved_faults = [replace(fault, at_s=new_time(fault.at_s), until_s=new_time(fault.until_s)) for fault in faults]
     moved_loads = [replace(load, at_s=new_time(load.at_s)) for load in recording.loads if load.at_s < end_s]
+    moved_loads = [load for load in moved_loads if load.at_s < length_s]
+    if moved_loads and moved_loads[-1].command == Load(0):  # the run ended early, and a pass needs requests
+        moved_loads.append(TimedCommand(length_s, Load(recording.rate)))
+        length_s += RESUMED_S
     script = Script(
         tuple(shifted(fault, repeat * length_s) for repeat in range(candidate.repeats) for fault in moved_faults),
         tuple(operation for operation in recording.operations if operation.time < length_s * NS),
-        tuple(load for load in moved_loads if load.at_s < length_s),
+        tuple(
+            replace(load, at_s=round(load.at_s + repeat * length_s, 3))
+            for repeat in range(candidate.repeats)
+            for load in moved_loads
+        ),
     )
     return Schedule(script, round(candidate.repeats * length_s, 2), candidate.final_restart, candidate.removed)
 

@@ -109,7 +109,10 @@ def _group_by_overlap(faults: Sequence[ScriptedFault]) -> _Grouping:
 
 
 def _kind_of(faults: Sequence[ScriptedFault]) -> str:
-    return faults[0].episode or " and ".join(dict.fromkeys(map(_describe, faults)))
+    counts = Counter(map(_describe, faults)).items()
+    return faults[0].episode or " and ".join(
+        f"{text} ({count} faults)" if count > 1 else text for text, count in counts
+    )
 
 
 def _with_lengths(episodes: Sequence[ScriptedEpisode]) -> list[ScriptedEpisode]:

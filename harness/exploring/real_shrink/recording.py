@@ -81,6 +81,8 @@ class Recording:
     length_s: float
     final_restart: bool = False
     loads: Sequence[TimedCommand] = ()
+    rate: float | None = None
+    """The request rate before those changes, or None if it was unlimited."""
     operations: Sequence[Invocation] = ()
     """The operations of the run's schedule, if it had any."""
     settings: Sequence[Setting] = ()
@@ -238,6 +240,7 @@ def read_recording(folder: RunFolder, replay: Plan, target: ObservedFailure) -> 
         length_s=min(replay.experiment.time_limit, ceil(10 * (ends_ns - begins_ns) / NS) / 10),
         final_restart=bool(replay.experiment.final_restart),
         loads=loads,
+        rate=replay.experiment.rate or None,
         operations=operations,
         # Scripted operations belong to particular workloads and clients, so those settings must stay.
         settings=[] if operations else settings_of(replay.experiment, replay.system, target.failure.workload),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shutil
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -10,14 +11,17 @@ from typing import Final, NamedTuple
 import msgspec
 
 from raftstorm.checkers.formatting.plural import plural
-from raftstorm.harness.execution.replay.confirmation import MAX_RUNS, Tally, baseline_of
+from raftstorm.harness.backends.source_digest import digest_of
+from raftstorm.harness.execution.replay.confirmation import MAX_RUNS, Baseline, Tally, baseline_of
 from raftstorm.harness.exploring.bugs import Occurrence, occurrences_in
-from raftstorm.harness.exploring.real_shrink.candidate import Schedule
+from raftstorm.harness.exploring.real_shrink.candidate import Schedule, schedule_of, up_to_failure
+from raftstorm.harness.exploring.real_shrink.recording import Recording
 from raftstorm.harness.exploring.trial import Outcome, groups_of
 from raftstorm.harness.run.checking.stored_run import check_run, parse_options
 from raftstorm.harness.run.config.experiment import BOOKKEEPING_OPTIONS, OPTIONS, Experiment
 from raftstorm.harness.run.config.loading import REPRODUCES
 from raftstorm.harness.run.config.plugin_selection import NONE
+from raftstorm.harness.run.driver.turns import has_turns
 from raftstorm.harness.schedules import Script
 from raftstorm.harness.schedules.writing import toml, write_with_repeats
 from raftstorm.results.analysis.failure_signature import ObservedFailure
@@ -127,32 +131,59 @@ def keep_as_test(
     sighting = target.narrowed_to(trial.reproductions[0].sighting, forms)
     tally = Tally(rate.failed, rate.runs)
     unmeasured = baseline_of(sighting, folder)
-    baseline = msgspec.to_builtins(msgspec.structs.replace(unmeasured, rate=tally, best_of=best_of))
+    baseline = msgspec.structs.replace(unmeasured, rate=tally, best_of=best_of)
     recipe = f"{schedule.recipe} ({UNCONFIRMED})" if unconfirmed else schedule.recipe
     head = [f"Reproduces: {sighting.description}. Trigger: {recipe}. It {rate}."]
     if caveat:
         head.append(f"It may not be minimal: {caveat}.")
-    head.append("To keep it as a regression test, copy this file, and pass it to `raftstorm run`.")
-    options = list(_option_lines(parse_options(run)))
-    if rate.failed:
-        options.append(f"runs = {min(MAX_RUNS, tally.passes_needed(best_of))}  # a single run may pass by chance\n")
-    if schedule.scenarios:
-        options.append(f"nemesis = {toml(list(parse_options(run).nemesis))}\n")
-    elif schedule.script == Script() or (standalone and not schedule.script.faults):
-        options.append(f"nemesis = {toml(NONE)}\n")
-    # The file has the comment, the options, and then the schedule's tables, with [[fault]] renamed [[schedule.fault]].
-    comment, _, tables = write_with_repeats(schedule.script, head=head).partition("\n\n")
-    nested_tables = f"\n{tables}".replace("\n[[", "\n[[schedule.")
-    nested_tables += f"\n[{REPRODUCES}]  # lets a run tell this failure from others, and a fix from luck\n"
-    nested_tables += "".join(f"{key} = {toml(value)}\n" for key, value in baseline.items())
-    write_atomically(folder.path / REPRODUCER, f"{comment.strip()}\n\n{''.join(options)}{nested_tables}".encode())
+    _write_reproducer(folder.path / REPRODUCER, head, parse_options(run), schedule, baseline)
     facts = {"command": repeat_command(folder.path), "name": folder.name, "shrunk": f"{recipe}: {rate}"}
     if standalone:
         run = run | {STANDALONE: msgspec.to_builtins(standalone)}
         if standalone.program:
             write_atomically(folder.path / PROGRAM, standalone.program.encode())
-    folder.save_run(run | facts | {REPRODUCES: baseline, "failure_rate": str(rate), "unconfirmed": unconfirmed})
+    folder.save_run(
+        run | facts | {REPRODUCES: msgspec.to_builtins(baseline), "failure_rate": str(rate), "unconfirmed": unconfirmed}
+    )
     write_bug_report(folder, sighting.failure)
+
+
+def unreduced_name(sighting: ObservedFailure) -> str:
+    """A run can have a file for each of its failures."""
+    return f"reproducer-{digest_of(msgspec.to_builtins(sighting))[:6]}.toml"
+
+
+def write_unreduced(folder: RunFolder, recording: Recording, sighting: ObservedFailure) -> Path:
+    """Writes a run's own schedule up to one of its failures as a test, into a file in the run's directory."""
+    path, schedule = folder.path / unreduced_name(sighting), schedule_of(up_to_failure(recording), recording)
+    experiment = msgspec.convert(msgspec.to_builtins(parse_options(folder.run())) | schedule.options, Experiment)
+    baseline = baseline_of(sighting, folder)
+    # The run's later faults are no part of this test.
+    counts = Counter(fault.by_name.kind for fault in recording.faults if fault.at_s <= recording.failed_s)
+    faults = {kind: min(count, counts[kind]) for kind, count in baseline.faults.items() if counts[kind]}
+    head = [f"Reproduces: {sighting.description}. It was not shrunk, and its rate was not measured."]
+    _write_reproducer(path, head, experiment, schedule, msgspec.structs.replace(baseline, faults=faults))
+    return path
+
+
+def _write_reproducer(
+    path: Path, head: Sequence[str], experiment: Experiment, schedule: Schedule, baseline: Baseline
+) -> None:
+    options, script = list(_option_lines(experiment)), schedule.script
+    if baseline.rate.failed:
+        runs = min(MAX_RUNS, baseline.rate.passes_needed(baseline.best_of))
+        options.append(f"runs = {runs}  # a single run may pass by chance\n")
+    if schedule.scenarios:
+        options.append(f"nemesis = {toml(list(experiment.nemesis))}\n")
+    elif script == Script() or (has_turns(script.operations) and not script.faults):
+        options.append(f"nemesis = {toml(NONE)}\n")
+    # The file has the comment, the options, and then the schedule's tables, with [[fault]] renamed [[schedule.fault]].
+    head = [*head, "To keep it as a regression test, copy this file, and pass it to `raftstorm run`."]
+    comment, _, tables = write_with_repeats(script, head=head).partition("\n\n")
+    nested_tables = f"\n{tables}".replace("\n[[", "\n[[schedule.")
+    nested_tables += f"\n[{REPRODUCES}]  # lets a run tell this failure from others, and a fix from luck\n"
+    nested_tables += "".join(f"{key} = {toml(value)}\n" for key, value in msgspec.to_builtins(baseline).items())
+    write_atomically(path, f"{comment.strip()}\n\n{''.join(options)}{nested_tables}".encode())
 
 
 def _option_lines(experiment: Experiment) -> Iterator[str]:

@@ -183,17 +183,26 @@ class ConditionalSchedule:
         """The nodes that served at the start."""
 
     async def play(
-        self, schedule: Iterable[ScheduledCommand], is_too_short: Callable[[], bool] = lambda: False
+        self,
+        schedule: Iterable[ScheduledCommand],
+        is_too_short: Callable[[], bool] = lambda: False,
+        rate: float | None = 0,
     ) -> None:
-        """Returns once the schedule is over and the cluster serves again, or a node has failed to recover."""
+        """Returns once the schedule is over and the cluster serves again, or a node has failed to recover.
+
+        A load that the schedule has left paused resumes at this `rate`."""
         awaited = (name for name in self._monitor.view() if name not in self._monitor.unawaited)
         self._members = [name for name in awaited if self._serves(name, since_ns=0)]
-        clock_s = 0.0
+        clock_s, is_paused = 0.0, False
         with suppress(_NodeStuck):
             for scheduled in schedule:
                 await self._world.sleep(scheduled.at_s - clock_s)
                 clock_s = scheduled.at_s
                 await self._play_command(scheduled.command, scheduled.condition)
+                if isinstance(scheduled.command, Load):
+                    is_paused = scheduled.command.per_second == 0
+            if is_paused and rate != 0:
+                self._send(Load(rate))
             await self._require_recovery()
             await self._wait_for(SERVING)
             await self._world.sleep(FINAL_LOAD_S)

@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from raftstorm.checkers.cluster.replica_values import ReplicaReads
 from raftstorm.checkers.cluster.silences import RecoveryTerms
-from raftstorm.checkers.promises import DURABILITY
+from raftstorm.checkers.promises import DURABILITY, RECOVERY_LIMIT
 from raftstorm.checkers.servers.server_exits import UNRESPONSIVE
 from raftstorm.harness.errors import ControlError, StartFailed
 from raftstorm.harness.nemesis.nemesis import Nemesis
@@ -118,7 +118,7 @@ class RealSteps:
         self._parts.recorder.subscribe(main.player.observe)
         shortfall = self._parts.mix.shortfall()  # the successful operations that a verdict still needs
         self._parts.recorder.subscribe(shortfall.observe)
-        await main.player.play(main.schedule(), shortfall.remains)
+        await main.player.play(main.schedule(), shortfall.remains, self._plan.experiment.rate or None)
 
     async def _between_faults(self) -> bool:
         """Waits until the nodes serve and work advances. Returns False if either takes too long."""
@@ -252,6 +252,8 @@ class RealSteps:
         """Reads all keys but the `checked` ones."""
         if self.recovery.unrecovered:  # what has not recovered would use up any time that the reads are given
             seconds = FINAL_CALL_TIMEOUT_S
+        elif self._terms.limit_source == RECOVERY_LIMIT:  # the remaining keys are read for as long as that succeeds
+            seconds = min(seconds, max(self._terms.limit_s, 2 * FINAL_CALL_TIMEOUT_S))
         await self._queue_drain.run(self._plan.topology.client_nodes, traits(self._parts.system), checked)
         keys = [key for key in self._interpreter.keys if key not in checked]
         final_reads, convergence = self._parts.mix.final(seconds, keys), self._convergence

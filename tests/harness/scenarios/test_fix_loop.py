@@ -95,3 +95,45 @@ def test_a_night_has_a_test_case_for_each_scenario(expected, result):
         "scenario late-acknowledgement": "skipped",
         "scenario short-stale-log": "system-out",
     }
+
+
+def run_schedule(schedule, *arguments):
+    Path("schedule.toml").write_text(schedule)
+    return json.loads(command_output("run", *CLUSTER, "--schedule=schedule.toml", "--rate=60", *arguments, "--json")[1])
+
+
+@pytest.mark.parametrize("pattern", ["Vote persistence after a restart", "stale read"])
+def test_a_run_goes_on_only_after_an_expected_violation(pattern):
+    schedule = '[[fault]]\nat = 0.5\nfor = 3\nkind = "partition"\ngroups = [["n1"], ["n2"], ["n3"]]\n'
+    schedule += '[[fault]]\nat = 2.5\nfor = 0.3\nkind = "kill"\nvariant = "all"\n'
+    verdict = run_schedule(schedule, "--time-limit=10", "--param=mistake=forget-term", f"--expected={pattern}")
+    assert verdict["anomalies"][0]["details"]["rule"] == "votes-are-kept"
+    promises = {each["name"]: each["outcome"] for each in verdict["promises"]}
+    assert (promises["register"] == "not checked") == (pattern == "stale read")
+
+
+def test_a_night_that_ends_at_its_expected_failure_does_not_pass():
+    cell = f'name = "raft"\nsystem = "{SYSTEM[1]}"\ncluster = "local"\nnodes = 3\nruns = 1\nscenario = "figure-8"\n'
+    head = 'budget = "20m"\nexpected = ["Current-term commit rule"]\n'
+    Path("night.toml").write_text(f'{head}[[cell]]\n{cell}param = ["mistake=commit-old-terms"]')
+    code, out, _ = command_output("nightly", "night.toml")
+    assert (code, "no run has checked a workload" in out) == (2, True)
+    assert "Nights have kept these runs" in command_output("runs")[1]
+
+
+def test_writes_reach_the_successor_of_an_isolated_leader_long_before_the_timeout():
+    schedule = '[[fault]]\nat = 1\nfor = 8\nkind = "partition"\nvariant = "isolate-leader"\n'
+    verdict = run_schedule(schedule, "--time-limit=10", "--call-timeout=6")
+    history = [*map(json.loads, Path(verdict["run"], "history.jsonl").read_text().splitlines())]
+    writes = [each for each in history if (each["type"], each["f"]) == ("ok", "write")]
+    first_timeout = next(each for each in history if each["type"] == "info")
+    assert any(each["node"] != first_timeout["node"] and each["time"] < first_timeout["time"] for each in writes)
+    assert verdict["verdict"] == "valid"
+    assert not any(gap["kind"] == "outage" for gap in verdict["gaps"])
+
+
+def test_a_load_that_a_schedule_leaves_paused_resumes_and_a_spared_leader_is_named():
+    schedule = '[[fault]]\nat = 0.2\nfor = 0.1\nkind = "pause"\nnodes = ["follower-1"]\nend_when = {writes = 0}\n'
+    verdict = run_schedule(f"{schedule}[[load]]\nat = 0\nper_second = 0\n", "--time-limit=30")
+    assert verdict["verdict"] == "valid"
+    assert any("No fault took the leader away" in gap["text"] for gap in verdict["gaps"])
