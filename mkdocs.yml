@@ -65,6 +65,7 @@ nav:
       - guides/adding-a-workload.md
       - guides/adding-a-fault.md
       - guides/adding-a-checker.md
+      - guides/adding-a-backend.md
   - Reference:
       - reference/cli.md
       - reference/api.md
@@ -95,10 +96,6 @@ nav:
       - reference/schedule-format.md
       - reference/history-format.md
       - reference/history-files.md
-      - reference/messages-format.md
-      - reference/trace-format.md
-      - reference/storage-format.md
-      - reference/client-protocol.md
       - reference/control-protocol.md
       - reference/node-protocol.md
       - reference/compatibility.md
@@ -109,6 +106,10 @@ nav:
       - internals/checkers.md
       - internals/how-faults-work.md
       - internals/simulation.md
+      - internals/messages-format.md
+      - internals/trace-format.md
+      - internals/storage-format.md
+      - internals/client-protocol.md
       - internals/bugs.md
       - internals/findings.md
       - internals/cowsql.md

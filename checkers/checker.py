@@ -63,7 +63,7 @@ class Recording:
 
     history: History
     traces: Mapping[str, Sequence[Mapping[str, Any]]] = field(default_factory=dict)
-    """Node name -> the records of its trace.jsonl, in the order written (docs/reference/trace-format.md)."""
+    """Node name -> the records of its trace.jsonl, in the order written (docs/internals/trace-format.md)."""
     logs: Mapping[str, str] = field(default_factory=dict)
     """Node name -> its server's log."""
     requested_faults: Sequence[str] = ()

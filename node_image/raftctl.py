@@ -13,7 +13,7 @@
 
 Values, elements and steps are parsed as JSON, or else taken as strings. The response is printed as one JSON line.
 Requests are never retried. Exit codes: 0 success (including a cas that did not match), 1 definite failure, 2 unknown
-outcome, 3 node unreachable. The protocol is described in docs/reference/client-protocol.md.
+outcome, 3 node unreachable. The protocol is described in docs/internals/client-protocol.md.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Checks Raft's safety properties on node traces, which can reveal violations that no client observed.
 
-The checks use only the records that each node writes about itself (docs/reference/trace-format.md):
+The checks use only the records that each node writes about itself (docs/internals/trace-format.md):
 
     elections.py        a term has one leader, whose log never shrinks and is complete; a node votes once per term
     durability.py       durable entries are kept, unless a fault damaged the disk; truncated ones do not reappear

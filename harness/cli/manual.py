@@ -7,7 +7,8 @@ import inspect
 import re
 import sys
 import textwrap
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping, Sequence
+from itertools import pairwise
 from importlib.metadata import files
 from pathlib import Path
 from pkgutil import resolve_name
@@ -25,6 +26,7 @@ RENAMED_PAGES = {"getting-started": "test-your-system", "door-protocol": "contro
 
 API_DIRECTIVE: Final = re.compile(r"^::: (\S+)(?:\n    .*)*", re.MULTILINE)
 """The site's build replaces these with the documentation of the named object, using mkdocstrings."""
+TABLE_DIRECTIVE: Final = re.compile(r"^<!-- table: (\S+) -->$", re.MULTILINE)
 
 
 @click.command()
@@ -45,7 +47,7 @@ def docs(page: str | None) -> None:
     name = RENAMED_PAGES.get(name, name)
     if name not in pages:
         raise plugins.unknown("page", page, list(pages))
-    text = pages[name].read_text("utf-8")
+    text = with_tables(pages[name].read_text("utf-8"))
     if name == "api":
         text = with_api(text)
     elif name == "cli":
@@ -89,7 +91,7 @@ def _show(text: str) -> None:
     click.echo_via_pager(capture.get())
 
 
-# The parts of the manual that are generated from the code: every command's help, and the Python API.
+# The parts of the manual that are generated from the code: every command's help, tables, and the Python API.
 
 
 def with_help(page: str, cli: click.Command) -> str:
@@ -106,6 +108,32 @@ def _help_sections(context: click.Context) -> Iterator[str]:
             command = group.get_command(context, name)
             assert command is not None
             yield from _help_sections(click.Context(command, info_name=name, parent=context))
+
+
+def with_tables(page: str) -> str:
+    """Replaces each directive with the table of a record's fields, or of a catalogue of invariants."""
+
+    def table(match: re.Match[str]) -> str:
+        header, *rows = _rows(resolve_name(match[1]))
+        return "\n".join(f"| {' | '.join(row)} |" for row in (header, ["---"] * len(header), *rows))
+
+    return TABLE_DIRECTIVE.sub(table, page)
+
+
+def _rows(target: Any) -> Iterator[Sequence[str]]:
+    if isinstance(target, Mapping):
+        yield "Title", "Statement", "Requires", "Id"
+        for rule, each in target.items():
+            yield each.title, each.text, ", ".join(sorted(each.requires)), f"`{rule}`"
+        return
+    yield f"Field of `{target.__name__}`", "Type", "Remark"
+    names = dict(zip(target.__struct_fields__, target.__struct_encode_fields__, strict=True))
+    [record] = ast.parse(inspect.getsource(target)).body
+    for node, following in pairwise([*ast.iter_child_nodes(record), None]):
+        if isinstance(node, ast.AnnAssign):
+            remark = ast.literal_eval(following.value) if isinstance(following, ast.Expr) else ""
+            kind = ast.unparse(node.annotation).replace("|", "or")
+            yield f"`{names[ast.unparse(node.target)]}`", f"`{kind}`", " ".join(remark.split())
 
 
 def with_api(page: str) -> str:

@@ -1,4 +1,4 @@
-"""Finds and analyses failures by repeating runs, mostly simulated ones.
+"""Finds and analyses failures by repeating runs, on real nodes or in the simulator.
 
 trial.py                      one run, simulated and checked in memory
 explorer.py, search_store.py  `explore`: try seeds until one fails

@@ -20,7 +20,7 @@ LEADER: Final = "leader"
 CANDIDATE: Final = "candidate"
 FOLLOWER: Final = "follower"
 
-# Entry kinds. The numbers are part of the running hash (docs/reference/trace-format.md).
+# Entry kinds. The numbers are part of the running hash (docs/internals/trace-format.md).
 NOOP: Final = 0
 COMMAND: Final = 1
 CONFIGURATION: Final = 2
@@ -344,7 +344,7 @@ class Node(Protocol):
     def stop(self, clocks: Clocks) -> list[Effect]: ...
 
     def client_line(self, connection: int, request: dict[str, Any], clocks: Clocks) -> list[Effect]:
-        """Handles a proposal, read, membership change or transfer (docs/reference/client-protocol.md)."""
+        """Handles a proposal, read, membership change or transfer (docs/internals/client-protocol.md)."""
 
     def deadline(self) -> float:
         """Returns the monotonic time by which `tick` must be called."""

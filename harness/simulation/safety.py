@@ -371,7 +371,7 @@ class Safety:
 
 
 def running_hash(before: str, entries: Sequence[Entry]) -> str:
-    """Extends a running hash as defined in docs/reference/trace-format.md."""
+    """Extends a running hash as defined in docs/internals/trace-format.md."""
     running = bytes.fromhex(before)
     for entry in entries:
         position = _position(entry.term, entry.index, entry.kind)

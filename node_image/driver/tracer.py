@@ -1,4 +1,4 @@
-"""Builds trace records and decides when to write them (docs/reference/trace-format.md).
+"""Builds trace records and decides when to write them (docs/internals/trace-format.md).
 
 A record is written when the role, term or leader changes, and whenever the applied index reaches a multiple of
 CHECKPOINT_ENTRIES, so that running hashes can be compared across nodes. Other progress is recorded at most every

@@ -12,7 +12,7 @@ from .types import Entry, HardState, NodeId, Snapshot
 class ConfirmedBy(StrEnum):
     """The method by which a read's index was confirmed.
 
-    Traces count reads by method (docs/reference/trace-format.md).
+    Traces count reads by method (docs/internals/trace-format.md).
     """
 
     ROUND = "round"

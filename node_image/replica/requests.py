@@ -1,4 +1,4 @@
-"""Parses and validates client requests (docs/reference/client-protocol.md)."""
+"""Parses and validates client requests (docs/internals/client-protocol.md)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Builds responses to clients, without the request `id` (docs/reference/client-protocol.md).
+"""Builds responses to clients, without the request `id` (docs/internals/client-protocol.md).
 
 A failure with `definite: true` guarantees that the request has had no effect and never will.
 """

@@ -1,4 +1,4 @@
-"""Writes the trace file, which records the node's state for later checks (docs/reference/trace-format.md).
+"""Writes the trace file, which records the node's state for later checks (docs/internals/trace-format.md).
 
 Records are infrequent (see `driver.tracer`) and written unbuffered, so `kill -9` loses none. `mono` is the true
 CLOCK_MONOTONIC, even if the node's own clock is skewed.

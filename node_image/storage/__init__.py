@@ -1,7 +1,7 @@
 """The write-ahead log and snapshot formats, and crash recovery. Sans-IO: bytes in, effects out.
 
 `recover(files)` reads the stored state, and `Storage(recovered)` continues writing from there. Reading order: records,
-record_payloads, segment, snapshot_file, recovery, storage. docs/reference/storage-format.md specifies the format.
+record_payloads, segment, snapshot_file, recovery, storage. docs/internals/storage-format.md specifies the format.
 """
 
 from .errors import Corrupt

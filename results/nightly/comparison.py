@@ -64,6 +64,7 @@ class CurrentFailure(msgspec.Struct, frozen=True, kw_only=True):
     """A failure in the current result, as stored in night.json."""
 
     status: Status = msgspec.field(name="word")
+    """Its status, such as "NEW"."""
     failure: Failure
     evidence: tuple[ObservedFailure, ...]
     expected: bool

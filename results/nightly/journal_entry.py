@@ -170,7 +170,9 @@ class JournalEntry(msgspec.Struct, frozen=True, kw_only=True):
     number: int
     seed: int
     backend: str = msgspec.field(name="place")
+    """The backend."""
     outcome: Outcome = msgspec.field(name="came")
+    """One of "valid", "invalid", "unknown", "harness failure" and "starved machine"."""
     tested: Revision
     failures: tuple[ObservedFailure, ...] = ()
     expected: tuple[ObservedFailure, ...] = ()

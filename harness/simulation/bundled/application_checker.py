@@ -250,7 +250,7 @@ def _covered_segment(files: Mapping[str, bytes]) -> str | None:
     return segments[0] if stored.segments[0].last_index <= stored.snapshot.index else None
 
 
-# Checks responses to clients against the committed log (docs/reference/client-protocol.md).
+# Checks responses to clients against the committed log (docs/internals/client-protocol.md).
 #
 # A command's response names the committed entry that holds it, or for a retry the first such entry. A read names an
 # index that its node has applied and that is not below the client's minimum.

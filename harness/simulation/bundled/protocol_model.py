@@ -1,4 +1,4 @@
-"""A sequential model of the client protocol, written from docs/reference/client-protocol.md.
+"""A sequential model of the client protocol, written from docs/internals/client-protocol.md.
 
 It shares no code with the node, so it also catches bugs that are the same on every node and in every snapshot.
 """

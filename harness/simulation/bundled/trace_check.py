@@ -1,4 +1,4 @@
-"""Checks that the bundled node's trace keeps up with it (docs/reference/trace-format.md).
+"""Checks that the bundled node's trace keeps up with it (docs/internals/trace-format.md).
 
 On real nodes the invariants are checked from traces alone, so a gap in them would hide other bugs.
 """

@@ -1,4 +1,4 @@
-"""The bundled Raft node as a system under test (see docs/reference/client-protocol.md)."""
+"""The bundled Raft node as a system under test (see docs/internals/client-protocol.md)."""
 
 from raftstorm.harness.systems.raft.system import SYSTEM, RaftSystem
 

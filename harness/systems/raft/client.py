@@ -36,7 +36,7 @@ OWNERS: Final = 8
 
 
 class RaftOperations(ABC):
-    """Translates session operations into the bundled node's requests (docs/reference/client-protocol.md).
+    """Translates session operations into the bundled node's requests (docs/internals/client-protocol.md).
 
     Subclasses decide how a command gets its id. A response with a missing field is indeterminate."""
 

@@ -116,7 +116,7 @@ async def dial(world: World, host: str, port: int, *, timeout_s: float) -> RaftC
     return RaftConnection(world, connection, applied)
 
 
-# Classifies the bundled node's errors (docs/reference/client-protocol.md).
+# Classifies the bundled node's errors (docs/internals/client-protocol.md).
 #
 # The node marks errors as definite, but it is the system under test, so this table must agree as well.
 

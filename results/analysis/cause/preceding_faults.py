@@ -1,4 +1,8 @@
-"""Stores each anomaly's related faults, and the terms by which a pattern such as "lost after a failover" matches it."""
+"""Stores each anomaly's related faults, and the terms by which a pattern such as "lost after a failover" matches it.
+
+An anomaly's interval ends at the earliest response that makes the history wrong, and begins at the last correct
+observation of that data. The faults in it, or up to a second before, are its candidates.
+"""
 
 from __future__ import annotations
 

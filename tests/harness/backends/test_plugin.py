@@ -40,7 +40,7 @@ class WithWitness(RaftSystem):
 
 @pytest.fixture
 def bare(tmp_path, monkeypatch):
-    section = (ROOT / "docs/reference/backends.md").read_text().partition("## Writing a backend")[2]
+    section = (ROOT / "docs/guides/adding-a-backend.md").read_text()
     code = re.findall(r"```python\n(.*?)```", section, re.DOTALL)[0] + MAINTENANCE
     install(code, "raftstorm.backends", "bare", "bare_backend:Maintained", tmp_path / "site", monkeypatch)
 

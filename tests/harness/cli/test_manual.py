@@ -29,9 +29,9 @@ def test_every_page_is_listed_with_its_title() -> None:
     assert "faults Faults" in [" ".join(line.split()) for line in lines]
 
 
-@pytest.mark.parametrize("name", ["causes", "causes.md"])
+@pytest.mark.parametrize("name", ["replay", "replay.md"])
 def test_a_page_is_plain_markdown_without_a_terminal(name: str) -> None:
-    assert CliRunner().invoke(docs, [name]).output == (PAGES / "reference/causes.md").read_text("utf-8")
+    assert CliRunner().invoke(docs, [name]).output == (PAGES / "reference/replay.md").read_text("utf-8")
 
 
 @pytest.mark.parametrize("name", RELEASED_PAGES.split())

@@ -8,6 +8,7 @@ from typing import Any
 import msgspec
 import pytest
 
+from raftstorm.harness.cli.manual import with_tables
 from raftstorm.checkers.history import History
 from raftstorm.checkers.raft_invariants import INVARIANTS, invariant_id, invariant_title
 from raftstorm.results.analysis.cause import (
@@ -88,7 +89,7 @@ def test_every_rule_is_stated_and_in_the_manual() -> None:
         if name.isupper() and isinstance(value, str) and "-" in value
     }
     assert named | {*PROPERTIES.values()} <= {*INVARIANTS}
-    manual = manual_page("invariants.md").read_text()
+    manual = with_tables(manual_page("invariants.md").read_text())
     for rule, (text, _, requires, title) in INVARIANTS.items():
         assert f"| {title} | {text} | {', '.join(sorted(requires))} | `{rule}` |" in manual
         assert invariant_id(invariant_title(rule)) == rule

@@ -12,6 +12,7 @@ import msgspec
 import pytest
 from markdown_it import MarkdownIt
 
+from raftstorm.harness.cli.manual import with_tables
 from raftstorm.results.analysis.failure_signature import ObservedFailure
 from raftstorm.results.nightly import artifacts
 from raftstorm.results.nightly.comparison import AbsentFailure, CurrentFailure
@@ -184,7 +185,7 @@ def test_json_output(nights: tuple[Path, Path]) -> None:
 
 @pytest.mark.parametrize("kind", [JournalEntry, CurrentFailure, AbsentFailure, Regression])
 def test_manual_documents_every_key(kind: type[msgspec.Struct]) -> None:
-    formats = (manual_page("nightly-reference.md")).read_text("utf-8").partition("## Formats")[2]
+    formats = with_tables(manual_page("nightly-reference.md").read_text("utf-8")).partition("## Formats")[2]
     assert [field.name for field in msgspec.structs.fields(kind) if f"`{field.encode_name}`" not in formats] == []
 
 
