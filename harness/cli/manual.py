@@ -8,8 +8,8 @@ import re
 import sys
 import textwrap
 from collections.abc import Iterator, Mapping, Sequence
-from itertools import pairwise
 from importlib.metadata import files
+from itertools import pairwise
 from pathlib import Path
 from pkgutil import resolve_name
 from typing import Any, Final

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Sequence
+from math import inf
 from typing import Any, Final
 
 import msgspec
@@ -19,8 +20,9 @@ PER_RUN: Final = 6
 """Several clusters can share the list, and a violation need not wait long for the others to end."""
 SHARE: Final = 0.15
 """Of the time, once each scenario has been played."""
-FIRST_PASS_S: Final = 600.0
-"""A bug that ends every scenario must not keep the other runs waiting for longer."""
+FIRST_PASS_S: Final = 900.0
+"""A bug that ends every scenario must not keep the other runs waiting for longer. Nor may the first pass take
+more than about half of a short search."""
 
 
 def plays_scenarios(run: Outcome | RealTrial) -> bool:
@@ -34,7 +36,12 @@ def checklist(names: Iterable[str], outcomes: Iterable[Outcome]) -> list[Play]:
 
 
 def plan_scenario_run(
-    space: SearchSpace, number: int, seed: int, finished: Sequence[Outcome], running: Sequence[RealTrial]
+    space: SearchSpace,
+    number: int,
+    seed: int,
+    finished: Sequence[Outcome],
+    running: Sequence[RealTrial],
+    time_left_s: float = inf,
 ) -> RealTrial | None:
     """Returns a run of the least played scenarios that no run has violated, if one is due."""
     own = [*filter(plays_scenarios, finished)]
@@ -48,7 +55,7 @@ def plan_scenario_run(
         return None
     turn, spent_s = min(counts[name] for name in names), sum(run.wall_s for run in own)
     has_share = not pending and spent_s < SHARE * sum(run.wall_s for run in finished)
-    if not has_share and (turn > 0 or spent_s > FIRST_PASS_S):
+    if not has_share and (turn > 0 or spent_s > min(FIRST_PASS_S, time_left_s)):
         return None
 
     plan = space.plan

@@ -77,7 +77,7 @@ def test_an_unexplained_entry_keeps_its_run_and_is_not_stored(store, inject, cap
         (search_session, "survey_table", 3),
         (search_session, "count_expected", 3),
         (search_session, "not_seen_again", 3),
-        (search_session, "main_failure", 3),
+        (search_session.RealSession, "_to_shrink", 3),
         (explore, "write_search_page", 3),
     ],
 )

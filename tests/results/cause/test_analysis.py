@@ -8,9 +8,9 @@ from typing import Any
 import msgspec
 import pytest
 
-from raftstorm.harness.cli.manual import with_tables
 from raftstorm.checkers.history import History
 from raftstorm.checkers.raft_invariants import INVARIANTS, invariant_id, invariant_title
+from raftstorm.harness.cli.manual import with_tables
 from raftstorm.results.analysis.cause import (
     elections,
     incorrect_responses,

@@ -380,7 +380,7 @@ def test_the_summary_stays_short_and_the_page_accounts_for_the_time(tmp_path):
     explorer = SimpleNamespace(totals=totals_of(outcomes), journal_error="", keep_going=False)
     lines = [*RealSession(space.plan.experiment, store, explorer, space, None, None, False).summary()]
     assert lines[0].startswith("VALID")
-    assert len(lines) <= 7 + 4  # the table has four, and the command adds the path of the report
+    assert len(lines) <= 7 + 5  # the scenarios and the table have five, and the command adds the path of the report
     assert ("log <never>", "", {}, ["kill"]) in item_rows(outcomes)
     page = render_search_page(store)
     assert "log &lt;never&gt;" in page

@@ -175,7 +175,7 @@ def test_the_first_trial_with_a_new_symptom_or_a_new_known_class_becomes_a_run(
     assert checked == [reducer.store.run_path(run).name for run in runs]
     assert lines == [
         "reducing lost of run 0, for up to 300 s",
-        "  no schedule was found",
+        "  no shorter schedule was found",
         "trial 2 has shown a new failure, and is kept as run 10",
         "trial 4 has shown a new failure, and is kept as run 11",
     ]

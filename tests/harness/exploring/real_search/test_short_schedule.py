@@ -21,7 +21,7 @@ def recorded(*findings, episodes=(), faults=(), reach=None):
     """Returns the record after one trial for each finding. The search itself has shown the first."""
     runs = runs_with(*findings)
     schedule = SimpleNamespace(
-        episodes=[SimpleNamespace(kind=name) for name in episodes], script=Script(faults), recipe=""
+        episodes=[SimpleNamespace(kind=name) for name in episodes], script=Script(faults), recipe="", scenarios=()
     )
     trials = [FinishedTrial(run.number, schedule, None, run, [*occurrences_in([run])]) for run in runs]
     [source] = occurrences_in([msgspec.structs.replace(runs[0], reach=reach)])

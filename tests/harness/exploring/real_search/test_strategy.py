@@ -33,7 +33,7 @@ from tests.paths import ROOT
 
 
 def space_of(**options):
-    return read_space(normalize({"system": "etcd", "cluster": "local", **options}))[0]
+    return read_space(normalize({"system": "etcd", "cluster": "local", "scenario": "none", **options}))[0]
 
 
 def run(changed="", **figures):

@@ -192,7 +192,8 @@ def test_a_reduction_waits_for_the_survey_unless_no_run_is_left_or_a_form_fails_
 
     runner = SimpleNamespace(run=lambda trials, _: ((trial, FakeRun(trial, 0, 0).play()) for trial in trials))
     due = SimpleNamespace(
-        occurrence=Occurrence(None, None, ObservedFailure(LOST.failure, after=("no fault",), forms=forms))
+        is_scenario=False,
+        occurrence=Occurrence(None, None, ObservedFailure(LOST.failure, after=("no fault",), forms=forms)),
     )
     reducer = SimpleNamespace(due=lambda outcomes, _: outcomes and due, reduce=reduce)
     strategy = RealStrategy(short_runs(), [], reducer=reducer)

@@ -52,9 +52,11 @@ def test_a_candidate_compresses_the_recorded_timeline(changes, recording, expect
     assert layout(replace(FaultSelection(FIRST), **changes), recording) == expected
 
 
-def test_a_change_of_the_load_after_the_end_is_left_out():
-    recording = replace(ONE, loads=[TimedCommand(21, Load(0)), TimedCommand(40, Load(9))])
-    assert schedule_of(FaultSelection(FIRST, end_s=30), recording).script.timed_commands == (TimedCommand(21, Load(0)),)
+def test_a_pause_of_the_load_that_outlasts_the_end_is_over_before_each_repetition():
+    recording = replace(ONE, loads=[TimedCommand(21, Load(0)), TimedCommand(40, Load(9))], rate=50)
+    schedule = schedule_of(FaultSelection(FIRST, end_s=30, repeats=2), recording)
+    loads = [(each.at_s, each.command.per_second) for each in schedule.script.timed_commands]
+    assert (loads, schedule.time_limit_s) == ([(21, 0), (30, 50), (52, 0), (61, 50)], 62)
 
 
 @pytest.mark.parametrize(

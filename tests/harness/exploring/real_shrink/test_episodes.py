@@ -94,7 +94,7 @@ def test_an_episode_without_a_label_is_named_after_what_it_does_to_whom(variant,
         ([(0, 9, "x"), (1, 2, "y")], [("x", 1), ("y", 1)]),
         ([(0, 1, "x"), (2, 9, ""), (3, 4, "y")], [("x", 2), ("y", 1)]),
         ([(0, 99, "x"), (1, 98, ""), *[(n, n + 1, "") for n in range(2, 8)]], [("x", 8)]),
-        ([(0, 9, ""), (1, 2, ""), (3, 4, "")], [("a the leader", 3)]),
+        ([(0, 9, ""), (1, 2, ""), (3, 4, "")], [("a the leader (3 faults)", 3)]),
     ],
 )
 def test_with_labels_only_a_fault_that_precedes_and_outlasts_them_all_is_a_background(faults, expected):

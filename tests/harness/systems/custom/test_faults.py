@@ -158,7 +158,11 @@ def test_an_invalid_declaration_is_rejected(declare, message):
 
 
 def test_no_fault_can_hide_behind_a_live_command():
-    yielding = {"wait", "logs"}  # released clients may have faults of these names, which then take precedence
+    yielding = {
+        "wait",
+        "logs",
+        "scenario",
+    }  # released clients may have faults of these names, which then take precedence
     assert {*controller._VERBS, *parser.SHORTCUTS, *parser.EARLIER_VERBS} - {"?", *yielding} <= RESERVED_NAMES
 
 
