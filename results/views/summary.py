@@ -225,6 +225,8 @@ def _statistics(verdict: StoredVerdict) -> Iterator[Field]:
     yield Field("Faults", "" if verdict.faults is None else _faults(verdict.faults), _Priority.LOW)
     if "Reads" not in guarantees(verdict):
         yield Field("Reads", "; ".join(dict.fromkeys(_read_modes(verdict))), _Priority.VERY_LOW)
+    if verdict.scenarios:  # they send many requests to nodes that cannot serve them, so these figures would mislead
+        return
     yield Field("Availability", _availability(verdict), _Priority.VERY_LOW)
     if failover := availability_text.failover_text(details):
         yield Field("Failover", f"{availability_text.FAILOVER_DEFINITION}: {failover}", _Priority.LOWEST)

@@ -4,6 +4,8 @@ import json
 
 import pytest
 
+from raftstorm.harness.errors import BadInput
+from raftstorm.harness.run.steering.controller import Controller
 from tests.command import command_output
 from tests.harness.scenarios import virtual_textbook
 from tests.sampling import sizes
@@ -98,3 +100,37 @@ def test_bad_input_is_refused(argument, text):
     code, _, error = command_output("run", *CLUSTER, "--scenario=all", argument)
     assert code == 3
     assert text in error
+
+
+def test_a_live_run_narrates_a_scenario_and_its_replay_plays_the_violated_one(monkeypatch):
+    dialogue = [
+        ("wait 1s", "waited"),
+        ("pause n1", "n1 paused"),
+        ("scenario figure-8", "use `heal` first"),
+        ("heal", "healed"),
+        ("scenario figure8", "did you mean 'figure-8'"),
+        ("scenario short-stale-log", "✓ short-stale-log passed"),
+        ("wait until serving", "the cluster serves"),
+        ("scenario figure-8", "✗ figure-8 violated"),
+        ("scenario late-vote", "start a new run"),
+        ("wait until serving", "the cluster serves"),
+        ("stop", "stopping"),
+    ]
+    responses, events = [], []
+
+    async def type_commands(controller):
+        controller.listen(events.append)
+        for line, _ in dialogue:
+            try:
+                responses.append((await controller.execute(line.split()))["text"])
+            except BadInput as error:
+                responses.append(str(error))
+
+    with monkeypatch.context() as patch:
+        patch.setattr(Controller, "watch", type_commands)
+        _, out, _ = command_output("run", *CLUSTER, "--interactive", "--param=mistake=commit-old-terms", "--json")
+    assert [text for (_, part), text in zip(dialogue, responses, strict=True) if part not in text] == []
+    assert "figure-8: disconnect all nodes" in [each["text"] for each in events if each["event"] == "scenario"]
+    assert outcomes(verdict := json.loads(out)) == {"short-stale-log": "passed", "figure-8": "violated"}
+    _, out, _ = command_output("replay", verdict["run"], *SYSTEM, "--json")
+    assert outcomes(json.loads(out)) == {"figure-8": "violated"}

@@ -11,7 +11,7 @@ from tests.harness.exploring.real_search import planted_bugs
 from tests.sampling import slow_after
 
 pytestmark = [pytest.mark.virtual_time, pytest.mark.heavy]
-OPTIONS = ("--system", planted_bugs.__file__, "--cluster=local", "--nodes=1", "--rate=30", "--json")
+OPTIONS = ("--system", planted_bugs.__file__, "--cluster=local", "--nodes=1", "--rate=20", "--json")
 PLANTED = ["+".join(bugs) for count in (1, 2) for bugs in combinations(planted_bugs.SYMPTOMS, count)]
 
 
@@ -29,7 +29,7 @@ def is_gone(entry, bugs, *arguments):
 @pytest.mark.parametrize("case", slow_after(1, [" ".join(each) for each in product(PLANTED, ("first", "all"))]))
 def test_only_the_fix_of_its_own_bug_passes_a_reproducer(case):
     bugs, extent = case.split()
-    entries = search(bugs, "--minutes=5", f"--seed={PLANTED.index(bugs)}", *["--keep-going"] * (extent == "all"))
+    entries = search(bugs, "--minutes=2", f"--seed={PLANTED.index(bugs)}", *["--keep-going"] * (extent == "all"))
     assert entries
     for entry in entries:
         assert entry["experiment"]
