@@ -22,7 +22,9 @@ DISK_ERRORS: Final = {
 }
 """The shapes of disk fault that keep a server from storing something."""
 MAX_FILES: Final = 3
-DIRECTORY_CAVEAT: Final = "POSIX lets a name be lost until its directory is synced, but ext4 would have kept this one"
+DIRECTORY_CAVEAT: Final = (
+    "POSIX lets a name be lost until its directory is synced, but ext4 and XFS would have kept this one"
+)
 _VOLUME_NUMBER: Final = re.compile(r"^\d+-(?=[a-z_.][^\s/]*(?:/|$))", re.I)
 
 _CAMEL_CASE: Final = re.compile(r"(?<=[a-z])(?=[A-Z])")
@@ -56,13 +58,15 @@ def damage_of(fault: Fault, node: str) -> Iterator[Damage]:
     for event in fault.events:
         report = mapping(mapping(event.evidence).get(node))
         limitation = plain(report.get("caveat") or "", 400).rstrip(".")
+        posix_only = lost_only_under_posix(report)
+        changes = dict.fromkeys([*lost_names(report), *posix_only])  # either list may have been shortened
+        created, removed = ({each.path for each in changes if each.kind == kind} for kind in (CREATING, REMOVING))
         for file in mappings(report.get("files")):
-            if file.get("lost_bytes"):
+            is_gone = any(f"{file.get('path')}/".startswith(f"{path}/") for path in created - removed)
+            if file.get("lost_bytes") and not is_gone:
                 yield Damage(fault, display_path(file.get("path")), _describe_loss(file), limitation)
-        changes, posix_only = lost_names(report), lost_only_under_posix(report)
         for change in changes:
-            is_temporary = {Unsynced(CREATING, change.path), Unsynced(REMOVING, change.path)} <= {*changes}
-            if not is_temporary:
+            if change.path not in created & removed:  # which was a temporary file
                 shown = Unsynced(change.kind, display_path(change.path), display_path(change.source))
                 yield Damage(fault, shown.path, f"{shown} was undone", limitation, change.kind, change in posix_only)
         if "file" in report:

@@ -297,7 +297,7 @@ def _stands_alone(line: Line) -> bool:
     return bool(line.timestamp) or severity(line.text) == FATAL_SEVERITY
 
 
-def log_message(line: str) -> str:
+def log_message(line: str, limit: int = MAX_CHARACTERS) -> str:
     """Returns a line's message without its timestamp and level. A long one loses its last attributes or sentences."""
     message = _structured_message(line) if line.startswith("{") else ""
     if not message:
@@ -308,10 +308,10 @@ def log_message(line: str) -> str:
         message = _LEVEL.sub("", rest)
         prefix = rest.removesuffix(message)
         message = (prefix[len(prefix.rstrip("[(<{'\"`/")) :] + message).strip()
-    if len(message) > MAX_CHARACTERS:
-        breaks = [found.start() for found in _ATTRIBUTE.finditer(message, 0, MAX_CHARACTERS)]
+    if len(message) > limit:
+        breaks = [found.start() for found in _ATTRIBUTE.finditer(message, 0, limit)]
         message = message[: breaks[-1]] if breaks else message
-    return plain(message, MAX_CHARACTERS)
+    return plain(message, limit)
 
 
 def _structured_message(line: str) -> str:

@@ -31,6 +31,13 @@ from raftstorm.results.storage.untrusted_values import whole
 
 _ERROR: Final = re.compile(r"(?i:err|fatal|ftl|panic|critical)|\b[EFC]\d*\b")
 """Matches the log levels of errors, as a word or as a single letter such as in E0412."""
+_REPLICATION: Final = re.compile(r"replica|slave|master|primary|relay log|\bWAL\b|timeline", re.I)
+_FAILED: Final = re.compile(r"err|fail|unable|can't", re.I)
+_ROUTINE: Final = re.compile(
+    r"starting up|shutting down|not yet accepting|closed the connection|to client|hot standby|read.only transaction"
+    r"|conflict with recovery|administrator command"
+)
+"""A healthy replica logs these errors too, in a restart or when it rejects a client."""
 
 
 def describe_pause(pause: Pause, evidence: Evidence) -> str:
@@ -90,10 +97,11 @@ def describe_resumption(pause: Pause, seen_ns: int, evidence: Evidence) -> str:
 def stall_cause(position: int, anomaly: StoredAnomaly, related: Related, evidence: Evidence) -> Cause:
     """Explains a stall by its related faults, and by what the workers or the stalled replica logged since."""
     stopped_ns, replica = related.begin_ns, next(iter(related.nodes), None)
-    if not related.faults:
-        return cause(UNKNOWN, [not_known(stopped_ns, evidence)], [position])
-    claims, fault = describe_candidates(related, evidence), related.faults[0]
     until_ns = whole(anomaly.details.get("until")) or evidence.end_ns
+    if not related.faults:
+        logged = logged_reason(stopped_ns - IN_PROGRESS_NS, until_ns, replica, evidence) if replica else []
+        return cause(UNKNOWN, [not_known(stopped_ns, evidence), *logged], [position])
+    claims, fault = describe_candidates(related, evidence), related.faults[0]
     # A worker may finish one more job after the error that stops it, so that error may precede the stall.
     stopped_with_fault = stopped_ns < fault.until_ns + IN_PROGRESS_NS
     since_ns = fault.from_ns if stopped_with_fault else stopped_ns - IN_PROGRESS_NS
@@ -111,9 +119,15 @@ def logged_reason(since_ns: int, until_ns: int, replica: str | None, evidence: E
     for node in [replica] if replica else workers:
         lines = [line for line in evidence.log_lines(node) if line.text.strip()]
         lines = [line for line in lines if line.time is None or since_ns <= line.time <= until_ns]
+        errors = [line for line in lines if replica and _is_replication_error(line.text)]
+        if errors:  # it may have recovered from earlier ones
+            worst = max(reversed(errors), key=lambda line: (severity(line.text), "fatal" in line.text))
+            return [_quote(node, "logged", worst, exception_after(lines[lines.index(worst) + 1 :]))]
         for position, line in sorted(
             enumerate(lines), key=lambda each: (-severity(each[1].text), "fatal" not in each[1].text)
         ):
+            if replica and _ROUTINE.search(line.text):
+                continue
             level = WARNING.search(line.text)  # only the first level counts: a warning may quote an error
             if level and _ERROR.search(level[0]) and not NETWORK_ERROR.search(line.text):
                 return [_quote(node, "logged", line, exception_after(lines[position + 1 :]))]
@@ -122,6 +136,11 @@ def logged_reason(since_ns: int, until_ns: int, replica: str | None, evidence: E
     return last_lines if len(workers) == 1 and not replica else []
 
 
+def _is_replication_error(text: str) -> bool:
+    is_error = severity(text) > 1 or (" # " in text and _FAILED.search(text))  # Redis has no higher level
+    return bool(is_error and _REPLICATION.search(text)) and not (NETWORK_ERROR.search(text) or _ROUTINE.search(text))
+
+
 def _quote(node: str, verb: str, line: Line, exception: str = "") -> Claim:
-    text = f". {node} {verb}: {log_message(line.text)}{exception}"
+    text = f". {node} {verb}: {log_message(line.text, 300)}{exception}"
     return Claim(text=text, fact="logged", time=line.time, node=node, log_line=line.number)

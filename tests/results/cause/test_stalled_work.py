@@ -106,3 +106,13 @@ def test_an_idle_replica_may_have_stopped_at_any_fault_before_the_next_write():
     found = with_interval(stall_cause, anomaly("stalled", (), time=1000 * MS, node="n2"), evidence)
     assert "n1 was stopped" in found.text
     assert "fatal error 7" in found.text
+
+
+@pytest.mark.parametrize(
+    "error", ["FATAL:  requested WAL segment 7 has already been removed", "# Unable to AUTH to MASTER: -WRONGPASS", ""]
+)
+def test_a_stalled_replica_is_quoted_on_replication_and_not_on_its_clients(error):
+    routine = ["FATAL:  the database system is starting up", "ERROR:  cannot use serializable mode in a hot standby"]
+    evidence = run(logs={"n2": log(*enumerate([*routine, error, *routine], 5000))})
+    quoted = text_of(logged_reason(0, END * MS, "n2", evidence))
+    assert quoted.partition(" logged: ")[2] == error.partition(" ")[2].strip()

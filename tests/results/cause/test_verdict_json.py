@@ -4,6 +4,7 @@ import msgspec
 import pytest
 
 from raftstorm.results.analysis.cause.analysis import causes
+from raftstorm.results.analysis.cause.damaged_files import caveats_of, damage_of
 from raftstorm.results.analysis.cause.verdict_json import address, with_causes, with_failures
 from raftstorm.results.storage.claims import Claim
 from tests.results.cause.short_runs import (
@@ -127,3 +128,13 @@ def test_a_missed_write_is_lost_only_if_nothing_shows_it_again(later, is_lost):
     evidence = run(op(9000, "write", 1), op(10_000, "write", 2), op(13_000, "read", 1), later)
     found = explain(evidence, {"kind": "stale-read", "operations": [each.invoked for each in evidence.operations[1:3]]})
     assert ("never_returned" in found["anomalies"][0]["details"]) == is_lost
+
+
+@pytest.mark.parametrize("created", ["db/bin.2", "db"])
+def test_the_bytes_of_a_file_that_a_power_failure_removed_are_not_described(created):
+    names, files = [{"kind": "creating", "path": created}], [{"path": "db/bin.2", "lost_bytes": 5, "kept_bytes": 9}]
+    report = {"files": files, "lost_names": names, "lost_only_under_posix": names}
+    [fault] = run(with_result(hit("power", 6500, 7000, "n1"), evidence={"n1": report})).faults
+    [damage] = damage_of(fault, "n1")
+    assert damage.text.endswith(f"{created} was undone")
+    assert "ext4 and XFS would have kept" in caveats_of([damage])[0].text
