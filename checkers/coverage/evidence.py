@@ -335,7 +335,7 @@ def _failovers(recording: Recording, run: RunOutline) -> Iterator[CoverageNote]:
     unchanged = [name for name in relevant if groups[name].leaderships and name not in changed]
     if changed:
         yield f"Faults caused a change of leader in {_listed(changed)}."
-    if unchanged:
+    if unchanged and _promises_failover(run):
         text = f"No failover was tested in {_listed(unchanged)}. {advice}"
         yield Gap("undisturbed-leader", text, count=len(unchanged))
 
@@ -346,6 +346,11 @@ def _spared_leaders(group: ReplicationGroup, recording: Recording) -> bool:
     cut = {link for fault in faults for link in fault.names("cut")}
     targets = {node for fault in faults if not fault.names("cut") for node in fault.names("targets")}
     return all(node not in targets and reaches_majority(node, {*group.timelines}, cut) for node in leaders)
+
+
+def _promises_failover(run: RunOutline, leader: str | None = None) -> bool:
+    is_stated = run.simulated or run.recovery is None or bool(run.recovery.failover_s)
+    return is_stated and is_promised(run.withdrawn, FAILOVER, leader)
 
 
 def _failover_advice(run: RunOutline) -> str:
@@ -404,7 +409,7 @@ def _unsharded_failovers(group: ReplicationGroup, run: RunOutline, advice: str) 
     begin, end = run.main
     deposed = any(begin <= state.time <= end and state.role != LEADER for state in group.timelines[node].states)
     who_led = f"No node but {node} was seen to lead before healing" if deposed else f"{node} stayed leader throughout"
-    if is_promised(run.withdrawn, FAILOVER):
+    if _promises_failover(run, node):
         yield Gap("undisturbed-leader", f"{who_led}, so no failover was tested. {advice}")
 
 

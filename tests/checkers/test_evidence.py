@@ -3,6 +3,7 @@
 import pytest
 
 from raftstorm.checkers.checker import Recording
+from raftstorm.checkers.cluster.silences import RecoveryTerms
 from raftstorm.checkers.coverage.evidence import assess_run
 from raftstorm.checkers.coverage.gaps import assess_file
 from raftstorm.checkers.coverage.run_outline import PlannedStep, RunOutline, SchedulingDelay
@@ -240,3 +241,12 @@ def test_a_fault_on_a_proxy_that_no_request_passes_has_tested_nothing(targets, o
     ]
     findings = assess(*faults, op(2, "write", outcome), op(32, "read"), unused_proxies=["pooler"])
     assert [gap for gap in gaps(findings) if gap[0] == "bypassed-proxies"] == expected
+
+
+@pytest.mark.parametrize(
+    ("failover_s", "withdrawn", "warns"), [(5, {}, True), (None, {}, False), (5, {"failover@n1": "option"}, False)]
+)
+def test_only_a_promised_failover_is_missed(failover_s, withdrawn, warns):
+    terms = RecoveryTerms(60, failover_s=failover_s, withdrawn=withdrawn)
+    findings = assess(FAULT, statuses=[poll(1, "n1", "leader"), poll(20, "n1", "leader")], recovery=terms)
+    assert ("no failover was tested" in str(findings)) == warns
