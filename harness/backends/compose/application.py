@@ -191,8 +191,8 @@ class Stack:
         """Returns True if the programs seem to be the point of the file, and not an extra beside its stores."""
         if any(self._is_connected(name) or self._services[name].build for name in programs):
             return True
-        publishes_program = any(self._services[name].published for name in programs)
-        publishes_store = any(self._services[name].published for name in self.stores)
+        publishes_program = any(self._services[name].is_published for name in programs)
+        publishes_store = any(self._services[name].is_published for name in self.stores)
         return publishes_program and not publishes_store
 
     def _has_store_cluster(self, store_software: Collection[Software]) -> bool:
@@ -239,7 +239,7 @@ class Stack:
         if not programs:
             return None
         best = max(programs, key=self._rank)
-        plausible = [name for name in programs if self._may_be_entry_point(name) and self._services[name].published]
+        plausible = [name for name in programs if self._may_be_entry_point(name) and self._services[name].is_published]
         is_certain = plausible == [best] and (self._is_own_code(best) or self._is_proxy(best))
         return best, is_certain
 
@@ -247,7 +247,7 @@ class Stack:
         """Returns the reasons to think that clients call a program, strongest first, as a sort key."""
         service = self._services[name]
         services_behind = len(self._services_behind(name))
-        publishes_api = bool(service.published) and not self._is_web_frontend(name)
+        publishes_api = service.is_published and not self._is_web_frontend(name)
         may_listen = self._has_port(name) or not arguments(service)  # an image's default command tends to serve
         # A gateway often finds its services in a registry, so that `services_behind` is too low.
         is_gateway = "gateway" in words(name) and self._is_outermost(name) and services_behind > 0

@@ -26,7 +26,7 @@ from raftstorm.harness.backends.compose import outbound, server_process
 from raftstorm.harness.backends.compose.client_service import ComposeClientService
 from raftstorm.harness.backends.compose.container import ContainerSpec, ServiceContainer, container_spec, server_setup
 from raftstorm.harness.backends.compose.images import BUILD_REPOSITORY, Image, Upgrade, image_volumes
-from raftstorm.harness.backends.compose.observation import LONG_TIMEOUT_S, Observer
+from raftstorm.harness.backends.compose.observation import LONG_TIMEOUT_S, POLL_INTERVAL_S, Observer
 from raftstorm.harness.backends.compose.port_plan import PortPlan
 from raftstorm.harness.backends.compose.ports import find_ports
 from raftstorm.harness.backends.compose.project import Project
@@ -222,6 +222,7 @@ class ComposeCluster(DockerCluster):
                 environment=dict(self._project.services[node.name].environment),
                 proxy=any(each.proxy for each in self._topology if each.name == node.name),
                 configuration=configuration(self._project.services[node.name]),
+                mounts=self._mounts(node.name),
             )
             for node in self.nodes
         ]
@@ -391,10 +392,27 @@ class ComposeCluster(DockerCluster):
         if node.name not in self._topology.supporting_nodes:  # unlike supporting services, these get faults
             return node
         in_file = find_ports(self._project, node.name)
-        sockets = await read_sockets(node)
+        deadline_s = time.monotonic() + (self._traits.startup_timeout_s if self._is_behind_proxy(node.name) else 0)
+        while not (sockets := await read_sockets(node)).listening and time.monotonic() < deadline_s:
+            if await self._containers[node.name].exit_code() is not None:
+                break
+            await asyncio.sleep(POLL_INTERVAL_S)
         expected = {*in_file.listed, *in_file.configured, *in_file.internal, in_file.default}
+        expected.update(self._traits.protocol_ports)
         ports = sorted((sockets.listening | sockets.loopback) & expected)
         return replace(node, layout=replace(node.layout, supporting_ports=tuple(ports)))
+
+    def _is_behind_proxy(self, name: str) -> bool:
+        """Returns True for a ready-made client's only server, or one of its replicas, if clients go through a proxy."""
+        project, roles = self._project, [each.role for each in self._topology if not each.proxy]
+        is_replica = roles.count(project.roles[name]) > 1 and not project.is_stateless(name)
+        has_proxy = any(each.proxy and each.clients for each in self._topology)
+        return bool(self._traits.protocol_ports) and has_proxy and (is_replica or roles == [project.roles[name]])
+
+    def _mounts(self, name: str) -> dict[str, bool]:
+        volumes = self._project.volumes(name, self._traits.data_directory, self._image_volumes(name))
+        tmpfs = ["/dev/shm", *self._project.services[name].host_options.get("tmpfs", ())]
+        return {entry.split(":")[0]: False for entry in tmpfs} | {each.target: True for each in volumes}
 
     def _clock_volume(self, name: str) -> Mount:
         return server_process.shared_volume(self._resource_name(f"{name}-clock"), self._labels)

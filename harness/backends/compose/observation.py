@@ -186,7 +186,7 @@ class Observer:
             client_has_bug = ProbeResult.BROKEN in observed.results_on_guessed_ports().values()
             return up_s > 2 * (TIMEOUT_S if client_has_bug else LONG_TIMEOUT_S)
         is_late = time.monotonic() - self._began > self.startup_timeout_s
-        if not is_late and await self._is_possible_job_busy():
+        if not is_late and await self._is_any_starting():
             return False
         if failing_groups := [group for group in self._groups if observed.is_failing(group)]:
             if working_s <= max(map(self._timeout_of_failing_s, failing_groups)):
@@ -205,9 +205,13 @@ class Observer:
             self.notify(f"waiting up to {self.startup_timeout_s:g} s for the client to work on {', '.join(awaited)}")
         return not awaited
 
-    async def _is_possible_job_busy(self) -> bool:
-        """Returns True while a possible job is at work and listens on no port. It may yet listen, or finish."""
-        running = self._possible_jobs - self._observed.exit_codes.keys()
+    async def _is_any_starting(self) -> bool:
+        """Returns True while a doubtful node is at work and listens on no port. It may yet listen, call or finish."""
+        judged_by_traffic = () if self.project.application else self._possible_outsiders
+        silent = {name for name in judged_by_traffic if not self._observed.sockets[name].dialed}
+        if time.monotonic() - self._began > LONG_TIMEOUT_S:  # a tool such as cron stays so, but a server may be slow
+            silent = {name for name in silent if any(self._same_image(name, each) for each in {*self.nodes} - silent)}
+        running = (self._possible_jobs | silent) - self._observed.exit_codes.keys()
         not_listening = [name for name in running if not self._observed.sockets[name].listening]
         return not all([await self.containers[name].is_idle() for name in not_listening])
 
@@ -291,7 +295,15 @@ class Observer:
                 reasons[name] = "it exchanges no traffic with the cluster"
             elif sockets.listening and sockets.dialed and not any(self._same_image(name, other) for other in others):
                 reasons[name] = "a tool, since no node connects to it"
-        return reasons
+        members = [name for name in self.nodes if name not in reasons]
+        return {
+            name: why for name, why in reasons.items() if not any(self._same_server(name, each) for each in members)
+        }
+
+    def _same_server(self, name: str, member: str) -> bool:
+        own, ports = self._observed.sockets[name].listening, self._observed.sockets[member].listening
+        is_replica = self.project.roles[name] == self.project.roles[member]
+        return bool(ports) and (is_replica or (self._same_image(name, member) and bool(own & ports)))
 
     async def _is_needed(self, name: str, others: Sequence[str]) -> bool:
         """Returns True if another node has connected to this one, or may do so under load."""

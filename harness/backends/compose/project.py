@@ -360,7 +360,7 @@ class _NodeChoice:
         if with_clients := [name for name, selector in self.selectors.items() if selector.clients]:
             is_only_entry = entry in with_clients and other not in with_clients
         else:
-            is_only_published = bool(services[entry].published) and not services[other].published
+            is_only_published = services[entry].is_published and not services[other].is_published
             is_only_entry = is_only_published and other in needs(services[entry], services)
         return is_only_entry and forwards_to(services[entry], services[other])
 

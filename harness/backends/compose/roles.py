@@ -32,6 +32,7 @@ from raftstorm.harness.backends.compose.software import (
 )
 
 _JOB_NAME: Final = re.compile(r"\b(init(db|iali[sz]\w+|iate)?|setup|migrate|migrations?|create|configure)\b")
+_SERVER: Final = re.compile(r"|(\S*entrypoint\S* |gosu \w+ )?(postgres|mysqld|mariadbd|(redis|valkey)-server)")
 UNREFERENCED: Final = "it has no port, and no service refers to it (guess)"
 _REPLICA_WORDS: Final = frozenset(
     "master primary leader main source seed slave secondary replica follower standby node bootstrap "  # noqa: SIM905
@@ -116,7 +117,14 @@ def are_alike(one: Service, other: Service) -> bool:
     same_image = repository(one) == repository(other)
     if has_same_name(one.name, other.name):  # such as db-primary and db-replica
         return same_image or software.port == other_software.port
-    return same_image and software == other_software and program(one) == program(other)
+    same_program = program(one) == program(other) or (_runs_server(one) and _runs_server(other))
+    return same_image and software == other_software and same_program
+
+
+def _runs_server(service: Service) -> bool:
+    """Returns True if a well-known image runs its server. A replica may do so from a script, after copying the data."""
+    is_server = _SERVER.fullmatch(" ".join(program(service))) or _REPLICA_WORDS.intersection(words(service.name)[-1:])
+    return bool(identify(service).port and is_server)
 
 
 def forwards_to(entry: Service, other: Service) -> bool:
@@ -160,7 +168,7 @@ def _job_reasons(services: Mapping[str, Service]) -> dict[str, str]:
 def may_be_job(name: str, services: Mapping[str, Service], nodes: Collection[str]) -> bool:
     """Returns False if the file shows that a supporting service keeps running."""
     service = services[name]
-    if service.published or service.network_of or service.restart_policy.on_success:
+    if service.is_published or service.network_of or service.restart_policy.on_success:
         return False
     # A job with a node's image may have the node's `expose` too, so its ports prove nothing.
     if service.ports and not any(repository(service) == repository(services[node]) for node in nodes):

@@ -90,6 +90,8 @@ class Service:
     udp_ports: frozenset[int]
     published: Mapping[int, int]
     """Host port to container port, as written in the file. A run never binds these host ports."""
+    is_published: bool
+    """True if it publishes a TCP port, with or without a number on the host."""
     hostname: str
     aliases: tuple[str, ...]
     """All DNS names of the service."""
@@ -164,6 +166,7 @@ def parse_service(name: str, project: Config) -> Service:
         ports=tuple(dict.fromkeys(target for _, target in ports)),
         udp_ports=frozenset(target for _, target in _ports(config, "udp")),
         published={published: target for published, target in ports if published},
+        is_published=any(_ports({"ports": config.get("ports", ())})),
         hostname=hostname,
         aliases=tuple(dict.fromkeys([name, hostname, *_aliases(name, config)])),
         address=_address(config),

@@ -30,6 +30,7 @@ from raftstorm.harness.plugins.node.layout import DeclaredPorts
 from raftstorm.harness.plugins.topology import Selector, Topology, TopologyNode
 
 _PORT_SETTING: Final = re.compile(r"(?im)(?:^|\s)(?:--|pg)?port[ =]+(\d{2,5})\b| -p (\d{2,5})\b")
+_HOST_OPTION: Final = re.compile(r" (?:-h ?|--host[ =])([\w.-]+)")
 
 
 def infer_topology(project: Project, declared: DeclaredPorts) -> Topology:
@@ -51,7 +52,7 @@ class _Role:
         self.services = [project.services[node] for node in self.nodes]
         self.software = identify(self.services[0])
         self.is_well_known = bool(self.software.name)
-        self.is_published = any(service.published for service in self.services)
+        self.is_published = any(service.is_published for service in self.services)
         self.tier = self._corrected_tier([project.services[node] for node in project.nodes])
         """How likely the role is to serve clients: TOOL < INTERNAL < PROXY < UNKNOWN < BACKING < STORE < FRONT."""
         self.ports: dict[str, Ports] = {}
@@ -128,7 +129,7 @@ def _is_proxy_for(protocol: Sequence[int], role: _Role, project: Project) -> boo
         return role.tier == Tier.PROXY and role.software.port in protocol
     # A general proxy may serve an application or a dashboard instead.
     others = [service for name, service in project.services.items() if name not in role.nodes]
-    is_only_entry = not any(each.published or identify(each).tier == Tier.TOOL for each in others)
+    is_only_entry = not any(each.is_published or identify(each).tier == Tier.TOOL for each in others)
     return role.is_published and not project.application and (is_only_entry or role.software.name == "haproxy")
 
 
@@ -158,7 +159,7 @@ def _rank(project: Project, role: _Role, declared: Sequence[int]) -> tuple[int, 
 
 
 def _is_users_api(role: _Role) -> bool:
-    return any(service.build and service.published and not identify(service).name for service in role.services)
+    return any(service.build and service.is_published and not identify(service).name for service in role.services)
 
 
 # Step 3: each node's client port.
@@ -174,8 +175,11 @@ def _client_port(project: Project, name: str, role: _Role, serves: bool, declare
     if name in selected_ports:
         return _ClientPort(selected_ports[name], is_certain=True)
 
-    if declared.protocol and selected_ports.keys().isdisjoint(role.nodes):
-        return _own_port(project.services[name], role.ports[name], role, declared)
+    if declared.protocol:
+        own = _own_port(project, name, role, declared)
+        is_stated = own.number in (*role.ports[name].listed, *role.ports[name].configured)
+        if serves or is_stated or selected_ports.keys().isdisjoint(role.nodes):
+            return own
 
     requested = list(declared.client)
     if not serves:  # the node is polled, preferably at the port that --services gives the others of its role
@@ -196,15 +200,19 @@ def _client_port(project: Project, name: str, role: _Role, serves: bool, declare
     return _ClientPort(None, is_certain=False)
 
 
-def _own_port(service: Service, ports: Ports, role: _Role, declared: DeclaredPorts) -> _ClientPort:
+def _own_port(project: Project, name: str, role: _Role, declared: DeclaredPorts) -> _ClientPort:
     """Returns the port on which a service speaks a ready-made client's protocol."""
+    service, ports = project.services[name], role.ports[name]
     if listed := [port for port in declared.protocol if port in ports.listed]:
         is_general_proxy = role.tier == Tier.PROXY and not role.software.port  # any of its ports may be for reads
         return _ClientPort(listed[0], is_certain=not is_general_proxy or len(ports.listed) == 1)
     if role.tier == Tier.PROXY:  # its settings also have the ports of the servers behind it
         return _ClientPort(next(iter(ports.candidates), declared.client[0]), is_certain=False)
     foreign = {each.port for each in KNOWN.values()}.difference(declared.protocol)  # such as a Sentinel's beside Redis
-    stated = [int(one or other) for one, other in _PORT_SETTING.findall(configuration(service))]
+    # A script may first call another service, as in `redis-cli -h primary -p 7000 ping`.
+    commands, others = re.split(r"[;&|\n]", configuration(service)), project.host_names - service.host_names
+    own = "\n".join(each for each in commands if others.isdisjoint(_HOST_OPTION.findall(each)))
+    stated = [int(one or other) for one, other in _PORT_SETTING.findall(own)]
     if stated := [port for port in stated if port not in foreign]:
         return _ClientPort(stated[-1], is_certain=stated[-1] in (*ports.listed, *ports.configured, ports.default))
     usual = next((port for port in declared.protocol if _may_listen_on(port, ports)), declared.client[0])

@@ -125,6 +125,8 @@ class Node:
     """True if it is a proxy, so that another connection may lead to another server."""
     direct_routes: Mapping[Address, Address] = field(default_factory=dict, compare=False, repr=False)
     """Maps published ports to the containers' own addresses, if this machine can reach those. All nodes share it."""
+    mounts: Mapping[str, bool] = field(default_factory=dict, compare=False, repr=False)
+    """The mount points of a compose service, each with whether its files survive a restart. A tmpfs's do not."""
 
     def seen_by(self, process: int) -> Node:
         """Returns the node as a workload's process reaches it."""

@@ -263,6 +263,8 @@ API = {"api": {"build": {"context": "."}, "ports": ["80:80"], "depends_on": ["db
         (Postgres, PG | {"lb": {"image": "haproxy", "ports": ["5000:5000", "7000:7000"]}}, "lb:5000?"),
         (Postgres, PG | {"lb": {"image": "haproxy", "ports": ["5432:5432", "5433:5433"]}}, "lb:5432?"),
         (Postgres, PG | {"lb": {"image": "haproxy", "ports": ["5432:5432"]}}, "lb:5432"),
+        (Postgres, PG | {"lb": {"image": "haproxy", "ports": ["127.0.0.1::5000"]}}, "lb:5000?"),
+        (Postgres, PG | {"lb": {"image": "haproxy", "ports": [{"target": 5000}]}}, "lb:5000?"),
         (Postgres, PG | API | {"lb": {"image": "haproxy", "ports": ["81:81"], "depends_on": ["api"]}}, "db:5432"),
         (Postgres, PG | {"lb": {"image": "nginx", "ports": ["80:80"]}, "ui": {"image": "dpage/pgadmin4"}}, "db:5432"),
         (Postgres, {"db": {"image": "postgres", "command": "postgres -c port=5555", "expose": [5555]}}, "db:5555"),
@@ -285,3 +287,27 @@ def test_a_ready_made_client_connects_where_an_application_would(client, service
     nodes = infer_topology(load(services), DeclaredPorts(client.client_ports, protocol=client.protocol_ports))
     [node] = [node for node in nodes if node.clients]
     assert f"{node.name}:{node.client_ports[0]}{'?' * ('port' in node.guessed)}" == expected
+
+
+@pytest.mark.parametrize("selection", ["", "primary:clients replica:6379", "primary replica:6379"])
+def test_each_replica_keeps_its_own_port(selection):
+    commands = {
+        "primary": "redis-server --port 7000",
+        "replica": "sh -c 'redis-cli -h primary -p 7000 ping; redis-server'",
+    }
+    project = load({name: {"image": "x", "command": command} for name, command in commands.items()}, selection)
+    nodes = infer_topology(project, DeclaredPorts(Redis.client_ports, protocol=Redis.protocol_ports))
+    assert [node.client_ports[0] for node in nodes] == [7000, 6379]
+
+
+@pytest.mark.parametrize(
+    ("name", "command", "is_replica"),
+    [
+        ("copy", "sh -c 'pg_basebackup && exec postgres'", True),
+        ("standby", "/start.sh", True),
+        ("copy", "pg_dump", False),
+    ],
+)
+def test_a_service_that_runs_the_same_server_is_a_node(name, command, is_replica):
+    roles = load({"db": {"image": "postgres"}, name: {"image": "postgres", "command": command}}).roles
+    assert (roles.get(name) == roles["db"]) == is_replica
