@@ -15,6 +15,8 @@ from operator import itemgetter
 from typing import Any, Final, NamedTuple
 
 LEADER: Final = "leader"
+REPLICA: Final = "replica"
+"""If the servers behind a proxy are polled, this field of each poll has the node's own role and position, or nulls."""
 SUPPORTING: Final = "supporting"
 COLD_STANDBY: Final = "cold standby"
 """The role of a running server for which the client's `connect` raises `NotLeader`. It need not listen."""

@@ -198,9 +198,10 @@ def replication(checked: CheckedRun) -> Witness | str:
     lag = checked.lag
     if lag.why_unchecked:
         return lag.why_unchecked
-    nodes = [
-        node for node in checked.run.client_nodes if is_promised(checked.run.withdrawn, promises.REPLICATION, node)
-    ]
+    roles = checked.run.roles
+    behind_proxy = {roles.get(node) for node in lag.followers} - {*map(roles.get, checked.run.client_nodes)}
+    replicas = [node for node in roles if roles[node] in behind_proxy] or checked.run.client_nodes
+    nodes = [node for node in replicas if is_promised(checked.run.withdrawn, promises.REPLICATION, node)]
     if unproven := [node for node in nodes if lag.reached(node) is None]:
         return f"the position of {', '.join(unproven)} was not seen to reach a write after the last fault"
     if len(nodes) < 2 and not lag.followers.intersection(nodes):

@@ -18,7 +18,7 @@ import asyncio
 import logging
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AsyncExitStack, closing, contextmanager, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any, BinaryIO, Final
 
@@ -27,9 +27,10 @@ import msgspec
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.coverage.run_outline import SchedulingDelay
 from raftstorm.checkers.events import Event
-from raftstorm.checkers.fault_effects import Effect
+from raftstorm.checkers.fault_effects import CRASHES, Effect
 from raftstorm.checkers.history import History
-from raftstorm.checkers.promises import NO_CRASHES, RAFT_INVARIANTS, is_promised
+from raftstorm.checkers.limits import with_nodes
+from raftstorm.checkers.promises import NO_CRASHES, RAFT_INVARIANTS, RECOVERY, is_promised
 from raftstorm.checkers.raft_invariants import invariant_title
 from raftstorm.checkers.servers.node_logs import NodeLogs
 from raftstorm.checkers.servers.server_exits import ServerExit
@@ -48,9 +49,10 @@ from raftstorm.harness.execution.log_collection import (
     logs_notice,
 )
 from raftstorm.harness.execution.node_data import keep_data
+from raftstorm.harness.execution.settings_reader import SettingsReader
 from raftstorm.harness.execution.setup_record import describe_setup
 from raftstorm.harness.execution.stacks import StackCapture
-from raftstorm.harness.execution.startup import complete_startup, find_limits, require_formed, startup_timeout_s
+from raftstorm.harness.execution.startup import complete_startup, require_formed, startup_timeout_s
 from raftstorm.harness.execution.tcpdump import PacketCapture
 from raftstorm.harness.live.control_server import ControlServer, wait_until_idle
 from raftstorm.harness.live.online_checker_process import run_online_checker
@@ -86,6 +88,7 @@ from raftstorm.harness.shell.sockets import read_sockets
 from raftstorm.harness.world.real import RealWorld, start_background
 from raftstorm.results.analysis.expected_patterns import may_be_expected
 from raftstorm.results.analysis.failure_signature import Failure
+from raftstorm.results.analysis.triggers import RESTART
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.masking import mask
 from raftstorm.results.storage.phase_names import phase_label
@@ -158,6 +161,7 @@ class _Servers:
         )
         self.watcher.on_failed_restart = self._on_failed_restart
         self.watcher.read_log = self.read_log
+        self.settings = SettingsReader(self.world, self.system, self.cluster.nodes, self.monitor)
 
     def has_crashed(self) -> bool:
         return bool(self._crashed)
@@ -335,6 +339,7 @@ class Runner:
         cluster = self._cluster = await stack.enter_async_context(deploy_cluster(deployment, self._system))
         world = RealWorld(self._seed, cluster.nodes[0].direct_routes)
         self._clock = world.now
+        self._run_file.save(left_out=self._left_out(deployment))
         guessed, self._plan = (
             self._plan.topology.client_nodes,
             deployment.plan,
@@ -352,6 +357,13 @@ class Runner:
         self._run_file.save_images(self._plan, cluster.images())
         with self._folder.status_path.open("ab", buffering=0) as status_file:
             await self._run_on_cluster(world, cluster, status_file)
+
+    def _left_out(self, deployment: Deployment) -> dict[str, str]:
+        """A corrected plan would give only its `--services` as the reason."""
+        others, correction = deployment.plan.backend.other_services(), deployment.correction
+        reasons = {**others, **self._plan.backend.other_services(), **(correction.outsiders if correction else {})}
+        tested = (*deployment.plan.topology.sidecars, traits(self._system).client_service)
+        return {name: reasons[name] for name in others if name not in tested}
 
     async def _run_on_cluster(self, world: RealWorld, cluster: Cluster, status_file: BinaryIO) -> None:
         """Performs steps 2 to 4."""
@@ -373,10 +385,11 @@ class Runner:
             if is_promised(withdrawals(self._plan), RAFT_INVARIANTS):
                 monitor.watch_raft()
             await self._record_version(world, cluster)
-            await self._record_limits(world, cluster)
+            await self._announce_limits(servers.settings)
             await self._find_forms(world, cluster)
             self._run_file.save(setup=await describe_setup(self._plan, cluster, self._folder))
             await self._record_history(world, cluster, servers)
+            await self._record_limits(servers.settings)
         finally:
             monitor.stop()
             await self._collect_evidence(world, cluster, servers.watcher, capture)
@@ -396,8 +409,15 @@ class Runner:
     async def _start_up(self, world: RealWorld, cluster: Cluster, monitor: Monitor, watcher: ExitWatcher) -> None:
         """Raises StartFailed if the cluster does not serve. One whose nodes disagree is tested as it is."""
         timeout_s = startup_timeout_s(self._system)
+        clients = [node for node in cluster.nodes if node.name in self._plan.topology.client_nodes]
+
+        def give_up() -> bool:
+            if (repeated := traits(self._system).repeated_error) and all(map(repeated, clients)):
+                raise StartFailed(f"The cluster does not become ready: {repeated(clients[0])}.", "ready")
+            return False
+
         with self._phase("waiting for a leader", timeout_s):
-            await watcher.guard_startup(partial(wait_leader, world, monitor, timeout_s))
+            await watcher.guard_startup(partial(wait_leader, world, monitor, timeout_s, or_until=give_up))
             problem = await complete_startup(world, self._system, cluster, monitor, watcher)
         if problem is not None:
             require_formed(cluster, monitor, timeout_s)
@@ -415,10 +435,19 @@ class Runner:
             reported = await self._system.version(world, node, timeout_s=self._plan.experiment.call_timeout)
             self._run_file.save(tested={**self.run["tested"], "version": reported})
 
-    async def _record_limits(self, world: RealWorld, cluster: Cluster) -> None:
-        if limits := await find_limits(world, self._system, cluster.nodes):
-            self._run_file.save(limits=msgspec.to_builtins(limits))
-        for limit in limits:
+    async def _record_limits(self, settings: SettingsReader) -> None:
+        readings = [*settings.before_faults.values()]
+        if limits := [*with_nodes(readings).values()]:
+            with self._recording_errors():
+                readings += await settings.read(is_final=True)
+            self._run_file.save(limits=msgspec.to_builtins(limits), settings_readings=msgspec.to_builtins(readings))
+
+    async def _announce_limits(self, settings: SettingsReader) -> None:
+        await settings.refresh()
+        has_crashes = any(any_declares(self._plan.kinds.values(), effect) for effect in CRASHES)
+        for limit in with_nodes(settings.before_faults.values()).values():
+            if has_crashes and RECOVERY in limit.promises and RESTART in limit.faults and not limit.nodes:
+                self._plan = replace(self._plan, loses_setup=True)
             if not limit.promises or any(is_promised(withdrawals(self._plan), name) for name in limit.promises):
                 self._display.echo(f"limit of the servers' settings: {mask(str(limit), foreign=True)}")
 
@@ -448,6 +477,7 @@ class Runner:
             recorder.subscribe(servers.watcher.observe)
             recorder.subscribe(servers.monitor.leadership.observe)
             recorder.subscribe(servers.monitor.observe)
+            recorder.subscribe(servers.settings.observe)
             cluster_capabilities = cluster.capabilities(world, self._system).without(self._plan.limitations)
             async with client_paths(world, self._plan, cluster.nodes, cluster_capabilities) as (nodes, capabilities):
                 environment = Environment(world, self._system, nodes, capabilities, self._forms)
@@ -513,6 +543,7 @@ class Runner:
         world, cluster, delay = servers.world, servers.cluster, SchedulingDelay()
         background = [world.spawn(measure_delay(world, delay), name="delay")]
         background.append(world.spawn(self._end_at_violation(servers), name="invariants"))
+        background.append(world.spawn(servers.settings.watch(), name="settings"))
         if self._plan.backend.provides_servers and self._plan.topology.supporting_nodes:
             background.append(world.spawn(self._watch_connections(world, cluster), name="connections"))
         try:

@@ -6,12 +6,9 @@ A fault that begins while members are still joining tests a smaller cluster than
 from __future__ import annotations
 
 from collections.abc import Sequence
-from contextlib import suppress
-from dataclasses import replace
 from functools import partial
 from typing import Final
 
-from raftstorm.checkers.limits import Limit
 from raftstorm.harness.errors import StartFailed
 from raftstorm.harness.execution.exit_watcher import ExitWatcher
 from raftstorm.harness.plugins.backend import Cluster
@@ -20,6 +17,7 @@ from raftstorm.harness.plugins.system import UNAVAILABLE, System, traits
 from raftstorm.harness.run.driver.coordinator import LEADER_DEADLINE_S
 from raftstorm.harness.run.driver.readiness import describe_nodes
 from raftstorm.harness.run.driver.status_monitor import Monitor
+from raftstorm.harness.shell.node_status import protocol_servers
 from raftstorm.harness.world import World
 
 JOIN_INTERVAL_S: Final = 0.25
@@ -39,23 +37,10 @@ async def complete_startup(
     return problem
 
 
-def _servers(system: System, nodes: Sequence[Node]) -> list[Node]:
-    """Returns the nodes that speak the client's protocol. Those behind a proxy get the address of their own port."""
-    servers = []
-    for node in nodes:
-        if node.layout.supporting_ports is None:
-            servers.append(node)
-        elif ports := [port for port in traits(system).client_ports[:1] if port in node.layout.supporting_ports]:
-            with suppress(LookupError):
-                host, port = node.resolve(node.name, ports[0])
-                servers.append(replace(node, host=host, port=port))
-    return servers
-
-
 async def _wait_joined(world: World, system: System, nodes: Sequence[Node], monitor: Monitor) -> str | None:
     """A server may respond, and report no position, long before it replicates."""
     deadline_ns = world.now() + startup_timeout_s(system) * 1e9
-    servers = [node for node in _servers(system, nodes) if node.name not in monitor.unawaited]
+    servers = [node for node in protocol_servers(system, nodes) if node.name not in monitor.unawaited]
     why_not_joined = traits(system).why_not_joined
     for node in servers if len(servers) > 1 else ():
         while why_not_joined and (reason := await why_not_joined(world, node, nodes)):
@@ -63,13 +48,6 @@ async def _wait_joined(world: World, system: System, nodes: Sequence[Node], moni
                 return f"{node.name} has not joined ({reason})"
             await world.sleep(JOIN_INTERVAL_S)
     return None
-
-
-async def find_limits(world: World, system: System, nodes: Sequence[Node]) -> list[Limit]:
-    """Asks each server what its settings give up."""
-    if (limits := traits(system).settings_limits) is None:
-        return []
-    return [*{limit: None for node in _servers(system, nodes) for limit in await limits(world, node)}]
 
 
 def require_formed(cluster: Cluster, monitor: Monitor, timeout_s: float) -> None:

@@ -91,7 +91,10 @@ def entry_of(kept: KeptRun, stored: JournalEntry) -> JournalEntry:
             circumstances=tuple((failure, after) for failure, after in stored.circumstances if failure.pattern),
         )
     system = stored.tested.system  # a night's failures name their system, and those of a search do not
-    evidence = [replace(each, failure=replace(each.failure, system=system)) for each in kept.bug.group.evidence]
+    evidence = [
+        replace(each, failure=replace(each.failure, system=system), limit=kept.bug.limit)
+        for each in kept.bug.group.evidence
+    ]
     group = FailureGroup(tuple(evidence))
     schedule = kept.schedule.of_system(system) if kept.schedule else None
     return replace(

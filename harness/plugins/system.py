@@ -349,7 +349,8 @@ class ClientTraits:
     use_forms: Callable[[World, Any], None] | None = None
     denies_login: Callable[[World, Node], bool] | None = None
     why_not_joined: Callable[[World, Node, Sequence[Node]], Awaitable[str | None]] | None = None
-    settings_limits: Callable[[World, Node], Awaitable[Sequence[Limit]]] | None = None
+    settings_limits: Callable[[World, Node], Awaitable[Sequence[Limit] | None]] | None = None
+    repeated_error: Callable[[Node], str | None] | None = None
     group_of: Callable[..., Awaitable[str | None]] | None = None
     blocked_calls: Callable[[], Mapping[str, int]] | None = None
     wait_closed: Callable[[], Awaitable[None]] | None = None

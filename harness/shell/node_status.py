@@ -7,7 +7,9 @@ empty       a supporting node without ports, a *worker*: check that it has conne
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from contextlib import suppress
+from dataclasses import replace
 from typing import Final
 
 from raftstorm.checkers.cluster.node_timelines import COLD_STANDBY
@@ -34,6 +36,19 @@ for port in ports:
     connection.settimeout(float(timeout_s))
     connection.connect_ex((host, int(port)))
 """
+
+
+def protocol_servers(system: System, nodes: Sequence[Node]) -> list[Node]:
+    """Returns the nodes that speak the client's protocol. Those behind a proxy get the address of their own port."""
+    servers = []
+    for node in nodes:
+        if node.layout.supporting_ports is None:
+            servers.append(node)
+        elif ports := [port for port in traits(system).client_ports[:1] if port in node.layout.supporting_ports]:
+            with suppress(LookupError):
+                host, port = node.resolve(node.name, ports[0])
+                servers.append(replace(node, host=host, port=port))
+    return servers
 
 
 async def node_status(world: World, system: System, node: Node, *, timeout_s: float) -> Status | None:

@@ -97,6 +97,7 @@ class MySQL(SQL):
     drop_schema = "drop schema if exists {}"
     idle_timeout = "set idle_transaction_timeout = 10"
     lock_timeout = "set lock_wait_timeout = 1, innodb_lock_wait_timeout = 1"
+    no_timeouts = ("set max_execution_time = 0", "set max_statement_time = 0")
     maintenance: ClassVar[Mapping[str, Sequence[str]]] = {
         "vacuum": ["optimize table {table}"],
         "reindex": ["create index {column} on {table} (k)", "drop index {column} on {table}"],
@@ -174,6 +175,11 @@ class MySQL(SQL):
             else (0, str(error))
         )
 
+    def describe_error_response(self, error: BaseException) -> str | None:
+        """The codes from 2000 to 2999 are the driver's own, and 1047 is that of a Galera node that is joining."""
+        code, message = self.describe(error) if isinstance(error, pymysql.Error) else (0, "")
+        return None if code in (0, 1047) or code in range(2000, 3000) else f"{code}: {message}"
+
     def setting(self, name: str) -> str | None:
         return next((str(value).lower() for (value,) in self.ask(f"select @@global.{name}")), None)
 
@@ -219,4 +225,7 @@ class MySQL(SQL):
     def settings_warnings(self) -> Iterator[Limit]:
         is_replicated = self.ask("show replicas") or self.ask("show slave hosts") or self.is_replica()
         limits = mysql_limits(self.setting, bool(is_replicated))
-        return (limit for limit in limits if limit.withdrawal != WEAKER_LEVEL or self.level == SERIALIZABLE)
+        error = "Unknown database" if self.schema == SCHEMA else "doesn't exist"
+        for (directory,) in self.ask("select @@global.datadir"):
+            yield from self._tmpfs_limits(directory, SQL.workloads, error)
+        yield from (limit for limit in limits if limit.withdrawal != WEAKER_LEVEL or self.level == SERIALIZABLE)

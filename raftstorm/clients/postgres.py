@@ -133,6 +133,7 @@ class Postgres(SQL):
     drop_schema = "drop schema if exists {} cascade"
     idle_timeout = "set idle_in_transaction_session_timeout = '10s'"
     lock_timeout = "set lock_timeout = '5s'"
+    no_timeouts = ("set statement_timeout = 0", "set transaction_timeout = 0")
     maintenance: ClassVar[Mapping[str, Sequence[str]]] = {
         "vacuum": ["vacuum (freeze, analyze) {table}"],
         "reindex": ["reindex table concurrently {table}"],
@@ -246,6 +247,11 @@ class Postgres(SQL):
             return "login", message.rpartition("fe_sendauth: ")[2]
         return error.sqlstate, message
 
+    def describe_error_response(self, error: BaseException) -> str | None:
+        if not isinstance(error, psycopg.Error) or not (error.sqlstate or "FATAL:" in str(error)):
+            return None
+        return ": ".join(filter(None, self.describe(error)))
+
     def _is_in_recovery(self) -> bool | None:
         return next((bool(value) for (value,) in self.ask("select pg_is_in_recovery()")), None)
 
@@ -273,4 +279,6 @@ class Postgres(SQL):
                 return next(iter(re.findall(r"(?i)synchronous_mode\W+(\w+)", self.node.configuration)), None)
             return next((str(value) for (value,) in self.ask(f"show {name}")), None)
 
-        return postgres_limits(setting, bool(self.ask("select 1 from pg_stat_replication")))
+        directory = setting("data_directory") or self.node.environment.get("PGDATA", "/var/lib/postgresql/data")
+        yield from self._tmpfs_limits(directory, SQL.workloads, "does not exist")
+        yield from postgres_limits(setting, bool(self.ask("select 1 from pg_stat_replication")))

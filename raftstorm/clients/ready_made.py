@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import wraps
+from pathlib import PurePosixPath
 from typing import Any
 
 from raftstorm.client import Client, Limit
@@ -46,6 +47,16 @@ class ReadyMade(Client):
 
     def setup_cluster(self) -> None:
         raise NotImplementedError
+
+    def _tmpfs_limits(self, directory: str, workloads: Sequence[str], error: str = "") -> Iterator[Limit]:
+        """`error` is a part of the server's response once the test's tables are gone."""
+        mounts = [each for each in self.node.mounts if PurePosixPath(directory).is_relative_to(each)]
+        if mounts and not self.node.mounts[max(mounts, key=len)]:
+            faults, text = ("restart", "power failure"), f"{directory} is on a tmpfs, so a kill or a restart erases"
+            yield Limit(f"{text} the server's data.", ("durability", *workloads), faults)
+            if error:
+                option, promises = "--nemesis pause --not-promised durability", ("recovery", "node-recovery")
+                yield Limit(f"{text} the test's tables, and requests then fail.", promises, faults, error, option)
 
     def variable(self, *names: str) -> str:
         """Returns the first of these variables that the compose file sets, also through NAME_FILE."""

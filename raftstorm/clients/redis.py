@@ -157,6 +157,9 @@ class Redis(ReadyMade):
                 raise
             return None
 
+    def describe_error_response(self, error: BaseException) -> str | None:
+        return str(error) if isinstance(error, exceptions.ResponseError) else None
+
     def _user(self) -> tuple[str | None, str]:
         """Returns the user and its ACL rules. If this node turns the default user off, that is its only other one."""
         users: dict[str, str] = {}
@@ -463,6 +466,8 @@ class Redis(ReadyMade):
         is_replica, is_shown = _is_replica(self.info()), setting("appendonly") is not None
         if not is_shown:
             yield Limit("The server does not show Redis's settings, so check which faults its own can survive.")
+        if (directory := setting("dir") or "").startswith("/"):
+            yield from self._tmpfs_limits(directory, ("register", "set", "counter"))
         limits = expected_losses(setting, is_replica or self.info().get("connected_slaves", "0") != "0")
         yield from (limit for limit in limits if is_shown or limit.faults == ("failover",))
 

@@ -17,7 +17,7 @@ def expected_losses(setting: Callable[[str], str | None], is_replicated: bool) -
     """`setting` returns the value of a setting, or None for its default."""
     if setting("appendonly") != "yes":
         text = f"Without `appendonly yes`, {_LOSES} when it is killed or loses power."
-        yield Limit(text, _DATA, ("restart", "power failure", "disk fault"))
+        yield Limit(text, _DATA, ("restart", "power failure", "disk fault"), survives_shutdown=setting("save") != "")
     elif setting("appendfsync") != "always" or setting("no-appendfsync-on-rewrite") == "yes":
         text = f"Without `appendfsync always` and `no-appendfsync-on-rewrite no`, {_LOSES} in power and disk faults."
         yield Limit(text, _DATA, ("power failure", "disk fault"))

@@ -113,6 +113,8 @@ class SQL(ReadyMade):
     """A client that is cut off must not keep its locks."""
     lock_timeout: ClassVar[str]
     """Maintenance sends this first. MySQL does not detect a deadlock of table locks with row locks."""
+    no_timeouts: ClassVar[Sequence[str]] = ()
+    """These lift the limits of a role, which suit an application's requests, but not cold data or maintenance."""
     maintenance: ClassVar[Mapping[str, Sequence[str]]]
     """The statements for each {table}. {column} is a new name, and {position} a random place for it in MySQL's syntax.
     {old} is a column that was added earlier, and its statement is sometimes left out."""
@@ -230,6 +232,12 @@ class SQL(ReadyMade):
                 with suppress(Unsupported, Denied, Rejected):
                     self._set(statement)
             self._has_session = True
+
+    def _prepare_long_statements(self, *settings: str) -> None:
+        self.start_session()
+        for statement in (*self.no_timeouts, *settings):
+            with suppress(Unsupported, Denied, Rejected):
+                self._set(statement)
 
     def _set(self, statement: str) -> None:
         """Applies one of the `session_statements`."""
@@ -403,12 +411,14 @@ class SQL(ReadyMade):
     # Cold data
 
     def load_cold_data(self) -> None:
+        self._prepare_long_statements()
         type(self)._cold_rows = sql_cold_data.load(self, self._missing)
         # This updates the statistics, and leaves gaps in full pages, which the rows of the load then fill.
         with suppress(Unsupported, Denied, Rejected):
             self._maintain("vacuum")
 
     def count_cold_data(self) -> dict[str, tuple[int, int]]:
+        self._prepare_long_statements()
         return dict(sql_cold_data.count(self, self._cold_rows, self._missing))
 
     # Faults. Not every server has these statements, so only searches use them unasked.
@@ -430,32 +440,38 @@ class SQL(ReadyMade):
         return self._maintain("checkpoint")
 
     def _maintain(self, name: str) -> list[str] | bool:
-        """Returns the statements that have run. One that loses a conflict with the load is left out."""
-        lock, done = _maintenance.setdefault((self.host, self.port, name), Lock()), []
+        """Returns the server's errors, followed by the statements that have run. Raises the first error if none has."""
+        lock, done, failures = _maintenance.setdefault((self.host, self.port, name), Lock()), [], []
         if not lock.acquire(blocking=False):
             return False
         tables = [each.name for each in self.all_tables() if each.name not in self._missing]
         try:
-            self.start_session()
-            with suppress(Unsupported, Denied):
-                self._set(self.lock_timeout)
+            self._prepare_long_statements(self.lock_timeout)
             for table, rows in self._cold_rows.items():
                 with suppress(Refused, LockTimeout):
                     self.query(sql_cold_data.some_deletion(self._qualified(table), rows))
             statements = [each for table in ("members", *tables) for each in self._maintenance_of(table, name)]
             for statement in dict.fromkeys(statements):
-                with suppress(Refused, LockTimeout):
+                try:
                     # An update at a weaker level would hide conflicts between PostgreSQL's serializable transactions.
                     with self.transaction() if statement.startswith("update ") else nullcontext():
                         result = self.query(statement)
-                    if not any("error" in row[2:3] for row in result.rows):  # as MySQL's OPTIMIZE TABLE reports them
-                        done.append(statement)
-        except (Definite, Unsupported):
+                    errors = [row[-1] for row in result.rows if "error" in row[2:3]]  # as in MySQL's OPTIMIZE TABLE
+                except (Refused, LockTimeout) as error:
+                    errors = [error]
+                if errors:
+                    failures.append(f"{statement} failed: {errors[0]}")
+                else:
+                    done.append(statement)
+        except (Definite, Unsupported) as error:
             if not done:
                 raise
+            failures.insert(0, f"{statement} failed: {error}")
         finally:
             lock.release()
-        return done or False
+        if failures and not done:
+            raise Rejected(failures[0])
+        return [*failures, *done] or False
 
     def _maintenance_of(self, table: str, name: str) -> list[str]:
         templates = self.maintenance[name]

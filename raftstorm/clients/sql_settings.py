@@ -29,15 +29,21 @@ def postgres_limits(setting: Setting, is_replicated: bool) -> Iterator[Limit]:
     if setting("fsync") in OFF:
         yield Limit("With fsync off, a power failure may lose commits.", _DATA, _POWER)
     if setting("synchronous_commit") in OFF:
-        yield Limit("With synchronous_commit off, a crash may lose commits.", _DATA, ("restart", *_POWER))
+        text = "With synchronous_commit off, a crash may lose commits."
+        yield Limit(text, _DATA, ("restart", *_POWER), survives_shutdown=True)
     if is_replicated and not setting("synchronous_standby_names") and setting("synchronous_mode") in (None, *OFF):
         yield _asynchronous("synchronous_standby_names, which Patroni's synchronous_mode sets")
+    elif is_replicated and setting("synchronous_commit") in ("local", *OFF):
+        yield _asynchronous("synchronous_commit=on")
 
 
 def mysql_limits(setting: Setting, is_replicated: bool) -> Iterator[Limit]:
     if (flush := setting("innodb_flush_log_at_trx_commit")) in ("0", "2"):
         fault, faults = ("a crash", ("restart", *_POWER)) if flush == "0" else ("a power failure", _POWER)
-        yield Limit(f"With innodb_flush_log_at_trx_commit={flush}, {fault} may lose commits.", _DATA, faults)
+        text = f"With innodb_flush_log_at_trx_commit={flush}, {fault} may lose commits."
+        yield Limit(text, _DATA, faults, survives_shutdown=True)
+    if setting("log_bin") not in (None, *OFF) and (interval := setting("sync_binlog")) not in (None, "1"):
+        yield Limit(f"With a binary log and sync_binlog={interval}, a power failure may lose commits.", _DATA, _POWER)
     is_galera, is_group = setting("wsrep_on") not in (None, *OFF), bool(setting("group_replication_group_name"))
     roles = ("master", "source", "slave", "replica")
     is_semisynchronous = any(setting(f"rpl_semi_sync_{role}_enabled") in ("1", "on") for role in roles)

@@ -324,7 +324,8 @@ def combine_groups(groups: Iterable[FailureGroup]) -> FailureGroup:
     evidence: dict[Failure, ObservedFailure] = {}
     for group in groups:
         for observed in group.evidence:
-            evidence.setdefault(observed.failure, observed)
+            if evidence.setdefault(observed.failure, observed).limit and not observed.limit:
+                evidence[observed.failure] = observed  # a loss by design must not stand for one that is not
     return FailureGroup(tuple(evidence.values()))
 
 

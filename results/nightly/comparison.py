@@ -43,6 +43,7 @@ from raftstorm.results.nightly.reproductions import expected_groups
 from raftstorm.results.nightly.versions import version_key
 from raftstorm.results.storage.claims import Claim
 from raftstorm.results.storage.recorded_cluster import display_names
+from raftstorm.results.storage.untrusted_values import plain
 from raftstorm.results.views.contained import contained
 
 
@@ -114,7 +115,13 @@ class CurrentFailure(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def explanation(self) -> dict[str, str]:
-        return ObservedFailure(self.failure, self.text, cause=self.cause, established=self.established).explanation
+        observed = ObservedFailure(self.failure, self.text, cause=self.cause, established=self.established)
+        return observed.explanation | ({"May be by design": self.limit} if self.limit else {})
+
+    @property
+    def limit(self) -> str:
+        """The limit of the servers' settings that explains it in every run, if one does."""
+        return plain(str(self.evidence[0].limit or ""), 600)
 
     @property
     def group(self) -> FailureGroup:
@@ -432,7 +439,8 @@ def _urgency(failure: CurrentFailure) -> tuple[Any, ...]:
     most_frequent_first = (0.0,) if is_from_search else (-failure.seen / failure.of, failure.failure)
     status_rank = list(Status).index(failure.status)
     is_unexplained = lacks_schedule and not failure.failure.rule
-    return failure.expected, status_rank, lacks_schedule, is_unexplained, failure.severity or (), most_frequent_first
+    is_excused = failure.expected, bool(failure.limit)
+    return is_excused, status_rank, lacks_schedule, is_unexplained, failure.severity or (), most_frequent_first
 
 
 # Step 4: the failures that have not recurred.

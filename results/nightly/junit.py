@@ -142,6 +142,7 @@ def _describe_failure(case: Element, failure: CurrentFailure, runs: Sequence[Jou
     own = next((group for run in runs for group in run.groups if failure.group.is_same(group)), failure.group)
     details = [
         own.text,
+        f"May be by design: {failure.limit}" if failure.limit else "",
         *(f"{label}: {text}" for label, text in own.evidence[0].explanation.items()),
         *(plain(event.as_event(), 400) for event in own.events),
         f"Evidence: {text_summary.evidence(failure)}",

@@ -120,6 +120,8 @@ def _details(failure: CurrentFailure, comparison: Comparison) -> list[str]:
     lines = [f"{title(failure.failure, comparison)}: {plain(failure.established or failure.text, 300)}"]
     if context := failure.explanation.get("Context"):
         lines.append(f"  context: {plain(context, 300)}")
+    if failure.limit:
+        lines.append(f"  may be by design: {failure.limit}")
     lines += [f"    {plain(event.as_event(), 300)}" for event in failure.events]
     lines += [f"  {label.lower()}: {text}" for label, text in search_facts(failure).items()]
     return lines + _next_steps(failure)
@@ -136,7 +138,9 @@ def _next_steps(failure: CurrentFailure) -> list[str]:
 
 
 def headings(comparison: Comparison) -> list[Heading[CurrentFailure]]:
-    return by_heading(comparison.failures, lambda each: each.group, lambda each: (each.failure.system, each.expected))
+    return by_heading(
+        comparison.failures, lambda each: each.group, lambda each: (each.failure.system, each.expected, each.limit)
+    )
 
 
 def heading_rows(comparison: Comparison) -> list[Row]:
@@ -151,6 +155,7 @@ def further_symptom(failure: CurrentFailure, comparison: Comparison) -> str:
 def _failure_row(failure: CurrentFailure, comparison: Comparison) -> Row:
     with explaining(failure, comparison.errors.append):
         what = f"{title(failure.failure, comparison)}, {_cells(failure.cells)}"
+        what += ", may be by design" if failure.limit else ""
         return Row(failure.status, what, frequency(failure), origin(failure))
     return Row(failure.status, plain(failure.failure.id, MAX_WIDTH))
 

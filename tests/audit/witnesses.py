@@ -164,15 +164,21 @@ def replication(witness, requests, promise, run):
         (fault.healing for fault in run.faults.values() if fault.is_confirmed and fault.healing < inf), default=0
     )
     written = min((each.sent for each in run.served() if each.sent >= quiet and changes(each, None)), default=inf)
+    behind_proxy = [poll for poll in run.polls if poll.get("replica", [None])[-1]]
 
     def has_advanced(node):
         polls = [poll for poll in run.polls if poll["node"] == node and poll.get("role") not in NOT_SERVING]
+        if own := [each for each in behind_proxy if each["node"] == node]:
+            polls = [{"time": each["time"], "applied": each["replica"][1]} for each in own]
         polls = [poll | {"applied": poll["commit"]} if "applied" in poll.get("omitted", ()) else poll for poll in polls]
         polls = [poll for poll in polls if not {"applied", "commit"} <= {*poll.get("omitted", ())}]
         rose = any(old["applied"] < new["applied"] and new["time"] >= written for old, new in pairwise(polls))
         return rose and polls[-1]["applied"] >= witness["count"]
 
-    nodes = promised_nodes(promise, run)
+    servers = {
+        each["node"] for each in behind_proxy if f"replication@{each['node']}" not in promise.get("withdrawn", ())
+    }
+    nodes = servers or promised_nodes(promise, run)
     return {"each replica advanced after a write that followed the faults, and stayed": all(map(has_advanced, nodes))}
 
 

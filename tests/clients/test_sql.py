@@ -39,7 +39,7 @@ def scripted(dialect, on_statement, *, pid=7, **environment):
     client, info = dialect(), SimpleNamespace(backend_pid=7, parameter_status={}.get)
     cursor = SimpleNamespace(rowcount=1, fetchall=lambda: cursor.description, execute=execute)
     client.open_connection = lambda: SimpleNamespace(cursor=lambda: cursor, close=list, server_version="9.6", info=info)
-    client.host, client.port, client.node = "db", 1, SimpleNamespace(name="db", environment=environment)
+    client.host, client.port, client.node = "db", 1, SimpleNamespace(name="db", environment=environment, mounts={})
     client._current_call = Call(FormChooser(select_forms(dialect.as_system(), ["plain"])))
     return client
 
@@ -141,7 +141,28 @@ def test_an_added_column_stays_only_if_every_insert_is_known_to_name_its_columns
 
 def test_an_optimization_that_returns_an_error_as_a_row_has_not_run():
     failed = [("raftstorm.items", "optimize", "error", "Lock wait timeout exceeded")]
-    assert scripted(MySQL, lambda statement: failed if "optimize" in statement else None).vacuum() is False
+    with pytest.raises(Rejected, match="optimize table members failed: Lock wait timeout exceeded"):
+        scripted(MySQL, lambda statement: failed if "optimize" in statement else None).vacuum()
+
+
+@pytest.mark.parametrize("method", ["load_cold_data", "count_cold_data", "vacuum"])
+@pytest.mark.parametrize(("dialect", "name"), [(Postgres, "statement_timeout"), (MySQL, "max_statement_time")])
+def test_long_statements_of_our_own_lift_the_timeout_of_the_role(dialect, name, method):
+    sent = []
+    client = scripted(type("Own", (dialect,), {}), sent.append)
+    client.write("r1", 1)
+    assert name not in str(sent)
+    getattr(client, method)()
+    assert f"set {name} = 0" in sent
+
+
+@pytest.mark.parametrize(
+    ("mounts", "limits"), [({"/pg": False}, 2), ({"/pg": False, "/pg/data": True}, 0), ({"/pg/d": False}, 0)]
+)
+def test_data_on_a_tmpfs_is_a_limit(mounts, limits):
+    client = scripted(Postgres, {"show data_directory": [["/pg/data"]]}.get)
+    client.node.mounts = mounts
+    assert sum("/pg/data is on a tmpfs" in each for each in client.settings_warnings()) == limits
 
 
 @pytest.mark.parametrize(

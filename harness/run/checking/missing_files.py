@@ -21,7 +21,7 @@ from raftstorm.checkers.cluster.silences import RecoveryTerms
 from raftstorm.checkers.cold_data import ColdData
 from raftstorm.checkers.coverage.form_coverage import FormCoverage
 from raftstorm.checkers.coverage.run_outline import PlannedStep, RunOutline, SchedulingDelay
-from raftstorm.checkers.limits import Limit
+from raftstorm.checkers.limits import Limit, SettingsReading
 from raftstorm.checkers.scenario_log import ScenarioLog
 from raftstorm.checkers.servers.server_exits import ServerExit
 from raftstorm.checkers.verdict import Result, Verdict
@@ -79,9 +79,18 @@ class RunMetadata(RunInfo):
     omitted_faults: dict[str, list[str]] = msgspec.field(default_factory=dict)
     clients_moved_from: list[str] = msgspec.field(default_factory=list)
     """The nodes that were guessed to serve clients, but did not."""
+    left_out: dict[str, str] = msgspec.field(default_factory=dict)
+    """The services that no fault could hit, each with the reason."""
     limits: list[Limit] = msgspec.field(default_factory=list)
+    settings_readings: list[SettingsReading] = msgspec.field(default_factory=list)
     manual_faults: dict[str, dict[str, Any] | None] = msgspec.field(default_factory=dict)
     """The details of faults that a user injected into real nodes, by id. None if the user named a variant."""
+
+    def readings(self) -> list[SettingsReading]:
+        """Earlier releases did not record whose `limits` they had read, which is certain only with one server."""
+        servers = [node.name for node in self.topology if not node.proxy]
+        is_old = self.limits and not self.settings_readings and len(servers) == 1
+        return [SettingsReading(servers[0], 0, tuple(self.limits))] if is_old else self.settings_readings
 
     def outline(self, experiment: Experiment) -> RunOutline | None:
         """Returns what the checks of coverage and recovery need to know, or None if the main phase did not end."""

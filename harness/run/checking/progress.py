@@ -24,6 +24,7 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from raftstorm.checkers.checker import Recording
+from raftstorm.checkers.cluster.node_timelines import REPLICA
 from raftstorm.checkers.cluster.progress import NS, PROGRESS, STALLED, Backlog, Pause, ReplicaLag
 from raftstorm.checkers.cluster.silences import RecoveryTerms, Service
 from raftstorm.checkers.coverage.run_outline import RunOutline
@@ -38,6 +39,7 @@ from raftstorm.harness.run.driver.coordinator import FINAL_READS
 from raftstorm.harness.run.driver.final_restart import READS_PHASE
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.stalled_work import describe_pause, describe_resumption, logged_reason
+from raftstorm.results.storage.untrusted_values import listing, whole
 
 GUARANTEE: Final = "While no fault is active, accepted work and lagging replicas advance within the system's limit."
 NOTABLE_PAUSE_S: Final = 5.0
@@ -157,13 +159,16 @@ class ProgressCheck:
         if any("groups" in poll for poll in polls):  # a node of a sharded system has no single log position
             return
         history = self.recording.history
-        reporting = {poll["node"] for poll in polls if _position(poll)}
+        reporting = {poll["node"] for poll in polls if _position(poll) or REPLICA in poll}
         events = deque(history.events if reporting else history.nemesis)
-        for poll in polls:
+        for poll in _as_observed(polls, history):
             while events and events[0].time <= poll["time"]:
                 lag.observe(events.popleft())
             position = _position(poll) if self._is_zero_a_value or poll["node"] in reporting else None
-            lag.observe_poll(poll["node"], poll["time"], poll.get("role"), position)
+            role = poll.get("role")
+            if len(own := listing(poll.get(REPLICA))) == 2:
+                role, position = own[0], whole(own[1])
+            lag.observe_poll(poll["node"], poll["time"], role, position)
         for event in events:  # a fault after the last poll outdates what the polls have shown
             lag.observe(event)
         for pause in lag.stalls.values():
@@ -224,6 +229,12 @@ class ProgressCheck:
         of_load = (seen for accepted, seen in self._backlog.latencies_ns if accepted <= self._main_end_ns)
         last_advance_ns = min(self._backlog.advanced.earliest, max(of_load, default=0))
         return (last_advance_ns - healed_ns) / NS
+
+
+def _as_observed(polls: Sequence[Mapping[str, Any]], history: History) -> list[Mapping[str, Any]]:
+    """Repeats the last idle polls, as the run does. It would otherwise stop waiting before the check sees a stall."""
+    idle = [poll for poll in polls if history.events and poll["time"] < history.events[0].time]
+    return [*idle, *{poll["node"]: poll for poll in idle}.values(), *polls[len(idle) :]]
 
 
 def _position(poll: Mapping[str, Any]) -> int | None:

@@ -346,7 +346,7 @@ def _build_verdict(
 def _explain(stored: _StoredRun, results: Sequence[Result], verdict: dict[str, Any]) -> dict[str, Any]:
     """Returns the verdict with a remark, the causes of its anomalies, and which of them were expected."""
     experiment, recording = stored.experiment, stored.recording
-    remarks = list(_moved_clients(stored))
+    remarks = [*_untested_services(stored), *_moved_clients(stored)]
     evidence = _evidence(stored)
     if any(result.anomalies for result in results):
         evidence = _with_logs_and_checkers(evidence, stored)
@@ -370,7 +370,7 @@ def _explain(stored: _StoredRun, results: Sequence[Result], verdict: dict[str, A
         verdict = verdict | {"remark": " ".join(remarks)}
     if not experiment.simulated:
         verdict = _with_requests(with_circumstances(verdict, evidence, related), stored, evidence)
-        verdict = with_limits(verdict, stored.metadata.limits, related)
+        verdict = with_limits(verdict, stored.metadata.readings(), related, evidence)
     return with_expected(verdict, experiment.expected, experiment.system, evidence)
 
 
@@ -378,6 +378,14 @@ def _with_requests(verdict: dict[str, Any], stored: _StoredRun, evidence: Eviden
     operations = [with_update(evidence.operations_at(each["operations"]), evidence) for each in verdict["anomalies"]]
     plain_forms = stored.metadata.forms.plain if stored.metadata.forms else ()
     return with_requests(verdict, stored.folder.history_path, operations, plain_forms)
+
+
+def _untested_services(stored: _StoredRun) -> Iterator[str]:
+    if (outline := stored.metadata.outline(stored.experiment)) and outline.unused_proxies:
+        yield f"The clients were not sent through {', '.join(outline.unused_proxies)}."
+    if left_out := stored.metadata.left_out:
+        for reason in dict.fromkeys(left_out.values()):
+            yield f"{', '.join(name for name in left_out if left_out[name] == reason)} got no faults: {reason}."
 
 
 def _moved_clients(stored: _StoredRun) -> Iterator[str]:

@@ -73,6 +73,8 @@ class Plan:
     """Replaces the run's name as the name of its cluster, which must be unique on the machine."""
     keeps_sources: bool = False
     """Whether to store the code and the settings that a bug report quotes. They may contain passwords."""
+    loses_setup: bool = False
+    """True if its crashes erase what the clients need, by the settings of every server."""
 
     @property
     def node_names(self) -> list[str]:

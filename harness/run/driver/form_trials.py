@@ -67,6 +67,7 @@ class FormTrials:
         self.coverage = FormCoverage(len(declared), plain=[names[0] for names in self._names.values()])
         self.working: dict[str, list[Pins]] = {}
         """For each workload, the choices that have worked."""
+        self._nodes: Sequence[Node] = ()
         self.accepted: set[str] = set()
         self._update_times_s: list[float] = []
         options = plan.experiment.workload_options(traits(plan.system))
@@ -84,7 +85,7 @@ class FormTrials:
 
         The plain forms get `timeout_s` to start working."""
         plan, dropped = self._plan, self.coverage.unsupported_workloads
-        nodes = [node for node in nodes if node.name in plan.topology.client_nodes]
+        nodes = self._nodes = [node for node in nodes if node.name in plan.topology.client_nodes]
         deadline_ns = self._world.now() + timeout_s * NS
         for workload in plan.workloads if self._names else ():
             client = workload.client(plan.system, nodes, self._options)(self._world, 0)
@@ -106,6 +107,8 @@ class FormTrials:
         if error := await self._try(workload, client, {}, reached, deadline_ns):
             if error_code(error) == UNSUPPORTED:
                 self.coverage.unsupported_workloads[workload] = error
+            elif repeated := self._repeated_error():
+                raise CannotRun(f"The workload {workload} cannot run: {repeated}.")
             return  # any other error is no fault of a form, and the run will report it
         self.working[workload] = [{}] if reached else []
         done = set[str]()
@@ -146,11 +149,15 @@ class FormTrials:
         with suppress(Exception):  # a bug in the client recurs in the history, where it is reported
             for attempt in count(1):
                 error = await self._exercise(workload, send)
-                is_last = attempt >= ATTEMPTS and self._world.now() > until_ns
+                is_last = attempt >= ATTEMPTS and (self._world.now() > until_ns or self._repeated_error())
                 if error is None or error_code(error) == UNSUPPORTED or is_last:
                     return error and mask(error, foreign=True).rstrip(".")
                 await self._world.sleep(RETRY_S)
         return None
+
+    def _repeated_error(self) -> str | None:
+        repeated = traits(self._plan.system).repeated_error
+        return next(filter(None, map(repeated, self._nodes)), None) if repeated else None
 
     async def record(
         self, interpreter: Interpreter, recorder: Recorder, mix: WorkloadMix, is_stopped: Callable[[], bool]

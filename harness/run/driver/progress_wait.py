@@ -130,8 +130,7 @@ class ProgressWait:
             self._polled_ns[node] = sample.time
             if self._monitor.leadership.group_statuses():  # the indexes of different groups cannot be compared
                 continue
-            role, applied = (sample.status.role, sample.status.position) if sample.status else (None, 0)
-            self.lag.observe_poll(node, sample.time, role, applied)
+            self.lag.observe_poll(node, sample.time, *sample.replica)
 
     def _send(self, probe: Invocation) -> bool:
         """Sends an operation, or returns False if none of its workload's processes is free."""

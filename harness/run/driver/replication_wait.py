@@ -71,6 +71,6 @@ class ReplicationWait:
         while True:
             await self.monitor.wait_for_polls(began_ns)
             self.progress.observe_polls()
-            is_new = all(each.sent >= began_ns for each in samples if each.status and each.status.position)
+            is_new = all(each.sent >= began_ns for each in samples if each.replica[1])
             if is_new or self.world.now() > began_ns + POLLS_NS:
                 return

@@ -13,7 +13,7 @@ from typing import Any
 
 import msgspec
 
-from raftstorm.checkers.cluster.node_timelines import COLD_STANDBY
+from raftstorm.checkers.cluster.node_timelines import COLD_STANDBY, REPLICA
 from raftstorm.checkers.events import NEMESIS, Event, EventType
 from raftstorm.checkers.fault_effects import CRASHES, effects_of
 from raftstorm.checkers.traces.polls import RAFT
@@ -24,7 +24,7 @@ from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.system import READY, SUPPORTING, UNAVAILABLE, LocatesKeys, Status, System, traits
 from raftstorm.harness.plugins.topology import Topology
 from raftstorm.harness.run.driver.raft_polls import RaftPoller, UnusableResult, by_group
-from raftstorm.harness.shell.node_status import node_status
+from raftstorm.harness.shell.node_status import node_status, protocol_servers
 from raftstorm.harness.world import Task, World
 from raftstorm.results.storage.untrusted_values import mapping
 
@@ -51,6 +51,8 @@ class StatusSample(msgspec.Struct, frozen=True, kw_only=True):
     sent: int = 0
     offset_s: float | None = None
     """How far the node's wall clock is ahead of the harness's."""
+    replica: tuple[str | None, int | None] = (None, None)
+    """Its role and position in replication. If the servers behind a proxy are polled, they have one and it has none."""
 
 
 class Monitor:
@@ -76,6 +78,9 @@ class Monitor:
         self._nodes = nodes
         supporting = [] if topology is None else topology.supporting_nodes
         self._supporting = {node.name: node.role for node in topology or () if node.name in supporting}
+        is_proxied = traits(system).protocol_ports and any(node.proxy and node.clients for node in topology or ())
+        servers = {node.name: node for node in protocol_servers(system, nodes if is_proxied else ()) if not node.proxy}
+        self._behind_proxy = servers if len(servers) > 1 else {}
         self.unawaited: set[str] = set()
         """The nodes that do not promise to catch up."""
         self._write = write
@@ -258,6 +263,12 @@ class Monitor:
             is_free = node.name not in self._extended_polls and node.name not in self._supporting
             if self.raft is not None and status is not None and is_free and self.raft.is_due(node.name, status):
                 await self._extend_poll(self.raft, node, sent, status)
+            elif status is not None and (server := self._behind_proxy.get(node.name)):
+                self._record(
+                    node, sent, status, own=await self._system.status(self._world, server, timeout_s=timeout_s)
+                )
+                if (is_denied := traits(self._system).denies_login) and is_denied(self._world, server):
+                    self._behind_proxy = {}  # only the proxy has access
             else:
                 self._record(node, sent, status)
         except Exception as error:
@@ -281,7 +292,14 @@ class Monitor:
         polls = second and raft.confirm(node.name, first, logs, second, (began, now_ns))
         self._record(node, sent, second, {"time": now_ns, "sent": began, RAFT: polls} if polls else None)
 
-    def _record(self, node: Node, sent: int, status: Status | None, more: Mapping[str, Any] | None = None) -> None:
+    def _record(
+        self,
+        node: Node,
+        sent: int,
+        status: Status | None,
+        more: Mapping[str, Any] | None = None,
+        own: Status | None = None,
+    ) -> None:
         if status is not None and node.name in self._supporting and status.role != UNAVAILABLE:
             status = Status(id=status.id, role=SUPPORTING, wall=status.wall, mono=status.mono)
         received = self._world.now()
@@ -305,9 +323,15 @@ class Monitor:
                 middle = self._wall_base_ns + (sent + received) // 2
                 line |= {"offset_ns": status.wall - middle, "mono": status.mono}
                 offset_s = round((status.wall - middle) / 1e9, 3)
+        own = own if self._behind_proxy else status
+        replica = (own.role, own.position) if own else (None, None)
+        if self._behind_proxy:
+            line[REPLICA] = replica
         before = self._samples.get(node.name)
         if before is None or before.sent <= sent:  # otherwise a later request completed first
-            self._samples[node.name] = StatusSample(status=status, time=received, sent=sent, offset_s=offset_s)
+            self._samples[node.name] = StatusSample(
+                status=status, time=received, sent=sent, offset_s=offset_s, replica=replica
+            )
         if status is not None and status.groups and self._discovery_until is None:
             self._discovery_until = received + DISCOVERY_NS
         if not self.has_one_leader:

@@ -24,6 +24,7 @@ from raftstorm.harness.plugins.system import Definite, Indefinite, NotLeader, Re
 from raftstorm.harness.systems.custom import operations
 from raftstorm.harness.systems.custom.broker_operations import derived_operations
 from raftstorm.harness.systems.custom.client_thread import ClientThread, Job, Outcome, uses_native_code
+from raftstorm.harness.systems.custom.repeated_errors import RepeatedErrors
 from raftstorm.harness.systems.request_guard import NO_HELLO, TIMEOUT
 from raftstorm.results.storage.masking import mask
 from raftstorm.results.storage.sanitize import encodable
@@ -79,6 +80,7 @@ class ClientErrors:
     blocked: dict[Job, tuple[str, float]] = field(default_factory=dict)
     """The calls that were running when they were abandoned, each with its node and that time."""
     forms: FormChooser = field(default_factory=FormChooser)
+    repeated: RepeatedErrors = field(default_factory=RepeatedErrors)
 
     def describe(self, error: BaseException) -> str:
         description = describe_exception(error, self._packages() - {"raftstorm"})
@@ -214,6 +216,7 @@ class ClientSession:
         else:
             connection.call = connection.thread.call(function, connection.harness_loop, deadline)
             value, error = await connection.call.outcome
+        self._errors.repeated.observe(self._node, method, connection.client, error)
         if error is None:
             return value
         explicit = isinstance(error, Definite | Indefinite)

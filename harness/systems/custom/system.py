@@ -29,6 +29,7 @@ from raftstorm.harness.systems.custom import operations
 from raftstorm.harness.systems.custom.membership import VARIANTS, ClientMembership, changes_members
 from raftstorm.harness.systems.custom.operations import describe_method
 from raftstorm.harness.systems.custom.program_supervisor import ProgramSupervisor
+from raftstorm.harness.systems.custom.repeated_errors import RepeatedErrors
 from raftstorm.harness.systems.custom.session import ClientErrors, ClientSession, Denied, session_class
 from raftstorm.harness.systems.custom.status import PROBE_TIMEOUT_S, StatusPoller
 from raftstorm.harness.systems.request_guard import NO_HELLO
@@ -187,14 +188,17 @@ class ClientSystem(BaseSystem):
                 reason = None if isinstance(cause, Denied) else str(error)  # only a proxy may have access
         return reason and mask(reason, foreign=True)
 
-    async def settings_limits(self, world: World, node: Node) -> list[Limit]:
-        """Returns what the client's `settings_warnings` says. `doctor` reports its errors."""
+    async def settings_limits(self, world: World, node: Node) -> list[Limit] | None:
+        """Returns what the client's `settings_warnings` says, or None if it fails. `doctor` reports its errors."""
         if hasattr(self.client, "settings_warnings"):
             session = self.connect(world, node, timeout_s=PROBE_TIMEOUT_S, session="settings")
             with suppress(Definite, Indefinite), closing(session):
                 found = await session.call("settings_warnings")
                 return [getattr(each, "limit", each) if isinstance(each, Limit) else Limit(str(each)) for each in found]
-        return []
+        return None
+
+    def repeated_error(self, node: Node) -> str | None:
+        return self._errors.repeated.describe(node)
 
     async def _group_of(self, world: World, node: Node, key: str, *, timeout_s: float) -> str | None:
         return await self._poller(world, node).locate(key, timeout_s)
@@ -260,7 +264,7 @@ async def run_hook(errors: ClientErrors, hook: str, nodes: Sequence[Node], timeo
     if not hasattr(errors.client, hook):
         return
     index, problem = 0, f"{describe_method(getattr(errors.client, hook))} did not return"
-    denied_at_s = None
+    denied_at_s, errors.repeated = None, RepeatedErrors()
     with suppress(TimeoutError):
         async with asyncio.timeout(timeout_s):
             while True:
@@ -278,6 +282,8 @@ async def run_hook(errors: ClientErrors, hook: str, nodes: Sequence[Node], timeo
                             advice = getattr(errors.client, "login_advice", "check the login")
                             text = f"{node.name}:{node.layout.client_port} denied access ({cause}): {advice}."
                             raise BadInput(mask(text, foreign=True)) from None
+                    elif hook == "setup_cluster" and (repeated := errors.repeated.describe(node)):
+                        raise BadInput(f"The set-up cannot succeed: {repeated}.") from None
                     problem = (
                         "connect() timed out" if str(error) == NO_HELLO else errors.describe(error.__cause__ or error)
                     )

@@ -21,7 +21,7 @@ from raftstorm.results.storage.stored_verdict import StoredAnomaly, decode_verdi
 
 ON_DISK: Final = frozenset({Effect.LOSES_UNSYNCED_DATA, Effect.IMPAIRS_DISK, Effect.DAMAGES_FILES})
 _LOSSES: Final = ("lost", "lost-write", "lost-element")
-_TERMS: Final = {
+TERMS: Final = {
     **dict.fromkeys(CRASHES - {Effect.IMPAIRS_DISK}, triggers.RESTART),
     **dict.fromkeys((Effect.IMPAIRS_DISK, Effect.DAMAGES_FILES), triggers.DISK_FAULT),
     Effect.LOSES_UNSYNCED_DATA: triggers.POWER_FAILURE,
@@ -53,7 +53,7 @@ def _fault_details(anomaly: StoredAnomaly, related: Related, circumstance: str, 
 
     # A kill gives "fault", its kind "kill", its effect "restart" and its class "network or process fault".
     faults = [fault for fault in related.faults if not _is_background(fault, evidence)] or related.faults
-    by_effect = {_TERMS[effect] for fault in faults for effect in fault.effects & _TERMS.keys()}
+    by_effect = {TERMS[effect] for fault in faults for effect in fault.effects & TERMS.keys()}
     terms = {triggers.FAULT, *(fault.kind for fault in faults), *by_effect, triggers.harshest_class(by_effect)}
     if all(is_maintenance(fault.kind, fault.effects) for fault in faults):
         terms.add(triggers.MAINTENANCE)

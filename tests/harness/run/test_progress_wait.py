@@ -39,7 +39,10 @@ class Application:
             return {}
         positions = {"leader": self.now_s, "follower": self.follower(self.now_s)}
         statuses = {role: Status(role=role, applied=10 * int(at)) for role, at in positions.items()}
-        return {role: SimpleNamespace(time=self.world.now(), status=status) for role, status in statuses.items()}
+        return {
+            role: SimpleNamespace(time=self.world.now(), replica=(role, status.position), status=status)
+            for role, status in statuses.items()
+        }
 
     def record(self, outcome=EventType.OK, **fields):
         for type in (EventType.INVOKE, outcome):

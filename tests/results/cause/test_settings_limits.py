@@ -2,12 +2,13 @@
 
 import pytest
 
+from raftstorm.checkers.limits import SettingsReading
 from raftstorm.clients.redis_settings import expected_losses
 from raftstorm.clients.sql_settings import mysql_limits
 from raftstorm.results.analysis.cause.related_faults import in_interval
 from raftstorm.results.analysis.cause.settings_limits import with_limits
 from raftstorm.results.views.headline import headlines
-from tests.results.cause.short_runs import MS, hit, run
+from tests.results.cause.short_runs import MS, hit, run, with_result
 
 LIMITS = list(expected_losses({"appendonly": "yes"}.get, is_replicated=True))
 
@@ -16,10 +17,13 @@ def anomaly(kind, promise, after, text="wrong"):
     return {"checker": f"{promise}: c", "kind": kind, "promise": promise, "text": text, "details": {"after": [after]}}
 
 
-def limits_shown(*anomalies, limits=LIMITS, fault_ms=(10_500, 10_600)):
+def limits_shown(*anomalies, limits=LIMITS, fault_ms=(10_500, 10_600), at_end=None, kind="power", report=None):
     """The interval of each anomaly lasts from 10 s to 11 s."""
-    related = [in_interval(10_000 * MS, 11_000 * MS, [], run(hit("power", *fault_ms, "n1")))] * len(anomalies)
-    verdict = with_limits({"verdict": "invalid", "anomalies": anomalies}, limits, related)
+    fault = with_result(hit(kind, *fault_ms, "n1"), evidence={"n1": report or {}})
+    evidence = run(fault, leaders={"n1": (0, 9000), "n2": (9500, 20_000)})
+    related = [in_interval(10_000 * MS, 11_000 * MS, [], evidence)] * len(anomalies)
+    readings = [SettingsReading("n1", 0, limits), SettingsReading("n1", 1, at_end or limits, is_final=True)]
+    verdict = with_limits({"verdict": "invalid", "anomalies": anomalies}, readings, related, evidence)
     return [each.limit for each in headlines(verdict)]
 
 
@@ -72,3 +76,27 @@ def test_a_limit_of_isolation_explains_only_what_the_weaker_level_allows(kind):
 @pytest.mark.parametrize("role", ["master", "source", "slave", "replica"])
 def test_no_node_of_a_semisynchronous_pair_has_a_limit(role):
     assert not list(mysql_limits({f"rpl_semi_sync_{role}_enabled": "1"}.get, is_replicated=True))
+
+
+def test_a_setting_that_has_changed_by_the_end_explains_nothing():
+    assert limits_shown(anomaly("lost", "set", "power failure"), at_end=LIMITS[1:]) == [""]
+
+
+def test_a_loss_by_design_does_not_stand_for_a_like_one_that_is_not():
+    assert limits_shown(anomaly("lost", "set", "power failure"), anomaly("lost", "set", "no fault", "gone")) == [""]
+
+
+@pytest.mark.parametrize(
+    ("save", "forced", "is_marked"), [("60 1", False, False), ("60 1", True, True), ("", False, True)]
+)
+def test_a_graceful_stop_explains_no_loss_of_a_server_that_then_saves(save, forced, is_marked):
+    limits = list(expected_losses({"save": save}.get, is_replicated=False))
+    [shown] = limits_shown(anomaly("lost", "set", "restart"), limits=limits, kind="kill", report={"forced": forced})
+    assert bool(shown) == is_marked
+
+
+@pytest.mark.parametrize(("log_bin", "interval", "is_marked"), [("1", "0", True), ("1", "1", False), ("0", "0", False)])
+def test_an_unsynced_binary_log_explains_a_loss_in_a_power_failure(log_bin, interval, is_marked):
+    limits = list(mysql_limits({"log_bin": log_bin, "sync_binlog": interval}.get, is_replicated=False))
+    [shown] = limits_shown(anomaly("lost", "set", "power failure"), limits=limits)
+    assert ("sync_binlog=0" in shown) == is_marked

@@ -106,6 +106,7 @@ def test_a_run_finds_the_front_tier_and_waits_for_a_job(raftstorm, monkeypatch):
     output = raftstorm(services, "run", "--time-limit", "1", "--name", "r", ports=(8080,), timeout_s=8)
     assert "the client does not work on middle:8080 after 8 s" in output
     assert "Clients used only front, because they did not work on middle" in " ".join(output.split())
+    assert "former got no faults: " in " ".join(output.split())
     run = json.loads(Path("results/runs/r/run.json").read_text())
     assert run["options"]["services"] == ["front=front:clients", "middle=middle", "store"]
     assert {node["role"]: node["clients"] for node in run["topology"]} == {

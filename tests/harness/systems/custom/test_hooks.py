@@ -154,3 +154,51 @@ def test_a_run_waits_until_its_nodes_have_joined_and_then_records_their_limits(t
     )
     stored = json.loads(next(tmp_path.glob("**/limited/run.json")).read_text())["limits"]
     assert [(each["text"], each["faults"]) for each in stored] == [("0 left.", ["restart"]), ("Hm.", [])]
+
+
+REPEATING = """
+import psycopg
+from raftstorm.client import Forms
+from raftstorm.clients.postgres import Postgres
+began_s = time.monotonic()
+def fail_at_first(self, *arguments):
+    if time.monotonic() < began_s + 15:
+        raise psycopg.{error}
+    return Registers.write(self, *arguments) if arguments else "leader"
+class Store(Store):
+    describe, describe_error_response = Postgres.describe, Postgres.describe_error_response
+    not_promised, ways = ["durability"], Forms({{"one": 1, "other": 2}})
+    {method} = fail_at_first
+"""
+
+
+@pytest.mark.virtual_time
+@pytest.mark.parametrize(
+    ("method", "error", "gives_up"),
+    [
+        *((method, "errors.DiskFull('no space')", True) for method in ("setup_cluster", "status", "write")),
+        ("setup_cluster", "errors.DiskFull(str(time.monotonic()))", False),
+        ("setup_cluster", "OperationalError('FATAL:  the database system is starting up')", False),
+        ("setup_cluster", "OperationalError('Connection refused')", False),
+    ],
+)
+def test_an_error_that_a_server_repeats_ends_the_start(method, error, gives_up):
+    write_fake(REPEATING.format(method=method, error=error))
+    code, _, err = command_output(*RUN, *QUIET)
+    assert (code, "the same error for 10 s (53100: no space)" in err) == (3 if gives_up else 0, gives_up), err
+
+
+ERASED = """
+from raftstorm.client import Limit
+Store.settings_warnings = lambda self: [Limit("Erased.", ("recovery",), ("restart",), "no table")]
+"""
+
+
+@pytest.mark.virtual_time
+@pytest.mark.parametrize("error", ["no table", "deadlock"])
+def test_an_outage_of_a_server_that_erases_its_tables_is_marked_only_with_that_error(error):
+    write_fake(ERASED, on_write=f"if machine.starts > 1: raise OSError({error!r})")
+    _, verdict, _ = verdict_of(*RUN, *one_kill())
+    [outage] = [each for each in verdict["anomalies"] if each["kind"] == "no-recovery"]
+    assert ("Erased." in str(outage)) == (error == "no table")
+    assert next(each["limit_s"] for each in verdict["promises"] if each["name"] == "recovery") == 30
