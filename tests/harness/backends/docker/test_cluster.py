@@ -141,6 +141,7 @@ def test_the_node_runs_is_killed_and_comes_back(name: str, node_image: str) -> N
             assert await SYSTEM.pid(node) is None
             assert await SYSTEM.status(world, node, timeout_s=10.0) is None
             assert await SYSTEM.start(node) != pid
+            await wait_for_status(world, SYSTEM, node)  # it listens before it logs its start
             after = await node.control.read_file(SYSTEM.log_files(node)["node.log"])
             assert after.startswith(before)
             assert len(after) > len(before)
