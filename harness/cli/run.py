@@ -176,13 +176,14 @@ class RunSession:
                 yield verdict
 
     def write_reproducers(self) -> None:
-        """Measures each violated scenario. Whatever goes wrong with that must not replace the verdict."""
+        """Measures violated scenarios until each failure has a reliable one. No error may replace the verdict."""
         from raftstorm.harness.cli.shrink import NotReproduced, make_reproducer
         from raftstorm.harness.exploring.real_shrink.search import INTERRUPTED
 
-        for verdict in self._first_of_each_failure():
-            is_violated = violated_in(decode_verdict(verdict).scenarios)
-            if not (is_violated and verdict["run"]) or self._was_aborted or self._series.is_interrupted:
+        reliable: list[ObservedFailure] = []
+        for verdict in self._verdicts:
+            new = violated_in(decode_verdict(verdict).scenarios) and distinct_failures([verdict], reliable)
+            if not (new and verdict["run"]) or self._was_aborted or self._series.is_interrupted:
                 continue
             source, plan = RunFolder(Path(verdict["run"])), self._series.plan
             plan = replace(plan, experiment=msgspec.structs.replace(plan.experiment, seed=verdict["seed"]))
@@ -190,6 +191,7 @@ class RunSession:
             try:
                 result = make_reproducer(source, plan, source.path.parent, None, MEASURING_MINUTES, self._as_json, None)
                 self._reproducers.append(result["experiment"])
+                reliable += new if 2 * result["rate"]["failed"] > result["rate"]["runs"] else ()
                 self._was_aborted = result["incomplete"] == INTERRUPTED
             except NotReproduced as error:
                 self._echo(f"{source.name} has no measured rate: {'; '.join(filter(None, error.args))}.")

@@ -32,6 +32,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from raftstorm.checkers.limits import Limit
+from raftstorm.checkers.scenario_log import violated_in
 from raftstorm.checkers.traces.polled_invariants import NAME as RAFT_POLLS
 from raftstorm.harness.exploring.trial import Outcome, groups_of
 from raftstorm.results.analysis import triggers
@@ -326,6 +327,17 @@ def reductions_in(area: Area, reductions: Sequence[Reduction]) -> int:
             areas.append(Area.of(schedule.failure, schedule.trigger))
         count += area in areas
     return count
+
+
+def waiting_for_measurement(outcomes: Sequence[Outcome], reductions: Sequence[Reduction]) -> Iterator[Occurrence]:
+    """Yields the failures in scenarios whose bug lacks a reliable schedule. One scenario may show by chance what
+    another shows every time."""
+    for bug in list_bugs(outcomes, reductions):
+        if not bug.schedule or 2 * bug.schedule.failed <= bug.schedule.runs:
+            measured = [each for each in bug.occurrences if any(reduction.was_for(each) for reduction in reductions)]
+            tried = {violated_in(each.outcome.scenarios) for each in measured}
+            own = (each for each in bug.occurrences if each.outcome.scenarios)
+            yield from (each for each in own if violated_in(each.outcome.scenarios) not in tried)
 
 
 def waiting_for_reduction(outcomes: Sequence[Outcome], reductions: Sequence[Reduction]) -> list[Occurrence]:

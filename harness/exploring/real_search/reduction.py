@@ -34,6 +34,7 @@ from raftstorm.harness.exploring.bugs import (
     list_bugs,
     occurrences_in,
     reductions_in,
+    waiting_for_measurement,
     waiting_for_reduction,
 )
 from raftstorm.harness.exploring.real_search.short_schedule import short_schedule_of
@@ -103,7 +104,7 @@ class Reducer:
         queue = waiting_for_reduction(outcomes, self.reductions)
         # A scenario needs no search, only a few runs for its rate. So it takes nothing from the other reductions.
         left_s = min(MAX_REDUCTION_S, self.progress.time_left_s() + MAX_OVERTIME_S)
-        first = next((each for each in queue if each.outcome.scenarios), None)
+        first = next(waiting_for_measurement(outcomes, self.reductions), None)
         if first and left_s > TRIAL_S + overhead_s and not self.progress.interrupted():
             return Due(first, left_s)
         queue = [each for each in queue if not (each.outcome.scenarios or self.only_scenarios)]

@@ -114,8 +114,9 @@ def whole_run(recording: Recording) -> FaultSelection:
 
 def up_to_failure(recording: Recording) -> FaultSelection:
     """Returns the run's own schedule, with all its forms, until just after its failure first showed."""
-    if recording.scenarios:
-        return [*scenario_candidates(recording)][-1]
+    if plays := recording.scenarios:
+        restarts = recording.final_restart and plays[-1].outcome is not Ending.VIOLATED
+        return FaultSelection(frozenset(), final_restart=restarts, scenarios=tuple(play.name for play in plays))
     whole = replace(whole_run(recording), forms=recording.forms or None)
     if recording.failed_s >= recording.length_s:
         return whole
@@ -125,12 +126,9 @@ def up_to_failure(recording: Recording) -> FaultSelection:
     return replace(whole, faults=faults, episodes=episodes, end_s=recording.failed_s + GAP_S, final_restart=False)
 
 
-def scenario_candidates(recording: Recording) -> Iterator[FaultSelection]:
-    """Yields the last scenario alone, and then with those before it, which may have left the state that it needs."""
-    names = tuple(play.name for play in recording.scenarios)
-    restarts = recording.final_restart and recording.scenarios[-1].outcome is not Ending.VIOLATED
-    for part in dict.fromkeys([names[-1:], names]):
-        yield FaultSelection(frozenset(), final_restart=restarts, scenarios=part)
+def last_scenario(recording: Recording) -> FaultSelection:
+    whole = up_to_failure(recording)
+    return replace(whole, scenarios=whole.scenarios[-1:])
 
 
 def variations(candidate: FaultSelection, recording: Recording) -> Iterator[FaultSelection]:

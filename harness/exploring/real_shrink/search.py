@@ -44,7 +44,7 @@ from raftstorm.harness.exploring.real_shrink.candidate import (
     FaultSelection,
     Schedule,
     episodes_of,
-    scenario_candidates,
+    last_scenario,
     schedule_of,
     up_to_failure,
     whole_run,
@@ -244,7 +244,7 @@ class RealShrinker:
         if reduced := self._reduced:
             return Shrunk(example.schedule, rate, example, trials, False, 1, reduced.needed_forms, reduced.standalone)
         if candidate.scenarios:
-            return Shrunk(example.schedule, rate, example, trials, False, len(rejected) + 1)
+            return Shrunk(example.schedule, rate, example, trials, False)
         forms = self._needed_forms(rate)
         shrunk = Shrunk(example.schedule, rate, example, trials, needs_strict_power, len(rejected) + 1, forms)
         on_disk = {ON_DISK.isdisjoint(self.recording.effects.get(kind, ())) for kind in example.schedule.script.kinds}
@@ -289,14 +289,12 @@ class RealShrinker:
         self.progress.begin("measuring")
         runner = self._candidate_runner
         self.target = runner.target = Target(msgspec.structs.replace(self.target.sighting, classes=()))
-        for candidate in scenario_candidates(self.recording):
-            for batch in runner.run_in_batches([candidate] * MAX_CONTROL_RUNS):
-                self._measurement_trials[candidate] += [result.trial for result in batch]
-                if (rate := self._rate(candidate)).failed:
-                    self._accept(candidate)
-                if rate.failed >= ENOUGH_FAILURES or rate.runs >= MAX_ATTEMPTS * (rate.failed + 1):
-                    break
-            if self._accepted:
+        candidate = last_scenario(self.recording)
+        for batch in runner.run_in_batches([candidate] * MAX_CONTROL_RUNS):
+            self._measurement_trials[candidate] += [result.trial for result in batch]
+            if (rate := self._rate(candidate)).failed:
+                self._accept(candidate)
+            if rate.failed >= ENOUGH_FAILURES or rate.runs >= MAX_ATTEMPTS + 2 * rate.failed:
                 return
 
     def _reduce_requests(self) -> bool:
@@ -647,7 +645,7 @@ class RealShrinker:
     def attempts(self) -> str:
         """Says what was tried, if no trial showed the failure."""
         if self.recording.scenarios and self.trials:
-            return f"its failure did not recur in {plural(len(self.trials), 'run')} of its scenarios"
+            return f"its failure did not recur in {plural(len(self.trials), 'run')} of its last scenario alone"
         whole = whole_run(self.recording)
         own = dict.fromkeys([up_to_failure(self.recording), whole, replace(whole, by_name=True)])
         whole_trials = [trial for each in own for trial in self._trials_of[each]]

@@ -5,6 +5,7 @@ from __future__ import annotations
 import shutil
 from collections import Counter
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -17,6 +18,7 @@ from raftstorm.harness.exploring.bugs import Occurrence, occurrences_in
 from raftstorm.harness.exploring.real_shrink.candidate import Schedule, schedule_of, up_to_failure
 from raftstorm.harness.exploring.real_shrink.recording import Recording
 from raftstorm.harness.exploring.trial import Outcome, groups_of
+from raftstorm.harness.plugins.fault import kind_names
 from raftstorm.harness.run.checking.stored_run import check_run, parse_options
 from raftstorm.harness.run.config.experiment import BOOKKEEPING_OPTIONS, OPTIONS, Experiment
 from raftstorm.harness.run.config.loading import REPRODUCES
@@ -155,12 +157,14 @@ def unreduced_name(sighting: ObservedFailure) -> str:
 
 def write_unreduced(folder: RunFolder, recording: Recording, sighting: ObservedFailure) -> Path:
     """Writes a run's own schedule up to one of its failures as a test, into a file in the run's directory."""
-    path, schedule = folder.path / unreduced_name(sighting), schedule_of(up_to_failure(recording), recording)
+    path, baseline = folder.path / unreduced_name(sighting), baseline_of(sighting, folder)
+    # A kind of fault that never took effect would leave each run of this test inconclusive.
+    effective = set(kind_names([*baseline.faults]))
+    recording = replace(recording, faults=[each for each in recording.faults if each.by_name.kind in effective])
+    schedule = schedule_of(up_to_failure(recording), recording)
     experiment = msgspec.convert(msgspec.to_builtins(parse_options(folder.run())) | schedule.options, Experiment)
-    baseline = baseline_of(sighting, folder)
-    # The run's later faults are no part of this test.
     counts = Counter(fault.by_name.kind for fault in recording.faults if fault.at_s <= recording.failed_s)
-    faults = {kind: min(count, counts[kind]) for kind, count in baseline.faults.items() if counts[kind]}
+    faults = {kind: min(count, baseline.faults.get(kind, count)) for kind, count in counts.items()}
     head = [f"Reproduces: {sighting.description}. It was not shrunk, and its rate was not measured."]
     _write_reproducer(path, head, experiment, schedule, msgspec.structs.replace(baseline, faults=faults))
     return path

@@ -131,6 +131,7 @@ def test_a_live_run_narrates_a_scenario_and_its_replay_plays_the_violated_one(mo
         _, out, _ = command_output("run", *CLUSTER, "--interactive", "--param=mistake=commit-old-terms", "--json")
     assert [text for (_, part), text in zip(dialogue, responses, strict=True) if part not in text] == []
     assert "figure-8: disconnect all nodes" in [each["text"] for each in events if each["event"] == "scenario"]
-    assert outcomes(verdict := json.loads(out)) == {"short-stale-log": "passed", "figure-8": "violated"}
+    verdict = json.loads(out)
+    assert outcomes(verdict) == {"short-stale-log": "passed", "figure-8": "violated"}
     _, out, _ = command_output("replay", verdict["run"], *SYSTEM, "--json")
     assert outcomes(json.loads(out)) == {"figure-8": "violated"}

@@ -36,7 +36,8 @@ def test_only_the_fix_of_its_own_bug_passes_a_reproducer(case):
         [own] = (bug for bug in bugs.split("+") if entry["id"].startswith(planted_bugs.SYMPTOMS[bug]))
         assert not is_gone(entry, bugs, "--runs=1" if entry["rate"] else "--runs=3")  # as the summary asks
         assert not is_gone(entry, f"{own}+another fix")
-        assert is_gone(entry, bugs.replace(own, "fixed"))
+        is_vague = entry["id"].endswith("not-linearizable")  # any wrong data may be the same bug
+        assert is_gone(entry, "fixed" if is_vague else bugs.replace(own, "fixed"))
 
 
 @pytest.mark.slow
