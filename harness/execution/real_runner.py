@@ -29,7 +29,7 @@ from raftstorm.checkers.coverage.run_outline import SchedulingDelay
 from raftstorm.checkers.events import Event
 from raftstorm.checkers.fault_effects import CRASHES, Effect
 from raftstorm.checkers.history import History
-from raftstorm.checkers.limits import with_nodes
+from raftstorm.checkers.limits import Limit, with_nodes
 from raftstorm.checkers.promises import NO_CRASHES, RAFT_INVARIANTS, RECOVERY, is_promised
 from raftstorm.checkers.raft_invariants import invariant_title
 from raftstorm.checkers.servers.node_logs import NodeLogs
@@ -385,11 +385,11 @@ class Runner:
             if is_promised(withdrawals(self._plan), RAFT_INVARIANTS):
                 monitor.watch_raft()
             await self._record_version(world, cluster)
-            await self._announce_limits(servers.settings)
+            announced = await self._announce_limits(servers.settings)
             await self._find_forms(world, cluster)
             self._run_file.save(setup=await describe_setup(self._plan, cluster, self._folder))
             await self._record_history(world, cluster, servers)
-            await self._record_limits(servers.settings)
+            await self._record_limits(servers.settings, announced)
         finally:
             monitor.stop()
             await self._collect_evidence(world, cluster, servers.watcher, capture)
@@ -435,21 +435,26 @@ class Runner:
             reported = await self._system.version(world, node, timeout_s=self._plan.experiment.call_timeout)
             self._run_file.save(tested={**self.run["tested"], "version": reported})
 
-    async def _record_limits(self, settings: SettingsReader) -> None:
+    async def _record_limits(self, settings: SettingsReader, announced: Sequence[Limit]) -> None:
         readings = [*settings.before_faults.values()]
+        for limit in announced:
+            if limit not in with_nodes(readings):
+                self._echo_detail(f"this limit had ended before the faults: {mask(limit.text, foreign=True)}")
         if limits := [*with_nodes(readings).values()]:
             with self._recording_errors():
                 readings += await settings.read(is_final=True)
             self._run_file.save(limits=msgspec.to_builtins(limits), settings_readings=msgspec.to_builtins(readings))
 
-    async def _announce_limits(self, settings: SettingsReader) -> None:
+    async def _announce_limits(self, settings: SettingsReader) -> list[Limit]:
         await settings.refresh()
         has_crashes = any(any_declares(self._plan.kinds.values(), effect) for effect in CRASHES)
-        for limit in with_nodes(settings.before_faults.values()).values():
+        limits = with_nodes(settings.before_faults.values())
+        for limit in limits.values():
             if has_crashes and RECOVERY in limit.promises and RESTART in limit.faults and not limit.nodes:
                 self._plan = replace(self._plan, loses_setup=True)
             if not limit.promises or any(is_promised(withdrawals(self._plan), name) for name in limit.promises):
                 self._display.echo(f"limit of the servers' settings: {mask(str(limit), foreign=True)}")
+        return [*limits]
 
     async def _find_forms(self, world: RealWorld, cluster: Cluster) -> None:
         if use_forms := traits(self._system).use_forms:

@@ -156,6 +156,12 @@ def test_a_run_waits_until_its_nodes_have_joined_and_then_records_their_limits(t
     assert [(each["text"], each["faults"]) for each in stored] == [("0 left.", ["restart"]), ("Hm.", [])]
 
 
+@pytest.mark.virtual_time
+def test_a_limit_that_ends_before_the_faults_is_taken_back():
+    write_fake("first = iter(['Asynchronous.'])\nStore.settings_warnings = lambda self: [*first]")
+    assert "this limit had ended before the faults: Asynchronous." in command_output(*RUN, *QUIET)[2]
+
+
 REPEATING = """
 import psycopg
 from raftstorm.client import Forms
