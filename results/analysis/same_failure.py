@@ -326,6 +326,9 @@ def combine_groups(groups: Iterable[FailureGroup]) -> FailureGroup:
         for observed in group.evidence:
             if evidence.setdefault(observed.failure, observed).limit and not observed.limit:
                 evidence[observed.failure] = observed  # a loss by design must not stand for one that is not
+        if not group.evidence[0].limit:  # nor may it if another checker has noticed that one
+            primary = next(iter(evidence))
+            evidence[primary] = replace(evidence[primary], limit=None)
     return FailureGroup(tuple(evidence.values()))
 
 
@@ -346,6 +349,8 @@ def merge_groups(groups: Iterable[FailureGroup]) -> list[FailureGroup]:
 def _makes_redundant(kept: FailureGroup, dropped: FailureGroup) -> bool:
     # A violation that polls have shown already has the anomalies that followed it. Any other may be a second bug.
     if (dropped.cause and not kept.cause) or kept.primary.checker == RAFT_POLLS:
+        return False
+    if kept.evidence[0].limit and not dropped.evidence[0].limit:
         return False
     # Sharing some symptoms is not enough: stale reads and lost writes both make log indexes go back.
     return kept.is_same(dropped) and all(kept.includes(symptom) for symptom in dropped.symptoms)
