@@ -12,12 +12,12 @@ from typing import Any, Final
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.events import NEMESIS, NOTE, Event, EventType
 from raftstorm.checkers.history import History
-from raftstorm.checkers.promises import own_promise
+from raftstorm.checkers.promises import DURABILITY, own_promise
 from raftstorm.checkers.raft_invariants import invariant_title
 from raftstorm.checkers.runner import run_checkers
 from raftstorm.checkers.scenario_log import Ending, Play, ScenarioLog, Step
 from raftstorm.checkers.traces.polled_invariants import PolledInvariants
-from raftstorm.checkers.traces.polls import LEARNERS
+from raftstorm.checkers.traces.polls import LEARNERS, RAFT, first_loss
 from raftstorm.checkers.traces.records import Poll
 from raftstorm.checkers.verdict import Anomaly
 from raftstorm.harness import plugins
@@ -92,6 +92,11 @@ class ScenarioPlayer:
             parts.monitor.unawaited,
         )
         parts.recorder.subscribe(self._observe)
+
+    def may_have_lost_state(self) -> bool:
+        """Returns True after a fault from which on Raft promises nothing, so that no scenario could be judged."""
+        recording = Recording(History(self._poller.nemesis))
+        return first_loss(recording, is_durable=DURABILITY not in self._withdrawn) is not None
 
     async def play(self, plays: Sequence[Play]) -> bool:
         """Fills in these entries of `log`. Returns False if the main phase cannot go on. Raises ScenarioViolated."""
@@ -236,7 +241,9 @@ class ScenarioPlayer:
         began_ns, play = self._world.now(), self._play
         lines = [line for line in self._poller.lines if line["time"] >= play.begin]
         recording = Recording(History(self._events), statuses=lines, exits=self.exits())
-        found = PolledInvariants(self._withdrawn, scenarios=ScenarioLog([play], self.log.voters)).violations(recording)
+        # Only recent lines are kept, and a node that has been down for longer may belong to any majority.
+        voters = self.log.voters if self._nodes.keys() <= {line["node"] for line in lines if RAFT in line} else {}
+        found = PolledInvariants(self._withdrawn, scenarios=ScenarioLog([play], voters)).violations(recording)
         if with_history and not found:
             budget = Budget(lambda: HISTORY_CHECK_S - (self._world.now() - began_ns) / 1e9)
             results = run_checkers(self._checkers, recording, lambda: budget, float)

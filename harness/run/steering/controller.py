@@ -305,6 +305,8 @@ class Controller:
         player = self.scenario_player()
         if self._active or self._pending or self.drawn:
             raise BadInput("A scenario begins without faults, random or not: use `heal` first.")
+        if player.may_have_lost_state():
+            raise BadInput("An earlier fault may have destroyed what a node had stored, so start a new run.")
         self._playing = name
         # It must restore the cluster even if the user's connection closes.
         self._world.spawn(self._play(player, play := Play(name, Ending.NOT_PLAYED)), name="scenario")

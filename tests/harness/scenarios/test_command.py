@@ -5,7 +5,10 @@ import json
 import pytest
 
 from raftstorm.harness.errors import BadInput
+from raftstorm.harness.run.driver import raft_polls
 from raftstorm.harness.run.steering.controller import Controller
+from raftstorm.harness.scenarios import SCENARIOS
+from raftstorm.harness.scenarios.stage import Witness
 from tests.command import command_output
 from tests.harness.scenarios import virtual_textbook
 from tests.sampling import sizes
@@ -135,3 +138,32 @@ def test_a_live_run_narrates_a_scenario_and_its_replay_plays_the_violated_one(mo
     assert outcomes(verdict) == {"short-stale-log": "passed", "figure-8": "violated"}
     _, out, _ = command_output("replay", verdict["run"], *SYSTEM, "--json")
     assert outcomes(json.loads(out)) == {"figure-8": "violated"}
+
+
+def test_a_node_whose_polls_are_too_old_for_the_check_still_counts_towards_a_majority(monkeypatch):
+    async def long_outage(stage):
+        near, _ = stage.halves(leader := await stage.elect())
+        await stage.connect([leader, *near])
+        await stage.commit(leader)
+        await stage.crash(*near)
+        await stage.sleep(6)
+        return Witness(leader, "the only other copy was down", [])
+
+    monkeypatch.setitem(SCENARIOS, "figure-8", long_outage)
+    monkeypatch.setattr(raft_polls, "RECENT_LINES", 200)
+    assert outcomes(run("figure-8")) == {"figure-8": "passed"}
+
+
+def test_a_live_run_plays_no_scenario_once_a_node_may_have_lost_its_log(monkeypatch):
+    responses = []
+
+    async def type_commands(controller):
+        for line in ("wait 1s", "kill n1", "heal", "scenario short-stale-log", "stop"):
+            try:
+                responses.append((await controller.execute(line.split()))["text"])
+            except BadInput as error:
+                responses.append(str(error))
+
+    monkeypatch.setattr(Controller, "watch", type_commands)
+    command_output("run", *CLUSTER, "--interactive", "--not-promised=durability")
+    assert "start a new run" in responses[3]
