@@ -33,7 +33,9 @@ SHOWN_ENTRIES: Final = 4
 TOLD_NS: Final = 1_000_000_000
 """A leader that is polled this soon after a restart may have told the node its term."""
 LOG: Final = "log_entries()"
-_SHOWN_FIELDS: Final = ("node", "polled", "role", "term", "vote", "commit", "applied", "hash", "last_index")
+_SHOWN_FIELDS: Final = (
+    "node", "polled", "role", "term", "vote", "commit", "applied", "hash", "last_index", "last_term"
+)  # fmt: skip
 
 
 class Rule(NamedTuple):
@@ -293,7 +295,7 @@ def reported_fields(groups: Mapping[str, Polls]) -> set[str]:
     """Returns the fields and methods from which the polls have any data."""
     reported: set[str] = set()
     for _, record in (each for traces in groups.values() for each in records(traces)):
-        reported.update(name for name in (*_SHOWN_FIELDS, "last_term") if getattr(record, name) is not None)
+        reported.update(name for name in _SHOWN_FIELDS if getattr(record, name) is not None)
         if record.entries:
             reported.add(LOG)
     return reported

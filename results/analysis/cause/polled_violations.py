@@ -30,6 +30,7 @@ class Poll(msgspec.Struct):
     applied: int | None = None
     hash: str | None = None
     last_index: int | None = None
+    last_term: int | None = None
     entries: list[tuple[int, int, str | None]] = []
     contradicts: bool = False
     """True for the two polls that together violate the invariant."""
