@@ -107,9 +107,14 @@ def judged(plays: Sequence[Play], results: Sequence[Result]) -> list[Play]:
     return corrected
 
 
+def reached_in(plays: Iterable[Play]) -> list[Play]:
+    """Only these can be a reproducer, since a run of any other is inconclusive even after a fix."""
+    return [play for play in plays if play.outcome in (Ending.PASSED, Ending.VIOLATED)]
+
+
 def check_reached(plays: Sequence[Play]) -> Result:
     """A run that reached none of its scenarios has not tested what it was asked to."""
-    if reached := sum(play.outcome in (Ending.PASSED, Ending.VIOLATED) for play in plays):
+    if reached := len(reached_in(plays)):
         details = {"unit": "scenario"}
         return Result(checker=NAME, verdict=Verdict.VALID, operations=reached, details=details, promises=())
     reason = next((f" ({play.name}: {play.text})" for play in plays if play.text), "")

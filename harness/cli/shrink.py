@@ -28,7 +28,7 @@ from raftstorm.harness.execution.replay.confirmation import MEASURED_RUNS, Tally
 from raftstorm.harness.execution.replay.planning import SCHEDULE
 from raftstorm.harness.exploring.real_search.trials import open_trials
 from raftstorm.harness.exploring.real_search.worker import RealTrial
-from raftstorm.harness.exploring.real_shrink.candidate import Schedule, schedule_of, up_to_failure
+from raftstorm.harness.exploring.real_shrink.candidate import Schedule, last_scenario, schedule_of, up_to_failure
 from raftstorm.harness.exploring.real_shrink.recording import main_failure, read_recording
 from raftstorm.harness.exploring.real_shrink.search import STRICT_ONLY, RealShrinker, Shrunk
 from raftstorm.harness.exploring.real_shrink.settings import settings_of
@@ -280,9 +280,8 @@ def make_reproducer(
         open_trials(store=None, progress=progress, executor=ProcessExecutor(jobs), jobs=jobs) as trials,
     ):
         if recording.scenarios:
-            progress.echo(
-                f"playing {recording.scenarios[-1].name} alone, to measure the rate of: {failure.description}"
-            )
+            [scenario] = last_scenario(recording).scenarios
+            progress.echo(f"playing {scenario} alone, to measure the rate of: {failure.description}")
         else:
             progress.echo(f"shrinking {source.path} ({before}), keeping the failure: {failure.description}")
         progress.status = trials.status

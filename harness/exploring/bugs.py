@@ -32,7 +32,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from raftstorm.checkers.limits import Limit
-from raftstorm.checkers.scenario_log import violated_in
+from raftstorm.checkers.scenario_log import reached_in, violated_in
 from raftstorm.checkers.traces.polled_invariants import NAME as RAFT_POLLS
 from raftstorm.harness.exploring.trial import Outcome, groups_of
 from raftstorm.results.analysis import triggers
@@ -336,7 +336,7 @@ def waiting_for_measurement(outcomes: Sequence[Outcome], reductions: Sequence[Re
         if not bug.schedule or 2 * bug.schedule.failed <= bug.schedule.runs:
             measured = [each for each in bug.occurrences if any(reduction.was_for(each) for reduction in reductions)]
             tried = {violated_in(each.outcome.scenarios) for each in measured}
-            own = (each for each in bug.occurrences if each.outcome.scenarios)
+            own = (each for each in bug.occurrences if reached_in(each.outcome.scenarios))
             yield from (each for each in own if violated_in(each.outcome.scenarios) not in tried)
 
 

@@ -26,6 +26,7 @@ from typing import Any, Final
 import msgspec
 
 from raftstorm.checkers.formatting.plural import plural
+from raftstorm.checkers.scenario_log import violated_in
 from raftstorm.harness.errors import BadInput, CannotRun
 from raftstorm.harness.execution.batch.journal import Journal
 from raftstorm.harness.execution.batch.progress import BatchProgress
@@ -331,6 +332,8 @@ def _probe(
     if schedule := next((entry.schedule for entry in reversed(failing) if entry.replays(group)), None):
         run = replay_of(run, schedule)
         return run, [run.seed] * 2 * clean_runs_needed(schedule.failed, schedule.runs, risk)
+    if not (run.search or run.is_simulated) and (violated := violated_in(failing[0].scenarios)):
+        run = run.variant("alone", scenario=violated)  # another scenario could end the run first, or make it pass
     if run.is_simulated:
         count = min(max(clean_runs_needed(len(seeds), len(entries)), MIN_SEEDS), MAX_SEEDS)
     else:

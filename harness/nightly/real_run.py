@@ -184,6 +184,10 @@ def _last_line(file: IO[bytes]) -> str:
 
 def _read_entries(run: PlannedRun, child: ChildResult) -> list[JournalEntry]:
     if child.exit_code not in VERDICT_EXIT_CODES:
+        with suppress(StoreError):  # it may be only a run of the remaining scenarios that went wrong
+            first = RunFolder(run.folder).verdict() if len(run.experiment.scenario) > 1 else None
+            if first and (entry := stored_entry(run, first, child.lag_ms)).failures:
+                return [entry]
         return [_entry_without_verdict(run, child)]
     try:
         verdict = msgspec.json.decode(child.last_output, type=dict[str, Any])

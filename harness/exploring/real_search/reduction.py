@@ -25,6 +25,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from raftstorm.checkers.events import FINAL_RESTART
+from raftstorm.checkers.scenario_log import reached_in
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.execution.batch.progress import BatchProgress
 from raftstorm.harness.execution.replay.planning import SCHEDULE
@@ -84,7 +85,7 @@ class Due(NamedTuple):
 
     @property
     def is_scenario(self) -> bool:
-        return bool(self.occurrence.outcome.scenarios)
+        return bool(reached_in(self.occurrence.outcome.scenarios))
 
 
 @dataclass
@@ -104,10 +105,11 @@ class Reducer:
         queue = waiting_for_reduction(outcomes, self.reductions)
         # A scenario needs no search, only a few runs for its rate. So it takes nothing from the other reductions.
         left_s = min(MAX_REDUCTION_S, self.progress.time_left_s() + MAX_OVERTIME_S)
-        first = next(waiting_for_measurement(outcomes, self.reductions), None)
-        if first and left_s > TRIAL_S + overhead_s and not self.progress.interrupted():
-            return Due(first, left_s)
-        queue = [each for each in queue if not (each.outcome.scenarios or self.only_scenarios)]
+        for each in () if self.progress.interrupted() else waiting_for_measurement(outcomes, self.reductions):
+            play = reached_in(each.outcome.scenarios)[-1]  # an attempt without time for a trial would be the only one
+            if left_s > (play.end - play.begin) / 1e9 + TRIAL_S + overhead_s:
+                return Due(each, left_s)
+        queue = [each for each in queue if not (reached_in(each.outcome.scenarios) or self.only_scenarios)]
         new_areas = {entry.area for entry in queue if not reductions_in(entry.area, self.reductions)}
         seconds = self._time_limit_s(len(new_areas), trial_cost_s=TRIAL_S + overhead_s)
         if not queue or seconds is None:

@@ -24,7 +24,7 @@ from typing import Any, Final
 
 from raftstorm.checkers.coverage.gaps import list_names
 from raftstorm.checkers.formatting.plural import plural
-from raftstorm.checkers.scenario_log import Ending
+from raftstorm.checkers.scenario_log import Ending, reached_in
 from raftstorm.harness.exploring.real_search.schedule import TICK_S
 from raftstorm.harness.exploring.real_shrink.episodes import (
     RESUMED_S,
@@ -127,8 +127,7 @@ def up_to_failure(recording: Recording) -> FaultSelection:
 
 
 def last_scenario(recording: Recording) -> FaultSelection:
-    whole = up_to_failure(recording)
-    return replace(whole, scenarios=whole.scenarios[-1:])
+    return replace(up_to_failure(recording), scenarios=(reached_in(recording.scenarios)[-1].name,))
 
 
 def variations(candidate: FaultSelection, recording: Recording) -> Iterator[FaultSelection]:

@@ -23,7 +23,7 @@ import msgspec
 
 from raftstorm.checkers.fault_effects import Effect, Effects, effects_of
 from raftstorm.checkers.history import History
-from raftstorm.checkers.scenario_log import Play, up_to_violation
+from raftstorm.checkers.scenario_log import Play, reached_in, up_to_violation
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.execution.crash_points import read_crash_points
@@ -113,7 +113,7 @@ class Recording:
     anomalies: Sequence[Surroundings] = ()
     """Some anomalies of the failure, if the client has recorded their requests."""
     scenarios: Sequence[Play] = ()
-    """If it played Raft scenarios, those up to the failure. Trials then play scenarios, and not their faults."""
+    """If it reached a Raft scenario, those up to the failure. Trials then play scenarios, and not their faults."""
 
     @property
     def other_workloads(self) -> frozenset[Setting]:
@@ -223,9 +223,10 @@ def read_recording(folder: RunFolder, replay: Plan, target: ObservedFailure) -> 
     operations = replay.script.operations if replay.script else ()
     options = replay.experiment.stored_options()
     forms = _possible_forms(folder, target)
+    plays = up_to_violation(decode_verdict(folder.verdict()).scenarios) if replay.experiment.scenario else []
     return Recording(
         plan=replay,
-        scenarios=up_to_violation(decode_verdict(folder.verdict()).scenarios) if replay.experiment.scenario else (),
+        scenarios=plays if reached_in(plays) else (),
         anomalies=_with_requests(folder, history, target, faults),
         forms=forms,
         suspect_forms=target.forms if harm_of(target.failure) is Harm.WRONG_DATA else forms,

@@ -195,6 +195,8 @@ class RealShrinker:
     def _plan_trial(self, number: int, schedule: Schedule) -> RealTrial:
         template = self.template
         removed = options_without(template.experiment, schedule.removed)
+        if template.experiment.scenario or "scenario" in template.choices:  # only the schedule says what is played
+            removed |= {"scenario": []}
         choices = {key: value for key, value in template.choices.items() if key not in removed} | schedule.options
         run = replace(template, options={**template.options, **removed}, choices=choices, script=schedule.script)
         ends_at = self.target.sighting if schedule.time_limit_s > WATCHED_S and not schedule.scenarios else None

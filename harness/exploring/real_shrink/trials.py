@@ -162,7 +162,8 @@ def write_unreduced(folder: RunFolder, recording: Recording, sighting: ObservedF
     effective = set(kind_names([*baseline.faults]))
     recording = replace(recording, faults=[each for each in recording.faults if each.by_name.kind in effective])
     schedule = schedule_of(up_to_failure(recording), recording)
-    experiment = msgspec.convert(msgspec.to_builtins(parse_options(folder.run())) | schedule.options, Experiment)
+    options = msgspec.to_builtins(parse_options(folder.run())) | {"scenario": []} | schedule.options
+    experiment = msgspec.convert(options, Experiment)
     counts = Counter(fault.by_name.kind for fault in recording.faults if fault.at_s <= recording.failed_s)
     faults = {kind: min(count, baseline.faults.get(kind, count)) for kind, count in counts.items()}
     head = [f"Reproduces: {sighting.description}. It was not shrunk, and its rate was not measured."]

@@ -2,15 +2,23 @@
 
 import json
 from pathlib import Path
+from unittest.mock import Mock
 from xml.etree import ElementTree
 
 import pytest
 
+from benchmarks.raft_invariants.textbook import Raft
 from raftstorm.checkers.scenario_log import Ending, Play
 from raftstorm.checkers.verdict import Verdict
+from raftstorm.harness.errors import CannotRun
+from raftstorm.harness.execution.batch.sequential_runs import Series
+from raftstorm.harness.exploring.real_search import reduction
 from raftstorm.harness.exploring.real_search.scenario_runs import SHARE, plan_scenario_run
 from raftstorm.harness.exploring.real_search.space import read_space
 from raftstorm.harness.exploring.trial import Outcome
+from raftstorm.harness.nightly.bisection import _probe
+from raftstorm.harness.nightly.plan import PlannedRun
+from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.scenarios import SCENARIOS
 from tests.command import command_output
 from tests.harness.scenarios.test_command import CLUSTER, SYSTEM, outcomes
@@ -47,6 +55,7 @@ def test_a_run_writes_a_reproducer_whose_passes_count_only_with_the_witness():
     assert "and cannot commit." in report
     assert "a leader commits only entries of its own term" in report.partition("## Expected behaviour")[2]
     assert '<span class="entries kind-' in Path(reproducer).with_name("report.html").read_text()
+    assert '"row">Last term<' in Path(reproducer).with_name("report.html").read_text()
     _, out = answer(reproducer, "left_out=last_term")
     assert "It did not recur, but the scenario figure-8 was not reached (needs last_term)" in out
 
@@ -137,3 +146,48 @@ def test_a_load_that_a_schedule_leaves_paused_resumes_and_a_spared_leader_is_nam
     verdict = run_schedule(f"{schedule}[[load]]\nat = 0\nper_second = 0\n", "--time-limit=30")
     assert verdict["verdict"] == "valid"
     assert any("No fault took the leader away" in gap["text"] for gap in verdict["gaps"])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("scenarios", ["late-acknowledgement", "short-stale-log,crash-around-snapshot"])
+def test_a_failure_after_a_scenario_that_was_not_reached_has_a_reproducer_that_the_fix_passes(scenarios, monkeypatch):
+    def request(raft, message, respond, serve=Raft.request):
+        is_wrong = message["op"] == "read" and "5000" not in message["key"]  # which spares the scenarios' keys
+        serve(raft, message, lambda response: respond(response | {"value": -7} if is_wrong else response))
+
+    with monkeypatch.context() as patch:
+        patch.setattr(Raft, "request", request)
+        arguments = f"--scenario={scenarios}", "--param=snapshot_every=1000", "--no-final-restart", "--name=failing"
+        assert command_output("run", *CLUSTER, *arguments)[0] == 1
+        code, out, error = command_output("shrink", "failing", *SYSTEM, "--json")
+        assert code == 0, error
+    code, out = answer(json.loads(out)["experiment"], "snapshot_every=999")
+    assert (code, "Gone: " in out) == (0, True), out
+
+
+def test_a_scenario_that_a_search_has_no_time_to_measure_is_measured_when_it_resumes(monkeypatch):
+    with monkeypatch.context() as patch:
+        patch.setattr(reduction, "MAX_REDUCTION_S", 3)
+        patch.setattr(reduction, "TRIAL_S", 1)
+        command_output("explore", *CLUSTER, "--scenario=figure-8", "--param=mistake=commit-old-terms")
+    [search] = {path.parent for path in Path("results/explore").glob("2*/report.html")}
+    out = command_output("explore", "--resume", search, *SYSTEM, "--minutes=0.1")[1]
+    assert "trigger: the scenario figure-8" in out
+
+
+def test_a_night_keeps_a_violation_if_the_cluster_for_the_other_scenarios_cannot_start(monkeypatch):
+    monkeypatch.setattr(Series, "play_rest", Mock(side_effect=CannotRun("No port is free.")))
+    cell = f'name = "raft"\nsystem = "{SYSTEM[1]}"\ncluster = "local"\nnodes = 3\nruns = 1\n'
+    cell += 'scenario = ["figure-8", "short-stale-log"]\nparam = ["mistake=commit-old-terms"]'
+    Path("night.toml").write_text(f'budget = "20m"\n[[cell]]\n{cell}')
+    code, out, _ = command_output("nightly", "night.toml")
+    assert (code, "1 violated (figure-8); 1 not played" in out) == (1, True), out
+
+
+def test_a_bisection_without_a_short_schedule_plays_only_the_violated_scenario():
+    plays = Play("two-candidates", Ending.PASSED), Play("figure-8", Ending.VIOLATED)
+    entry = Mock(seed=1, scenarios=plays, replays=lambda _: False)
+    experiment = Experiment(cluster="local", scenario=("two-candidates", "figure-8"))
+    template = PlannedRun(cell="raft", number=0, experiment=experiment, tested=Mock())
+    run, _ = _probe(Mock(by_cell=lambda: {"raft": [entry]}), Mock(), template, risk=0.01)
+    assert run.experiment.scenario == ("figure-8",)
