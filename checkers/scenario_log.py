@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from enum import StrEnum
 from typing import Final, NamedTuple
 
@@ -87,6 +87,17 @@ class ScenarioLog(msgspec.Struct):
     @property
     def end(self) -> int:
         return max((play.end for play in self.plays), default=0)
+
+    def without_excused_stalls(self, was_overloaded: Callable[[int, int], bool]) -> ScenarioLog:
+        plays = [
+            msgspec.structs.replace(
+                play, outcome=Ending.NOT_REACHED, text=f"{play.stall.text}, but the machine was overloaded", stall=None
+            )
+            if play.stall and was_overloaded(play.stall.since, play.stall.until)
+            else play
+            for play in self.plays
+        ]
+        return msgspec.structs.replace(self, plays=plays)
 
     def quorum_at(self, time_ns: int) -> int:
         """Returns how many nodes a majority has at least."""

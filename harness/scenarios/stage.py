@@ -198,8 +198,10 @@ class Stage:
         return await self._inject(text, DISK, nodes=[node], shape="slow", sync_s=round(seconds, 3))
 
     async def delay(self, senders: Nodes, receivers: Nodes, share: float = 0.2) -> Fault:
-        """Delays messages by this share of an election: long enough for a poll to see each, and too short for one."""
-        seconds = round(share * self.election_s, 3)
+        """Delays messages by this share of an election: long enough for a poll to see each, and too short for one.
+
+        Each attempt halves that, since a server may give up on its peers' responses sooner."""
+        seconds = round(share * self.election_s / 2**self.attempt, 3)
         text = f"delay the messages from {join_and(senders)} to {join_and(receivers)} by {seconds * 1000:.0f} ms"
         links = [link for link in product(senders, receivers) if link[0] != link[1]]
         if self._cut is not None and self._open.isdisjoint(links):  # a fault can be verified only on an open link

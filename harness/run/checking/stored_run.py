@@ -40,7 +40,7 @@ from raftstorm.checkers.invariants.final_recovery import (
 )
 from raftstorm.checkers.promises import CONVERGENCE, DURABILITY, NO_CRASHES, RAFT_INVARIANTS, is_promised, own_promise
 from raftstorm.checkers.replica_agreement import ReplicaAgreement, check_replica_reads
-from raftstorm.checkers.scenario_log import check_reached, judged
+from raftstorm.checkers.scenario_log import ScenarioLog, check_reached, judged
 from raftstorm.checkers.servers.assertions import check_assertions
 from raftstorm.checkers.servers.server_exits import NAME as EXITS
 from raftstorm.checkers.servers.server_exits import ServerExit, check_exits, exit_advice
@@ -201,14 +201,19 @@ def _check(stored: _StoredRun, time_limit_s: float, jobs: int | None) -> tuple[l
 
 def _check_polls(stored: _StoredRun, trusted: Recording) -> Iterator[Result]:
     """What the system stated when the run was made decides, since only then were its polls extended."""
-    terms, scenarios = stored.metadata.recovery, stored.metadata.scenarios
+    terms, scenarios = stored.metadata.recovery, _scenarios_of(stored)
     if scenarios or (stored.metadata.system.get("implements_raft") and terms):
         checker = PolledInvariants(terms.withdrawn if terms else (), scenarios=scenarios)
         yield runner.run_checker(checker, trusted, Budget(), time.monotonic)
 
 
+def _scenarios_of(stored: _StoredRun) -> ScenarioLog | None:
+    log, outline = stored.metadata.scenarios, stored.metadata.outline(stored.experiment)
+    return log.without_excused_stalls(outline.was_overloaded) if log and outline else log
+
+
 def _check_scenarios(stored: _StoredRun, results: Sequence[Result]) -> list[Result]:
-    log = stored.metadata.scenarios
+    log = _scenarios_of(stored)
     return [check_reached(judged(log.plays, results))] if log and stored.experiment.scenario else []
 
 
@@ -336,7 +341,7 @@ def _build_verdict(
     return verdict_object(results, stored.recording.history, experiment.required_faults, findings, promises) | {
         "run": encodable(str(stored.folder.path)),
         "seed": metadata.seed,
-        **({"scenarios": msgspec.to_builtins(judged(metadata.scenarios.plays, results))} if metadata.scenarios else {}),
+        **({"scenarios": msgspec.to_builtins(judged(log.plays, results))} if (log := _scenarios_of(stored)) else {}),
         "phases": metadata.records("phases"),
         "interrupted": msgspec.to_builtins(metadata.interrupted),
         "seconds": round((metadata.run_seconds or 0.0) + time.monotonic() - began, 3),

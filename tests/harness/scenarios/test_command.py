@@ -85,6 +85,13 @@ def test_a_run_that_reaches_nothing_is_unknown_and_says_what_was_missing(scenari
     assert verdict["scenarios"][0]["text"].startswith(missing)
 
 
+def test_a_stall_on_an_overloaded_machine_is_no_violation(monkeypatch):
+    monkeypatch.setattr("raftstorm.checkers.coverage.run_outline.RunOutline.was_overloaded", lambda *_: True)
+    verdict = run("short-log-campaigns", mistake="no-back-up")
+    assert (verdict["verdict"], outcomes(verdict)) == ("unknown", {"short-log-campaigns": "not reached"})
+    assert verdict["scenarios"][0]["text"].endswith("but the machine was overloaded")
+
+
 def test_a_rule_can_be_withdrawn():
     assert run("figure-8", "--not-promised=own-term-is-counted", mistake="commit-old-terms")["verdict"] == "valid"
 

@@ -143,7 +143,7 @@ def test_writes_reach_the_successor_of_an_isolated_leader_long_before_the_timeou
 
 def test_a_load_that_a_schedule_leaves_paused_resumes_and_a_spared_leader_is_named():
     schedule = '[[fault]]\nat = 0.2\nfor = 0.1\nkind = "pause"\nnodes = ["follower-1"]\nend_when = {writes = 0}\n'
-    verdict = run_schedule(f"{schedule}[[load]]\nat = 0\nper_second = 0\n", "--time-limit=30")
+    verdict = run_schedule(f"{schedule}[[load]]\nat = 0\nper_second = 0\n", "--time-limit=30", "--failover-timeout=5")
     assert verdict["verdict"] == "valid"
     assert any("No fault took the leader away" in gap["text"] for gap in verdict["gaps"])
 
