@@ -42,6 +42,7 @@ def plan_scenario_run(
     finished: Sequence[Outcome],
     running: Sequence[RealTrial],
     time_left_s: float = inf,
+    jobs: int = 1,
 ) -> RealTrial | None:
     """Returns a run of the least played scenarios that no run has violated, if one is due."""
     own = [*filter(plays_scenarios, finished)]
@@ -55,7 +56,7 @@ def plan_scenario_run(
         return None
     turn, spent_s = min(counts[name] for name in names), sum(run.wall_s for run in own)
     has_share = not pending and spent_s < SHARE * sum(run.wall_s for run in finished)
-    if not has_share and (turn > 0 or spent_s > min(FIRST_PASS_S, time_left_s)):
+    if not has_share and (turn > 0 or spent_s / jobs > min(FIRST_PASS_S, time_left_s)):
         return None
 
     plan = space.plan

@@ -108,8 +108,8 @@ class RealStrategy:
     def trial(self, number: int, seed: int) -> RealTrial:
         """Plans a run, and counts it as running."""
         next_run = self._next_run(number)
-        running = [*self._running.values()]
-        trial = plan_scenario_run(self._space, number, seed, self._outcomes, running, self._time_left_s())
+        running, jobs = [*self._running.values()], self._runner.jobs if self._runner and self._space.scenarios else 1
+        trial = plan_scenario_run(self._space, number, seed, self._outcomes, running, self._time_left_s(), jobs)
         self._running[number] = trial or replace(next_run.plan(seed, self._discovered_services()), number=number)
         self._has_started = True
         return self._running[number]
