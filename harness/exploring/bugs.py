@@ -220,6 +220,10 @@ class Bug:
         return msgspec.structs.replace(self.occurrences[0].failure, trigger=key.trigger)
 
     @property
+    def is_reliable(self) -> bool:
+        return self.schedule is not None and 2 * self.schedule.failed > self.schedule.runs
+
+    @property
     def limit(self) -> Limit | None:
         """The limit that explains all its occurrences, unless its schedule needs none of that limit's faults."""
         limits = [each.listed.limit for each in self.occurrences]
@@ -333,7 +337,7 @@ def waiting_for_measurement(outcomes: Sequence[Outcome], reductions: Sequence[Re
     """Yields the failures in scenarios whose bug lacks a reliable schedule. One scenario may show by chance what
     another shows every time."""
     for bug in list_bugs(outcomes, reductions):
-        if not bug.schedule or 2 * bug.schedule.failed <= bug.schedule.runs:
+        if not bug.is_reliable:
             measured = [each for each in bug.occurrences if any(reduction.was_for(each) for reduction in reductions)]
             tried = {violated_in(each.outcome.scenarios) for each in measured}
             own = (each for each in bug.occurrences if reached_in(each.outcome.scenarios))

@@ -284,14 +284,19 @@ class Reducer:
     def _with_new_failures(
         self, trials: Sequence[FinishedTrial], outcomes: Sequence[Outcome]
     ) -> Iterator[FinishedTrial]:
-        """Yields each trial that is the first to show a symptom, or to show it with some known class of trigger."""
+        """Yields each trial that is the first to show a symptom, or to show it with some known class of trigger.
+
+        A scenario's trial also counts if it has shown a known failure that still lacks a reliable schedule."""
+        unreliable = {bug.failure.symptom for bug in list_bugs(outcomes, self.reductions) if not bug.is_reliable}
         seen_symptoms = {occurrence.key.symptom for occurrence in occurrences_in(outcomes)}
         listed_keys = {key._replace(forms=()) for bug in list_bugs(outcomes, self.reductions) for key in bug.keys}
         for trial in trials:
             keys = {occurrence.key for occurrence in occurrences_in([trial.outcome])}
             has_new_symptom = any(key.symptom not in seen_symptoms for key in keys)
             has_new_class = any(key.trigger != triggers.UNKNOWN for key in keys - listed_keys)
-            if has_new_symptom or has_new_class:
+            others = {each.key.symptom for each in trial.other_failures} if trial.outcome.scenarios else set()
+            if has_new_symptom or has_new_class or others & unreliable:
+                unreliable -= others
                 seen_symptoms |= {key.symptom for key in keys}
                 listed_keys |= keys
                 yield trial

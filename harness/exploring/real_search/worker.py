@@ -391,6 +391,7 @@ def _findings(trial: RealTrial, verdict: Mapping[str, Any], results: Sequence[Re
         positions = [position for position, each in records.items() if each.failure == bare_finding.failure]
         observed = [records[position] for position in positions]
         anomalies = [stored.anomalies[position] for position in positions]
+        unexplained = {each.after for each in observed if not each.limit}
         finding = msgspec.structs.replace(
             bare_finding,
             after=tuple(dict.fromkeys(each.after for each in observed)),
@@ -398,7 +399,9 @@ def _findings(trial: RealTrial, verdict: Mapping[str, Any], results: Sequence[Re
             suspects=tuple(_suspects(anomalies, trial.script)),
             has_leader=next((each.has_leader for each in observed if each.has_leader is not None), None),
             forms=tuple(dict.fromkeys((each.after, each.forms) for each in observed if each.names_forms)),
-            limits=tuple({each.after: each.limit for each in observed if each.limit}.items()),
+            limits=tuple(
+                {each.after: each.limit for each in observed if each.limit and each.after not in unexplained}.items()
+            ),
             hides_others=a_checker_gave_up or _has_lasting_effect(bare_finding.failure, positions, stored),
         )
         findings.append(finding)

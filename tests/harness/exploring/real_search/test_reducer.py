@@ -7,9 +7,10 @@ from unittest.mock import Mock
 
 import pytest
 
+from raftstorm.checkers.scenario_log import Ending, Play
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.execution.batch.progress import BatchProgress
-from raftstorm.harness.exploring.bugs import Reduction
+from raftstorm.harness.exploring.bugs import Reduction, waiting_for_measurement
 from raftstorm.harness.exploring.real_search import reduction
 from raftstorm.harness.exploring.real_search.reduction import Reducer
 from raftstorm.harness.exploring.real_shrink import search, trials
@@ -179,3 +180,18 @@ def test_the_first_trial_with_a_new_symptom_or_a_new_known_class_becomes_a_run(
         "trial 2 has shown a new failure, and is kept as run 10",
         "trial 4 has shown a new failure, and is kept as run 11",
     ]
+
+
+@pytest.mark.parametrize(("failed", "again"), [(1, True), (5, False)])
+def test_another_scenario_is_measured_only_while_the_failure_has_no_reliable_one(reducer, failed, again):
+    def run(number, name):
+        plays = (Play(name, Ending.VIOLATED),)
+        return Outcome(number=number, seed=1, verdict=Verdict.INVALID, findings=(lost(),), scenarios=plays)
+
+    size = {"text": "", "options": {}, "size": "", "failed": failed, "runs": 6}
+    schedule = ShortSchedule(failure=lost().failure, circumstances=KILL, scenarios=("first",), **size)
+    reducer.reductions.append(Reduction(source=0, failure=lost().failure, schedule=schedule))
+    runs = [run(0, "first"), run(1, "first"), run(2, "second")]
+    assert [each.outcome.number for each in waiting_for_measurement(runs, reducer.reductions)] == [2] * again
+    trial = FinishedTrial(1, None, None, runs[2], [])
+    assert [*reducer._with_new_failures([trial, trial], runs[:1])] == [trial] * again

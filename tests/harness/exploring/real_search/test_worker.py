@@ -13,6 +13,7 @@ from raftstorm.harness.exploring.real_search.reach import Cell, Reach
 from raftstorm.harness.exploring.real_search.worker import RealTrial
 from raftstorm.harness.schedules import Script, ScriptedFault
 from raftstorm.results.analysis import triggers
+from raftstorm.results.analysis.same_failure import SETTINGS_LIMIT
 from tests.harness.exploring.real_search.test_strategy import space_of
 
 SCRIPT = Script(
@@ -182,3 +183,11 @@ def test_wrong_data_hides_others_only_if_it_lasts_or_leaves_a_checker_undecided(
 def test_a_symptom_is_a_deleted_value_only_if_all_its_anomalies_are(execute, missed, kinds):
     outcome, _ = execute(verdict_of(*(lost(missed_delete=each) for each in missed)))
     assert [[symptom.kind for symptom in group.symptoms] for group in outcome.groups] == [kinds]
+
+
+@pytest.mark.parametrize("unexplained", [0, 1])
+def test_a_limit_excuses_a_symptom_only_if_it_explains_each_anomaly(unexplained):
+    excused = lost(**{SETTINGS_LIMIT: {"text": "fsync is off."}})
+    trial = RealTrial(None, {}, 0, {}, SCRIPT)
+    [finding] = worker._findings(trial, verdict_of(excused, *[lost()] * unexplained), [])
+    assert bool(finding.limits) == (not unexplained)
