@@ -51,6 +51,8 @@ REJECTIONS_IN_A_ROW: Final = 5
 Owners = Mapping[str, Callable[[Operation], bool]]
 """For the name of each workload, whether an operation belongs to it."""
 
+_NO_SOURCE = "run.json"
+
 
 class RecoveryTerms(msgspec.Struct, frozen=True):
     """What a system promises about its recovery, as stored under `recovery` in run.json."""
@@ -66,7 +68,7 @@ class RecoveryTerms(msgspec.Struct, frozen=True):
     """True if the run tried every kind of operation after its faults. Releases before 0.9 only read."""
     built_in: tuple[str, ...] = ()
     """The workloads whose probes must take effect. Releases before 0.10 did not wait for that."""
-    limit_source: str = "run.json"
+    limit_source: str = _NO_SOURCE
     failover_s: float | None = None
     failover_source: str = "--failover-timeout"
     withdrawn: dict[str, str] = {}
@@ -75,6 +77,11 @@ class RecoveryTerms(msgspec.Struct, frozen=True):
     """False for a built-in system, whose user can change the limits only with options."""
     convergence_s: float | None = None
     """How long the run let nodes disagree, or serve an old snapshot. Releases before 0.14 did not record it."""
+
+    @property
+    def predates_promises(self) -> bool:
+        """True if the run's release did not let a system say whether it fails over."""
+        return self.limit_source == _NO_SOURCE
 
 
 class Kind(NamedTuple):

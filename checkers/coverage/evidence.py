@@ -349,7 +349,7 @@ def _spared_leaders(group: ReplicationGroup, recording: Recording) -> bool:
 
 
 def _promises_failover(run: RunOutline, leader: str | None = None) -> bool:
-    is_stated = run.simulated or run.recovery is None or bool(run.recovery.failover_s)
+    is_stated = run.simulated or run.recovery is None or run.recovery.predates_promises or bool(run.recovery.failover_s)
     return is_stated and is_promised(run.withdrawn, FAILOVER, leader)
 
 

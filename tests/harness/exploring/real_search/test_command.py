@@ -63,8 +63,8 @@ def invoke(capsys, *arguments):
 
 
 def printed(output, verb):
-    [line] = [line for line in output.splitlines() if f"raftstorm {verb} " in line]
-    return shlex.split(line[line.index("raftstorm ") :])[1:]
+    [text] = {line[line.index("raftstorm ") :] for line in output.splitlines() if f"raftstorm {verb} " in line}
+    return shlex.split(text)[1:]
 
 
 @pytest.mark.processes
@@ -84,9 +84,9 @@ def test_a_bug_behind_a_threshold_is_found_after_resuming_and_replays(capsys):
     assert "2 runs (1 invalid" in out
     assert "Wrong data without any fault\n  1. lost element (set" in out.replace(" (these may be one bug)", "")
     assert "cause: not known" not in out
-    assert printed(out, "shrink")[1:] == printed(out, "replay")[1:]
-    assert "shrink or replay a failure before you change anything" in out
-    assert invoke(capsys, *printed(out, "replay"))[0] == 1
+    assert printed(out, "shrink")[1] == printed(out, "run")[1]
+    assert "shrink or run its reproducer before you change anything" in out
+    assert invoke(capsys, *printed(out, "run"))[0] == 1
 
 
 @pytest.mark.virtual_time
