@@ -43,10 +43,8 @@ async def settle(stage: Stage) -> None:
         await stage.within(left_s, partial(is_over, term))
     if behind():
         node = behind()[0]
-        text = (
-            f"{node} was last seen at entry {stage[node].reached}, {stage.recovery_s:g} s after entry {goal} had been"
-        )
-        raise Stalled(Stall(CATCH_UP, node, began_ns, stage.now(), f"{text} committed without a fault"))
+        text = f"entry {goal} was committed after the last fault, but {stage.recovery_s:g} s later {node} had"
+        raise Stalled(Stall(CATCH_UP, node, began_ns, stage.now(), f"{text} reported only entry {stage[node].reached}"))
     stage.progress.update((RECOVERS, CATCH_UP))
     stage.say(f"the nodes have caught up with entry {goal}")
 
