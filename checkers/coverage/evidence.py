@@ -328,11 +328,16 @@ def _failovers(recording: Recording, run: RunOutline) -> Iterator[CoverageNote]:
     with_keys = set(key_groups(recording.statuses).values())
     used = [name for name in groups if name in with_keys]
     yield from _key_placement(list(groups), used)
-    if not had_faults:
-        return
-    changed = [name for name, group in groups.items() if _changed_leader(group, run) and name not in vacancies]
-    relevant = [name for name in used or groups if name not in vacancies]  # all count if no key could be placed
-    unchanged = [name for name in relevant if groups[name].leaderships and name not in changed]
+    if had_faults:
+        led = {name: group for name, group in groups.items() if name not in vacancies}
+        yield from _sharded_failovers(led, used or [*groups], run, advice)  # all count if no key could be placed
+
+
+def _sharded_failovers(
+    groups: Mapping[str, ReplicationGroup], used: Sequence[str], run: RunOutline, advice: str
+) -> Iterator[CoverageNote]:
+    changed = [name for name, group in groups.items() if _changed_leader(group, run)]
+    unchanged = [name for name, group in groups.items() if name in used and group.leaderships and name not in changed]
     if changed:
         yield f"Faults caused a change of leader in {_listed(changed)}."
     if unchanged and _promises_failover(run):

@@ -47,6 +47,11 @@ class RunResult(NamedTuple):
     """The entries of the other runs that a search has kept, or that played the scenarios after a violation."""
 
 
+def _why_unknown(verdict: Mapping[str, Any]) -> list[str]:
+    unknown = [each for each in verdict["checkers"] if each.get("reason") and each.get("verdict") != Verdict.VALID]
+    return [f"{each['checker']}: {each['reason']}" for each in unknown]
+
+
 def verdict_entry(
     run: PlannedRun,
     verdict: Mapping[str, Any],
@@ -62,8 +67,7 @@ def verdict_entry(
     outcome = _classify(verdict, starved, error)
     reasons = [f"processes woke {lag_ms:.0f} ms late"] if outcome is Outcome.STARVED else []
     if outcome not in (Outcome.VALID, Outcome.INVALID):
-        unknown = [each for each in verdict["checkers"] if each.get("reason") and each.get("verdict") != Verdict.VALID]
-        reasons += [error] if error else [f"{each['checker']}: {each['reason']}" for each in unknown]
+        reasons += [error] if error else _why_unknown(verdict)
 
     metadata = {"options": {"system": run.tested.system}}
     stored = decode_verdict(verdict)

@@ -35,6 +35,14 @@ def checklist(names: Iterable[str], outcomes: Iterable[Outcome]) -> list[Play]:
     return best_known([*unplayed, *(play for run in outcomes for play in run.scenarios)])
 
 
+def _play_counts(runs: Sequence[Outcome]) -> Counter[str]:
+    counts = Counter[str]()
+    for run in runs:
+        played = [play.name for play in run.scenarios if play.outcome is not Ending.NOT_PLAYED]
+        counts.update(played or run.choices["scenario"])  # a run that got nowhere is not repeated at once
+    return counts
+
+
 def plan_scenario_run(
     space: SearchSpace,
     number: int,
@@ -47,10 +55,7 @@ def plan_scenario_run(
     """Returns a run of the least played scenarios that no run has violated, if one is due."""
     own = [*filter(plays_scenarios, finished)]
     pending = [name for trial in running for name in trial.choices.get("scenario", ())]
-    counts = Counter(pending)
-    for run in own:
-        played = [play.name for play in run.scenarios if play.outcome is not Ending.NOT_PLAYED]
-        counts.update(played or run.choices["scenario"])  # a run that got nowhere is not repeated at once
+    counts = Counter(pending) + _play_counts(own)
     violated = violated_in(play for run in own for play in run.scenarios)
     if not (names := [name for name in space.scenarios if name not in violated]):
         return None

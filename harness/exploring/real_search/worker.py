@@ -300,6 +300,14 @@ def plan_trial(trial: RealTrial) -> Plan:
     return dispatch.prepare_plan(options)[0]
 
 
+def _describe_stall(reach: Reach) -> str:
+    if reach.has_latency and reach.is_mostly_stalled:
+        return f"with latency, no write was served for {reach.stalled_share:.0%} of the time"
+    if outage := reach.fault_free_outage:
+        return f"no write succeeded for {outage[0]:g} s of the {outage[1]:g} s without a fault"
+    return ""
+
+
 def _classify(trial: RealTrial, verdict: Mapping[str, Any], folder: RunFolder) -> Outcome:
     """Converts a run's verdict.json to an outcome. An expected failure does not make the outcome invalid."""
     results = msgspec.convert(verdict["checkers"], list[Result])
@@ -310,12 +318,8 @@ def _classify(trial: RealTrial, verdict: Mapping[str, Any], folder: RunFolder) -
     unexpected = tuple(finding for finding in findings if not finding.expected)
     reasons, missing_counts = _why_unknown(verdict, results)
     reach = None if trial.is_for_shrinker or plays else _measure(trial, verdict, folder)  # it guides only episodes
-    if reach and reach.has_latency and reach.is_mostly_stalled and not findings:
-        reasons = (f"with latency, no write was served for {reach.stalled_share:.0%} of the time", *reasons)
-        missing_counts = {}
-    elif reach and (outage := reach.fault_free_outage) and not findings:
-        reasons = (f"no write succeeded for {outage[0]:g} s of the {outage[1]:g} s without a fault", *reasons)
-        missing_counts = {}
+    if reach and not findings and (stall := _describe_stall(reach)):
+        reasons, missing_counts = (stall, *reasons), {}
     if unexpected:
         search_verdict = Verdict.INVALID
     elif reasons:

@@ -75,15 +75,19 @@ def find_miss(kind: str, operations: Sequence[Operation], evidence: Evidence) ->
     return None
 
 
+def _missed_addition(witness: Operation, reader: Operation, on_key: Sequence[Operation]) -> Operation | None:
+    missing = {*map(canonical, witness.value)} - {*map(canonical, reader.value)}
+    added = [op for op in on_key if op.f in ADDITIONS and canonical(op.invoke.value) in missing]
+    added = [op for op in added if op.outcome is not EventType.FAIL]  # a refused one is right to be missing
+    return next((op for op in added if op.outcome is EventType.OK), next(iter(added), None))
+
+
 def _missed_write(kind: str, witness: Operation, reader: Operation, on_key: Sequence[Operation]) -> Operation | None:
     """Returns the witness, or the write whose value it read, if the reader did not see that."""
     if witness.f in ADDITIONS:
         return witness if kind == _LOST or (is_listing(reader) and not shows(reader, witness)) else None
     if is_listing(witness) and is_listing(reader):
-        missing = {*map(canonical, witness.value)} - {*map(canonical, reader.value)}
-        added = [op for op in on_key if op.f in ADDITIONS and canonical(op.invoke.value) in missing]
-        added = [op for op in added if op.outcome is not EventType.FAIL]  # a refused one is right to be missing
-        return next((op for op in added if op.outcome is EventType.OK), next(iter(added), None))
+        return _missed_addition(witness, reader, on_key)
     if reader.f not in (*READS, "cas") or witness.f not in (*READS, *REGISTER_UPDATES):
         return None
     if (value := _value_after(witness)) == _value_before(reader):

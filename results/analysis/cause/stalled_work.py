@@ -109,6 +109,11 @@ def stall_cause(position: int, anomaly: StoredAnomaly, related: Related, evidenc
     return replace(cause(UNKNOWN, claims, [position]), circumstance=STALLED, notes=blocked_calls(evidence))
 
 
+def _is_own_error(text: str) -> bool:
+    level = WARNING.search(text)  # only the first level counts: a warning may quote an error
+    return bool(level and _ERROR.search(level[0]) and not NETWORK_ERROR.search(text))
+
+
 def logged_reason(since_ns: int, until_ns: int, replica: str | None, evidence: Evidence) -> list[Claim]:
     """Quotes the worst error that the replica or a worker logged in a period, or else a sole worker's last line.
 
@@ -128,8 +133,7 @@ def logged_reason(since_ns: int, until_ns: int, replica: str | None, evidence: E
         ):
             if replica and _ROUTINE.search(line.text):
                 continue
-            level = WARNING.search(line.text)  # only the first level counts: a warning may quote an error
-            if level and _ERROR.search(level[0]) and not NETWORK_ERROR.search(line.text):
+            if _is_own_error(line.text):
                 return [_quote(node, "logged", line, exception_after(lines[position + 1 :]))]
         if timed := [line for line in lines if line.timestamp]:
             last_lines.append(_quote(node, "last logged", timed[-1]))
