@@ -63,6 +63,7 @@ RULES = {
             "results/analysis/triggers.py": {"restart", "power"},
             "harness/exploring/bug": {"restart", "trigger"},
             "harness/exploring/real_search/reduction.py": {"restart"},
+            "harness/execution/real_runner.py": {"restart"},
             # Operations on containers, and keys in compose files, histories, evidence and message traces:
             "harness/backends/compose/service_definition.py": {"memory", "restart"},
             "harness/backends/compose/container.py": {"kill", "pause"},
@@ -87,6 +88,8 @@ RULES = {
             "harness/run/config/validation.py": {"compose"},
             # Not a homonym: the pytest fixture may import nothing of the harness into the user's process.
             "raftstorm/testing.py": {"sim"},
+            # A value of PostgreSQL's synchronous_commit:
+            "raftstorm/clients/sql_settings.py": {"local"},
             # The logger of the Docker library:
             "harness/execution/log_collection.py": {"docker"},
         },

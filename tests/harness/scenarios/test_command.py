@@ -86,7 +86,10 @@ def test_a_run_that_reaches_nothing_is_unknown_and_says_what_was_missing(scenari
 
 
 def test_a_stall_on_an_overloaded_machine_is_no_violation(monkeypatch):
-    monkeypatch.setattr("raftstorm.checkers.coverage.run_outline.RunOutline.was_overloaded", lambda *_: True)
+    async def measure(world, delay):
+        delay.max_s = 2
+
+    monkeypatch.setattr("raftstorm.harness.execution.real_runner.measure_delay", measure)
     verdict = run("short-log-campaigns", mistake="no-back-up")
     assert (verdict["verdict"], outcomes(verdict)) == ("unknown", {"short-log-campaigns": "not reached"})
     assert verdict["scenarios"][0]["text"].endswith("but the machine was overloaded")

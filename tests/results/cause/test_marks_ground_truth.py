@@ -28,7 +28,7 @@ def outcome(seed):
     return "marked loss" if all(marks) else "missing mark"
 
 
-@pytest.mark.parametrize("seeds", [(*range(6), 20, 45, 97), pytest.param(range(120), marks=pytest.mark.slow)])
+@pytest.mark.parametrize("seeds", [(0, 1, 4, 5, 6, 12, 20, 45, 97), pytest.param(range(120), marks=pytest.mark.slow)])
 def test_only_what_a_setting_has_lost_is_marked(seeds):
     outcomes = {seed: outcome(seed) for seed in seeds}
     print(Counter(outcomes.values()))
