@@ -162,7 +162,8 @@ class BugEntry(msgspec.Struct, frozen=True, kw_only=True):
         return store.kept_run(self.reduced_run) or store.kept_run(self.found_in)
 
     def unreduced_file(self, store: SearchStore) -> Path | None:
-        file = _file_in(store.kept_run(str(Path(self.unreduced).parent)), Path(self.unreduced).name)
+        run, _, name = self.unreduced.rpartition("/")
+        file = _file_in(store.kept_run(run), name)
         return Path(file) if file else None
 
     def shrink_command(self, store: SearchStore) -> str | None:
