@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from typing import Final
 
 import msgspec
+from msgspec.structs import replace
 
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 
@@ -43,7 +44,18 @@ class ColdData(msgspec.Struct, kw_only=True):
 
     @property
     def losses(self) -> list[Count]:
-        return [each for each in self.counts if each.intact != each.expected] or [*self._shrunken()]
+        damaged = [each for each in self.counts if each.intact != each.expected]
+        return damaged or [*self._shrunken(), *self._shrunken_in_failover()]
+
+    def _total(self, part: str) -> int:
+        return sum(each.intact for each in self.counts if each.part == part)
+
+    def _shrunken_in_failover(self) -> Iterator[Count]:
+        """Yields what only one node had counted at first, and the node that now serves it has less of."""
+        for old in self.first if not self.error else ():
+            is_alone = [each.node for each in self.first if each.part == old.part] == [old.node]
+            if is_alone and old.node in self.silent and self._total(old.part) < old.intact:
+                yield from (replace(each, expected=old.intact) for each in self.counts if each.part == old.part)
 
     def _shrunken(self) -> Iterator[Count]:
         """Yields what a node had at first, and no longer even expects, unless that has moved to another node."""
@@ -60,8 +72,7 @@ class ColdData(msgspec.Struct, kw_only=True):
 
     @property
     def doubt(self) -> str:
-        counted = {each.part for each in self.counts}
-        unseen = (each for each in self.first if each.node in self.silent and each.part not in counted)
+        unseen = (each for each in self.first if each.node in self.silent and self._total(each.part) < each.intact)
         return self.error or next((f"{each.part} could not be counted again on {each.node}" for each in unseen), "")
 
 

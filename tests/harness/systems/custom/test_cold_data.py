@@ -150,6 +150,10 @@ def test_a_run_that_never_counted_is_unknown_and_many_losses_are_summarized():
         ("1a5 2a5 3b5", "1a5 2b5 3b5", [], "valid"),
         ("1a5", "2a5", ["1"], "valid"),
         ("1a5 2b5", "1a5", ["2"], "unknown"),
+        ("1a5", "2a3", ["1"], "invalid"),
+        ("1a5", "2a3 3a2", ["1"], "valid"),
+        ("1a5 2a5", "3a3", ["1", "2"], "unknown"),
+        ("1a5 2a5", "2a5", ["1"], "valid"),
     ],
 )
 def test_counts_are_compared_with_the_first(first, last, silent, verdict):
