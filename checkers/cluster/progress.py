@@ -390,8 +390,10 @@ class ReplicaLag:
         replica = self._replicas[node]
         lag = leader_index - replica.applied
         is_far_behind = replica.advanced != NO_ADVANCE and lag >= replica.least_lag + MIN_LAG
-        has_missed_writes = len(self.commits) > 1 and self.commits[-2].sent_ns >= replica.advanced.latest
-        return self._is_compared(node) and lag != 0 and (is_far_behind or has_missed_writes)
+        return self._is_compared(node) and lag != 0 and (is_far_behind or self._has_missed_writes(replica))
+
+    def _has_missed_writes(self, replica: _Replica) -> bool:
+        return len(self.commits) > 1 and self.commits[-2].sent_ns >= replica.advanced.latest
 
     def _is_compared(self, node: str) -> bool:
         """A node that need not converge, and has never advanced, may be delayed on purpose or hold no data."""
@@ -449,6 +451,12 @@ class ReplicaLag:
             return f"{', '.join(behind)} stayed behind, but that was no proof"
         if not self.followers:
             return "the nodes report no applied indexes"
+        # A replica that has reached one write may have stopped following since.
+        if len(self._applied_by_leaders()) > 1:
+            return "several nodes led at the end"
+        for node, replica in self._replicas.items():
+            if replica.role == UNAVAILABLE and self._is_compared(node) and self._has_missed_writes(replica):
+                return f"{node} reported no position after the last writes"
         return "" if self.commits else "the leader's index was not seen to rise with a write after the last fault"
 
     def _applied_by_leaders(self) -> list[int]:

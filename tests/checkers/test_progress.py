@@ -192,3 +192,22 @@ def test_an_election_suspends_the_pause_of_a_replica(has_leader, advances_s, sta
         lag.observe_poll("n1", second * NS, "leader" if has_leader(second) else "candidate", second * 10)
         lag.observe_poll("n2", second * NS, "follower", min(second, 3) * 10 + (second >= advances_s))
     assert [*lag.stalls] == stalls
+
+
+@pytest.mark.parametrize(
+    ("role", "position", "from_s", "reason"),
+    [
+        (None, None, 12, ""),
+        (None, None, 6, "n2 reported no position after the last writes"),
+        ("follower", None, 6, "n2 reported no position after the last writes"),
+        ("leader", 5, 6, "several nodes led at the end"),
+    ],
+)
+def test_a_replica_that_stops_following_after_a_write_is_no_witness(role, position, from_s, reason):
+    lag = ReplicaLag(limit_s=20)
+    for second in range(13):
+        for kind in (EventType.INVOKE, EventType.OK):
+            lag.observe(Event(index=0, time=second * NS, process=0, type=kind, f="write", key="r0", value=second))
+        lag.observe_poll("n1", second * NS + 1, "leader", second)
+        lag.observe_poll("n2", second * NS + 2, *(("follower", second) if second < from_s else (role, position)))
+    assert lag.why_unchecked == reason
