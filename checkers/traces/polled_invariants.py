@@ -255,7 +255,8 @@ class PolledInvariants:
 
     def _stalls(self, traces: Polls) -> Iterator[tuple[str, Anomaly]]:
         for stall in (play.stall for play in self._plays if play.stall and self._promises_progress(play.stall.rule)):
-            if own := [poll for poll in traces.get(stall.node, ()) if poll.polled <= stall.until]:
+            own = [poll for poll in traces.get(stall.node, ()) if poll.polled <= stall.until]
+            if own and (stall.rule != CATCH_UP or (own[-1].commit, own[-1].applied) != (None, None)):
                 first = next((poll for poll in own if poll.polled >= stall.since), own[-1])
                 details = {"node": stall.node, "index": own[-1].reached, POLLS: [first, own[-1]]}
                 yield stall.rule, Anomaly(kind=NO_PROGRESS, text=stall.text, details=details)

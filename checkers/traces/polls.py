@@ -93,8 +93,9 @@ class _Replica:
         if self._may_be_starting(poll):
             self.has_missed_poll = True
             return
-        if poll.last_index is not None and poll.last_index < poll.reached:  # it does not count a snapshot
-            poll.last_index, poll.last_term = poll.reached, None
+        held = max(poll.reached, poll.snapshot_index or 0)
+        if poll.last_index is not None and poll.last_index < held:  # it does not count a snapshot
+            poll.last_index, poll.last_term = held, None
         last = self.trace[-1] if self.trace else poll
         period = last.sent, time_ns
         is_new = self.has_left_group or self.faults.had(self.node, _MAY_EMPTY, *period)

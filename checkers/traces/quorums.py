@@ -211,10 +211,12 @@ def commits_of_old_terms(polls: Polls) -> Iterator[Anomaly]:
     for first in elected(polls):
         leading = [poll for poll in polls[first.node] if (poll.role, poll.term) == ("leader", first.term)]
         old_end = max((each.position for poll in leading for each in poll.log if each.term < first.term), default=0)
-        claims = {poll.commit: poll for poll in leading[::-1] if poll.commit and poll.commit <= old_end}
+        inherited = max((poll.reached for _, poll in records(polls) if poll.term < first.term), default=0)
+        claims = {poll.commit: poll for poll in leading[::-1] if poll.commit and inherited < poll.commit <= old_end}
         for index, claim in sorted(claims.items()):
             lacks = partial(_lacks, index, 0)
             was_uncommitted = _too_many(polls, _ruled_out(_since_election(polls, first), 0, lacks), claim)
+            # With LAG_NS, a leader's first entry would arrive before any poll counts.
             later = _ruled_out(polls, claim.polled, partial(_ends_before, claim))
             if was_uncommitted and _ruled_out(polls, claim.polled, lacks) and (proof := _too_many(polls, later, claim)):
                 yield Anomaly(

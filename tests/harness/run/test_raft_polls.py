@@ -8,8 +8,8 @@ from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.events import NEMESIS, Event, EventType
 from raftstorm.checkers.history import History
 from raftstorm.checkers.raft_invariants import INVARIANTS
-from raftstorm.checkers.scenario_log import Ending, Play, ScenarioLog
-from raftstorm.checkers.traces.polled_invariants import RULES, PolledInvariants
+from raftstorm.checkers.scenario_log import Ending, Play, ScenarioLog, Stall
+from raftstorm.checkers.traces.polled_invariants import CATCH_UP, RULES, PolledInvariants
 from raftstorm.harness.errors import PluginError
 from raftstorm.harness.execution.startup import wait_whole
 from raftstorm.harness.plugins.system import Status
@@ -268,6 +268,12 @@ QUORUM_CASES = {
     "its copy is in a snapshot": ([LEADS, poll(1.5, "n2", 3, **SHORT, applied=7), ABSENT], (), None),
     "figure 8": ([poll(0.9, "n2", 3, **SHORT), OLD_ENTRY, OLD_COPY, ABSENT], (), "own-term-is-counted"),
     "an earlier leader may have committed it": ([poll(0.9, "n2", 2, **SHORT), OLD_ENTRY, OLD_COPY, ABSENT], (), None),
+    "the copy is in a snapshot that is still being restored": (
+        [LEADS, HAS, ABSENT, *RESTART[0], poll(2.5, "n2", 3, vote="n1", applied=0, last_index=0, snapshot_index=7)],
+        RESTART[1], None),
+    "the new leader's commit index is inherited, and the copy is lost later": (
+        [poll(0.5, "n2", 2, commit=7, last_index=7, last_term=2), OLD_ENTRY, OLD_COPY, ABSENT, *RESTART[0],
+         poll(4.5, "n2", 3, **SHORT)], RESTART[1], "entries-are-kept"),
     "every node has the old entry": (
         [*(poll(0.9, node, 3, **SHORT) for node in ("n2", "n3")), OLD_ENTRY, OLD_COPY, OLD_COPY | {"node": "n3"}], (),
         None),
@@ -282,6 +288,13 @@ def test_a_majority_is_missing_only_if_later_polls_rule_out_too_many_known_voter
 
     assert violated("n1", "n2", "n3") == ([rule] if rule else [])
     assert violated("n1") == []
+
+
+@pytest.mark.parametrize(("fields", "rules"), [({}, []), ({"applied": 0}, [CATCH_UP]), ({"commit": 5}, [CATCH_UP])])
+def test_a_follower_that_reports_no_position_is_not_known_to_be_behind(fields, rules):
+    log = ScenarioLog([Play("any", Ending.VIOLATED, stall=Stall(CATCH_UP, "n2", S, 9 * S, "behind"))])
+    recording = Recording(History([]), statuses=[LEADS, poll(2, "n2", 3, **fields)])
+    assert [each.details["rule"] for each in PolledInvariants(scenarios=log).violations(recording)] == rules
 
 
 # What the monitor asks of a system
