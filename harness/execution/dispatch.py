@@ -28,9 +28,7 @@ from raftstorm.harness.plugins.system import Registers, Traits, traits
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.config.loading import read_plan
 from raftstorm.harness.run.config.plan import Plan
-from raftstorm.harness.run.driver.convergence import convergent_mode
 from raftstorm.harness.run.driver.final_restart import durability_notice
-from raftstorm.harness.run.driver.replica_reads import replica_mode
 from raftstorm.harness.run.interrupts import abort_on_signal, catchable_signals, interruptible
 from raftstorm.harness.run.progress import REFRESH_S, Display, Progress, refresh_in_background
 from raftstorm.results.storage.errors import StoreError
@@ -88,15 +86,8 @@ def _requested_backend(options: Mapping[str, Any], *, has_image: bool) -> str:
 def _unused_attributes(plan: Plan) -> Iterator[str]:
     """Yields a warning for each attribute of a client class that none of the selected workloads uses."""
     needed = {protocol for workload in plan.workloads for protocol in getattr(workload, "needs", ())}
-    users = dict(ATTRIBUTE_USERS)
-    declared = traits(plan.system)
-    client = declared.client
-    # Otherwise the final reads of every workload use this timeout, or it sets the recovery limit.
-    longest_s = max(declared.convergence_timeout_s, Traits.convergence_timeout_s)  # a lower one replaces the default
-    sets_limit = longest_s > declared.startup_timeout_s and not declared.recovery_timeout_s
-    if not (convergent_mode(plan) or replica_mode(plan) or sets_limit):
-        users["convergence_timeout_s"] = (session.Queues,)
-    for name, protocols in users.items():
+    client = traits(plan.system).client
+    for name, protocols in ATTRIBUTE_USERS.items():
         default = getattr(Traits(), name)
         if getattr(client, name, default) != default and needed.isdisjoint(protocols):
             yield f"warning: {name} has no effect on the workloads of this run ({', '.join(plan.experiment.workload)})."

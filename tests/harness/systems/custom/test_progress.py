@@ -209,11 +209,10 @@ def test_an_attribute_that_no_workload_uses_gets_a_warning():
     assert prepare_plan(options)[1] == "warning: isolation has no effect on the workloads of this run (set)."
 
 
-@pytest.mark.parametrize(("seconds", "warns"), [(45, True), (90, False)])
-def test_a_convergence_timeout_has_an_effect_if_it_sets_the_recovery_limit(seconds, warns):
-    attributes = {"read_modes": ("linearizable",), "startup_timeout_s": 60, "convergence_timeout_s": seconds}
-    notice = prepare_plan({"system": system(Worker(), **attributes), "cluster": "local"})[1]
-    assert ("convergence_timeout_s has no effect" in (notice or "")) == warns
+def test_a_convergence_timeout_gets_no_warning_because_restarts_and_cold_data_use_it_too():
+    attributes = {"read_modes": ("linearizable",), "startup_timeout_s": 60, "convergence_timeout_s": 5}
+    options = {"system": system(Worker(), **attributes), "cluster": "local", "final-restart": True}
+    assert "has no effect" not in (prepare_plan(options)[1] or "")
 
 
 def test_the_first_fault_waits_for_a_worker_that_is_still_starting(run):
