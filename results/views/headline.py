@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
+from raftstorm.checkers.cluster.progress import STALLED
 from raftstorm.checkers.servers.stack_traces import short_error
 from raftstorm.checkers.traces.polled_invariants import NAME as RAFT_POLLS
 from raftstorm.results.analysis.cause.direct_violations import (
@@ -77,6 +78,9 @@ def headlines(checked: AnyVerdict) -> list[Headline]:
     verdict = decode_verdict(checked)
     texts = [plain(anomaly.text, 1200) for anomaly in verdict.anomalies]
     groups = failure_groups(run={}, verdict=verdict)  # run.json would only supply the system's name
+    if any(group.primary.kind == STALLED for group in groups):
+        # A stalled replica also diverges, but its own error says more, and a full screen explains only one failure.
+        groups.sort(key=lambda group: (bool(group.evidence[0].limit), group.primary.kind == "diverged"))
     # A group has the text of its clearest anomaly, by which that anomaly's position is found.
     return [headline(verdict, texts.index(group.text), verdict.causes) for group in groups]
 
