@@ -26,6 +26,7 @@ class Stalled(Exception):
 async def settle(stage: Stage) -> None:
     """Heals all faults, and waits until the nodes have caught up."""
     await stage.heal()
+    await stage.wait_for_tcp()
     key = stage.requests.new_key()
     goal = stage[leader := await _commit_in_time(stage, key)].reached
     began_ns = stage.now()

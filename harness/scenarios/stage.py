@@ -25,6 +25,7 @@ from raftstorm.harness.scenarios.requests import Request, Requests
 Nodes = Sequence[str]
 CONCURRENT_WRITES: Final = 12
 RETRY_S: Final = 0.05
+MAX_RETRANSMISSION_S: Final = 120
 ARMING_S: Final = 0.25
 """How long it takes until a disk waits for the sync in which it is to lose power."""
 SNAPSHOT_WRITES: Final = (24, 12, 24, 60, 120, 360)
@@ -66,6 +67,7 @@ class Stage:
     rng: Random
     unawaited: Collection[str]
     """The nodes that do not promise to catch up."""
+    is_backing_off: Callable[[], Awaitable[bool]] | None
     attempt: int = 0
     election_s: float = 0.0
     """How long the cluster takes to replace a leader."""
@@ -235,6 +237,14 @@ class Stage:
             await self.faults.undo(*self.faults.active)
             self.say("heal all faults")
         self._cut = None
+
+    async def wait_for_tcp(self) -> None:
+        """A cut acts until TCP's next retransmission, and the next cut would put that off for twice as long."""
+        if self.is_backing_off is not None and await self.is_backing_off():
+            self.say("wait until TCP resends what the partitions have dropped")
+            deadline_ns = self.now() + MAX_RETRANSMISSION_S * 1e9
+            while self.now() < deadline_ns and await self.is_backing_off():
+                await self.sleep(10 * RETRY_S)
 
     # Requests
 

@@ -19,10 +19,11 @@ from raftstorm.checkers.coverage.fault_coverage import AFFECTED, BYPASS
 from raftstorm.harness.on_nodes.sockets import ESTABLISHED, LISTEN, Socket
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.node.capabilities import Evidence, Link
-from raftstorm.harness.shell.execution import Details, FaultError, by_name, evidence, took_effect
+from raftstorm.harness.shell.execution import Details, FaultError, by_name, evidence, run, took_effect
 from raftstorm.harness.shell.firewall import Traffic
 from raftstorm.harness.shell.link_blocking import Barrier, PacketFilter
-from raftstorm.harness.shell.reachability_probe import REACHED, SILENT
+from raftstorm.harness.shell.reachability_probe import REACHED, SILENT, peer_host_and_port
+from raftstorm.harness.shell.sockets import backed_off_peers
 from raftstorm.harness.world import World
 from raftstorm.harness.world.sync import gather
 
@@ -164,6 +165,13 @@ class ShellNetwork:
             f"{name} still has the rules {', '.join(leftovers[name])}" for name in leftovers if leftovers[name]
         ]
         return evidence({"probes": by_link(outcomes)}, rule_errors + unreachable_errors(outcomes))
+
+    async def is_backing_off(self) -> bool:
+        if not isinstance(self._barrier, PacketFilter):  # a relay acknowledges what it holds back
+            return False
+        listings = {name: run(node, "ss -Htno; true") for name, node in self._nodes.items()}
+        peers = backed_off_peers("\n".join((await gather(self._world, listings, name="sockets")).values()))
+        return any(peer_host_and_port(node)[0] in peers for node in self._nodes.values())
 
     def _sources_by_target(self, links: Iterable[Link]) -> dict[str, dict[str, Node]]:
         sources: dict[str, dict[str, Node]] = {}

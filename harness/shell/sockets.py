@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from typing import Final, NamedTuple
 
 from raftstorm.harness.plugins.node import Node
@@ -11,6 +12,8 @@ _SSH_PORT: Final = 22
 _COUNT_OPENED: Final = "set -- $(grep ^Tcp: /proc/net/snmp | tail -n 1); echo $(($6 - $8))"
 """Prints ActiveOpens minus AttemptFails. Unlike a list of sockets, this does not miss brief connections."""
 _OPENED_FILE: Final = "connections-before-start"
+_SLOW_RETRANSMISSIONS: Final = 5
+"""Each doubles the pause before the next, which is then over 6 s. It grows up to two minutes."""
 
 
 class Sockets(NamedTuple):
@@ -63,6 +66,13 @@ def _parse(line: str) -> _Socket:
     host, _, port = local.rpartition(":")
     peer_host, _, peer_port = peer.rpartition(":")
     return _Socket(state, host.strip("[]"), int(port), peer_host.strip("[]"), peer_port)
+
+
+def backed_off_peers(listing: str) -> set[str]:
+    """Takes the output of `ss -Htno`. Returns the peers of the open sockets whose retransmissions have slowed down."""
+    timers = ((line, re.search(r"timer:\(on,[^,]*,(\d+)\)", line)) for line in listing.splitlines())
+    sockets = (_parse(line) for line, timer in timers if timer and int(timer[1]) >= _SLOW_RETRANSMISSIONS)
+    return {each.peer_host.removeprefix("::ffff:") for each in sockets if each.state in ("ESTAB", "SYN-SENT")}
 
 
 def mark_start_command(node: Node) -> str:

@@ -67,6 +67,14 @@ class Network(Protocol):
         """Verifies that all nodes reach each other and that no rules are left."""
 
 
+@runtime_checkable
+class SeesRetransmissions(Protocol):
+    """An optional part of `Network`."""
+
+    async def is_backing_off(self) -> bool:
+        """Returns True while TCP waits for many seconds before it resends what a cut between two nodes has dropped."""
+
+
 class Clients(Protocol):
     """Disturbs the traffic of clients. Each link leads from a group of clients (client_access.py) to a node."""
 

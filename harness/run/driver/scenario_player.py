@@ -24,6 +24,7 @@ from raftstorm.harness import plugins
 from raftstorm.harness.errors import CannotRun, PluginError
 from raftstorm.harness.plugins.client import NULL, READ_MODES, Completion, Invocation
 from raftstorm.harness.plugins.fault import FaultKind
+from raftstorm.harness.plugins.node.capabilities import SeesRetransmissions
 from raftstorm.harness.plugins.system import Definite, Indefinite, ReportsLog, TransfersLeadership, traits
 from raftstorm.harness.run.config.scenario_options import scenario_workload
 from raftstorm.harness.run.config.stated_promises import withdrawals
@@ -80,6 +81,7 @@ class ScenarioPlayer:
         factory = workload.client(system, parts.client_nodes, options)
         self._observer = Observer(world, [*self._nodes], self._poller.hasten, self._on_wait, recovery_s)
         has_snapshots = any(each and each.snapshot_index is not None for each in parts.monitor.view().values())
+        network = parts.capabilities.network
         self._stage = Stage(
             self._observer,
             Faults(parts.nemesis, kinds, self._observer, recovery_s),
@@ -90,6 +92,7 @@ class ScenarioPlayer:
             self._transfer if isinstance(system, TransfersLeadership) else None,
             world.random("scenarios"),
             parts.monitor.unawaited,
+            network.is_backing_off if isinstance(network, SeesRetransmissions) else None,
         )
         parts.recorder.subscribe(self._observe)
 

@@ -1,6 +1,7 @@
 """`raftstorm run --scenario`, on a textbook server without pre-vote, in virtual time."""
 
 import json
+import time
 
 import pytest
 
@@ -9,6 +10,7 @@ from raftstorm.harness.run.driver import raft_polls
 from raftstorm.harness.run.steering.controller import Controller
 from raftstorm.harness.scenarios import SCENARIOS
 from raftstorm.harness.scenarios.stage import Witness
+from tests import virtual_time
 from tests.command import command_output
 from tests.harness.scenarios import virtual_textbook
 from tests.sampling import sizes
@@ -177,3 +179,31 @@ def test_a_live_run_plays_no_scenario_once_a_node_may_have_lost_its_log(monkeypa
     monkeypatch.setattr(Controller, "watch", type_commands)
     command_output("run", *CLUSTER, "--interactive", "--not-promised=durability")
     assert "start a new run" in responses[3]
+
+
+@pytest.mark.parametrize("is_reported", [True, False])
+def test_a_link_that_tcp_has_not_resumed_is_no_stall(is_reported, monkeypatch):
+    resumes_s = {}
+
+    async def long_cut(stage):
+        rest = stage.others(behind := stage.others(await stage.elect())[0])
+        await stage.connect(rest)
+        await stage.commit(*rest)
+        resumes_s[behind] = time.monotonic() + 25
+        return Witness(behind, "a node was cut off for long", [])
+
+    def is_stuck(nodes):
+        return any(time.monotonic() < resumes_s.get(node, 0) for node in nodes)
+
+    async def is_backing_off():
+        return is_reported and is_stuck(resumes_s)
+
+    def with_backoff(*arguments, original=virtual_time._FakeCluster.capabilities):
+        capabilities = original(*arguments)
+        links, send = capabilities.network, capabilities.network.send
+        links.send, links.is_backing_off = lambda link, text: is_stuck(link) or send(link, text), is_backing_off
+        return capabilities
+
+    monkeypatch.setitem(SCENARIOS, "figure-8", long_cut)
+    monkeypatch.setattr(virtual_time._FakeCluster, "capabilities", with_backoff)
+    assert outcomes(run("figure-8")) == {"figure-8": "passed" if is_reported else "violated"}
