@@ -28,7 +28,7 @@ from raftstorm.checkers.cluster.version_changes import version_changes
 from raftstorm.checkers.fault_effects import CRASHES, Effect, Effects
 from raftstorm.checkers.scenario_log import ScenarioLog
 from raftstorm.checkers.servers.server_exits import Downtime, downtimes
-from raftstorm.checkers.traces.quorums import mark_deciding_votes
+from raftstorm.checkers.traces.quorums import LAG_NS, mark_deciding_votes
 from raftstorm.checkers.traces.records import Poll, Polls, RaftPoll, records
 
 RAFT: Final = "raft"
@@ -65,6 +65,13 @@ class _Faults:
         begins, ends = self._spans[node, effects]
         begun = bisect_right(begins, end_ns)
         return begun > 0 and ends[begun - 1] >= begin_ns
+
+    def paused_since(self, node: str, begin_ns: int, end_ns: int) -> int:
+        """Returns when the last pause of a node in a period began, or 0 if there was none."""
+        pause = frozenset({Effect.PAUSES_PROCESS})
+        if not self.had(node, pause, begin_ns, end_ns):
+            return 0
+        return max(each for each in self._spans[node, pause][0] if each <= end_ns)
 
     def has_exited(self, node: str, begin_ns: int, end_ns: int) -> bool:
         exits = (each for each in self.exits if each["node"] == node)
@@ -188,6 +195,7 @@ def poll_traces(recording: Recording, until_ns: float = inf, scenarios: Scenario
         if scenarios is not None:
             for _, poll in records(polls):
                 poll.quorum = 0 if faults.had(None, _MAY_EMPTY, 0, poll.polled) else scenarios.quorum_at(poll.polled)
+                poll.paused = faults.paused_since(poll.node, poll.sent - LAG_NS, poll.polled)
             mark_deciding_votes(polls)
     return traces
 

@@ -28,10 +28,13 @@ def _since(trace: Sequence[Poll], time_ns: int) -> int:
     return bisect_left(trace, time_ns, key=lambda poll: poll.sent)
 
 
-def _ruled_out(polls: Polls, since_ns: int, is_out: Callable[[Poll], bool]) -> list[Poll]:
-    """Returns each node's first poll from this time on that rules it out."""
+def _ruled_out(polls: Polls, since_ns: int, is_out: Callable[[Poll], bool], asked_ns: int = 0) -> list[Poll]:
+    """Returns each node's first poll from this time on that rules it out.
+
+    A node that was paused after `asked_ns` may have responded, without having published that yet."""
     later = (trace[_since(trace, since_ns) :] for trace in polls.values())
-    found = (next((poll for poll in trace if poll.quorum and is_out(poll)), None) for trace in later)
+    current = ((poll for poll in trace if poll.quorum and poll.paused <= asked_ns) for trace in later)
+    found = (next(filter(is_out, trace), None) for trace in current)
     return sorted(filter(None, found), key=lambda poll: poll.polled)
 
 
@@ -75,7 +78,8 @@ def _non_voters(polls: Polls) -> Iterator[tuple[Poll, list[Poll]]]:
     votes = {(node, poll.term, poll.vote) for node, poll in records(polls) if poll.vote}
     share_ids = len({each[1:] for each in votes}) < len(votes)
     for leader in elected(polls):
-        out = _ruled_out(polls, leader.polled + LAG_NS, partial(rules_out_vote, leader))
+        asked_ns = max([0, *(poll.sent - LAG_NS for poll in polls[leader.node] if poll.term < leader.term)])
+        out = _ruled_out(polls, leader.polled + LAG_NS, partial(rules_out_vote, leader), asked_ns)
         voters = {node for node in polls if not share_ids or (node, leader.term, leader.vote) in votes}
         out = [poll for poll in out if poll.term < leader.term or poll.node not in voters]
         yield leader, [poll for poll in out if poll.node != leader.node]

@@ -67,6 +67,8 @@ class Poll(RaftPoll, kw_only=True):
     """Its term and its vote must be on its disk."""
     quorum: int = 0
     """How many nodes a majority has at least, or 0 if that is unknown."""
+    paused: int = 0
+    """When a pause began that has only just ended, or 0. The node may have published this status before it."""
 
     @property
     def end(self) -> int:

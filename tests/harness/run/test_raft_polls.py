@@ -252,6 +252,11 @@ QUORUM_CASES = {
     "a bare majority": ([LEADS, HAS, ABSENT], (), None),
     "nobody voted": ([LEADS, poll(1.5, "n2", 2), ABSENT], (), "elected-by-a-quorum"),
     "the voter's status is a little late": ([LEADS, poll(1.1, "n2", 2, last_index=5), ABSENT], (), None),
+    "the voter was paused before it had published its status": (
+        [LEADS, poll(2.5, "n2", 2), ABSENT], fault(0.9, 2.45, "n2", "pauses-process"), None),
+    "it was paused before it was asked": (
+        [poll(0.8, "n1", 2), LEADS, poll(2.5, "n2", 2), ABSENT], fault(0.3, 2.45, "n2", "pauses-process"),
+        "elected-by-a-quorum"),
     "the members have changed": (
         [LEADS, poll(1.5, "n2", 2), ABSENT], fault(0.1, 0.2, "n2", "changes-membership"), None),
     "each node has its own ids": ([LEADS, poll(1.5, "n2", 3, vote="10.0.0.1"), ABSENT], (), None),
