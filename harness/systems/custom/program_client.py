@@ -159,13 +159,22 @@ def _forward(name: str) -> Callable[..., Any]:
     return _on_harness_loop(operation)
 
 
+def _without_null_numbers(value: Any) -> Any:
+    """A number that is null is unknown, like one that is left out."""
+    if not isinstance(value, dict):
+        return value
+    known = (name for name in value if value[name] is not None or name not in ("term", "commit", "applied"))
+    return {name: _without_null_numbers(value[name]) for name in known}
+
+
 @_on_harness_loop
 async def _status(self: ProgramClient) -> Any:
     response, line = await self._exchange(STATUS, {})
+    value = _without_null_numbers(response.value)
     try:
-        if isinstance(response.value, dict) and "role" not in response.value:
-            return msgspec.convert(response.value, dict[str, Status | str])
-        return msgspec.convert(response.value, Status | str | None)
+        if isinstance(value, dict) and "role" not in value:
+            return msgspec.convert(value, dict[str, Status | str])
+        return msgspec.convert(value, Status | str | None)
     except msgspec.ValidationError as error:
         raise self._malformed(STATUS, line, f'expected a role such as "leader": {error}') from None
 

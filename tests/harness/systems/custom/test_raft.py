@@ -88,6 +88,7 @@ PROGRAM = """
 import json, sys
 for request in map(json.loads, sys.stdin):
     status = {"role": "leader", "term": 2, "vote": "n1", "last_index": 4, "last_term": 2, "hash": "ab"}
+    status |= {"commit": None, "applied": 0}
     entries = [[request.get("first"), request.get("last"), request.get("group")]]
     print(json.dumps({"id": request["id"], "value": status if request["op"] == "status" else entries}), flush=True)
 """
@@ -109,4 +110,5 @@ def test_a_client_program_reports_the_same():
 
     status, entries = asyncio.run(main())
     assert (status.vote, status.last_index, status.last_term, status.hash) == ("n1", 4, 2, "ab")
+    assert status.omitted == ["commit"]
     assert entries == [[3, 5, "a"]]
