@@ -66,6 +66,7 @@ class _Case:
         self._leader = leader.node if leader else self._node
         self._is_from_former_leader = wrong is not None and self._was_replaced(wrong.node or "", wrong.done_ns)
         self._servers = {each.node for each in self.readings if not each.is_final}
+        self._proxies = {each.name for each in self.evidence.info.topology if each.proxy}
 
     def _was_replaced(self, node: str, time_ns: int) -> bool:
         """Returns True if the node had not stepped down although another had taken over. It then only lags behind."""
@@ -90,16 +91,16 @@ class _Case:
     def _holders(self, limit: Limit) -> list[set[str]]:
         """Returns the server that went wrong, and the leader that it copies. A set of several means "one of these"."""
         node = self._node
-        if node is None or any(each.proxy and each.name == node for each in self.evidence.info.topology):
+        if node is None or node in self._proxies:
             leaders = {poll["node"] for poll in self.evidence.statuses if LEADER in listing(poll.get(REPLICA))}
             return [leaders or self._servers]
         return [{node}] if limit.containing else [{node}, {self._leader or node}]
 
     def _was_hit(self, nodes: set[str], limit: Limit) -> bool:
-        """A crash loses only what was there before it, and for good."""
+        """A crash loses only what was there before it, and for good. A proxy shows settings, but stores nothing."""
         for fault in self.interval.faults:
             terms = {FAULT, fault.kind, *(TERMS[effect] for effect in fault.effects & TERMS.keys())}
-            hit = nodes.intersection(victims(fault)) if fault.effective else set()
+            hit = nodes.intersection(victims(fault)) - self._proxies if fault.effective else set()
             if limit.survives_shutdown:
                 hit = {node for node in hit if fault.evidence_on(node).get(FORCED) is not False}
             is_loss = fault.until_ns >= self.interval.begin_ns and "returned_ns" not in self.anomaly.details

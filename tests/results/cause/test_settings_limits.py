@@ -100,3 +100,12 @@ def test_an_unsynced_binary_log_explains_a_loss_in_a_power_failure(log_bin, inte
     limits = list(mysql_limits({"log_bin": log_bin, "sync_binlog": interval}.get, is_replicated=False))
     [shown] = limits_shown(anomaly("lost", "set", "power failure"), limits=limits)
     assert ("sync_binlog=0" in shown) == is_marked
+
+
+def test_the_crash_of_a_proxy_explains_no_loss_although_only_it_has_shown_the_settings():
+    topology = [{"name": "n1", "proxy": True}, {"name": "n2"}, {"name": "n3"}]
+    evidence = run(hit("power", 10_500, 10_600, "n1"), topology=topology)
+    verdict = {"verdict": "invalid", "anomalies": [anomaly("lost", "set", "power failure")]}
+    related = [in_interval(10_000 * MS, 11_000 * MS, [], evidence)]
+    [shown] = headlines(with_limits(verdict, [SettingsReading("n1", 0, LIMITS)], related, evidence))
+    assert not shown.limit
