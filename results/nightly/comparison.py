@@ -35,6 +35,7 @@ from raftstorm.results.nightly.fix_detection import (
     known_versions,
     latest_period,
     runs_of_new_versions,
+    with_same_scenarios,
 )
 from raftstorm.results.nightly.journal_entry import Bisection, JournalEntry, Outcome, Revision
 from raftstorm.results.nightly.reader import NightlyResult
@@ -396,7 +397,8 @@ def _count_failing_runs(group: FailureGroup, runs: Sequence[JournalEntry]) -> tu
     A short schedule fails more often than regular runs, so its replays count only if no regular run failed."""
     regular_runs = [run for run in runs if run.schedule is None]
     counted_runs = regular_runs if _failing_runs(group, regular_runs) else runs
-    return len(_failing_runs(group, counted_runs)), len(counted_runs)
+    failing = _failing_runs(group, counted_runs)
+    return len(failing), len(with_same_scenarios(counted_runs, failing))
 
 
 def _patterns(failure: Failure, circumstances: Collection[str]) -> list[str]:

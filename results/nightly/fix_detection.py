@@ -13,6 +13,7 @@ from dataclasses import dataclass, field
 from math import exp, lgamma
 from typing import Final, NamedTuple
 
+from raftstorm.checkers.scenario_log import Ending, violated_in
 from raftstorm.results.analysis.failure_signature import FailureGroup
 from raftstorm.results.analysis.fix_evidence import missing_evidence
 from raftstorm.results.nightly.journal_entry import BUILD, JournalEntry, ShortSchedule
@@ -81,7 +82,7 @@ class FailurePeriod:
             real_runs = [run for run in regular_runs if not run.simulated]
             return len(simulated_seeds) + len(real_runs)
 
-        return count(self.failing), count(self.unfixed_runs)
+        return count(self.failing), count(with_same_scenarios(self.unfixed_runs, self.failing))
 
     @property
     def runs_missing(self) -> int:
@@ -121,6 +122,16 @@ class FailurePeriod:
                 self.unfixed_runs.append(run)
             else:
                 self.clean.append(run)
+
+
+def with_same_scenarios(runs: Sequence[JournalEntry], failing: Sequence[JournalEntry]) -> list[JournalEntry]:
+    """Drops the runs that played only other scenarios than those which showed a failure, as after a violation."""
+    names = {*violated_in(play for run in failing for play in run.scenarios)}
+
+    def has_played(run: JournalEntry) -> bool:
+        return any(play.name in names and play.outcome is not Ending.NOT_PLAYED for play in run.scenarios)
+
+    return [run for run in runs if not (names and run.scenarios) or has_played(run) or run in failing]
 
 
 def known_versions(runs: Sequence[JournalEntry]) -> Collection[Hashable]:
