@@ -208,8 +208,8 @@ class ScenarioPlayer:
         if any(len(each.groups or ()) > 1 or each.role in LEARNERS for each in statuses):
             raise Unsupported("needs one Raft group, in which every node is a voter")
         own = [each for status in statuses for each in (status.groups or {"": status}).values()]
-        if own and all("term" in each.omitted or each.position is None for each in own):
-            raise Unsupported("needs term, and commit or applied")
+        if any("term" in each.omitted or each.position is None for each in own):
+            raise Unsupported("needs term, and commit or applied, from every node")
         await self._observer.refresh()
 
     async def _measure_elections(self) -> None:

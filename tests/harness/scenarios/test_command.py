@@ -87,6 +87,11 @@ def test_a_run_that_reaches_nothing_is_unknown_and_says_what_was_missing(scenari
     assert verdict["scenarios"][0]["text"].startswith(missing)
 
 
+def test_a_node_that_leaves_out_its_position_is_not_behind():
+    verdict = run("short-stale-log", left_out="commit+applied", reports_all="n1")
+    assert verdict["scenarios"][0]["text"] == "needs term, and commit or applied, from every node"
+
+
 def test_a_stall_on_an_overloaded_machine_is_no_violation(monkeypatch):
     async def measure(world, delay):
         delay.max_s = 2

@@ -114,6 +114,7 @@ class Textbook(Client):
     implements_raft, recovery_timeout_s = True, 10
     mistake = parameter("none")
     left_out = parameter("nothing")
+    reports_all = parameter("no node")
     snapshot_every = parameter(1000, safe=(25,))
 
     async def call(self, op, **fields):
@@ -147,7 +148,8 @@ class Textbook(Client):
 
     @_on_harness_loop
     async def status(self):
-        return Status(**await self.call("status") | dict.fromkeys({*self.left_out.split("+")} - {"nothing"}))
+        left_out = () if self.node.name == self.reports_all else {*self.left_out.split("+")} - {"nothing"}
+        return Status(**await self.call("status") | dict.fromkeys(left_out))
 
     @_on_harness_loop
     async def log_entries(self, first, last):
