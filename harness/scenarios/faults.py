@@ -81,8 +81,10 @@ class Faults:
             if not fault.task.done():
                 raise (NotReached if seconds else NotHealed)(f"the fault {fault.lifecycle.label} did not end in time")
             await fault.task
-            if error := fault.lifecycle.heal_error:
-                raise (NotRestarted if fault.stops else NotHealed)(f"a fault could not be healed ({error})")
+            if (error := fault.lifecycle.heal_error) and fault.stops:
+                raise NotRestarted(f"a server did not run again ({error})")
+            if error:
+                raise NotHealed(f"a fault could not be healed ({error})")
             self._observer.stopped.difference_update(fault.stops)
         self.active = [fault for fault in self.active if fault not in faults]
         if started := [node for fault in faults for node in fault.stops]:
