@@ -106,9 +106,12 @@ class Reducer:
         # A scenario needs no search, only a few runs for its rate. So it takes nothing from the other reductions.
         left_s = min(MAX_REDUCTION_S, self.progress.time_left_s() + MAX_OVERTIME_S)
         for each in () if self.progress.interrupted() else waiting_for_measurement(outcomes, self.reductions):
-            play = reached_in(each.outcome.scenarios)[-1]  # an attempt without time for a trial would be the only one
-            if left_s > (play.end - play.begin) / 1e9 + TRIAL_S + overhead_s:
-                return Due(each, left_s)
+            play = reached_in(each.outcome.scenarios)[-1]
+            trial_s = (play.end - play.begin) / 1e9 + TRIAL_S + overhead_s
+            if left_s > trial_s:  # an attempt without time for a trial would be the only one
+                # A search that goes on must not spend all its time on a failure that seldom recurs.
+                share_s = max(SESSION_SHARE * self.progress.budget_s, (MIN_TRIALS + 1) * trial_s)
+                return Due(each, left_s if self.only_scenarios else min(left_s, share_s))
         queue = [each for each in queue if not (reached_in(each.outcome.scenarios) or self.only_scenarios)]
         new_areas = {entry.area for entry in queue if not reductions_in(entry.area, self.reductions)}
         seconds = self._time_limit_s(len(new_areas), trial_cost_s=TRIAL_S + overhead_s)

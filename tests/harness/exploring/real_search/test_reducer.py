@@ -195,3 +195,13 @@ def test_another_scenario_is_measured_only_while_the_failure_has_no_reliable_one
     assert [each.outcome.number for each in waiting_for_measurement(runs, reducer.reductions)] == [2] * again
     trial = FinishedTrial(1, None, None, runs[2], [])
     assert [*reducer._with_new_failures([trial, trial], runs[:1])] == [trial] * again
+
+
+@pytest.mark.parametrize(
+    ("budget_s", "goes_on", "seconds"), [(600, True, 200), (600, False, 600), (150, True, 90), (inf, True, 600)]
+)
+def test_measuring_a_scenario_leaves_time_for_a_search_that_goes_on(budget_s, goes_on, seconds):
+    plays = (Play("first", Ending.VIOLATED, begin=0, end=10**10),)
+    run = Outcome(number=0, seed=1, verdict=Verdict.INVALID, findings=(lost(),), scenarios=plays)
+    reducer = Reducer(None, None, None, BatchProgress(now_s=lambda: 0, budget_s=budget_s), [], not goes_on)
+    assert round(reducer.due([run], OVERHEAD_S).seconds) == seconds
