@@ -107,7 +107,8 @@ class Interruption(Struct):
     of: float
 
     def __str__(self) -> str:
-        return f"interrupted after {self.seconds:.3g} s of {self.of:g} s"
+        planned = f" of {self.of:g} s" if self.seconds <= self.of else ""  # scenarios outlast the time limit
+        return f"interrupted after {self.seconds:.3g} s{planned}"
 
 
 class Served(Struct):
