@@ -71,6 +71,15 @@ def test_a_panic_ends_the_run_although_a_fault_excuses_the_exit():
     assert (code, checker(verdict, "node-logs")["verdict"]) == (1, "invalid")
 
 
+def test_a_declared_exit_after_a_logged_failure_is_no_crash():
+    write_fake(
+        "Store.expected_exit_codes = (7,)", on_write="if machine.starts == 1: machine.exit(7, 'panic: in a job')"
+    )
+    _, verdict, err = verdict_of(*RUN, *QUIET)
+    assert (checker(verdict, "node-logs")["verdict"], "crashed" in err) == ("invalid", False)
+    assert "final reads" in [phase["name"] for phase in verdict["phases"]]
+
+
 def test_log_declarations_are_stored_with_the_run(tmp_path):
     write_fake(
         "Store.failure_log_patterns = ['^lost']; Store.ignored_log_patterns = ['noise']",
