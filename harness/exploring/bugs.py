@@ -333,15 +333,25 @@ def reductions_in(area: Area, reductions: Sequence[Reduction]) -> int:
     return count
 
 
-def waiting_for_measurement(outcomes: Sequence[Outcome], reductions: Sequence[Reduction]) -> Iterator[Occurrence]:
-    """Yields the failures in scenarios whose bug lacks a reliable schedule. One scenario may show by chance what
-    another shows every time."""
-    for bug in list_bugs(outcomes, reductions):
-        if not bug.is_reliable:
-            measured = [each for each in bug.occurrences if any(reduction.was_for(each) for reduction in reductions)]
-            tried = {violated_in(each.outcome.scenarios) for each in measured}
-            own = (each for each in bug.occurrences if reached_in(each.outcome.scenarios))
-            yield from (each for each in own if violated_in(each.outcome.scenarios) not in tried)
+def waiting_for_measurement(
+    outcomes: Sequence[Outcome], reductions: Sequence[Reduction]
+) -> list[tuple[Occurrence, bool]]:
+    """Returns a failure of each scenario whose bug lacks a reliable schedule, and whether it has had an attempt.
+
+    One scenario may show by chance what another shows every time. So the bugs take turns, and a scenario whose
+    only trial did not fail gets a second attempt after all the others."""
+    waiting = []
+    for bug in (bug for bug in list_bugs(outcomes, reductions) if not bug.is_reliable):
+        by_scenario: dict[tuple[str, ...], list[Occurrence]] = defaultdict(list)
+        for each in bug.occurrences:
+            if reached_in(each.outcome.scenarios):
+                by_scenario[violated_in(each.outcome.scenarios)].append(each)
+        turn = sum(any(map(each.was_for, bug.occurrences)) for each in reductions)
+        for alike in by_scenario.values():
+            attempts = [each for each in reductions if any(map(each.was_for, alike))]
+            if len(attempts) < MAX_ATTEMPTS and not any(each.schedule or each.trials > 1 for each in attempts):
+                waiting.append((bool(attempts), turn, alike[0]))
+    return [(each, was_tried) for was_tried, _, each in sorted(waiting, key=lambda entry: entry[:2])]
 
 
 def waiting_for_reduction(outcomes: Sequence[Outcome], reductions: Sequence[Reduction]) -> list[Occurrence]:

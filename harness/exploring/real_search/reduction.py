@@ -82,6 +82,8 @@ class Due(NamedTuple):
     occurrence: Occurrence
     seconds: float
     """Its time limit."""
+    is_patient: bool = True
+    """False if a scenario gives way to the next one unless its first trial fails."""
 
     @property
     def is_scenario(self) -> bool:
@@ -105,13 +107,15 @@ class Reducer:
         queue = waiting_for_reduction(outcomes, self.reductions)
         # A scenario needs no search, only a few runs for its rate. So it takes nothing from the other reductions.
         left_s = min(MAX_REDUCTION_S, self.progress.time_left_s() + MAX_OVERTIME_S)
-        for each in () if self.progress.interrupted() else waiting_for_measurement(outcomes, self.reductions):
+        violations = [] if self.progress.interrupted() else waiting_for_measurement(outcomes, self.reductions)
+        for each, was_tried in violations:
             play = reached_in(each.outcome.scenarios)[-1]
             trial_s = (play.end - play.begin) / 1e9 + TRIAL_S + overhead_s
             if left_s > trial_s:  # an attempt without time for a trial would be the only one
                 # A search that goes on must not spend all its time on a failure that seldom recurs.
                 share_s = max(SESSION_SHARE * self.progress.budget_s, (MIN_TRIALS + 1) * trial_s)
-                return Due(each, left_s if self.only_scenarios else min(left_s, share_s))
+                is_patient = was_tried or len(violations) == 1
+                return Due(each, left_s if self.only_scenarios else min(left_s, share_s), is_patient)
         queue = [each for each in queue if not (reached_in(each.outcome.scenarios) or self.only_scenarios)]
         new_areas = {entry.area for entry in queue if not reductions_in(entry.area, self.reductions)}
         seconds = self._time_limit_s(len(new_areas), trial_cost_s=TRIAL_S + overhead_s)
@@ -256,6 +260,7 @@ class Reducer:
             measured_runs=MEASURED_RUNS,
             overtime_s=max(0, min(MAX_OVERTIME_S + overhead_s, self.progress.time_left_s() - due.seconds)),
             removes_settings=False,
+            is_patient=due.is_patient,
             overheads_s=[overhead_s],
         )
 

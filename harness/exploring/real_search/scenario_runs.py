@@ -43,6 +43,31 @@ def _play_counts(runs: Sequence[Outcome]) -> Counter[str]:
     return counts
 
 
+def _least_played(
+    space: SearchSpace, finished: Sequence[Outcome], running: Sequence[RealTrial]
+) -> tuple[int, list[str]]:
+    """Returns the fewest plays of any scenario that no run has violated, and the scenarios with that many."""
+    own = [*filter(plays_scenarios, finished)]
+    counts = Counter(name for trial in running for name in trial.choices.get("scenario", ())) + _play_counts(own)
+    violated = violated_in(play for run in own for play in run.scenarios)
+    names = [name for name in space.scenarios if name not in violated]
+    turn = min((counts[name] for name in names), default=0)
+    return turn, [name for name in names if counts[name] == turn]
+
+
+def _spent_s(finished: Sequence[Outcome]) -> float:
+    return sum(run.wall_s for run in finished if plays_scenarios(run))
+
+
+def is_in_first_pass(
+    space: SearchSpace, finished: Sequence[Outcome], running: Sequence[RealTrial], time_left_s: float, jobs: int
+) -> bool:
+    """Returns True while a scenario has not been played, and there is time for it."""
+    has_time = _spent_s(finished) / jobs <= min(FIRST_PASS_S, time_left_s)
+    turn, names = _least_played(space, finished, running)
+    return has_time and bool(names) and turn == 0
+
+
 def plan_scenario_run(
     space: SearchSpace,
     number: int,
@@ -53,21 +78,16 @@ def plan_scenario_run(
     jobs: int = 1,
 ) -> RealTrial | None:
     """Returns a run of the least played scenarios that no run has violated, if one is due."""
-    own = [*filter(plays_scenarios, finished)]
-    pending = [name for trial in running for name in trial.choices.get("scenario", ())]
-    counts = Counter(pending) + _play_counts(own)
-    violated = violated_in(play for run in own for play in run.scenarios)
-    if not (names := [name for name in space.scenarios if name not in violated]):
-        return None
-    turn, spent_s = min(counts[name] for name in names), sum(run.wall_s for run in own)
-    has_share = not pending and spent_s < SHARE * sum(run.wall_s for run in finished)
-    if not has_share and (turn > 0 or spent_s / jobs > min(FIRST_PASS_S, time_left_s)):
+    turn, names = _least_played(space, finished, running)
+    is_playing = any(map(plays_scenarios, running))
+    has_share = not is_playing and _spent_s(finished) < SHARE * sum(run.wall_s for run in finished)
+    if not (names and (has_share or is_in_first_pass(space, finished, running, time_left_s, jobs))):
         return None
 
     plan = space.plan
     choices: dict[str, Any] = {"final-restart": False, **({"nodes": SIZES[turn % 2]} if space.resizable else {})}
     choices = {name: value for name, value in choices.items() if name not in space.options} | {
-        "scenario": [name for name in names if counts[name] == turn][:PER_RUN],
+        "scenario": names[:PER_RUN],
         "nemesis": [*scenario_faults(plan.experiment, plan.backend, plan.limitations)],
         "workload": [scenario_workload(plan).name],
         "param": [values[0] for values in space.settings.values()],

@@ -4,7 +4,8 @@
    runs in progress finish.
 2. Reduce that failure to a short schedule (reduction.py).
 
-A Raft system first gets runs of scenarios (scenario_runs.py). What they violate is measured at once.
+A Raft system first gets runs of scenarios (scenario_runs.py). What they violate is measured as soon as the search
+stops, or each has been played: a later scenario may show every time what an earlier one has shown by chance.
 
 A bug that ends run after run would hide all others, so later runs leave out what causes it. `avoided_by` lists that
 as *labels*, such as "power faults on the leader".
@@ -21,7 +22,7 @@ from raftstorm.harness.exploring.bugs import Bug, Reduction, list_bugs, occurren
 from raftstorm.harness.exploring.real_search.avoidance import form_label, what_to_avoid
 from raftstorm.harness.exploring.real_search.reduction import Due, Reducer
 from raftstorm.harness.exploring.real_search.run_plan import MIN_LENGTH_S, NextRun
-from raftstorm.harness.exploring.real_search.scenario_runs import plan_scenario_run, plays_scenarios
+from raftstorm.harness.exploring.real_search.scenario_runs import is_in_first_pass, plan_scenario_run, plays_scenarios
 from raftstorm.harness.exploring.real_search.space import SearchSpace, read_space
 from raftstorm.harness.exploring.real_search.trials import RealTrials
 from raftstorm.harness.exploring.real_search.worker import RealTrial
@@ -91,6 +92,8 @@ class RealStrategy:
 
     def _due_reduction(self) -> Due | None:
         due = self._reducer.due(self._outcomes, self._overhead_s()) if self._reducer else None
+        if due and due.is_scenario and not self._is_out_of_runs and is_in_first_pass(self._space, *self._state()):
+            return None
         if due and (due.is_scenario or due.occurrence.may_fail_any_run):  # even before the survey
             return due
         if due and not self._is_out_of_runs and self._next_run(len(self._outcomes)).is_surveying():
@@ -108,11 +111,15 @@ class RealStrategy:
     def trial(self, number: int, seed: int) -> RealTrial:
         """Plans a run, and counts it as running."""
         next_run = self._next_run(number)
-        running, jobs = [*self._running.values()], self._runner.jobs if self._runner and self._space.scenarios else 1
-        trial = plan_scenario_run(self._space, number, seed, self._outcomes, running, self._time_left_s(), jobs)
+        trial = plan_scenario_run(self._space, number, seed, *self._state())
         self._running[number] = trial or replace(next_run.plan(seed, self._discovered_services()), number=number)
         self._has_started = True
         return self._running[number]
+
+    def _state(self) -> tuple[Sequence[Outcome], Sequence[RealTrial], float, int]:
+        """Returns the finished runs, those in progress, the time that is left, and how many can run at once."""
+        jobs = self._runner.jobs if self._runner and self._space.scenarios else 1
+        return self._outcomes, [*self._running.values()], self._time_left_s(), jobs
 
     def _next_run(self, number: int) -> NextRun:
         services = self._discovered_services()

@@ -164,6 +164,8 @@ class RealShrinker:
     """No trials are spent on shortening a candidate of this length."""
     measured_runs: int = 5
     removes_settings: bool = True
+    is_patient: bool = True
+    """False if a scenario is given up unless its first trials show the failure."""
     overtime_s: float = inf
     """How far the two trials on which a conclusion depends may exceed the time budget."""
     overheads_s: list[float] = field(default_factory=list)
@@ -296,6 +298,8 @@ class RealShrinker:
             self._measurement_trials[candidate] += [result.trial for result in batch]
             if (rate := self._rate(candidate)).failed:
                 self._accept(candidate)
+            elif not self.is_patient:
+                return
             if rate.failed >= ENOUGH_FAILURES or rate.runs >= MAX_ATTEMPTS + 2 * rate.failed:
                 return
 

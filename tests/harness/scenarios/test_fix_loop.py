@@ -45,6 +45,14 @@ def test_a_search_writes_a_reproducer_that_only_the_fix_passes(mistake):
         assert (code, "Still fails: " in out) == (1, True), out
 
 
+@pytest.mark.slow
+def test_a_search_that_goes_on_plays_each_scenario_before_it_measures_one():
+    arguments = "--scenario=figure-8,short-stale-log", "--param=mistake=commit-old-terms", "--runs=2", "--jobs=1"
+    _, out, progress = command_output("explore", *CLUSTER, *arguments, "--keep-going")
+    assert progress.index("short-stale-log passed") < progress.index("measuring ")
+    assert "trigger: the scenario figure-8. It fails in 3 of 3 runs" in out
+
+
 def test_a_run_writes_a_reproducer_whose_passes_count_only_with_the_witness():
     arguments = ("--scenario=two-candidates,figure-8", "--param=mistake=commit-old-terms", "--json")
     code, out, _ = command_output("run", *CLUSTER, *arguments)

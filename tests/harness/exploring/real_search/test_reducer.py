@@ -192,7 +192,7 @@ def test_another_scenario_is_measured_only_while_the_failure_has_no_reliable_one
     schedule = ShortSchedule(failure=lost().failure, circumstances=KILL, scenarios=("first",), **size)
     reducer.reductions.append(Reduction(source=0, failure=lost().failure, schedule=schedule))
     runs = [run(0, "first"), run(1, "first"), run(2, "second")]
-    assert [each.outcome.number for each in waiting_for_measurement(runs, reducer.reductions)] == [2] * again
+    assert [each.outcome.number for each, _ in waiting_for_measurement(runs, reducer.reductions)] == [2] * again
     trial = FinishedTrial(1, None, None, runs[2], [])
     assert [*reducer._with_new_failures([trial, trial], runs[:1])] == [trial] * again
 
@@ -205,3 +205,17 @@ def test_measuring_a_scenario_leaves_time_for_a_search_that_goes_on(budget_s, go
     run = Outcome(number=0, seed=1, verdict=Verdict.INVALID, findings=(lost(),), scenarios=plays)
     reducer = Reducer(None, None, None, BatchProgress(now_s=lambda: 0, budget_s=budget_s), [], not goes_on)
     assert round(reducer.due([run], OVERHEAD_S).seconds) == seconds
+
+
+def test_bugs_take_turns_and_a_scenario_that_passes_its_first_trial_waits_for_the_others():
+    shown = {"by chance": lost(), "also by chance": lost(), "another bug": lost("queue")}
+    runs = [
+        Outcome(number=at, seed=1, verdict=Verdict.INVALID, findings=(found,), scenarios=(Play(name, Ending.VIOLATED),))
+        for at, (name, found) in enumerate(shown.items())
+    ]
+    reducer, attempts = Reducer(None, None, None, BatchProgress(now_s=lambda: 0, budget_s=600), []), []
+    while due := reducer.due(runs, OVERHEAD_S):
+        attempts.append((source := due.occurrence.outcome.number, due.is_patient))
+        trials = 4 if due.is_patient else 1
+        reducer.reductions.append(Reduction(source=source, failure=due.occurrence.failure, trials=trials))
+    assert attempts == [(0, False), (2, False), (1, False), (2, True), (0, True), (1, True)]
