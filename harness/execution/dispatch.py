@@ -84,12 +84,13 @@ def _requested_backend(options: Mapping[str, Any], *, has_image: bool) -> str:
 
 
 def _unused_attributes(plan: Plan) -> Iterator[str]:
-    """Yields a warning for each attribute of a client class that none of the selected workloads uses."""
+    """Yields a warning for each attribute of a user's client class that none of the selected workloads uses."""
     needed = {protocol for workload in plan.workloads for protocol in getattr(workload, "needs", ())}
     client = traits(plan.system).client
+    own_classes = [each for each in getattr(client, "__mro__", ()) if not each.__module__.startswith("raftstorm.")]
     for name, protocols in ATTRIBUTE_USERS.items():
-        default = getattr(Traits(), name)
-        if getattr(client, name, default) != default and needed.isdisjoint(protocols):
+        is_set = any(name in vars(each) for each in own_classes) and getattr(client, name) != getattr(Traits(), name)
+        if is_set and needed.isdisjoint(protocols):
             yield f"warning: {name} has no effect on the workloads of this run ({', '.join(plan.experiment.workload)})."
 
 

@@ -9,6 +9,7 @@ import pytest
 
 import raftstorm
 from raftstorm.client import Client
+from raftstorm.clients.postgres import Postgres
 from raftstorm.harness.execution import real_runner
 from raftstorm.harness.execution.dispatch import prepare_plan
 from raftstorm.harness.run.checking import progress
@@ -207,6 +208,11 @@ def test_the_final_reads_follow_a_hook_that_fails(run):
 def test_an_attribute_that_no_workload_uses_gets_a_warning():
     options = {"system": system(Worker(), at_least_once=True, isolation="serializable"), "cluster": "local"}
     assert prepare_plan(options)[1] == "warning: isolation has no effect on the workloads of this run (set)."
+
+
+def test_an_attribute_of_a_ready_made_client_gets_no_warning():
+    options = {"system": FakeSystem(type("Own", (Postgres,), {})), "cluster": "local", "workload": ["register"]}
+    assert "no effect" not in prepare_plan(options)[1]
 
 
 def test_a_convergence_timeout_gets_no_warning_because_restarts_and_cold_data_use_it_too():
