@@ -32,6 +32,7 @@ from raftstorm.checkers.history import History
 from raftstorm.checkers.limits import Limit, with_nodes
 from raftstorm.checkers.promises import NO_CRASHES, RAFT_INVARIANTS, RECOVERY, is_promised
 from raftstorm.checkers.raft_invariants import invariant_title
+from raftstorm.checkers.scenario_log import Play, Step
 from raftstorm.checkers.servers.node_logs import NodeLogs
 from raftstorm.checkers.servers.server_exits import ServerExit
 from raftstorm.checkers.traces.polled_invariants import PROGRESS_RULES, PolledInvariants
@@ -287,6 +288,10 @@ class Runner:
             self._control.set_handler(None)
             phase["end"] = self._clock()
 
+    def _show_step(self, play: Play, step: Step) -> None:
+        log.info("%s: %s", play.name, step.text)
+        self._progress.note(plain(f"{play.name}: {step.text}", 200))
+
     def _echo_detail(self, text: str) -> None:
         if self._progress.notices is None:
             self._display.echo(text)
@@ -504,7 +509,7 @@ class Runner:
             coordinator.main.steering.scenario_player = lambda: with_exits(coordinator.main.manual_scenarios())
         if coordinator.main.scenarios is not None:
             player = with_exits(coordinator.main.scenarios)
-            player.on_step = lambda play, step: log.info("%s: %s", play.name, step.text)
+            player.on_step = self._show_step
             player.on_end = lambda play: self._echo_detail(plain(play.line(), 1000))
         if self.stopped:
             coordinator.main.stop()
