@@ -286,7 +286,9 @@ class Stage:
         while self[leader].role == "leader" and all(each.is_ok for each in writes[:1]):
             was_cut, writes = cut.result, [self.requests.write(leader, key)]
             if not await self.within(0 if was_cut else min(2 * self._write_s, self.election_s / 5), writes[0].done):
-                writes += [self.requests.write(leader, key) for _ in range(count - 1)]
+                # One key is quicker to read back, but a server that locks it appends only the first write.
+                keys = [self.requests.new_key() if self.attempt else key for _ in range(count - 1)]
+                writes += [self.requests.write(leader, each) for each in keys]
                 await self.within(self.recovery_s, lambda: cut.result or writes[0].completion)  # noqa: B023
             if was_cut:
                 break

@@ -5,6 +5,7 @@ import time
 
 import pytest
 
+from benchmarks.raft_invariants.textbook import Raft
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.run.driver import raft_polls
 from raftstorm.harness.run.steering.controller import Controller
@@ -50,6 +51,18 @@ def test_a_mistake_is_named_by_the_rule_that_it_breaks(mistake, scenario, rule):
     verdict = run(scenario, "--nodes", "5" if mistake == "keep-match" else "3", mistake=mistake)
     assert (verdict["verdict"], outcomes(verdict)) == ("invalid", {scenario: "violated"})
     assert verdict["anomalies"][0]["details"]["rule"] == rule
+
+
+def test_a_server_that_locks_each_key_gets_a_long_stale_log(monkeypatch):
+    def request(raft, message, respond, serve=Raft.request):
+        uncommitted = raft.log[raft.commit - raft.base + 1 :]
+        if message["op"] == "write" and any(entry and entry.get("key") == message["key"] for _, entry in uncommitted):
+            respond({"ok": False, "definite": True, "error": "locked"})
+        else:
+            serve(raft, message, respond)
+
+    monkeypatch.setattr(Raft, "request", request)
+    assert outcomes(run("long-stale-log")) == {"long-stale-log": "passed"}
 
 
 @sizes("seeds", 1, slow=12)
