@@ -18,6 +18,7 @@ import msgspec
 from msgspec.structs import asdict, replace
 
 from raftstorm.checkers.formatting.plural import plural
+from raftstorm.checkers.traces.polled_invariants import NAME as RAFT_POLLS
 from raftstorm.harness.backends.source_digest import digest_of
 from raftstorm.harness.errors import BadInput, CannotRun
 from raftstorm.harness.execution.batch.journal import Journal
@@ -25,7 +26,7 @@ from raftstorm.harness.execution.replay.witnesses import needs_of, witness_of
 from raftstorm.harness.run.config.loading import REPRODUCES
 from raftstorm.harness.run.fingerprint import Fingerprint, fingerprint_of
 from raftstorm.harness.run.stored_code import IMAGES_SIGNATURE, trusted_images
-from raftstorm.results.analysis.failure_signature import ObservedFailure
+from raftstorm.results.analysis.failure_signature import Harm, ObservedFailure, harm_of
 from raftstorm.results.analysis.fix_evidence import Needs, Witness, missing_evidence
 from raftstorm.results.analysis.same_failure import sightings_by_failure, sightings_in
 from raftstorm.results.nightly.fix_detection import RISK, clean_runs_needed
@@ -90,8 +91,14 @@ class Attempt(Witness, frozen=True, kw_only=True):
         return missing_evidence(baseline, self)
 
     def may_hide(self, baseline: Baseline) -> bool:
-        """Returns True if the run does not count for a reason that the bug itself may have caused."""
-        return self.promises is not None and bool(missing_evidence(replace(baseline, faults={}), self))
+        """Returns True if the run does not count for a reason that the bug itself may have caused unnoticed.
+
+        A run that has ended at another of Raft's safety rules reports that. Otherwise a second bug that ends many
+        runs would keep the fix of the first from ever being confirmed."""
+        failures = (each.failure for each in self.sightings)
+        is_explained = any(each.checker == RAFT_POLLS and harm_of(each) is Harm.WRONG_DATA for each in failures)
+        is_uncounted = self.promises is not None and bool(missing_evidence(replace(baseline, faults={}), self))
+        return is_uncounted and not is_explained
 
 
 class Conclusion(StrEnum):

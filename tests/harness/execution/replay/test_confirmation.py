@@ -33,6 +33,10 @@ PASS = Attempt(
 )
 EXPECTED = replace(LOST, failure=replace(LOST.failure, pattern="lost"))
 FAIL = replace(PASS, sightings=[LOST])
+TERM_FELL, STALLED = (
+    replace(PASS, unknown="it ended early", sightings=[replace(LOST, failure=Failure("", "", RAFT_POLLS, kind, rule))])
+    for kind, rule in [("term-went-back", "terms-only-grow"), ("no-progress", "everybody-catches-up")]
+)
 RARER = [replace(each, fingerprint=PARTLY_FIXED) for each in (PASS, FAIL)]
 
 
@@ -59,6 +63,9 @@ RARER = [replace(each, fingerprint=PARTLY_FIXED) for each in (PASS, FAIL)]
         ((5, 5), [replace(PASS, unknown="no reads")] * 9, [], "inconclusive (no reads)", 0),
         ((5, 5), [replace(PASS, sightings=[EXPECTED]), *[PASS] * 9], [], "power failure (expected)", 0),
         ((5, 5), [replace(PASS, unknown="no reads"), PASS, PASS], [], "Not every run counts", 2),
+        ((5, 5), [TERM_FELL, PASS, PASS], [], "Gone", 0),
+        ((5, 5), [TERM_FELL] * 9, [], "inconclusive (it ended early)", 0),
+        ((5, 5), [STALLED, PASS, PASS], [], "Not every run counts", 2),
         ((5, 5), [replace(PASS, skipped_restart=True)] * 9, [], "the final restart was skipped", 0),
         ((5, 5), [replace(PASS, promises={"set": False})] * 9, [], '"set" was not checked', 0),
         ((5, 5), [PASS], [replace(PASS, promises=None)] * 9, "an earlier release", 1),
