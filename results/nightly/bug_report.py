@@ -25,6 +25,7 @@ from raftstorm.checkers.formatting.operation_text import is_delete
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.history import HistoryError, Operation
 from raftstorm.checkers.invariants.recovery_time import load_pauses
+from raftstorm.checkers.operations.operation import REJECTIONS
 from raftstorm.checkers.raft_invariants import INVARIANTS
 from raftstorm.checkers.scenario_log import Play, up_to_violation
 from raftstorm.results.analysis import triggers
@@ -232,14 +233,15 @@ def _steps(anomaly: StoredAnomaly, evidence: Evidence) -> Iterator[str]:
 
 def _scenario_steps(plays: Sequence[Play], anomaly: StoredAnomaly, evidence: Evidence) -> Iterator[str]:
     steps = [f"Start {join_and(evidence.nodes)} without any data."]
-    steps += [f"{format_time(step.time)}: {step.text}." for play in plays for step in play.steps]
+    steps += [f"{format_time(step.time)}: {step.text}." for step in plays[-1].steps]
     if _failed_ns(anomaly, evidence) > plays[-1].end:
         steps += _load(evidence)
         steps += ["Restart all nodes."] if FINAL_RESTART in triggers.circumstances_of(anomaly) else []
     yield "\n".join(_limited(f"{position}. {escape(step)}" for position, step in enumerate(steps, start=1)))
-    yield (
+    earlier = f"played {join_and([play.name for play in plays[:-1]])}" if plays[1:] else "a few elections and writes"
+    yield escape(
         "Each step waits until the nodes report that the one before it has had its effect. The times and the nodes are "
-        "those of one failing run, which had a few elections and writes before these steps."
+        f"those of one failing run, which had {earlier} before these steps."
     )
     if any(Effect.LOSES_UNSYNCED_DATA in fault.effects for fault in evidence.during(0, plays[-1].end)):
         yield _POWER_FAILURE
@@ -392,7 +394,7 @@ def _errors(anomaly: StoredAnomaly, evidence: Evidence) -> Iterator[str]:
     until_ns = whole(anomaly.details.get("until")) or _failed_ns(anomaly, evidence)
     alike: dict[str, list[tuple[Operation, str]]] = {}
     for op in evidence.operations:
-        if op.completion and op.completion.error and op.invoke.time <= until_ns:
+        if op.completion and op.completion.error not in (None, "", *REJECTIONS) and op.invoke.time <= until_ns:
             error = plain(op.completion.error, 300)
             alike.setdefault(re.sub(r"\d+", "", error), []).append((op, error))
     items = []

@@ -75,6 +75,13 @@ def test_the_steps_have_the_pauses_of_the_load_around_their_faults(report):
     assert "3. At 3.0 s, pause the requests until 5.5 s.\n4. At 4.0 s, cut the power" in report(loads=loads)
 
 
+def test_a_failed_comparison_is_not_among_the_errors(report):
+    (first, rejected), (second, failed) = (op(at, "write", at, outcome="fail") for at in (2500, 2600))
+    replace = msgspec.structs.replace
+    text = report(loads=[[first, replace(rejected, error="mismatch")], [second, replace(failed, error="disk full")]])
+    assert ("mismatch" in text, "disk full" in text) == (False, True)
+
+
 def test_log_text_stays_text(report):
     markup = "<img src=x> ![a](http://example.invalid) **b**"
     text = report(
