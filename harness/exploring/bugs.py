@@ -53,6 +53,8 @@ CARRIED_OVER: Final = -1
 """The `source` of a reduction that was taken over from an earlier night's search."""
 MAX_ATTEMPTS: Final = 2
 """The most reductions for one key. If the first finds no schedule, another run with that key may do better."""
+PATIENT_TRIALS: Final = 4
+"""A scenario is given up once this many trials have not shown its failure."""
 
 
 class Key(NamedTuple):
@@ -339,7 +341,7 @@ def waiting_for_measurement(
     """Returns a failure of each scenario whose bug lacks a reliable schedule, and whether it has had an attempt.
 
     One scenario may show by chance what another shows every time. So the bugs take turns, and a scenario whose
-    only trial did not fail gets a second attempt after all the others."""
+    first trials did not fail gets a second attempt after all the others."""
     waiting = []
     for bug in (bug for bug in list_bugs(outcomes, reductions) if not bug.is_reliable):
         by_scenario: dict[tuple[str, ...], list[Occurrence]] = defaultdict(list)
@@ -349,7 +351,8 @@ def waiting_for_measurement(
         turn = sum(any(map(each.was_for, bug.occurrences)) for each in reductions)
         for alike in by_scenario.values():
             attempts = [each for each in reductions if any(map(each.was_for, alike))]
-            if len(attempts) < MAX_ATTEMPTS and not any(each.schedule or each.trials > 1 for each in attempts):
+            is_settled = any(each.schedule or each.trials >= PATIENT_TRIALS for each in attempts)
+            if len(attempts) < MAX_ATTEMPTS and not is_settled:
                 waiting.append((bool(attempts), turn, alike[0]))
     return [(each, was_tried) for was_tried, _, each in sorted(waiting, key=lambda entry: entry[:2])]
 

@@ -25,6 +25,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from raftstorm.checkers.events import FINAL_RESTART
+from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.scenario_log import reached_in
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.execution.batch.progress import BatchProgress
@@ -83,7 +84,7 @@ class Due(NamedTuple):
     seconds: float
     """Its time limit."""
     is_patient: bool = True
-    """False if a scenario gives way to the next one unless its first trial fails."""
+    """False if a scenario gives way to the next one unless one of its first trials fails."""
 
     @property
     def is_scenario(self) -> bool:
@@ -176,9 +177,8 @@ class Reducer:
                 reduction = self._shrink(due.occurrence, shrinker)
                 trials = shrinker.trials
         if reduction.schedule or not self.progress.interrupted():  # otherwise a later session tries again
-            self._record(
-                msgspec.structs.replace(reduction, trigger=due.occurrence.key.trigger, used_forms=due.occurrence.forms)
-            )
+            facts = {"trigger": due.occurrence.key.trigger, "used_forms": due.occurrence.forms}
+            self._record(msgspec.structs.replace(reduction, **facts), due)
 
         numbered_trials = zip(self._with_new_failures(trials, outcomes), numbers, strict=False)
         new_runs = [(template, self._store_as_run(trial, number)) for trial, number in numbered_trials]
@@ -278,9 +278,12 @@ class Reducer:
         run = str(shrunk.example.path.relative_to(self.store.folder))
         return msgspec.structs.replace(reduction, schedule=short_schedule_of(occurrence, shrunk), run=run)
 
-    def _record(self, reduction: Reduction) -> None:
+    def _record(self, reduction: Reduction, due: Due) -> None:
         schedule = reduction.schedule
-        self.progress.echo(f"  {schedule.recipe}: {schedule}" if schedule else "  no shorter schedule was found")
+        nothing = "no shorter schedule was found"
+        if due.is_scenario:
+            nothing = f"it was not reproduced in {plural(reduction.trials, 'run')} of that scenario alone"
+        self.progress.echo(f"  {schedule.recipe}: {schedule}" if schedule else f"  {nothing}")
         if schedule and (report := self.store.folder / reduction.run / BUG_REPORT).exists():
             self.progress.echo(f"  bug report: {report}")
         self.reductions.append(reduction)

@@ -37,6 +37,7 @@ from raftstorm.checkers.shrinking import minimize
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.execution.batch.progress import BatchProgress
 from raftstorm.harness.execution.replay.confirmation import ENOUGH_FAILURES, MAX_CONTROL_RUNS
+from raftstorm.harness.exploring.bugs import PATIENT_TRIALS
 from raftstorm.harness.exploring.real_search.trials import RealTrials
 from raftstorm.harness.exploring.real_search.worker import RealTrial
 from raftstorm.harness.exploring.real_shrink.candidate import (
@@ -300,7 +301,7 @@ class RealShrinker:
                 self._accept(candidate)
             elif not self.is_patient:
                 return
-            if rate.failed >= ENOUGH_FAILURES or rate.runs >= MAX_ATTEMPTS + 2 * rate.failed:
+            if rate.failed >= ENOUGH_FAILURES or rate.runs >= PATIENT_TRIALS + 2 * rate.failed:
                 return
 
     def _reduce_requests(self) -> bool:

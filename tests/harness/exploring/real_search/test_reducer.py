@@ -207,7 +207,8 @@ def test_measuring_a_scenario_leaves_time_for_a_search_that_goes_on(budget_s, go
     assert round(reducer.due([run], OVERHEAD_S).seconds) == seconds
 
 
-def test_bugs_take_turns_and_a_scenario_that_passes_its_first_trial_waits_for_the_others():
+@pytest.mark.parametrize("jobs", [1, 2])
+def test_bugs_take_turns_and_a_scenario_that_passes_its_first_trials_waits_for_the_others(jobs):
     shown = {"by chance": lost(), "also by chance": lost(), "another bug": lost("queue")}
     runs = [
         Outcome(number=at, seed=1, verdict=Verdict.INVALID, findings=(found,), scenarios=(Play(name, Ending.VIOLATED),))
@@ -216,6 +217,6 @@ def test_bugs_take_turns_and_a_scenario_that_passes_its_first_trial_waits_for_th
     reducer, attempts = Reducer(None, None, None, BatchProgress(now_s=lambda: 0, budget_s=600), []), []
     while due := reducer.due(runs, OVERHEAD_S):
         attempts.append((source := due.occurrence.outcome.number, due.is_patient))
-        trials = 4 if due.is_patient else 1
+        trials = 4 if due.is_patient else jobs
         reducer.reductions.append(Reduction(source=source, failure=due.occurrence.failure, trials=trials))
     assert attempts == [(0, False), (2, False), (1, False), (2, True), (0, True), (1, True)]
