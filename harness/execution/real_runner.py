@@ -292,6 +292,10 @@ class Runner:
         log.info("%s: %s", play.name, step.text)
         self._progress.note(plain(f"{play.name}: {step.text}", 200))
 
+    def _show_outcome(self, play: Play) -> None:
+        self._progress.note("")
+        self._echo_detail(plain(play.line(), 1000))
+
     def _echo_detail(self, text: str) -> None:
         if self._progress.notices is None:
             self._display.echo(text)
@@ -509,8 +513,7 @@ class Runner:
             coordinator.main.steering.scenario_player = lambda: with_exits(coordinator.main.manual_scenarios())
         if coordinator.main.scenarios is not None:
             player = with_exits(coordinator.main.scenarios)
-            player.on_step = self._show_step
-            player.on_end = lambda play: self._echo_detail(plain(play.line(), 1000))
+            player.on_step, player.on_end = self._show_step, self._show_outcome
         if self.stopped:
             coordinator.main.stop()
         return coordinator

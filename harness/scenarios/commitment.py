@@ -97,7 +97,8 @@ async def late_acknowledgement(stage: Stage) -> Witness:
     stage.needs("last_index", faults=[PACKETS, PAUSE])
     follower, *rest = stage.others(leader := await stage.elect())
     stale = await stage.append(leader, 20, [leader, follower], rest)
-    hold = await stage.hold(follower, leader)
+    await stage.within(stage.election_s, lambda: stage[follower].end >= stale.end)
+    copied, hold = stage[follower], await stage.hold(follower, leader)
     await stage.connect(rest, one_way=[(follower, leader)])
     pause = await stage.pause(follower)  # it would campaign, and a newer term would depose the leader
     await stage.commit(*rest)
@@ -115,9 +116,9 @@ async def late_acknowledgement(stage: Stage) -> Witness:
     await stage.connect()
     await stage.undo(pause)
     await stage.look()
-    if again.end > stale.end:
-        raise NotReached(f"the log of {leader} had grown beyond its replaced entries")
-    text = f"{leader} had sent {follower} entries up to {stale.end} in term {stale.term}"
+    if again.end > copied.end:
+        raise NotReached(f"the log of {leader} had grown beyond the entries that it had sent {follower}")
+    text = f"{leader} had sent {follower} entries up to {copied.end} in term {stale.term}"
     return Witness(
-        leader, f"{text}, and lacked one copy of another entry {again.end} in term {again.term}", [stale, again]
+        leader, f"{text}, and lacked one copy of another entry {again.end} in term {again.term}", [copied, again]
     )

@@ -53,8 +53,8 @@ async def crash_after_vote(stage: Stage) -> Witness:
     await stage.undo(pause)
     if after.term > leader.term or not all(rules_out_vote(leader, stage[node]) for node in absent):
         raise NotReached("a node began a new election before it was polled")
-    text = f"{join_and(voters)} elected {leader.node} in term {leader.term}, crashed, and came back in that term"
-    return Witness(after.node, text, [leader, after])
+    text = f"{join_and(voters)} elected {leader.node} in term {leader.term}, and crashed. {after.node} came back"
+    return Witness(after.node, f"{text} in term {after.term}", [leader, after])
 
 
 async def crash_during_vote(stage: Stage) -> Witness:

@@ -79,7 +79,7 @@ async def long_stale_log_gets_snapshot(stage: Stage) -> Witness:
     old, _, common = await stage.diverge(stale=stage.rng.randint(70, 90) * (1 + stage.attempt // 2), committed=1)
     index = await stage.compact(stage.others(old.node), common)
     if old.end <= index:
-        raise NotReached(f"no snapshot ended within the {old.end - common} entries that {old.node} appended alone")
+        raise NotReached(f"no snapshot ended among the stale entries of {old.node}, from {common + 1} to {old.end}")
     if PACKETS in stage.faults.kinds:
         await stage.delay([old.node], stage.nodes, share=0.3)
     await stage.connect(stage.nodes)

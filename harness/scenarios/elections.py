@@ -28,7 +28,7 @@ async def short_log_campaigns(stage: Stage) -> Witness:
         behind = [leader]
     if seen is None:
         raise NotReached("no node with a short log was seen as a candidate")
-    return Witness(seen.node, f"{seen.node} campaigned in term {seen.term} without a committed entry, and lost", [seen])
+    return _lost_election(seen, "without a committed entry", was_heard=was_heard)
 
 
 async def old_log_campaigns(stage: Stage) -> Witness:
@@ -46,9 +46,12 @@ async def old_log_campaigns(stage: Stage) -> Witness:
         old = await stage.commit(*stage.others(leader))
     if seen is None:
         raise NotReached("no node with a longer but older log was seen as a candidate")
-    return Witness(
-        seen.node, f"{seen.node} campaigned in term {seen.term} with a longer but older log, and lost", [seen]
-    )
+    return _lost_election(seen, "with a longer but older log", was_heard=was_heard)
+
+
+def _lost_election(seen: Poll, log: str, *, was_heard: bool) -> Witness:
+    doubt = "" if was_heard else ", but the voter may have campaigned before it was asked"
+    return Witness(seen.node, f"{seen.node} campaigned in term {seen.term} {log}, and lost{doubt}", [seen])
 
 
 async def _ask_for_vote(stage: Stage, behind: list[str], leader: str) -> tuple[Poll | None, bool]:

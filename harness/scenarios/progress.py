@@ -14,7 +14,7 @@ from raftstorm.checkers.scenario_log import Stall
 from raftstorm.checkers.traces.polled_invariants import CATCH_UP, RECOVERS, SERVES
 from raftstorm.harness.scenarios.observer import NotReached
 from raftstorm.harness.scenarios.requests import Request
-from raftstorm.harness.scenarios.stage import RETRY_S, Stage
+from raftstorm.harness.scenarios.stage import CONCURRENT_REQUESTS, RETRY_S, Stage
 
 
 class Stalled(Exception):
@@ -72,21 +72,25 @@ async def read_back(stage: Stage, leader: str) -> None:
 
 
 async def _succeed(stage: Stage, leader: str, rule: str, send: Callable[[str, str], Request], keys: list[str]) -> None:
+    """Sends only a few requests at a time, since a slow server would let all of a hundred time out."""
     began_ns, term = stage.now(), stage[leader].term
-    while True:
-        await stage.responses(leader, requests := [send(leader, key) for key in keys])
-        if not (failed := [each for each in requests if not each.is_ok]):
-            stage.progress.add(rule)
-            return
-        keys, waited_s = [str(each.invocation.key) for each in failed], (stage.now() - began_ns) / 1e9
+    while keys:
+        await stage.responses(leader, requests := [send(leader, key) for key in keys[:CONCURRENT_REQUESTS]])
+        failed = [each for each in requests if not each.is_ok]
+        keys = [*(str(each.invocation.key) for each in failed), *keys[CONCURRENT_REQUESTS:]]
+        if len(failed) < len(requests):
+            began_ns = stage.now()
+            continue
         await stage.observer.refresh(leader)
         if (stage[leader].role, stage[leader].term) != ("leader", term):
             raise NotReached(f"{leader} lost its leadership before it had served")
-        if waited_s > stage.recovery_s:
+        if (waited_s := (stage.now() - began_ns) / 1e9) > stage.recovery_s:
             error = (failed[0].completion and failed[0].completion.error) or "no response"
             text = (
                 f"{leader} led term {term} and was connected to a majority, but for {stage.recovery_s:g} s each "
                 f"{failed[0].invocation.f} of {keys[0]} failed ({' '.join(error.split())})"
             )
+            stage.say(f"keep sending a {failed[0].invocation.f} to {leader}, which leads term {term}")
             raise Stalled(Stall(rule, leader, began_ns, stage.now(), text))
         await stage.sleep(RETRY_S + waited_s / 20)
+    stage.progress.add(rule)

@@ -23,7 +23,7 @@ from raftstorm.harness.scenarios.observer import NotReached, Observer, Unsupport
 from raftstorm.harness.scenarios.requests import Request, Requests
 
 Nodes = Sequence[str]
-CONCURRENT_WRITES: Final = 12
+CONCURRENT_REQUESTS: Final = 12
 RETRY_S: Final = 0.05
 MAX_RETRANSMISSION_S: Final = 120
 ARMING_S: Final = 0.25
@@ -62,6 +62,8 @@ class Stage:
     recovery_s: float
     snapshot_index: Callable[[str, int], Awaitable[int]] | None
     """Returns the last index that a node's snapshot covers, if that is above the given one."""
+    keeps_entry: Callable[[str, int], Awaitable[bool]]
+    """Returns True if a node shows that its log still has an entry."""
     transfer: Callable[[str, str], Awaitable[None]] | None
     """Asks the first node once to hand over to the second."""
     rng: Random
@@ -262,7 +264,7 @@ class Stage:
         key, remaining, progress_ns = key or self.requests.new_key(), count, self.now()
         while remaining:
             leader, began_ns = await self.elect(*among), self.now()
-            writes = [self.requests.write(leader, key) for _ in range(min(remaining, CONCURRENT_WRITES))]
+            writes = [self.requests.write(leader, key) for _ in range(min(remaining, CONCURRENT_REQUESTS))]
             if done := await self.responses(leader, writes):
                 remaining, progress_ns, self._write_s = remaining - done, self.now(), (self.now() - began_ns) / 1e9
             elif self.now() > progress_ns + self.observer.limit_s * 1e9:
@@ -351,13 +353,16 @@ class Stage:
         return Divergence(longest, await self.commit(*rest, count=committed), longest.reached)
 
     async def compact(self, among: Nodes, beyond: int) -> int:
-        """Commits until all these nodes have a snapshot well beyond an index. Returns the lowest such snapshot."""
+        """Commits until all these nodes have a snapshot well beyond an index. Returns the lowest such snapshot.
+
+        A node that could catch up from their logs might take a snapshot itself, and seem to have been sent one."""
         assert self.snapshot_index is not None
-        beyond += self._kept_entries
+        needed, beyond = beyond + 1, beyond + self._kept_entries
         for count in SNAPSHOT_WRITES:
             await self.commit(*among, count=count)
             for _ in range(5):
-                if (lowest := min([await self.snapshot_index(node, beyond) for node in among])) > beyond:
+                lowest = min([await self.snapshot_index(node, beyond) for node in among])
+                if lowest > beyond and not any([await self.keeps_entry(node, needed) for node in among]):
                     self.say(f"the snapshots of {join_and(sorted(among))} cover entry {lowest}")
                     return lowest
                 await self.sleep(0.1)

@@ -103,6 +103,12 @@ class RaftPoller:
             return poll.snapshot_index or 0
         return (await self._read_log(node, group, above + 1, poll.applied or poll.commit or 0)).covered or 0
 
+    async def keeps_entry(self, node: Node, index: int) -> bool:
+        """Returns True if a node shows that its log still has this entry."""
+        group = next(group for name, group in self._latest if name == node.name)
+        log = await self._read_log(node, group, index, index) if isinstance(self._system, ReportsLog) else LogRange()
+        return any(entry.position == index for entry in log.entries)
+
     def confirm(
         self, node: str, first: Status, logs: Mapping[str, LogRange], second: Status, period: tuple[int, int]
     ) -> dict[str, Any]:

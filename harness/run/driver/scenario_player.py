@@ -89,6 +89,7 @@ class ScenarioPlayer:
             self._narrate,
             recovery_s,
             self._snapshot_index if has_snapshots or isinstance(system, ReportsLog) else None,
+            lambda node, index: self._poller.keeps_entry(self._nodes[node], index),
             self._transfer if isinstance(system, TransfersLeadership) else None,
             world.random("scenarios"),
             parts.monitor.unawaited,

@@ -1,5 +1,6 @@
 """`raftstorm run --scenario`, on a textbook server without pre-vote, in virtual time."""
 
+import asyncio
 import json
 import time
 
@@ -63,6 +64,49 @@ def test_a_server_that_locks_each_key_gets_a_long_stale_log(monkeypatch):
 
     monkeypatch.setattr(Raft, "request", request)
     assert outcomes(run("long-stale-log")) == {"long-stale-log": "passed"}
+
+
+@pytest.mark.slow
+def test_a_server_with_slow_reads_is_not_accused_of_failing_to_read_many_keys(monkeypatch):
+    async def write_many_keys(stage):
+        for _ in range(120):
+            await stage.responses(
+                leader := await stage.elect(), [stage.requests.write(leader, stage.requests.new_key())]
+            )
+        return Witness(leader, "", [])
+
+    def request(raft, message, respond, serve=Raft.request):
+        def respond_in_turn(response):
+            raft.busy_until = max(getattr(raft, "busy_until", 0), raft.now()) + 0.1
+            asyncio.get_running_loop().call_later(raft.busy_until - raft.now(), respond, response)
+
+        serve(raft, message, respond_in_turn if message["op"] == "read" else respond)
+
+    monkeypatch.setitem(SCENARIOS, "figure-8", write_many_keys)
+    monkeypatch.setattr(Raft, "request", request)
+    assert outcomes(run("figure-8", "--no-final-restart")) == {"figure-8": "passed"}
+
+
+def test_a_snapshot_that_a_node_takes_itself_is_no_witness(monkeypatch):
+    def apply(raft, apply=Raft.apply):
+        raft.snapshot_every = 10**9  # it keeps its whole log, and so never sends a snapshot
+        apply(raft)
+        if raft.applied >= getattr(raft, "own", 0) + 25:
+            raft.own = raft.applied
+
+    def status(raft, status=Raft.status):
+        return status(raft) | {"snapshot_index": getattr(raft, "own", 0)}
+
+    monkeypatch.setattr(Raft, "apply", apply)
+    monkeypatch.setattr(Raft, "status", status)
+    assert outcomes(run(name := "short-stale-log-gets-snapshot", "--seed=1")) == {name: "not reached"}
+
+
+@pytest.mark.slow
+def test_a_late_acknowledgement_waits_for_a_follower_that_gets_one_entry_at_a_time(monkeypatch):
+    monkeypatch.setattr("benchmarks.raft_invariants.textbook.BATCH", 1)
+    verdict = run("late-acknowledgement", "--nodes=5", "--seed=1", mistake="keep-match")
+    assert outcomes(verdict) == {"late-acknowledgement": "violated"}
 
 
 @sizes("seeds", 1, slow=12)
