@@ -356,18 +356,27 @@ class RecoveryWait:
             limit_s = self._terms.limit_s + MARGIN_S
             overdue = [each for each in remaining if each in confirmed and _is_overdue(each, silent, limit_s)]
             self.unrecovered = {each: silent[each] for each in (*self._still_unrecovered(silent), *overdue)}
+            stuck_nodes = self._stuck_nodes()
+            awaited = [each for each in remaining if each.node not in stuck_nodes]
             # If nothing has succeeded or failed for two timeouts, no probe can be sent for what remains.
             if (
                 confirmed & self.unrecovered.keys()
-                or not remaining
+                or not awaited
                 or self._world.now() > progress_ns + 2 * (call_timeout_s + 1) * NS
             ):
                 return False
-            await self._probe(remaining, silent.keys() - excused, only_reads=only_reads)
+            await self._probe(awaited, silent.keys() - excused, only_reads=only_reads)
             return True
 
         await self._probes.in_rounds(probe, min(timeout_s, MAX_LIMITS * self._terms.limit_s))
         return remaining
+
+    def _stuck_nodes(self) -> set[str]:
+        """Returns the nodes that have exceeded the limit while others work.
+
+        They still get final reads, but no more probes, since each further wait would cost a timeout or two."""
+        nodes = {each.node for each in self.unrecovered if each.node and each.key is None}
+        return nodes if self.outage_since_ns is None and len(nodes) < len(self._nodes) else set()
 
     def _still_unrecovered(self, silent: Mapping[Service, Silence]) -> list[Service]:
         """After a single answer, a new silence must reach the limit again, as it must for the checker."""
@@ -380,13 +389,14 @@ class RecoveryWait:
         on_any_node = (each._replace(node=None) for each in services)
         is_tracked = RECOVERY not in self._terms.withdrawn  # otherwise `silent` never has the whole
         services = list(dict.fromkeys([*services, *(each for each in on_any_node if each in silent or not is_tracked)]))
+        stuck_nodes = self._stuck_nodes()
         for route in sorted(self._probes.routes, key=lambda route: route.sent):
             reached = [
                 each
                 for each in services
                 if each.node in (None, route.node) and self.silences.workload_of(each) in (None, route.workload)
             ]
-            if not reached or not await self._probes.prepare(route):
+            if not reached or route.node in stuck_nodes or not await self._probes.prepare(route):
                 continue
             wholes = [each for each in (Service(route.node), Service(kind=reached[0].kind)) if each in silent]
             if due := [each for each in reached if each.key is None or not self._probes.is_in_flight(each)]:

@@ -83,3 +83,6 @@ def test_the_next_fault_waits_for_a_silent_node_although_the_load_is_paused(tmp_
     assert len({event.fault for event in folder.history().nemesis if event.fault}) == 1
     main = next(phase for phase in folder.run()["phases"] if phase["name"] == "main")
     assert main["end"] - main["begin"] < 60e9, "the main phase ends as soon as the outcome is known"
+    later = [op for op in folder.history().operations if op.invoke.time > main["end"] and op.node == "n2"]
+    assert later
+    assert not any(op.invoke.probe for op in later), "n2 gets final reads, but is not waited for again"
