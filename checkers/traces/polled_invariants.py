@@ -254,11 +254,14 @@ class PolledInvariants:
         return rule not in self.withdrawn and RECOVERY not in self.withdrawn
 
     def _stalls(self, traces: Polls) -> Iterator[tuple[str, Anomaly]]:
-        for stall in (play.stall for play in self._plays if play.stall and self._promises_progress(play.stall.rule)):
+        """Any fault of its scenario may have caused a stall."""
+        for begin, stall in ((play.begin, play.stall) for play in self._plays if play.stall):
+            if not self._promises_progress(stall.rule):
+                continue
             own = [poll for poll in traces.get(stall.node, ()) if poll.polled <= stall.until]
             if own and (stall.rule != CATCH_UP or (own[-1].commit, own[-1].applied) != (None, None)):
                 first = next((poll for poll in own if poll.polled >= stall.since), own[-1])
-                details = {"node": stall.node, "index": own[-1].reached, POLLS: [first, own[-1]]}
+                details = {"node": stall.node, "index": own[-1].reached, "time": begin, POLLS: [first, own[-1]]}
                 yield stall.rule, Anomaly(kind=NO_PROGRESS, text=stall.text, details=details)
 
     def _rules(self) -> dict[str, Rule]:
@@ -336,7 +339,7 @@ def _with_evidence(rule: str, anomaly: Anomaly, group: str, traces: Polls) -> An
             since_ns,
             _last_equal_states_ns(*(traces[record.node] for record in contradicting), index=anomaly.details["index"]),
         )
-    times = {"time": since_ns, "until": found_ns, "at_ns": found_ns}
+    times = {"time": anomaly.details.get("time", since_ns), "until": found_ns, "at_ns": found_ns}
     anomaly.details |= {"rule": rule, POLLS: polls, "index": index, "group": group, **times}
     anomaly.text = f"In group {group}, {anomaly.text}" if group else anomaly.text
     return anomaly

@@ -54,6 +54,16 @@ def test_a_mistake_is_named_by_the_rule_that_it_breaks(mistake, scenario, rule):
     assert verdict["anomalies"][0]["details"]["rule"] == rule
 
 
+def test_any_fault_of_its_scenario_may_have_caused_a_stall(monkeypatch):
+    def receive(raft, message, receive=Raft.receive):
+        if not raft.__dict__.setdefault("has_restarted", raft.term > 1):
+            receive(raft, message)
+
+    monkeypatch.setattr(Raft, "receive", receive)
+    details = run("follower-commit-bound", "--seed=1")["anomalies"][0]["details"]
+    assert (details["rule"], "power failure" in details["after"]) == ("everybody-catches-up", True)
+
+
 def test_a_server_that_locks_each_key_gets_a_long_stale_log(monkeypatch):
     def request(raft, message, respond, serve=Raft.request):
         uncommitted = raft.log[raft.commit - raft.base + 1 :]
