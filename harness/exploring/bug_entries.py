@@ -262,10 +262,13 @@ def headings_of(entries: Sequence[BugEntry]) -> list[Heading[BugEntry]]:
 
 def list_lines(entries: Sequence[BugEntry], store: SearchStore, *, verbose: bool = False) -> Iterator[str]:
     """Yields the list for the terminal. `verbose` shows every entry in full, with its patterns."""
+    previous = ""
     for heading in headings_of(entries):
-        if heading.title:
-            by_design = ", may be by design" if heading.example.limit else ""
-            yield heading.title + by_design + (" (these may be one bug)" if heading.further else "")
+        by_design = ", may be by design" if heading.example.limit else ""
+        title = heading.title + by_design + (" (these may be one bug)" if heading.further else "")
+        if heading.title and (heading.further or title != previous):
+            yield title
+        previous = title
         for entry in (heading.example, *heading.further):
             lines: list[str] = []
             with contained(f"failure {entry.number}", lines.append):

@@ -249,7 +249,8 @@ def titles(verdict: StoredVerdict) -> dict[int, str]:
 def examples_of(wanted: Failure, verdict: StoredVerdict) -> dict[int, ObservedFailure]:
     """Returns the anomalies with a symptom by their positions, the clearest first.
 
-    If some have the wanted trigger or forms, the others are left out. Only the clearest of a cause keeps its text."""
+    If some have the wanted trigger, workload or forms, the others are left out. Only the clearest of a cause keeps its
+    text."""
     clearest = {position for cause in verdict.causes for position in cause.anomalies[:1]}
     examples, of_class = {}, {}
     for observed, _, _, position in _anomalies({}, verdict):
@@ -261,6 +262,7 @@ def examples_of(wanted: Failure, verdict: StoredVerdict) -> dict[int, ObservedFa
             if class_of(observed.after) == wanted.trigger:
                 of_class[position] = examples[position]
     found = of_class or examples
+    found = {at: each for at, each in found.items() if wanted.rule or each.failure.workload == wanted.workload} or found
     return {at: each for at, each in found.items() if {*wanted.forms} <= {*each.forms}} or found
 
 

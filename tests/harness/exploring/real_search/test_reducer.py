@@ -177,8 +177,8 @@ def test_the_first_trial_with_a_new_symptom_or_a_new_known_class_becomes_a_run(
     assert lines == [
         "reducing lost of run 0, for up to 300 s",
         "  no shorter schedule was found",
-        "trial 2 has shown a new failure, and is kept as run 10",
-        "trial 4 has shown a new failure, and is kept as run 11",
+        "trial 2 has shown another failure, and is kept as run 10",
+        "trial 4 has shown another failure, and is kept as run 11",
     ]
 
 
