@@ -14,11 +14,14 @@ READ_INTERVAL_NS: Final = 25_000_000
 
 
 async def figure_8(stage: Stage) -> Witness:
-    """A leader copies entries of an earlier term to a majority, before any of its own term (5.4.2)."""
+    """A leader copies entries of an earlier term to a majority, before any of its own term (5.4.2).
+
+    If a new leader appends an entry at once, the old ones must fill a whole batch. But one that steps back through a
+    follower's log entry by entry may lose its office before it has copied so many. So the attempts try both."""
     stage.needs("commit", "last_index", "last_term", faults=[PACKETS])
     near, _ = stage.halves(leader := await stage.elect())
     await stage.delay([leader], near)
-    old = await stage.append(leader, stage.rng.randint(90, 120))
+    old = await stage.append(leader, stage.rng.randint(2, 4) if stage.attempt % 2 else stage.rng.randint(90, 120))
     await stage.depose(leader)
     common, began_ns = max(stage[node].end for node in near), stage.now()
     await stage.connect([leader, *near])

@@ -279,3 +279,12 @@ def test_a_link_that_tcp_has_not_resumed_is_no_stall(is_reported, monkeypatch):
     monkeypatch.setitem(SCENARIOS, "figure-8", long_cut)
     monkeypatch.setattr(virtual_time._FakeCluster, "capabilities", with_backoff)
     assert outcomes(run("figure-8")) == {"figure-8": "passed" if is_reported else "violated"}
+
+
+def test_figure_8_is_reached_on_a_server_that_cannot_copy_a_long_log_in_time(monkeypatch):
+    def replicate(raft, peer, send=Raft.replicate):
+        if raft.log[-1][0] == raft.term or raft.last - raft.commit < 50:
+            send(raft, peer)
+
+    monkeypatch.setattr(Raft, "replicate", replicate)
+    assert outcomes(run("figure-8", "--seed=1")) == {"figure-8": "passed"}
