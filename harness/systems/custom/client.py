@@ -35,7 +35,7 @@ class Client:
     only if the server deduplicates it.
 
     The common operations are `read(key)`, `write(key, value)` and `cas(key, expected, new)`; `raftstorm docs
-    test-your-system` lists all of them. An optional `status()` returns the node's role, such as "leader". The
+    client` lists all of them. An optional `status()` returns the node's role, such as "leader". The
     optional hooks `setup_cluster()` and `after_start()` run once per cluster, and after every start of a node.
     `before_final_reads()` runs on every node after healing, for example to start a repair.
     """
