@@ -118,11 +118,11 @@ def up_to_failure(recording: Recording) -> FaultSelection:
         restarts = recording.final_restart and plays[-1].outcome is not Ending.VIOLATED
         return FaultSelection(frozenset(), final_restart=restarts, scenarios=tuple(play.name for play in plays))
     whole = replace(whole_run(recording), forms=recording.forms or None)
-    if recording.failed_s >= recording.length_s:
-        return whole
     faults = frozenset(each for each in whole.faults if recording.faults[each].at_s <= recording.failed_s)
     begun = {scripted_id(recording.faults[each].id) for each in faults}
     episodes = tuple(at for at in whole.episodes if any(each.note in begun for each in recording.episodes[at].faults))
+    if recording.failed_s >= recording.length_s:  # another failure may have ended the run before its last episodes
+        return replace(whole, episodes=episodes)
     return replace(whole, faults=faults, episodes=episodes, end_s=recording.failed_s + GAP_S, final_restart=False)
 
 
