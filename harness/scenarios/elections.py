@@ -23,7 +23,7 @@ async def short_log_campaigns(stage: Stage) -> Witness:
         leader = await stage.commit(*stage.others(*behind), count=stage.rng.randint(1, 3))
         candidate, was_heard = await _ask_for_vote(stage, behind, leader)
         seen = candidate or seen
-        if was_heard:
+        if was_heard or not seen:  # only a lost race is worth repeating within an attempt
             break
         behind = [leader]
     if seen is None:
@@ -41,7 +41,7 @@ async def old_log_campaigns(stage: Stage) -> Witness:
         is_longer = stale.end > stage[leader].end
         candidate, was_heard = await _ask_for_vote(stage, [old, *near[1:]], leader)
         seen = (is_longer and candidate) or seen
-        if was_heard:
+        if was_heard or not seen:
             break
         old = await stage.commit(*stage.others(leader))
     if seen is None:
