@@ -302,10 +302,11 @@ class Reducer:
         seen_symptoms = {occurrence.key.symptom for occurrence in occurrences_in(outcomes)}
         listed_keys = {key._replace(forms=()) for bug in list_bugs(outcomes, self.reductions) for key in bug.keys}
         for trial in trials:
-            keys = {occurrence.key for occurrence in occurrences_in([trial.outcome])}
+            shown = trial.other_failures if trial.outcome.scenarios else occurrences_in([trial.outcome])
+            keys = {occurrence.key for occurrence in shown}
             has_new_symptom = any(key.symptom not in seen_symptoms for key in keys)
             has_new_class = any(key.trigger != triggers.UNKNOWN for key in keys - listed_keys)
-            others = {each.key.symptom for each in trial.other_failures} if trial.outcome.scenarios else set()
+            others = {key.symptom for key in keys} if trial.outcome.scenarios else set()
             if has_new_symptom or has_new_class or others & unreliable:
                 unreliable -= others
                 seen_symptoms |= {key.symptom for key in keys}

@@ -241,7 +241,8 @@ class RealShrinker:
         trials = self._trials_of[candidate]
         if not any(trial.reproductions for trial in trials):  # it was cut, and there was no time to run it
             trials = [result.trial for result in self._trials_with_any_repeats(candidate)]
-        example = next(trial for trial in reversed(trials) if trial.reproductions)
+        failing = [trial for trial in reversed(trials) if trial.reproductions]
+        example = min(failing, key=lambda trial: trial.reproductions[0].sighting.is_vague)
         example = example._replace(schedule=self._schedule(candidate))
         # A schedule that seldom fails may have passed with the milder power failures by chance.
         needs_strict_power = passed_with_relaxed_power and rate.failed > rate.runs / 2
@@ -293,7 +294,8 @@ class RealShrinker:
         """Plays a scenario until its rate is known. The faults of earlier ones may have blurred the failure's class."""
         self.progress.begin("measuring")
         runner = self._candidate_runner
-        self.target = runner.target = Target(msgspec.structs.replace(self.target.sighting, classes=()))
+        any_class = msgspec.structs.replace(self.target.sighting, classes=())
+        self.target = runner.target = Target(any_class, is_scenario=True)
         candidate = last_scenario(self.recording)
         for batch in runner.run_in_batches([candidate] * MAX_CONTROL_RUNS):
             self._measurement_trials[candidate] += [result.trial for result in batch]

@@ -10,7 +10,7 @@ import pytest
 from raftstorm.checkers.scenario_log import Ending, Play
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.execution.batch.progress import BatchProgress
-from raftstorm.harness.exploring.bugs import Reduction, waiting_for_measurement
+from raftstorm.harness.exploring.bugs import Reduction, occurrences_in, waiting_for_measurement
 from raftstorm.harness.exploring.real_search import reduction
 from raftstorm.harness.exploring.real_search.reduction import Reducer
 from raftstorm.harness.exploring.real_shrink import search, trials
@@ -220,3 +220,20 @@ def test_bugs_take_turns_and_a_scenario_that_passes_its_first_trials_waits_for_t
         trials = 4 if due.is_patient else jobs
         reducer.reductions.append(Reduction(source=source, failure=due.occurrence.failure, trials=trials))
     assert attempts == [(0, False), (2, False), (1, False), (2, True), (0, True), (1, True)]
+
+
+@pytest.mark.parametrize(
+    ("target", "shown", "is_scenario", "counts"),
+    [
+        ("register not-linearizable", "register stale-read", True, True),
+        ("register stale-read", "register not-linearizable", True, True),
+        ("register not-linearizable", "register stale-read", False, False),
+        ("register not-linearizable", "set lost", True, False),
+        ("register stale-read", "register read-of-failed-write", True, False),
+    ],
+)
+def test_in_a_scenario_a_vague_anomaly_and_a_clear_one_are_the_same_failure(target, shown, is_scenario, counts):
+    findings = (Finding(f"{workload}: checker", kind, "") for workload, kind in map(str.split, (target, shown)))
+    source, trial = runs_with(*findings)
+    [occurrence] = occurrences_in([source])
+    assert bool(trials.Target(occurrence.sighting, is_scenario).reproductions(trial)) is counts
