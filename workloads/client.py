@@ -148,7 +148,7 @@ class SessionClient:
         node = self._choose_node(invocation, kind)
         self.writes |= not kind.read_only
         # Stored simulations were recorded without this, and a script's sessions wait for each other by design.
-        if invocation.node is None and self._search.is_last(self, node, kind):
+        if (invocation.node is None or invocation.may_avoid_node) and self._search.is_last(self, node, kind):
             is_exempt = invocation.parts or traits(self._system).simulated
             node = node if is_exempt else await self._search.avoid_silence(self, node, kind, self._world)
         self._search.waits[self] = node.name, self._world.now()

@@ -40,6 +40,8 @@ class Invocation(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     """Marks a read that goes to the process's own node, gives up after this time, and hardly backs off."""
     parts: tuple[Part, ...] = ()
     wait_for_turn: Callable[[int], None] | None = None
+    may_avoid_node: bool = False
+    """Lets the client choose after all, if all other clients are waiting for `node`."""
 
 
 class Completion(msgspec.Struct, frozen=True, kw_only=True, gc=False):

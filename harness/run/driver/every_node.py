@@ -92,7 +92,7 @@ class EveryNode(msgspec.Struct, frozen=True):
                 continue
             offered = context._replace(free=sum(1 << thread for thread in own))
             if step := self._draw(offered, lambda each: each.node is None and _kind(each) == kind):  # noqa: B023
-                directed = msgspec.structs.replace(step[0], node=node)
+                directed = msgspec.structs.replace(step[0], node=node, may_avoid_node=True)
                 return directed, EveryNode(step[1], self.requests, directed=directed)
             due_ns[node, kind] = context.time + INTERVAL_NS // 4  # only saves futile draws
         return None

@@ -22,6 +22,7 @@ from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.scenarios import SCENARIOS
 from tests.command import command_output
 from tests.harness.scenarios.test_command import CLUSTER, SYSTEM, outcomes
+from tests.sampling import slow_after
 
 pytestmark = [pytest.mark.usefixtures("textbook"), pytest.mark.heavy]
 SLOW = ("forget-term", "never-sync", "vote-by-length", "vote-twice", "count-old-votes", "commit-alone", "no-back-up")
@@ -140,13 +141,15 @@ def test_a_night_that_ends_at_its_expected_failure_does_not_pass():
     assert "Nights have kept these runs" in command_output("runs")[1]
 
 
-def test_writes_reach_the_successor_of_an_isolated_leader_long_before_the_timeout():
-    schedule = '[[fault]]\nat = 1\nfor = 8\nkind = "partition"\nvariant = "isolate-leader"\n'
-    verdict = run_schedule(schedule, "--time-limit=10", "--call-timeout=6")
+@pytest.mark.parametrize("seed", slow_after(1, range(2, 12)))
+def test_writes_reach_the_successor_of_an_isolated_leader_long_before_the_timeout(seed):
+    schedule = '[[fault]]\nat = 2\nfor = 8\nkind = "partition"\nvariant = "isolate-leader"\n'
+    verdict = run_schedule(schedule, "--time-limit=10", "--call-timeout=6", f"--seed={seed}")
     history = [*map(json.loads, Path(verdict["run"], "history.jsonl").read_text().splitlines())]
     writes = [each for each in history if (each["type"], each["f"]) == ("ok", "write")]
     first_timeout = next(each for each in history if each["type"] == "info")
-    assert any(each["node"] != first_timeout["node"] and each["time"] < first_timeout["time"] for each in writes)
+    meanwhile = [each for each in writes if each["node"] != first_timeout["node"]]
+    assert {5, 6, 7} <= {each["time"] // 10**9 for each in meanwhile}, "one client never waits for the old leader"
     assert verdict["verdict"] == "valid"
     assert not any(gap["kind"] == "outage" for gap in verdict["gaps"])
 
