@@ -203,6 +203,9 @@ class RunSession:
         """Summarizes the first run with each failure, or else the worst run. Passes need nothing but their answer."""
         for verdict in (failing := [*self._first_of_each_failure()]):
             self._print_summary(verdict)
+        for verdict in () if self._is_series else self._verdicts:  # a series has a line for each run
+            if verdict["verdict"] == Verdict.INVALID and verdict not in failing:
+                self._echo(f"Also invalid, with one of those failures: {verdict['run']}")
         worst = min(self._verdicts, key=_rank, default=None)
         if worst and not failing and not (self._confirmation and worst["verdict"] == Verdict.VALID):
             self._print_summary(worst)

@@ -60,7 +60,9 @@ def test_any_fault_of_its_scenario_may_have_caused_a_stall(monkeypatch):
             receive(raft, message)
 
     monkeypatch.setattr(Raft, "receive", receive)
-    details = run("follower-commit-bound", "--seed=1")["anomalies"][0]["details"]
+    verdict = run("follower-commit-bound", "--seed=1")
+    details = verdict["anomalies"][0]["details"]
+    assert "lost power" in json.dumps(verdict["cause"])
     assert (details["rule"], "power failure" in details["after"]) == ("everybody-catches-up", True)
 
 
@@ -288,3 +290,9 @@ def test_figure_8_is_reached_on_a_server_that_cannot_copy_a_long_log_in_time(mon
 
     monkeypatch.setattr(Raft, "replicate", replicate)
     assert outcomes(run("figure-8", "--seed=1")) == {"figure-8": "passed"}
+
+
+def test_a_run_that_shares_the_summary_of_another_is_named():
+    arguments = "--scenario=short-stale-log,long-stale-log", "--param=mistake=no-back-up", "--runs=1"
+    out = command_output("run", *CLUSTER, *arguments)[1]
+    assert (out.count("INVALID"), out.count("Also invalid, with one of those failures: results/runs/")) == (1, 1)
