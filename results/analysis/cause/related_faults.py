@@ -17,6 +17,7 @@ from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.operations.canonical_json import canonical
 from raftstorm.checkers.operations.operation import OBSERVING, READS, REMOVALS
+from raftstorm.checkers.scenario_log import NO_PROGRESS
 from raftstorm.results.analysis.cause.crash_timeline import Crash, crash_time, served_times
 from raftstorm.results.analysis.cause.direct_violations import NODE_FAILED
 from raftstorm.results.analysis.cause.disruptions import LOCAL_READS, interrupts, servers_of, victims
@@ -110,7 +111,8 @@ def _interval(
     if anomaly.kind == NODE_FAILED and time_ns is not None:
         return _before_crash(Crash(anomaly, time_ns, evidence), evidence)
     if not operations and (until_ns := whole(anomaly.details.get("until"))):
-        return or_earlier(in_interval(time_ns or 0, until_ns, nodes, evidence), evidence)
+        is_stall = anomaly.kind == NO_PROGRESS  # its interval begins with its scenario
+        return or_earlier(in_interval(time_ns or 0, until_ns, nodes, evidence, latest_first=is_stall), evidence)
     if operations and has_diverged and not find_miss(anomaly.kind, operations, evidence):
         time_ns = _last(operations).done_ns
     elif operations:
