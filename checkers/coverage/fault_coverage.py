@@ -164,7 +164,7 @@ def _why_not_started(history: History) -> str:
     outage_ns = min(gap.end, end_ns) - max(gap.begin, faults[0].from_ns)
     if outage_ns > end_ns / 3:
         return f"after earlier faults, no write succeeded for {outage_ns / 1e9:.1f} s of {end_ns / 1e9:.0f} s"
-    return "other faults took the time until the run ended"
+    return "the run ended first, during other faults or the wait for recovery from them"
 
 
 def _describe_bypass(nemesis: Sequence[Event]) -> str | None:

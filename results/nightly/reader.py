@@ -91,7 +91,7 @@ class NightlyResult:
         notes = [f"No run of {system} checked these promises: {names}." for system, names in unchecked.items() if names]
         for cell, entries in self.by_cell().items():
             if plays := best_known(play for run in entries for play in run.scenarios):
-                notes.append(f"Scenarios of {cell}: {tally(plays)}.")
+                notes.append(f"Scenarios in the cell {cell}: {tally(plays)}.")
         return " ".join(filter(None, [self.uncovered_assertions(limit), *notes]))
 
     @property

@@ -68,6 +68,10 @@ HEALING: Final = "healing"
 CATCHING_UP: Final = "catching up"
 FINAL_READS: Final = "final reads"
 COMPARISON: Final = "comparing members"
+RECOVERED_LATE: Final = (
+    "some requests failed for the whole recovery limit, and worked only later; if the servers are overloaded, "
+    "lower --rate or raise --call-timeout"
+)
 
 Phase = Callable[..., AbstractContextManager[None]]
 """`phase(name, seconds)` returns a context manager that spans one phase of the run."""
@@ -145,7 +149,7 @@ class Coordinator:
         await self._compare_members()
         await self._update_keys(only_failing=final_restart.PHASE in self.steps)
         if was_cut_short and not self.backend_steps.exceeds_recovery_limit:
-            self.steps[MAIN_PHASE] = PlannedStep(MAIN_PHASE, skipped="a node recovered only after the recovery limit")
+            self.steps[MAIN_PHASE] = PlannedStep(MAIN_PHASE, skipped=RECOVERED_LATE)
 
         checks_passed = before_restart is None or await before_restart()
         if final_restart.PHASE in self.steps:
