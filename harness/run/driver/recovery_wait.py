@@ -11,6 +11,7 @@ from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from math import ceil, inf
 from typing import Final, TypeVar
 
+from raftstorm.checkers.cluster.fault_intervals import HEAL
 from raftstorm.checkers.cluster.responses import CLIENT_BUG, TIMEOUTS, error_code
 from raftstorm.checkers.cluster.silences import (
     CLUSTER,
@@ -19,7 +20,7 @@ from raftstorm.checkers.cluster.silences import (
     Silence,
     Silences,
 )
-from raftstorm.checkers.events import LOAD, NEMESIS, Event
+from raftstorm.checkers.events import LOAD, NEMESIS, Event, EventType
 from raftstorm.checkers.promises import NODE_RECOVERY, RECOVERY, RECOVERY_LIMIT
 from raftstorm.harness import plugins
 from raftstorm.harness.plugins import generator as gen
@@ -131,6 +132,7 @@ class RecoveryWait:
         """Each kind of operation that was sent through each node before the faults."""
         self._has_client_bug = self._is_load_paused = False
         self._polled_ns: dict[str, int] = {}
+        self._healed_ns = inf
         self._observe_polls()
         recorder.subscribe(self._observe)
 
@@ -372,10 +374,11 @@ class RecoveryWait:
         return remaining
 
     def _stuck_nodes(self) -> set[str]:
-        """Returns the nodes that have exceeded the limit while others work.
+        """Returns the nodes that have exceeded the limit while others work, and still failed after the healing.
 
         They still get final reads, but no more probes, since each further wait would cost a timeout or two."""
-        nodes = {each.node for each in self.unrecovered if each.node and each.key is None}
+        proven = (each for each, silence in self.unrecovered.items() if silence.until_ns > self._healed_ns)
+        nodes = {each.node for each in proven if each.node and each.key is None}
         return nodes if self.outage_since_ns is None and len(nodes) < len(self._nodes) else set()
 
     def _still_unrecovered(self, silent: Mapping[Service, Silence]) -> list[Service]:
@@ -411,6 +414,8 @@ class RecoveryWait:
     def _observe(self, event: Event) -> None:
         self._observe_polls()  # what a response shows depends on the role of its node
         self.silences.observe(event)
+        if (event.process, event.f, event.type) == (NEMESIS, HEAL, EventType.OK):
+            self._healed_ns = event.time
         if (event.process, event.f, event.fault) == (NEMESIS, LOAD, None):
             self._is_load_paused = event.value["per_second"] == 0
         if event.probe and error_code(event.error) == CLIENT_BUG:  # waiting cannot cure that

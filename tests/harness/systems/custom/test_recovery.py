@@ -37,12 +37,12 @@ per_second = 100
 """
 
 
-def system(recovery_s):
+def system(recovery_s, *, limit_s=3, hangs=False):
     """The data is in this process. After its first restart, a node fails until it has recovered or starts again."""
     data, starts, failing_until = {}, defaultdict(int), defaultdict(float)
 
     class Shared(FakeClient):
-        startup_timeout_s = convergence_timeout_s = 3
+        startup_timeout_s = convergence_timeout_s = limit_s
         definite_errors = (ConnectionError,)
 
         def status(self):
@@ -50,7 +50,7 @@ def system(recovery_s):
             return "leader" if self.node.name == "n1" else "follower"
 
         def read(self, key):
-            return self.own_data().get(key)
+            return (data if hangs else self.own_data()).get(key)
 
         def write(self, key, value):
             self.own_data()[key] = value
@@ -59,6 +59,7 @@ def system(recovery_s):
             # The load is paused too soon after the restart to show the node's silence, which must begin at the kill.
             self.machine()
             if time.monotonic() < failing_until[self.node.name]:
+                time.sleep(100 * hangs)
                 raise Definite("stuck")
             return data
 
@@ -84,5 +85,13 @@ def test_the_next_fault_waits_for_a_silent_node_although_the_load_is_paused(tmp_
     main = next(phase for phase in folder.run()["phases"] if phase["name"] == "main")
     assert main["end"] - main["begin"] < 60e9, "the main phase ends as soon as the outcome is known"
     later = [op for op in folder.history().operations if op.invoke.time > main["end"] and op.node == "n2"]
-    assert later
-    assert not any(op.invoke.probe for op in later), "n2 gets final reads, but is not waited for again"
+    assert {op.f for op in later} == {"read"}, "once its reads have failed again, n2 is not waited for"
+
+
+@pytest.mark.virtual_time
+def test_a_node_whose_writes_hang_is_stuck_although_few_of_them_fit_into_the_limit(tmp_path, monkeypatch):
+    monkeypatch.setattr(coordinator, "LEADER_AFTER_HEAL_S", 3)
+    (schedule := tmp_path / "schedule.toml").write_text(SCHEDULE)
+    options = {"cluster": "local", "nodes": 3, "schedule": str(schedule), "time_limit": 60, "results": str(tmp_path)}
+    verdict = raftstorm.run(system=system(inf, limit_s=8, hangs=True), seed=1, **options).verdict()
+    assert [(each["kind"], each["details"]["node"]) for each in verdict["anomalies"]] == [("stuck-node", "n2")]
