@@ -304,6 +304,13 @@ class ObservedFailure(msgspec.Struct, frozen=True, omit_defaults=True):
             return self.harm == other.harm and {self.has_leader, other.has_leader} != {True, False}
         return first.symptom == second.symptom or first.is_listed_with(second)
 
+    def recurs_in_scenario_as(self, other: ObservedFailure) -> bool:
+        """Each run of a scenario sends the same requests, and chance decides if a checker can name the wrong one."""
+        mine, theirs = self.failure, other.failure
+        is_alike = mine.workload == theirs.workload and mine.pattern == theirs.pattern
+        is_alike &= all(harm_of(each) is Harm.WRONG_DATA and not each.rule for each in (mine, theirs))
+        return self.recurs_as(other) or (is_alike and (self.is_vague or other.is_vague))
+
     def _has_other_classes_than(self, other: ObservedFailure) -> bool:
         return bool(self.classes and other.classes) and set(self.classes).isdisjoint(other.classes)
 

@@ -85,20 +85,20 @@ class Attempt(Witness, frozen=True, kw_only=True):
     sightings: list[ObservedFailure]
 
     def shows(self, baseline: Baseline) -> bool:
-        return any(map(baseline.sighting.recurs_as, self.sightings))
+        sighting = baseline.sighting
+        return any(map(sighting.recurs_in_scenario_as if baseline.scenarios else sighting.recurs_as, self.sightings))
 
     def obstacle(self, baseline: Baseline) -> str:
         return missing_evidence(baseline, self)
 
     def may_hide(self, baseline: Baseline) -> bool:
-        """Returns True if the run does not count for a reason that the bug itself may have caused unnoticed.
+        """Returns True if the run does not count for a reason that the bug itself may have caused."""
+        return self.promises is not None and bool(missing_evidence(replace(baseline, faults={}), self))
 
-        A run that has ended at another of Raft's safety rules reports that. Otherwise a second bug that ends many
-        runs would keep the fix of the first from ever being confirmed."""
-        failures = (each.failure for each in self.sightings)
-        is_explained = any(each.checker == RAFT_POLLS and harm_of(each) is Harm.WRONG_DATA for each in failures)
-        is_uncounted = self.promises is not None and bool(missing_evidence(replace(baseline, faults={}), self))
-        return is_uncounted and not is_explained
+    def ended_at_other_rule(self, baseline: Baseline) -> bool:
+        """Returns True if the bug violates one of Raft's invariants, and the run has violated a safety rule."""
+        rules = (each.failure for each in self.sightings if each.failure.checker == RAFT_POLLS)
+        return baseline.sighting.failure.checker == RAFT_POLLS and Harm.WRONG_DATA in map(harm_of, rules)
 
 
 class Conclusion(StrEnum):
@@ -294,7 +294,10 @@ def _after_change(result: Answer, baseline: Baseline, runs: Sequence[Attempt], o
     before = result.before = _lowest(before, others)
     needed = before.passes_needed(baseline.best_of)
     # The bug itself may be what keeps a run from being checked, so passes must outweigh each such run.
-    needed += max(2, needed // 2) * sum(each.may_hide(baseline) for each in runs)
+    # A second bug may end so many that this would never happen. Its runs are reported, and need only be outnumbered.
+    hiding = [each for each in runs if each.may_hide(baseline)]
+    reported = sum(each.ended_at_other_rule(baseline) for each in hiding)
+    needed = max(needed + max(2, needed // 2) * (len(hiding) - reported + bool(reported)), reported + 1)
     if passes >= needed:
         return replace(result, conclusion=Conclusion.GONE)
     luck = f"{plural(passes, 'run')} without it may be luck: it occurred in {before} before the change"

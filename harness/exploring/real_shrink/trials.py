@@ -26,7 +26,7 @@ from raftstorm.harness.run.config.plugin_selection import NONE
 from raftstorm.harness.run.driver.turns import has_turns
 from raftstorm.harness.schedules import Script
 from raftstorm.harness.schedules.writing import toml, write_with_repeats
-from raftstorm.results.analysis.failure_signature import Harm, ObservedFailure, harm_of
+from raftstorm.results.analysis.failure_signature import ObservedFailure
 from raftstorm.results.analysis.transcript import PROGRAM, STANDALONE, Standalone
 from raftstorm.results.nightly.artifacts import REPRODUCER, portable_path, repeat_command
 from raftstorm.results.nightly.bug_report import write_bug_report
@@ -45,18 +45,12 @@ class Target(NamedTuple):
     sighting: ObservedFailure
     is_scenario: bool = False
 
-    def _is_shown_by(self, other: ObservedFailure) -> bool:
-        """Each trial of a scenario sends the same requests. Chance decides if a checker can name the wrong one."""
-        pair = self.sighting, other
-        is_alike = self.sighting.failure.workload == other.failure.workload and any(each.is_vague for each in pair)
-        is_alike &= all(harm_of(each.failure) is Harm.WRONG_DATA and not each.failure.rule for each in pair)
-        return self.sighting.recurs_as(other) or (self.is_scenario and is_alike)
-
     def reproductions(self, outcome: Outcome) -> list[Occurrence]:
         """Returns the symptoms of a trial that are the same failure, the most similar first."""
         groups = [*groups_of(outcome.findings), *groups_of(outcome.expected)]
         shown = [Occurrence(outcome, group, observed) for group in groups for observed in group.evidence]
-        same = [each for each in shown if self._is_shown_by(each.sighting)]
+        recurs_as = self.sighting.recurs_in_scenario_as if self.is_scenario else self.sighting.recurs_as
+        same = [each for each in shown if recurs_as(each.sighting)]
         same.sort(key=lambda each: (each.failure != self.sighting.failure, len(each.sighting.classes)))
         return sorted(same, key=lambda each: self.is_scenario and each.sighting.is_vague)
 

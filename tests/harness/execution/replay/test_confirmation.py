@@ -63,9 +63,7 @@ RARER = [replace(each, fingerprint=PARTLY_FIXED) for each in (PASS, FAIL)]
         ((5, 5), [replace(PASS, unknown="no reads")] * 9, [], "inconclusive (no reads)", 0),
         ((5, 5), [replace(PASS, sightings=[EXPECTED]), *[PASS] * 9], [], "power failure (expected)", 0),
         ((5, 5), [replace(PASS, unknown="no reads"), PASS, PASS], [], "Not every run counts", 2),
-        ((5, 5), [TERM_FELL, PASS, PASS], [], "Gone", 0),
-        ((5, 5), [TERM_FELL] * 9, [], "inconclusive (it ended early)", 0),
-        ((5, 5), [STALLED, PASS, PASS], [], "Not every run counts", 2),
+        ((5, 5), [TERM_FELL, PASS, PASS] * 2, [], "Not every run counts", 2),
         ((5, 5), [replace(PASS, skipped_restart=True)] * 9, [], "the final restart was skipped", 0),
         ((5, 5), [replace(PASS, promises={"set": False})] * 9, [], '"set" was not checked', 0),
         ((5, 5), [PASS], [replace(PASS, promises=None)] * 9, "an earlier release", 1),
@@ -83,6 +81,18 @@ def test_the_answer(rate, attempts, earlier, text, needed):
     result = answer(Baseline(LOST, {"power": 1}, fingerprint=OLD, rate=Tally(*rate)), attempts, earlier)
     assert text in " ".join(result.describe("it").split())
     assert result.runs_needed == needed
+
+
+@pytest.mark.parametrize(
+    ("ended", "passes"), [([], 2), ([TERM_FELL], 4), ([TERM_FELL] * 3, 4), ([TERM_FELL] * 9, 10), ([STALLED] * 3, 8)]
+)
+def test_runs_that_another_safety_rule_has_ended_need_only_be_outnumbered(ended, passes):
+    rule = "snapshots-replace-other-logs"
+    violation = replace(LOST, failure=Failure("", "", RAFT_POLLS, "log-behind-snapshot", rule))
+    baseline = Baseline(violation, {}, promises=("set",), fingerprint=OLD, rate=Tally(5, 5))
+    passed = replace(PASS, promises={"set": True, rule: True})
+    answers = [answer(baseline, [*ended, *[passed] * count]).conclusion for count in (passes - 1, passes)]
+    assert answers == ["nothing-shown", "gone"]
 
 
 @pytest.mark.parametrize(

@@ -6,6 +6,7 @@ from types import SimpleNamespace
 from unittest.mock import Mock
 
 import pytest
+from msgspec.structs import replace
 
 from raftstorm.checkers.scenario_log import Ending, Play
 from raftstorm.checkers.verdict import Verdict
@@ -236,4 +237,7 @@ def test_in_a_scenario_a_vague_anomaly_and_a_clear_one_are_the_same_failure(targ
     findings = (Finding(f"{workload}: checker", kind, "") for workload, kind in map(str.split, (target, shown)))
     source, trial = runs_with(*findings)
     [occurrence] = occurrences_in([source])
-    assert bool(trials.Target(occurrence.sighting, is_scenario).reproductions(trial)) is counts
+    same = trials.Target(occurrence.sighting, is_scenario).reproductions(trial)
+    assert bool(same) is counts
+    expected = (replace(each.sighting, failure=replace(each.failure, pattern="known")) for each in same)
+    assert not any(map(occurrence.sighting.recurs_in_scenario_as, expected))
