@@ -28,7 +28,7 @@ async def short_log_campaigns(stage: Stage) -> Witness:
         behind = [leader]
     if seen is None:
         raise NotReached("no node with a short log was seen as a candidate")
-    return _lost_election(seen, "without a committed entry", was_heard=was_heard)
+    return _lost_election(seen, "without a committed entry", was_heard=was_heard and seen is candidate)
 
 
 async def old_log_campaigns(stage: Stage) -> Witness:
@@ -46,7 +46,7 @@ async def old_log_campaigns(stage: Stage) -> Witness:
         old = await stage.commit(*stage.others(leader))
     if seen is None:
         raise NotReached("no node with a longer but older log was seen as a candidate")
-    return _lost_election(seen, "with a longer but older log", was_heard=was_heard)
+    return _lost_election(seen, "with a longer but older log", was_heard=was_heard and seen is candidate)
 
 
 def _lost_election(seen: Poll, log: str, *, was_heard: bool) -> Witness:

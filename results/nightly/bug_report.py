@@ -27,7 +27,7 @@ from raftstorm.checkers.history import HistoryError, Operation
 from raftstorm.checkers.invariants.recovery_time import load_pauses
 from raftstorm.checkers.operations.operation import REJECTIONS
 from raftstorm.checkers.raft_invariants import INVARIANTS
-from raftstorm.checkers.scenario_log import Play, up_to_violation
+from raftstorm.checkers.scenario_log import Ending, Play, up_to_violation
 from raftstorm.results.analysis import triggers
 from raftstorm.results.analysis.cause.account import fault_event, trigger_event
 from raftstorm.results.analysis.cause.disruptions import crash_verb, last_leaders, victims
@@ -233,12 +233,13 @@ def _steps(anomaly: StoredAnomaly, evidence: Evidence) -> Iterator[str]:
 
 def _scenario_steps(plays: Sequence[Play], anomaly: StoredAnomaly, evidence: Evidence) -> Iterator[str]:
     steps = [f"Start {join_and(evidence.nodes)} without any data."]
-    steps += [f"{format_time(step.time)}: {step.text}." for step in plays[-1].steps]
+    before = plays[:-1] if plays[-1].outcome is Ending.VIOLATED else ()  # their steps would crowd out its own
+    steps += [f"{format_time(step.time)}: {step.text}." for play in plays[len(before) :] for step in play.steps]
     if _failed_ns(anomaly, evidence) > plays[-1].end:
         steps += _load(evidence)
         steps += ["Restart all nodes."] if FINAL_RESTART in triggers.circumstances_of(anomaly) else []
     yield "\n".join(_limited(f"{position}. {escape(step)}" for position, step in enumerate(steps, start=1)))
-    earlier = f"played {join_and([play.name for play in plays[:-1]])}" if plays[1:] else "a few elections and writes"
+    earlier = f"played {join_and([play.name for play in before])}" if before else "a few elections and writes"
     yield escape(
         "Each step waits until the nodes report that the one before it has had its effect. The times and the nodes are "
         f"those of one failing run, which had {earlier} before these steps."
