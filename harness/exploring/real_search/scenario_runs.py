@@ -63,7 +63,8 @@ def is_in_first_pass(
     space: SearchSpace, finished: Sequence[Outcome], running: Sequence[RealTrial], time_left_s: float, jobs: int
 ) -> bool:
     """Returns True while a scenario has not been played, and there is time for it."""
-    has_time = _spent_s(finished) / jobs <= min(FIRST_PASS_S, time_left_s)
+    run_s = _spent_s(finished) / max(1, sum(map(plays_scenarios, finished)))
+    has_time = _spent_s(finished) / jobs + run_s <= min(FIRST_PASS_S, time_left_s)
     turn, names = _least_played(space, finished, running)
     return has_time and bool(names) and turn == 0
 

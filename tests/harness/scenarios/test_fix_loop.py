@@ -85,6 +85,15 @@ def test_a_search_plays_every_scenario_first_and_then_gives_them_their_share():
     assert {run.choices["nodes"] for run in finished if run.scenarios} == {3, 5}
 
 
+@pytest.mark.parametrize(("run_s", "runs"), [(30, 4), (50, 3), (75, 2)])
+def test_the_first_pass_takes_about_half_of_a_search_of_five_minutes(run_s, runs):
+    space, _ = read_space({"system": SYSTEM[1], "cluster": "local"})
+    finished = []
+    while trial := plan_scenario_run(space, 0, 0, finished, [], 300 - run_s * len(finished)):
+        finished.append(Outcome(number=0, seed=0, verdict=Verdict.VALID, wall_s=run_s, choices=trial.choices))
+    assert len(finished) == runs
+
+
 @pytest.mark.parametrize("options", [{"scenario": ["none"]}, {"nemesis": ["kill"]}, {"nodes": 2}])
 def test_a_search_can_do_without_scenarios(options):
     assert read_space({"system": SYSTEM[1], "cluster": "local", **options})[0].scenarios == ()
