@@ -395,6 +395,8 @@ class RealSession(Session):
         if unchecked := never_checked([run.promises for run in runs]):
             yield f"promises that no run checked: {plain(', '.join(unchecked), 600)}"
         if self.verdict is Verdict.INVALID:
+            if self.explorer.keep_going and runs and not self.explorer.totals.real:
+                yield "tried: only scenarios. Resume the search to try the other faults"
             if not all(bug.schedule for bug in self._save_and_list_bugs()):
                 yield "confirming a fix needs a rate: shrink or run its reproducer before you change anything"
             return

@@ -52,6 +52,7 @@ def test_a_search_that_goes_on_plays_each_scenario_before_it_measures_one():
     _, out, progress = command_output("explore", *CLUSTER, *arguments, "--keep-going")
     assert progress.index("short-stale-log passed") < progress.index("measuring ")
     assert "trigger: the scenario figure-8. It fails in 3 of 3 runs" in out
+    assert "tried: only scenarios" in out
 
 
 def test_a_run_writes_a_reproducer_whose_passes_count_only_with_the_witness():
