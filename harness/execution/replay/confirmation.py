@@ -215,7 +215,7 @@ def answer(baseline: Baseline, attempts: Sequence[Attempt], earlier: Sequence[At
     if any(each.shows(baseline) for each in attempts) or (changes and after.failed):
         return Answer(Conclusion.FAILS, changes, before, after, errors=_changed_errors(baseline.sighting, new))
     result = Answer(Conclusion.NOTHING, changes, before, after)
-    if alike := _look_alike(baseline, new):
+    if alike := _look_alike(baseline, new if changes else attempts):
         return replace(result, reason=alike)
     if not after.runs:
         return replace(result, reason=attempts[-1].obstacle(baseline))

@@ -74,6 +74,7 @@ RARER = [replace(each, fingerprint=PARTLY_FIXED) for each in (PASS, FAIL)]
         ((0, 5), [PASS] * 99, [], "shrink the run", 0),
         ((5, 5), [replace(PASS, sightings=[sighting("lost/none")])] * 9, [], "as: lost, without any fault", 0),
         ((5, 5), [replace(PASS, fingerprint=UNCOMMITTED)] * 9, [], "commit yours", 0),
+        ((5, 5), [replace(PASS, fingerprint=UNCOMMITTED)] * 9, [replace(FAIL, fingerprint=OLD)], "commit yours", 0),
         ((5, 5), [PASS] * 3, [replace(each, fingerprint=UNCOMMITTED) for each in (PASS, FAIL)], "in 5 of 5 runs", 0),
     ],
 )
