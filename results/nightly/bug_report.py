@@ -234,15 +234,17 @@ def _steps(anomaly: StoredAnomaly, evidence: Evidence) -> Iterator[str]:
 def _scenario_steps(plays: Sequence[Play], anomaly: StoredAnomaly, evidence: Evidence) -> Iterator[str]:
     steps = [f"Start {join_and(evidence.nodes)} without any data."]
     before = plays[:-1] if plays[-1].outcome is Ending.VIOLATED else ()  # their steps would crowd out its own
-    steps += [f"{format_time(step.time)}: {step.text}." for play in plays[len(before) :] for step in play.steps]
-    if _failed_ns(anomaly, evidence) > plays[-1].end:
+    played, failed_ns = [step for play in plays[len(before) :] for step in play.steps], _failed_ns(anomaly, evidence)
+    begun = sum(step.time < failed_ns for step in played) + 1
+    steps += [f"{format_time(step.time)}: {step.text}." for step in played[:begun]]
+    if failed_ns > plays[-1].end:
         steps += _load(evidence)
         steps += ["Restart all nodes."] if FINAL_RESTART in triggers.circumstances_of(anomaly) else []
     yield "\n".join(_limited(f"{position}. {escape(step)}" for position, step in enumerate(steps, start=1)))
     earlier = f"played {join_and([play.name for play in before])}" if before else "a few elections and writes"
     yield escape(
-        "Each step waits until the nodes report that the one before it has had its effect. The times and the nodes are "
-        f"those of one failing run, which had {earlier} before these steps."
+        "Each time says when the nodes' reports had confirmed that step. The times and the nodes are those of one run, "
+        f"which had {earlier} before these steps, and failed at {format_time(failed_ns)}."
     )
     if any(Effect.LOSES_UNSYNCED_DATA in fault.effects for fault in evidence.during(0, plays[-1].end)):
         yield _POWER_FAILURE
@@ -404,7 +406,7 @@ def _errors(anomaly: StoredAnomaly, evidence: Evidence) -> Iterator[str]:
         where = f"{plural(len(group), 'request')} to {nodes}, first at {format_time(first.done_ns)}"
         items.append(f"- {code_span(error)}: {escape(where)}")
     if items:
-        yield from ("The clients' commonest errors until then:", "\n".join(items))
+        yield from ("The commonest errors of the requests that were sent until then:", "\n".join(items))
 
 
 def _logs(anomaly: StoredAnomaly, cause: Cause, evidence: Evidence) -> Iterator[str]:
