@@ -199,7 +199,9 @@ def _before_crash(crash: Crash, evidence: Evidence) -> Related:
     if crash.damage:
         on_files = [crash.damage.fault]
     if not on_files:
-        return or_earlier(related, evidence)
+        just_hit = evidence.during(crash.failed_ns - JUST_BEFORE_NS, crash.failed_ns, crash.disk_errors)
+        ranked = sorted(related.faults, key=lambda fault: fault not in just_hit)
+        return or_earlier(related._replace(faults=ranked), evidence)
     # A response shows nothing about the files, so a restart may only reveal the harm of an earlier disk error.
     return related._replace(faults=on_files + [fault for fault in crash.disk_errors if fault not in on_files])
 

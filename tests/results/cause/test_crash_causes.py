@@ -50,6 +50,11 @@ def test_a_warning_about_a_damaged_file_is_quoted_unless_the_crash_repeats_it(er
     assert [line.text for line in found.log_lines] == quoted
 
 
+def test_a_disk_error_just_before_a_crash_is_named_before_other_faults():
+    evidence = run(op(1000, "read", 1), hit("pause", 2000, 3000, "n1"), hit("disk", 4900, 4950, "n1", shape="eio"))
+    assert [fault.id for fault in intervals([crash("n1", 5000)], evidence)[0].faults] == ["disk@4900", "pause@2000"]
+
+
 @pytest.mark.parametrize(
     ("faults", "details", "ids"),
     [
