@@ -200,7 +200,8 @@ def _before_crash(crash: Crash, evidence: Evidence) -> Related:
         on_files = [crash.damage.fault]
     if not on_files:
         just_hit = evidence.during(crash.failed_ns - JUST_BEFORE_NS, crash.failed_ns, crash.disk_errors)
-        ranked = sorted(related.faults, key=lambda fault: fault not in just_hit)
+        hit_ns = min((fault.from_ns for fault in just_hit), default=0)
+        ranked = sorted(related.faults, key=lambda fault: fault.from_ns < hit_ns)
         return or_earlier(related._replace(faults=ranked), evidence)
     # A response shows nothing about the files, so a restart may only reveal the harm of an earlier disk error.
     return related._replace(faults=on_files + [fault for fault in crash.disk_errors if fault not in on_files])
