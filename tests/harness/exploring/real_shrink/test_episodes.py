@@ -8,7 +8,9 @@ import pytest
 from raftstorm.checkers.fault_effects import Effect
 from raftstorm.checkers.history import History
 from raftstorm.harness.errors import BadInput
+from raftstorm.harness.exploring.real_shrink.candidate import up_to_failure
 from raftstorm.harness.exploring.real_shrink.episodes import play, split_episodes
+from raftstorm.harness.exploring.real_shrink.recorded_faults import RecordedFault
 from raftstorm.harness.exploring.real_shrink.recording import Recording
 from raftstorm.harness.exploring.real_shrink.settings import Setting
 from raftstorm.harness.nemesis.commands import Load
@@ -125,10 +127,19 @@ def shrink(behavior, recording=RECORDING, **options):
     return cluster.shrinker.shrink(), [schedule for _, schedule, _ in cluster.trials]
 
 
+def having_begun(episodes):
+    begun = [each.faults[0] for each in RECORDING.episodes[:episodes]]
+    return replace(RECORDING, faults=[RecordedFault(each, each, each) for each in begun])
+
+
+def test_the_schedule_of_a_run_that_ended_early_has_only_the_episodes_that_it_began():
+    assert up_to_failure(having_begun(3)).episodes == (0, 1, 2)
+
+
 def test_a_failure_that_needs_no_fault_is_found_at_once_and_one_that_is_gone_has_no_result():
     shrunk, trials = shrink(lambda counts, _: True)
     assert (shrunk.schedule.recipe, len(trials)) == ("no fault", 6)
-    shrunk, trials = shrink(lambda counts, _: False)
+    shrunk, trials = shrink(lambda counts, _: False, having_begun(48))
     assert shrunk is None
     first_round = ["", "", "c", "c", "ac", "abcdefgh"]
     assert ["".join(each.script.kinds) for each in trials] == [*first_round, *["c", "ac", "abcd", "abcdefgh"] * 2]
