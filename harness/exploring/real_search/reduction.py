@@ -177,8 +177,8 @@ class Reducer:
                 reduction = self._shrink(due.occurrence, shrinker)
                 trials = shrinker.trials
         if reduction.schedule or not self.progress.interrupted():  # otherwise a later session tries again
-            facts = {"trigger": due.occurrence.key.trigger, "used_forms": due.occurrence.forms}
-            self._record(msgspec.structs.replace(reduction, **facts), due)
+            source = due.occurrence
+            self._record(msgspec.structs.replace(reduction, trigger=source.key.trigger, used_forms=source.forms), due)
 
         numbered_trials = zip(self._with_new_failures(trials, outcomes), numbers, strict=False)
         new_runs = [(template, self._store_as_run(trial, number)) for trial, number in numbered_trials]

@@ -7,7 +7,7 @@ probes are recorded in the history, from which checkers/invariants/final_recover
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from math import ceil, inf
 from typing import Final, TypeVar
 
@@ -342,9 +342,7 @@ class RecoveryWait:
             self._observe_polls()
             on_any_node = (each._replace(node=None) for each in remaining)
             silent = self.silences.current([*remaining, *on_any_node, *self.unrecovered])
-            if any(_keeps_timing_out(silent[each], self._terms.limit_s) for each in remaining if each in silent):
-                await self._interpreter.extend_timeout(FINAL_CALL_TIMEOUT_S)
-            call_timeout_s = self._interpreter.extended_timeout_s or self._call_timeout_s
+            call_timeout_s = await self._timeout_for(silent[each] for each in remaining if each in silent)
             confirmed = {each for each in silent if silent[each].until_ns >= began_ns + CONFIRMATION_S * NS}
             failing_nodes = {each.node for each in confirmed}
             for each in [*remaining]:
@@ -372,6 +370,12 @@ class RecoveryWait:
 
         await self._probes.in_rounds(probe, min(timeout_s, MAX_LIMITS * self._terms.limit_s))
         return remaining
+
+    async def _timeout_for(self, silences: Iterable[Silence]) -> float:
+        """Returns the timeout of further probes, after extending it if it may be the cause of a silence."""
+        if any(_keeps_timing_out(each, self._terms.limit_s) for each in silences):
+            await self._interpreter.extend_timeout(FINAL_CALL_TIMEOUT_S)
+        return self._interpreter.extended_timeout_s or self._call_timeout_s
 
     def _stuck_nodes(self) -> set[str]:
         """Returns the nodes that have exceeded the limit while others work, and still failed after the healing.
