@@ -141,8 +141,8 @@ def test_a_failure_that_needs_no_fault_is_found_at_once_and_one_that_is_gone_has
     assert (shrunk.schedule.recipe, len(trials)) == ("no fault", 6)
     shrunk, trials = shrink(lambda counts, _: False, having_begun(48))
     assert shrunk is None
-    first_round = ["", "", "c", "c", "ac", "abcdefgh"]
-    assert ["".join(each.script.kinds) for each in trials] == [*first_round, *["c", "ac", "abcd", "abcdefgh"] * 2]
+    first_round = ["", "", "c", "c", "ch", "abcdefgh"]
+    assert ["".join(each.script.kinds) for each in trials] == [*first_round, *["c", "ch", "cfgh", "abcdefgh"] * 2]
     assert [each.time_limit_s for each in trials if each.script.kinds == ("c",)] == [2, 26, 51, 101]
 
 
