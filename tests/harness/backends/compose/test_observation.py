@@ -91,7 +91,7 @@ def test_the_survey_of_a_search_leaves_out_a_service_that_turns_out_to_be_no_nod
     }
     output = raftstorm(services, "explore", "--runs=1", "--time-limit=10", ports=(8080,), nemesis="pause")
     table = output.partition("which failure followed:\n")[2].partition("tried: ")[0].splitlines()
-    assert [line.split()[0] for line in table] == ["role", "kv", "meta"], output
+    assert [line.split()[0] for line in table if line.startswith(" ")] == ["role", "kv", "meta"], output
 
 
 def test_a_run_finds_the_front_tier_and_waits_for_a_job(raftstorm, monkeypatch):
