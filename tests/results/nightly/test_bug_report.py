@@ -9,6 +9,7 @@ import pytest
 from markdown_it import MarkdownIt
 
 from raftstorm.checkers.events import LOAD, NEMESIS, Event, EventType
+from raftstorm.checkers.servers.node_logs import DECLARED
 from raftstorm.results.analysis.cause.preceding_faults import with_circumstances
 from raftstorm.results.analysis.cause.verdict_json import with_causes
 from raftstorm.results.analysis.same_failure import failure_groups
@@ -158,6 +159,12 @@ def test_a_password_of_the_servers_is_masked_in_the_clients_code():
 def test_the_steps_of_a_crash_end_with_it(report):
     text = report("node-failed", node="n1", time=7000 * MS, site="x", error="x")
     assert "4. At 7.0 s, n1 fails.\n\n" in text
+
+
+def test_a_logged_failure_is_not_taken_for_a_crash(report):
+    text = report("node-failed", node="n1", line=3, pattern=DECLARED)
+    assert "The server logs no line" in text
+    assert "keeps running" not in text
 
 
 def test_secrets_stay_masked(report, monkeypatch):
