@@ -162,6 +162,11 @@ class Failure(msgspec.Struct, frozen=True, order=True):
         return self.rule not in ("", CRASH)
 
     @property
+    def is_only_logged(self) -> bool:
+        """True if a node has only logged a line that the user calls a failure. It may well be running."""
+        return self.kind == NODE_FAILED and not self.rule
+
+    @property
     def shown_kind(self) -> str:
         return "lost-write" if self.lost else self.kind
 
@@ -445,8 +450,7 @@ def failure_title(signature: Failure, *, suspected: bool = False) -> str:
         return f"{'cannot restart' if signature.cannot_restart else 'crash'}{trigger}: {error}"
     if signature.rule:
         return f'"{plain(invariant_title(signature.rule), 200)}" violated{trigger}'
-    # A node that has failed without violating crash freedom has only logged a line that the user calls a failure.
-    name = "failure logged" if signature.kind == NODE_FAILED else kind_title(signature.shown_kind)
+    name = "failure logged" if signature.is_only_logged else kind_title(signature.shown_kind)
     # A user's check gives its own name, which says what should hold, to its anomalies.
     return (f'check "{name}" failed' if signature.kind == signature.checker else name) + trigger
 

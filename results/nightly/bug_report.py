@@ -30,7 +30,6 @@ from raftstorm.checkers.raft_invariants import INVARIANTS
 from raftstorm.checkers.scenario_log import Ending, Play, up_to_violation
 from raftstorm.results.analysis import triggers
 from raftstorm.results.analysis.cause.account import fault_event, trigger_event
-from raftstorm.results.analysis.cause.direct_violations import is_declared_failure
 from raftstorm.results.analysis.cause.disruptions import crash_verb, last_leaders, victims
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.formatting import describe_operation, format_duration, format_time
@@ -362,7 +361,7 @@ def _expected(failure: Failure, verdict: StoredVerdict, evidence: Evidence) -> I
             f"At the isolation level {levels[0]}, committed transactions cannot have all these results. The server "
             "must abort a transaction, or a read must return another value."
         )
-    elif is_declared_failure(anomaly):
+    elif failure.is_only_logged:
         yield "The server logs no line that the test counts as a failure."
     else:
         yield _EXPECTED[harm_of(failure)]

@@ -65,7 +65,7 @@ def _may_be(guessed: FailureGroup, known: FailureGroup) -> bool:
 def _words(group: FailureGroup) -> tuple[str, str]:
     """Returns what a heading says about the harm, and about the trigger."""
     first, trigger = group.evidence[0], group.primary.trigger
-    harm = _HARMS.get(harm_of(first.failure), _CRASH)
+    harm = "Failure logged" if first.failure.is_only_logged else _HARMS.get(harm_of(first.failure), _CRASH)
     if not first.suspected:
         return harm, f" {_TRIGGERS.get(trigger) or triggers.describe(trigger)}"
     if first.failure.is_invariant:

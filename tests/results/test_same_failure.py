@@ -9,6 +9,7 @@ from raftstorm.harness.execution.replay.witnesses import needs_of, witness_of
 from raftstorm.harness.exploring.bugs import occurrences_in, waiting_for_reduction
 from raftstorm.harness.nightly.journal_entries import verdict_entry
 from raftstorm.harness.run.config.experiment import Experiment
+from raftstorm.results.analysis.cause.direct_violations import CRASH, NODE_FAILED
 from raftstorm.results.analysis.failure_signature import FailureGroup, ObservedFailure
 from raftstorm.results.analysis.same_failure import sightings_by_failure
 from raftstorm.results.analysis.triggers import classes_in
@@ -96,6 +97,13 @@ def test_a_heading_begins_with_the_entry_that_has_a_reproducer():
         return FailureGroup((ObservedFailure(replace(finding(name).failure, trigger="power failure"), ""),))
 
     assert by_heading(["lost", "vague"], group_of, has_reproducer=lambda name: name == "vague")[0].example == "vague"
+
+
+@pytest.mark.parametrize(("rule", "harm"), [(CRASH, "Crash"), ("", "Failure logged")])
+def test_a_heading_does_not_call_a_logged_failure_a_crash(rule, harm):
+    failure = replace(finding("lost").failure, kind=NODE_FAILED, rule=rule, trigger="power failure")
+    [heading] = by_heading([FailureGroup((ObservedFailure(failure, ""),))], lambda group: group)
+    assert heading.title == f"{harm} after a power failure"
 
 
 @pytest.mark.parametrize(
