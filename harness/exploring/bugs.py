@@ -285,7 +285,7 @@ def _reliability(reduction: Reduction) -> tuple[float, int]:
 
 def _established_key(occurrence: Occurrence, reductions: Sequence[Reduction]) -> Key:
     """Returns an occurrence's key. An unknown class is replaced if the reductions of its run agree on one."""
-    for reduction in reductions:
+    for reduction in sorted(reductions, key=lambda each: not each.was_for(occurrence)):  # its own, then look-alikes
         if key := _key_with_forms(occurrence, reduction) or _key_of_scenario(occurrence, reduction):
             return key
     if occurrence.key.trigger != triggers.UNKNOWN:

@@ -126,6 +126,17 @@ def test_the_three_rules(outcomes, reductions, listed):
     assert listing(runs(*outcomes), reductions) == listed
 
 
+def test_a_run_counts_for_the_scenario_that_was_measured_for_it():
+    def measured(after, source):
+        reduction = reduced("lost", after, source=source)
+        return msgspec.structs.replace(
+            reduction, schedule=msgspec.structs.replace(reduction.schedule, scenarios=(after,))
+        )
+
+    reductions = [measured("cut", source=0), measured("power", source=1)]
+    assert listing(runs("lost/cut", "lost/mixed"), reductions) == "lost/net:1 lost/power:1"
+
+
 def test_a_deleted_value_that_returns_is_a_symptom_of_its_own():
     stale, other = runs("stale/cut", "stale/cut")
     deleted = msgspec.structs.replace(other.findings[0], kind=DELETED_VALUE)
