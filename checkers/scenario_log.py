@@ -69,11 +69,13 @@ class Play(msgspec.Struct, omit_defaults=True):
     progress: list[str] = []
     """The invariants about progress that it saw hold."""
     stall: Stall | None = None
+    is_unsupported: bool = False
+    """It was not reached because the set-up lacks something that it needs, so playing it again would not help."""
 
     @property
     def brief(self) -> Play:
         """The part that a search or a night keeps of a run."""
-        return Play(self.name, self.outcome, self.text, self.begin, self.end)
+        return msgspec.structs.replace(self, steps=[], witness=[], progress=[], stall=None)
 
     def line(self) -> str:
         return f"{SYMBOLS[self.outcome]} {self.name} {self.outcome}{': ' if self.text else ''}{self.text}"

@@ -158,7 +158,7 @@ class ScenarioPlayer:
                     witness = await self._attempt(play)
                     break
                 except Unsupported as reason:
-                    play.text = str(reason)
+                    play.text, play.is_unsupported = str(reason), True
                     await self._clean_up()
                     break
                 except NotReached as reason:
