@@ -6,7 +6,7 @@
 3. `check_exits` reports the crashes, each with the reason from its process's part of the log.
 
 For example, n1 is killed at 2 s, and the healing starts a new process at 5 s, which exits with code 1. The downtime
-covers both exits, but caused only the first. The second is a crash if the healing fails, and otherwise a warning.
+covers both exits, but caused only the first. The second is a crash, even if the next start succeeds.
 """
 
 from __future__ import annotations
@@ -180,7 +180,8 @@ class Downtime:
         """Returns whether this fault accounts for an exit that it covers. The first case that applies decides."""
         if exited.code in (None, KILLED):
             return True
-        if self.stayed_down and self.was_disk_repaired_at_start(exited):  # a server must start on a healthy disk
+        is_healed = self.end is not None and exited.started > self.end
+        if (self.stayed_down or is_healed) and self.was_disk_repaired_at_start(exited):  # it must start on a good disk
             return False
         if self.effects & MAKES_SERVERS_QUIT:
             return True
@@ -255,15 +256,13 @@ def _final_downtime(request: Event, latest: Event) -> Downtime:
 
 
 def is_crash(exited: ServerExit, periods: Iterable[Downtime]) -> bool:
-    """Returns True unless the exit is by design, was caused by a fault, or is a failed start that was retried."""
+    """Returns True unless the exit is by design, or was caused by a fault."""
     covering = [period for period in periods if period.covers(exited)]
     stayed_down = exited.repeated or any(period.stayed_down for period in covering)
     causes = [period for period in covering if period.caused(exited)]
     if stayed_down:  # whichever fault's healing failed, a disk that had been repaired is no excuse
         causes = [period for period in causes if not period.was_disk_repaired_at_start(exited)]
-    # A server may need several attempts to start, for example until a peer is back, but it must not die of a signal.
-    is_retried_start = bool(covering) and not stayed_down and not exited.signalled
-    return not (exited.expected or causes or is_retried_start)
+    return not (exited.expected or causes)
 
 
 def split_logs(exits: Sequence[ServerExit], logs: Mapping[str, str]) -> Iterator[tuple[ServerExit, list[str], int]]:
@@ -386,7 +385,7 @@ def _forced_stop_warnings(nemesis: Iterable[Event]) -> dict[str, str]:
 def _why_no_crash(exited: ServerExit) -> str:
     """Returns the start of a warning, which `ServerExit.describe` continues with "at 3.000 s: ..."."""
     if (faulty := exited.faulty_dependencies) is None:
-        return "A server exited by design" if exited.expected else "A restart failed and was repeated"
+        return "A server exited by design"
     occasion = f"after a fault on {' and '.join(faulty)}" if faulty else "during startup"
     return f"A service relied on its restart policy {occasion},"
 
@@ -396,6 +395,7 @@ def _anomaly(exited: ServerExit, nemesis: Sequence[Event], log: Sequence[str], l
     details = {
         "node": exited.node,
         "time": exited.time,
+        "at_ns": exited.time,
         "exit_code": exited.code,
         "log": exited.log,
         "log_range": [lines_before + 1, lines_before + len(log)],

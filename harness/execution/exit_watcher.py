@@ -186,7 +186,10 @@ class _Faults:
         return sorted(periods, key=attrgetter("begin"))
 
     def is_crash(self, exited: ServerExit) -> bool:
-        return not exited.expected and is_crash(exited, self.covering(exited))
+        """A failed start is a crash for the verdict, but is left to its fault while that goes on trying."""
+        periods = self.covering(exited)
+        is_retried = periods and not exited.signalled and not any(period.stayed_down for period in periods)
+        return not is_retried and is_crash(exited, periods)
 
     def is_failed_restart(self, exited: ServerExit) -> bool:
         """Returns whether a server has exited during a fault, other than by design or by that fault's own kill."""

@@ -155,17 +155,17 @@ class _Servers:
     def __post_init__(self) -> None:
         self._nodes = {node.name: node for node in self.cluster.nodes}
         self._crashed: set[str] = set()
+        self._has_failed_start = False
         self.accidents = AccidentDetector(self.cluster, self.world.now, faulty_disks=self.plan.faulty_disks)
         """Its checks raise if one of the harness's own helpers has failed, so that no server gets the blame."""
         self.watcher = ExitWatcher(
             self.world, self.system, self.cluster.nodes, self.monitor, self._count_failures, self.accidents
         )
-        self.watcher.on_failed_restart = self._on_failed_restart
         self.watcher.read_log = self.read_log
         self.settings = SettingsReader(self.world, self.system, self.cluster.nodes, self.monitor)
 
     def has_crashed(self) -> bool:
-        return bool(self._crashed)
+        return bool(self._crashed) or self._has_failed_start
 
     async def read_log(self, name: str) -> str | None:
         """Returns the log of a node or a sidecar so far, or None if it cannot be read."""
@@ -191,10 +191,13 @@ class _Servers:
         recording = Recording(History(nemesis), logs={node.name: output})
         return len((await asyncio.to_thread(checker.check, recording, Budget())).anomalies)
 
-    def _on_failed_restart(self, description: str, exited: ServerExit) -> None:
+    def on_failed_restart(self, description: str, exited: ServerExit, end_main_phase: Callable[[], None]) -> None:
         text = f"{description} (a restart failed, and will be tried again)"
         self.echo(f"server exited {text}")
         self.control.publish({"event": "crash", "at_s": round(exited.time / 1e9, 3), "text": text})
+        if is_promised(withdrawals(self.plan), NO_CRASHES, exited.node):
+            self._has_failed_start = True
+            end_main_phase()
 
     async def on_crash(self, crash: ServerExit, end_main_phase: Callable[[], None]) -> None:
         """Reports a crash, and restarts the server once, so that the final reads can show what it has lost."""
@@ -523,6 +526,7 @@ class Runner:
             if not self._plan.experiment.steered:
                 coordinator.main.end()
 
+        servers.watcher.on_failed_restart = partial(servers.on_failed_restart, end_main_phase=end_main_phase)
         with self._recording_errors():
             work = self._run_coordinator(coordinator, servers)
             await servers.watcher.guard(work, partial(servers.on_crash, end_main_phase=end_main_phase))

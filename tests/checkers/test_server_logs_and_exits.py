@@ -160,7 +160,7 @@ def after_failed_healing(*effects):
         (fault("kill", 10, 20, 30), 139, 0, 9, "invalid"),  # just before the kill
         (fault("kill", 10, 20, 30), 137, 21, 32, "invalid"),
         (fault("kill", 10, 20, 30, targets=["n2"]), 137, 0, 11, "invalid"),
-        (fault("kill", 10, 20, 30), 1, 21, 22, "warning"),  # a later attempt succeeded
+        (fault("kill", 10, 20, 30), 1, 21, 22, "invalid"),  # although a later attempt succeeded
         (fault("kill", 10, 20, 30), 139, 21, 22, "invalid"),
         (terminated(forced=False), 143, 0, 11, "valid"),
         (terminated(forced=False), 139, 0, 11, "invalid"),  # the shutdown code crashed
@@ -180,7 +180,8 @@ def after_failed_healing(*effects):
         (after_failed_healing("impairs-disk"), 1, 21, 22, "invalid"),  # it cannot start on the healthy disk
         (after_failed_healing("impairs-disk", "damages-files"), 1, 21, 22, "valid"),
         ([*REPAIRED_DISK, *UNHEALED], 1, 21, 22, "invalid"),
-        ([*REPAIRED_DISK, *fault("kill", 10, 20, 30)], 134, 21, 22, "valid"),
+        ([*REPAIRED_DISK, *fault("kill", 10, 20, 30)], 134, 21, 22, "invalid"),
+        (REPAIRED_DISK, 134, 6, 16, "valid"),  # it started while the disk was being repaired
         (fault("membership", 10, 20, 30), 0, 21, 22, "valid"),
         (fault("failpoint", 10, 20, 30), 2, 0, 15, "warning"),  # a plug-in that declares no effects
     ],

@@ -300,8 +300,9 @@ class Coordinator:
             script = plan.script or Script()
             any_byte = any(fault.any_byte for fault in script.faults)
             capabilities = parts.capabilities.with_power_semantics(strict=script.has_strict_power, any_byte=any_byte)
+            simulated, retries = plan.backend.simulated, final_restart.start_retries(plan)
             restart = final_restart.restart_all(
-                names, capabilities, parts.recorder, power_loss=power_loss, simulated=plan.backend.simulated
+                names, capabilities, parts.recorder, power_loss=power_loss, simulated=simulated, retries=retries
             )
             await self._unless_hung(final_restart.PHASE, restart)
             self.restarted = self.steps[final_restart.PHASE].done = True

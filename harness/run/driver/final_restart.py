@@ -11,7 +11,7 @@ from typing import Final
 from raftstorm.checkers.events import FINAL_RESTART
 from raftstorm.checkers.fault_effects import CRASHES, Effect
 from raftstorm.checkers.fault_outcomes import OBSTACLE
-from raftstorm.checkers.promises import DURABILITY
+from raftstorm.checkers.promises import DURABILITY, NO_CRASHES, is_promised
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.nemesis.logged_action import EventSink, LoggedAction
 from raftstorm.harness.plugins.fault import FaultKind, declared_by
@@ -25,6 +25,7 @@ PHASE: Final = "restarting all nodes"
 READS_PHASE: Final = "reads after restart"
 NOT_RECOVERED: Final = "a node had not recovered"
 VIOLATED: Final = "an invariant was already violated"
+START_RETRIES: Final = 3
 
 
 class RestartFailed(CannotRun):
@@ -42,6 +43,12 @@ def wants_final_restart(plan: Plan) -> bool:
     if plan.backend.simulated:
         return experiment.simulator_version > 1
     return DURABILITY not in withdrawals(plan) and plan.script is None and _tests_durability(plan)
+
+
+def start_retries(plan: Plan) -> int:
+    """A server that may exit gets further attempts to start, as it does after a fault."""
+    may_exit = not all(is_promised(withdrawals(plan), NO_CRASHES, node) for node in plan.node_names)
+    return START_RETRIES if may_exit or traits(plan.system).expected_exit_codes else 0
 
 
 def durability_notice(plan: Plan) -> str | None:
@@ -65,7 +72,13 @@ def _expects_durability(kind: FaultKind) -> bool:
 
 
 async def restart_all(
-    names: Sequence[str], capabilities: Capabilities, sink: EventSink, *, power_loss: bool, simulated: bool = False
+    names: Sequence[str],
+    capabilities: Capabilities,
+    sink: EventSink,
+    *,
+    power_loss: bool,
+    simulated: bool = False,
+    retries: int = 0,
 ) -> None:
     """Crashes and restarts all nodes.
 
@@ -88,6 +101,9 @@ async def restart_all(
         crashed.details |= {name: {**killed.details[name], OBSTACLE: why} for name, why in crashed.obstacles.items()}
         problem = "; ".join(each["trouble"] for each in crashed.details.values() if "trouble" in each)
     started = await start(names)
+    for _ in range(retries):
+        if started.reason and processes is not None:
+            started = await processes.restart(names)
     evidence = dict(started.details)
     if power is not None and not simulated:  # a cause needs the lost files, but stored simulations must not change
         evidence |= {name: {**mapping(crashed.details.get(name)), **mapping(evidence.get(name))} for name in names}

@@ -41,7 +41,23 @@ def test_a_failed_restart_is_reported_before_the_attempts_run_out():
     write_fake(on_boot="if machine.starts in (2, 3): machine.exit(1, 'ERROR the lock is still held')")
     _, verdict, err = verdict_of(*RUN, *one_kill())
     assert err.count("It logged: the lock is still held (a restart failed") == 1
-    assert not checker(verdict, "server-exits")["anomalies"]
+    assert [each["details"]["exit_code"] for each in checker(verdict, "server-exits")["anomalies"]] == [1, 1]
+
+
+@pytest.mark.parametrize("occasion", ["kill", "final restart"])
+@pytest.mark.parametrize(
+    ("patch", "outcome"),
+    [
+        ("", (1, "violated")),
+        ("Store.expected_exit_codes = (3,)", (0, "held")),
+        ("Store.not_promised = ['no-crashes']", (0, "not promised")),
+    ],
+)
+def test_a_failed_start_means_the_same_wherever_it_occurs(occasion, patch, outcome):
+    write_fake(patch, on_boot="machine.memory = machine.disk; machine.starts == 2 and machine.exit(3, 'a stale file')")
+    code, verdict, err = verdict_of(*RUN, *(one_kill() if occasion == "kill" else [*QUIET, "--final-restart"]))
+    [no_crashes] = [each["outcome"] for each in verdict["promises"] if each["name"] == "no-crashes"]
+    assert (code, no_crashes) == outcome, err
 
 
 def test_a_server_that_fails_at_every_start_gets_the_whole_time_for_healing():
@@ -64,8 +80,8 @@ def test_an_outage_ends_the_run_at_its_limit_and_records_whether_a_node_led(role
     assert healing["end"] - outage["details"]["time"] < 45e9
 
 
-def test_a_panic_ends_the_run_although_a_fault_excuses_the_exit():
-    """The first attempt to restart the server fails, which is no crash in itself. The second succeeds."""
+def test_a_panic_ends_the_run_although_the_restart_is_tried_again():
+    """The first attempt to restart the server fails, and the second succeeds."""
     write_fake(on_boot="if machine.starts == 2: machine.exit(2, 'panic: out of range')")
     code, verdict, _ = verdict_of(*RUN, *one_kill(), "--time-limit=1000")
     assert (code, checker(verdict, "node-logs")["verdict"]) == (1, "invalid")
