@@ -12,7 +12,7 @@ from typing import Final
 from raftstorm.checkers import promises
 from raftstorm.checkers.checker import Recording
 from raftstorm.checkers.cluster.fault_intervals import injected_faults
-from raftstorm.checkers.cluster.progress import NS, ReplicaLag
+from raftstorm.checkers.cluster.progress import NS, ReplicaLag, is_update
 from raftstorm.checkers.cluster.responses import ResponseClass, is_served
 from raftstorm.checkers.cluster.service_columns import service_columns
 from raftstorm.checkers.cluster.silences import Silences
@@ -33,6 +33,7 @@ from raftstorm.checkers.replica_agreement import settled_reads
 from raftstorm.checkers.verdict import NOT_PROVEN, Gap, Result, Verdict
 
 NOTHING: Final = "there was nothing to check"
+IDLE: Final = "it ran only without faults"
 
 
 @dataclass(kw_only=True)
@@ -71,8 +72,16 @@ def consistency(checked: CheckedRun, name: str) -> Witness | str:
     if any(each.details.get("held") == [] and each.details.get("proven") is False for each in results):
         return "no isolation level was established"
     owns = checked.run.owners.get(name)
-    count = sum(op.outcome is EventType.OK for op in filter(owns, checked.recording.history.operations))
+    operations = [*filter(owns, checked.recording.history.operations)]
+    count = sum(op.outcome is EventType.OK for op in operations)
     caveat = NOT_PROVEN if any(each.details.get("proven") is False for each in results) else ""
+    if owns and (faults := injected_faults(checked.recording.history.nemesis)):
+        begin_ns, end_ns = min(each.from_ns for each in faults), max(each.until_ns for each in faults)
+        load = [op for op in operations if not (op.invoke.probe or op.invoke.final) and op.invoke.time <= end_ns]
+        if all(op.completion and op.completion.time < begin_ns for op in load):
+            if not any(op.completion and is_update(op.completion) for op in load):  # or its data has met the faults
+                return IDLE
+            caveat = ", ".join(filter(None, (caveat, IDLE)))
     return Witness(f"its checks passed on {plural(count, 'successful operation')}", count=count, caveat=caveat)
 
 
