@@ -9,7 +9,7 @@ for the limit without a fault.
 
 What a response shows depends on its class (responses.py). A redirection is an answer only for the node that gave it.
 A rejection shows that the node and the cluster work, but not the operation: a probe, which runs alone on a new key,
-must take effect. Only the operations that users define may be rejected for good.
+must take effect, unless its lease may have expired. Only the operations that users define may be rejected for good.
 
 Failed status polls start a node's silence too. A successful poll does not outweigh failed requests, because a stuck
 node may well answer polls. progress.py and tolerance.py track the rule's other cases.
@@ -77,6 +77,8 @@ class RecoveryTerms(msgspec.Struct, frozen=True):
     """False for a built-in system, whose user can change the limits only with options."""
     convergence_s: float | None = None
     """How long the run let nodes disagree, or serve an old snapshot. Releases before 0.14 did not record it."""
+    lease_s: dict[str, float] = {}
+    """For each workload whose locks expire, the least time that one lasts."""
 
     @property
     def predates_promises(self) -> bool:
@@ -216,6 +218,8 @@ class Silences:
         self._first_written_ns: dict[str | None, int] = {}
         self._served_ns: dict[Service, int] = {}
         """When the latest request that each service answered was sent."""
+        self._leased_ns: dict[tuple[str | None, str], float] = {}
+        """By key and token, when a probe asked for its lease. It is infinite after a release or a failed renewal."""
         self._rejections: Counter[Service] = Counter()
         self._failed_requests: dict[Service, Silence] = {}
         self._recently_failed: dict[Service, Silence] = {}
@@ -379,7 +383,10 @@ class Silences:
         found = classify(response)
         is_alone_on_new_key = response.probe and response.key not in self._keys_of_load
         if found is ResponseClass.REJECTED and is_alone_on_new_key and kind in self._must_take_effect:
-            return ResponseClass.FAILED
+            leased_ns = self._leased_ns.get((response.key, str(response.value)), inf)
+            expiry_ns = leased_ns + self._terms.lease_s.get(kind.workload, inf) * NS
+            has_expired = error_code(response.error) == "not-held" and response.time > expiry_ns
+            return ResponseClass.TOOK_EFFECT if has_expired else ResponseClass.FAILED
         is_error_after_faults = found is ResponseClass.FAILED and response.time >= self._first_fault_ns
         if is_error_after_faults and self._standbys.is_redirection(kind, response):
             return ResponseClass.REDIRECTED
@@ -416,6 +423,9 @@ class Silences:
         if is_before_faults or found is not ResponseClass.TOOK_EFFECT:
             self._standbys.observe(kind, event, is_before_faults=is_before_faults)
             found = self.classify(kind, event)
+        if event.probe and kind.workload in self._terms.lease_s:
+            lease = event.key, str(event.value if event.f == "acquire" else invoke.value)
+            self._leased_ns[lease] = invoke.time if event.type is EventType.OK and event.f != "release" else inf
         if not kind.read_only:
             self.tolerance.observe_write(invoke, event)
         if found is ResponseClass.TOOK_EFFECT:

@@ -25,6 +25,7 @@ from raftstorm.checkers.promises import NODE_RECOVERY, RECOVERY, RECOVERY_LIMIT
 from raftstorm.harness import plugins
 from raftstorm.harness.plugins import generator as gen
 from raftstorm.harness.plugins.generator.base import NS
+from raftstorm.harness.plugins.session import Leases
 from raftstorm.harness.plugins.system import traits
 from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.run.config.stated_promises import assistance, withdrawals
@@ -71,6 +72,7 @@ def recovery_terms(plan: Plan, min_limit_s: float) -> RecoveryTerms:
     if declared.recovery_timeout_s:
         limits = {RECOVERY_LIMIT: declared.recovery_timeout_s, "--max-recovery": limits["--max-recovery"]}
     source, option_s = max(limits, key=limits.__getitem__), plan.experiment.failover_timeout
+    lease_s = plan.experiment.lease_ttl * (plan.experiment.lease_share or 0)
     return RecoveryTerms(
         limit_s=limits[source],
         limit_source=source,
@@ -84,6 +86,7 @@ def recovery_terms(plan: Plan, min_limit_s: float) -> RecoveryTerms:
         convergence_s=declared.convergence_timeout_s,
         probed=not (plan.script and plan.script.operations),
         built_in=tuple(each.name for each in plan.workloads if each.name in plugins.built_in("workload")),
+        lease_s={each.name: lease_s for each in plan.workloads if Leases in getattr(each, "needs", ())},
     )
 
 
