@@ -54,6 +54,8 @@ class Requests:
         self._keys, self._values, self._processes = count(FIRST_KEY), count(1), count(FIRST_PROCESS)
         self._idle: dict[str, list[tuple[int, Client]]] = {node: [] for node in self.nodes}
         self.pending: dict[Request, Task[None]] = {}
+        self.last_failed: dict[str, Request] = {}
+        """By node, the latest request that ended with an error."""
 
     def new_key(self, *, deletable: bool = False) -> str:
         """Each step writes a key of its own, so that no later write hides its loss."""
@@ -83,6 +85,8 @@ class Requests:
         try:
             request.completion = await client.invoke(request.invocation)
             self.record(request.invocation, request.completion)
+            if request.completion.error:
+                self.last_failed[node] = request
         except Exception as error:
             self.error = PluginError(f"The run ended early, because the client raised {plugins.describe(error)}.")
         finally:
