@@ -36,7 +36,7 @@ from raftstorm.harness.nemesis.node_trigger import NodeTrigger
 from raftstorm.harness.nemesis.targets import spares_quorum
 from raftstorm.harness.nemesis.trigger import is_triggered
 from raftstorm.harness.plugins.fault import ClusterView, FaultKind
-from raftstorm.harness.plugins.node.capabilities import Capabilities, Evidence, NodeEvents
+from raftstorm.harness.plugins.node.capabilities import Capabilities, Evidence, NodeEvents, ReportsAppliedCuts
 from raftstorm.harness.plugins.system import READY, Status
 from raftstorm.harness.plugins.topology import Topology
 from raftstorm.harness.world import Task, World
@@ -181,6 +181,10 @@ class Nemesis:
         self._tasks[fault] = self._world.spawn(lifecycle.run(), name=f"fault-{fault}")
         self._unfinished.append((lifecycle, self._tasks[fault]))
         return self._tasks[fault]
+
+    def has_applied_cut(self, fault: str) -> bool:
+        network = self._capabilities.network
+        return isinstance(network, ReportsAppliedCuts) and network.has_applied(fault)
 
     def holders(self, node: str) -> list[FaultLifecycle]:
         return [lifecycle for lifecycle in self._active() if node in lifecycle.held]

@@ -18,6 +18,7 @@ from raftstorm.harness.world import Task
 
 KINDS: Final = ("partition", "packets", "pause", "kill", "power", "disk", "membership")
 PARTITION, PACKETS, PAUSE, KILL, POWER, DISK, MEMBERSHIP = KINDS
+UNVERIFIED: Final = "a fault was not verified in time"
 
 
 class NotHealed(Exception):
@@ -64,13 +65,26 @@ class Faults:
 
     async def confirm(self, fault: Fault) -> Fault:
         """Waits until the fault is verified."""
-        result = await self._observer.wait(lambda: fault.result, "a fault was not verified in time", self._limit_s)
+        result = await self._observer.wait(lambda: fault.result, UNVERIFIED, self._limit_s)
         if result.type is not EventType.OK:
             raise NotReached(f"the {result.f} fault did not take effect ({result.error})")
         return fault
 
     async def inject(self, kind: str, **details: Any) -> Fault:
         return await self.confirm(self.begin(kind, **details))
+
+    async def replace_cut(self, old: Fault | None, new: Fault | None) -> None:
+        """Ends the old cut once the new one is in place, so that no message passes in between. Both are verified."""
+        if old and new:
+            await self._observer.wait(
+                lambda: new.result or self._nemesis.has_applied_cut(new.lifecycle.fault), UNVERIFIED, self._limit_s
+            )
+            if new.result is None:
+                old.lifecycle.give_up()
+        if new:
+            await self.confirm(new)
+        if old:
+            await self.undo(old)
 
     async def undo(self, *faults: Fault, seconds: float | None = None) -> None:
         """Heals these faults at the same time. With `seconds`, one that takes longer only ends the attempt."""

@@ -164,9 +164,8 @@ class Stage:
         return self.faults.begin(PARTITION, **({"groups": sides} if are_disjoint else {"links": links}))
 
     async def replace_cut(self, cut: Fault | None, groups: Sequence[Nodes]) -> None:
-        """The new cut begins before the old one ends, so that no message passes in between."""
-        old, self._cut = self._cut, cut and await self.faults.confirm(cut)
-        await self.faults.undo(*filter(None, [old]))
+        await self.faults.replace_cut(self._cut, cut)
+        self._cut = cut
         connected = "; ".join(join_and(sorted(group)) for group in groups)
         text = f"connect {f'only {connected}' if cut else 'all nodes'}" if groups else "disconnect all nodes"
         one_way = [f"{sender} to {to}" for sender, to in sorted(self._open) if (to, sender) not in self._open]

@@ -46,7 +46,10 @@ class BuiltInChain(NamedTuple):
     def removal(self, chain: str) -> str:
         """Returns a command that removes the chain, and succeeds even if it does not exist."""
         steps = (f"-D {self.hook} -j {chain}", f"-F {chain}", f"-X {chain}")
-        return "; ".join(f"{self.iptables} {step} 2>/dev/null" for step in steps) + "; true"
+        # With nftables, each transaction that deletes something takes about 15 ms. One fails if any of its steps does.
+        at_once = shlex.quote("\n".join([f"*{self.table}", *steps, "COMMIT\n"]))
+        singly = "; ".join(f"{self.iptables} {step}" for step in steps)
+        return f"{{ printf %s {at_once} | {RESTORE} || {{ {singly}; }}; }} 2>/dev/null; true"
 
     @property
     def listing(self) -> str:
@@ -65,6 +68,8 @@ class Traffic(NamedTuple):
     total: int
     affected: int
     """The part that was not the harness's own probes."""
+    probes: int = 0
+    """The probes that the link's source has sent."""
 
 
 class Chains:
@@ -101,7 +106,8 @@ async def block(
             rules.append(f"-s {address} -p tcp --sport {reply_ports[name]} -j RETURN")
         rules += [f"-s {address} -p tcp --{end} {probes.iptables_range} -j DROP" for end in ("sport", "dport")]
         rules += [f"-s {address} -p icmp -j DROP", f"-s {address} -j DROP"]
-    await run(node, f"{RESTORE} && {INPUT_CHAIN.jump(chain)}", input=INPUT_CHAIN.restore(chain, rules).encode())
+    # A command with input would need a new SSH channel.
+    await run(node, f"{INPUT_CHAIN.restore_command(chain, rules)} && {INPUT_CHAIN.jump(chain)}")
 
 
 async def remove_chain(node: Node, chain: str) -> None:
@@ -144,7 +150,7 @@ async def count_packets(node: Node, hook: BuiltInChain, chain: str, sources: Seq
     if extra or not rules:
         raise FaultError(f"{node.name} has lost rules of {chain}")
     by_source = (counts[first : first + rules] for first in range(0, len(counts), rules))
-    return {name: Traffic(sum(own), own[-1]) for name, own in zip(sources, by_source, strict=True)}
+    return {name: Traffic(sum(own), own[-1], own[0]) for name, own in zip(sources, by_source, strict=True)}
 
 
 def packet_counts(listing: str) -> list[int]:

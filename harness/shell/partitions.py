@@ -2,9 +2,12 @@
 
 Each fault has its own rules, so faults overlap and heal independently. Clients and the harness are never cut off.
 
-A cut is verified when probes get no response and the rule has blocked traffic; the second condition is waived if
-another fault cuts the same link. Healing is verified when the rule is gone and a probe succeeds; the probe is skipped
-while another fault cuts either direction.
+A cut is verified when the rule of each link has counted a probe. What a rule has blocked gets no response, so the first
+probes wait for none. Only if one was not counted do further probes wait, to find out whether the link is still open. If
+another fault cuts the same link, its rule may get the probes first, and their silence is the evidence.
+
+Healing is verified when the rule is gone and a probe succeeds; the probe is skipped while another fault cuts either
+direction.
 
 The evidence of cutting and of healing also counts the traffic other than probes that the cut has affected so far.
 """
@@ -28,9 +31,11 @@ from raftstorm.harness.world import World
 from raftstorm.harness.world.sync import gather
 
 CUT_PROBE_S: Final = 0.25
-"""The silence that counts as a cut. A response normally takes 0.1 ms."""
+"""How long to wait for the response to a probe, if the last one was not counted. It normally takes 0.1 ms."""
 MAX_VERIFY_ATTEMPTS: Final = 3
-"""The number of verification attempts, since a packet can outlast a probe on a busy machine."""
+"""The number of such attempts, since a packet can outlast a probe on a busy machine."""
+FIRST_TRAFFIC_S: Final = 0.25
+"""How long cuts wait for the system's own traffic, until one has met some. Until then the nemesis adds extra faults."""
 HEALED_PROBE_S: Final = 1.0
 """The probe timeout when a link is expected to work."""
 
@@ -59,6 +64,8 @@ class ShellNetwork:
         self._detector = detector
         self._nodes = by_name(nodes)
         self._cuts: dict[str, frozenset[Link]] = {}
+        self._applied: set[str] = set()
+        self._has_met_traffic = False
         # Healing may take several attempts, but only the first finds the rules. So what it saw is kept, by fault.
         self._final_traffic: dict[str, Details] = {}
         self._removal_times: dict[str, Details] = {}
@@ -77,27 +84,36 @@ class ShellNetwork:
         start_ns = self._world.now()
         await gather(self._world, blocks, name="cut")
         blocked = took_effect(self._world, start_ns)
-        for _ in range(MAX_VERIFY_ATTEMPTS):
-            result = await self._verify_cut(fault, links, sources)
-            if result.effective:
+        self._applied.add(fault)
+        for timeout_s in (0.0, *[CUT_PROBE_S] * MAX_VERIFY_ATTEMPTS):
+            result = await self._verify_cut(fault, links, sources, timeout_s)
+            if timeout_s:  # an earlier probe may have passed unseen, before its rule held
+                blocked = took_effect(self._world, start_ns)
+            if result.effective or set(result.details["probes"].values()).intersection(REACHED):
                 break
+        if result.effective and not self._has_met_traffic:
+            await self._world.sleep(FIRST_TRAFFIC_S)
+            result.details |= affected_evidence(await self._count_blocked(fault, sources))
         if bypasses := await self._bypasses(fault, links):
             return evidence(result.details | {BYPASS: bypasses}, [f"traffic bypasses the partition: {bypasses[0]}"])
         return Evidence(effective=result.effective, details={**result.details, **blocked}, reason=result.reason)
+
+    def has_applied(self, fault: str) -> bool:
+        return fault in self._applied
 
     async def _bypasses(self, fault: str, links: frozenset[Link]) -> list[str]:
         return sorted(set(await self._detector.find(fault, links))) if self._detector and links else []
 
     async def _verify_cut(
-        self, fault: str, links: frozenset[Link], sources: Mapping[str, Mapping[str, Node]]
+        self, fault: str, links: frozenset[Link], sources: Mapping[str, Mapping[str, Node]], timeout_s: float
     ) -> Evidence:
-        outcomes = await self._probe(links, CUT_PROBE_S)
+        outcomes = await self._probe(links, timeout_s)
         traffic = await self._count_blocked(fault, sources)  # by target and source
         reached = [f"{link.source} still reaches {link.target}" for link in outcomes if outcomes[link] != SILENT]
         unverified = [
-            f"{link.target} has dropped nothing from {link.source}"
+            f"{link.target} has dropped no probe from {link.source}"
             for link in sorted(links)
-            if not traffic[link.target][link.source].total and not self._is_cut_by_other(link, fault)
+            if not traffic[link.target][link.source].probes and not (timeout_s and self._is_cut_by_other(link, fault))
         ]
         totals = {target: {source: each.total for source, each in traffic[target].items()} for target in traffic}
         details = {"probes": by_link(outcomes), self._barrier.counter_key: totals, **affected_evidence(traffic)}
@@ -107,7 +123,9 @@ class ShellNetwork:
         self, fault: str, sources: Mapping[str, Mapping[str, Node]]
     ) -> dict[str, Mapping[str, Traffic]]:
         counts = {name: self._barrier.held(self._nodes[name], fault, sources[name]) for name in sources}
-        return await gather(self._world, counts, name="count")
+        traffic = await gather(self._world, counts, name="count")
+        self._has_met_traffic |= any(each.affected for own in traffic.values() for each in own.values())
+        return traffic
 
     async def heal(self, fault: str) -> Evidence:
         try:
@@ -116,6 +134,7 @@ class ShellNetwork:
             return evidence({}, [str(error)])
         if healed.effective:
             self._cuts.pop(fault, None)
+            self._applied.discard(fault)
             self._final_traffic.pop(fault, None)
             self._removal_times.pop(fault, None)
         return healed

@@ -15,12 +15,13 @@ from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.shell.execution import python_command, run
 
 SILENT: Final = "silent"
-"""The outcome of a probe that timed out, and the only one that verifies a cut."""
+"""The outcome of a probe without a response, and the only one that a cut allows."""
 REACHED: Final = ("open", "refused")
 
-# Importing socket instead of its C module _socket would take longer than the rest of the script.
+# Importing socket and os instead of their C modules would take longer than the rest of the script.
 _SCRIPT: Final = """\
-import errno, os, select, sys, time
+import errno, select, sys, time
+from posix import urandom
 from _socket import SOL_SOCKET, SO_ERROR, socket
 deadline, first, count = time.monotonic() + float(sys.argv[1]), int(sys.argv[2]), int(sys.argv[3])
 poll, dialing = select.poll(), {}
@@ -30,7 +31,7 @@ for word in sys.argv[4:]:
     dial.setblocking(False)
     for _ in range(50):
         try:
-            dial.bind(("", first + int.from_bytes(os.urandom(2), "big") % count))
+            dial.bind(("", first + int.from_bytes(urandom(2), "big") % count))
             break
         except OSError:
             continue

@@ -66,7 +66,10 @@ class RelayBarrier:
         if any(fault not in states[source].cuts for source in sources):
             raise FaultError(f"the relay no longer applies {fault}")
         cuts = {source: states[source].cuts[fault] for source in sources}
-        return {source: Traffic(cut.dials + cut.bytes, states[source].affected[fault]) for source, cut in cuts.items()}
+        return {
+            source: Traffic(cut.dials + cut.bytes, states[source].affected[fault], cut.probes)
+            for source, cut in cuts.items()
+        }
 
     async def leftovers(self, node: Node) -> list[str]:
         return sorted({fault for state in await self._relay.execute(GetPaths(node.name)) for fault in state.cuts})

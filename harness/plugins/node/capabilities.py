@@ -75,6 +75,14 @@ class SeesRetransmissions(Protocol):
         """Returns True while TCP waits for many seconds before it resends what a cut between two nodes has dropped."""
 
 
+@runtime_checkable
+class ReportsAppliedCuts(Protocol):
+    """An optional part of `Network`."""
+
+    def has_applied(self, fault: str) -> bool:
+        """Returns True once all rules of a cut are in place, while `cut` may still be verifying them."""
+
+
 class Clients(Protocol):
     """Disturbs the traffic of clients. Each link leads from a group of clients (client_access.py) to a node."""
 

@@ -75,7 +75,7 @@ class Machine:
             command = f"kill -{action} {pid}; /proc/{pid}/"
         elif command.endswith("then echo yes; fi"):  # the server is one process, which node-start has started
             return CommandResult(0, "", "")
-        return CommandResult(0, self._respond(command, input.decode(errors="replace")), "")
+        return CommandResult(0, self._respond(command), "")
 
     async def read_file(self, path: str) -> bytes:
         raise AssertionError("no capability reads files")
@@ -83,7 +83,7 @@ class Machine:
     async def write_file(self, path: str, data: bytes, *, mode: int = 0o644) -> None:
         raise AssertionError("no capability writes files")
 
-    def _respond(self, command: str, given: str) -> str:
+    def _respond(self, command: str) -> str:
         if "-nvxL" in command:
             chain = command.split()[-1]
             return self._listing(chain, *((self.queues, "NFQUEUE") if "-t raw" in command else (self.chains, "DROP")))
@@ -91,8 +91,8 @@ class Machine:
             return self._packets(command)
         if "-t raw" in command:
             return self._queue_listing()
-        if command.startswith("iptables-restore"):
-            return self._restore(given, command)
+        if "-I INPUT" in command:
+            return self._restore(shlex.split(command)[2], command)
         if "-D INPUT" in command:
             return self._delete(command.split("-X ")[1].split()[0])
         if command.endswith("-S"):
@@ -106,7 +106,7 @@ class Machine:
         if command.startswith("python3") and "time_ns" in command:
             return str(EPOCH_NS)
         if command.startswith("python3"):
-            return self.site.probed(self, shlex.split(command)[6:])
+            return self.site.probed(self, shlex.split(command)[5:])
         if command.startswith("echo"):
             self.offset_file = shlex.split(command)[1]
             return ""

@@ -127,7 +127,7 @@ def test_filter_that_drops_nothing_is_ineffective() -> None:
         machine.ineffective_rules = True
     cut = do(site, lambda capabilities: network(capabilities).cut("f1", ISOLATED))
     assert failed_with(cut, "n1 still reaches n2")
-    assert failed_with(cut, "n3 has dropped nothing from n1")
+    assert failed_with(cut, "n3 has dropped no probe from n1")
 
 
 def test_leftover_rules_are_reported() -> None:

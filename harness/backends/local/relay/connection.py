@@ -171,7 +171,7 @@ class Flow:
             self._path.selector.observe(self, size)
             self._path.count_affected(held=self._path.selector.holds(self))
         if self._path.cuts:
-            self._path.hold(size, dial=item is Signal.DIAL)
+            self._path.hold(size, dial=item is Signal.DIAL, probe=self._probes)
         self._queue.append((now() if self._probes else self._path.arrives_at(size), item))
         self._queued_bytes += size
         self.pump()

@@ -20,6 +20,8 @@ class HeldTraffic(msgspec.Struct):
 
     dials: int = 0
     bytes: int = 0
+    probes: int = 0
+    """The dials that were the harness's probes."""
 
 
 @dataclass
@@ -85,10 +87,11 @@ class Path:
             if held or not self.impairments.get(fault, NO_IMPAIRMENT).connection:
                 self.affected[fault] += 1
 
-    def hold(self, size: int, *, dial: bool) -> None:
+    def hold(self, size: int, *, dial: bool, probe: bool = False) -> None:
         for held in self.cuts.values():
             held.dials += dial
             held.bytes += size
+            held.probes += dial and probe
 
     def _changed(self) -> None:
         self.selector = self.selector.following(combine(self.impairments.values()))
