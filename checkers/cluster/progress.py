@@ -420,6 +420,9 @@ class ReplicaLag:
         compared = (node for node, replica in self._replicas.items() if replica.is_follower and self._is_compared(node))
         return {node for node in compared if not is_there(node, self._replicas[node])}
 
+    def position(self, node: str) -> int:
+        return self._replicas[node].applied
+
     def changed_ns(self, node: str) -> int:
         return self._replicas[node].advanced.latest
 

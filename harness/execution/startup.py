@@ -11,6 +11,7 @@ from typing import Final
 
 from raftstorm.harness.errors import StartFailed
 from raftstorm.harness.execution.exit_watcher import ExitWatcher
+from raftstorm.harness.nemesis.catch_up import Lag, wait_caught_up
 from raftstorm.harness.plugins.backend import Cluster
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.system import UNAVAILABLE, System, traits
@@ -68,11 +69,14 @@ def require_formed(cluster: Cluster, monitor: Monitor, timeout_s: float) -> None
 async def wait_whole(world: World, monitor: Monitor, timeout_s: float) -> str | None:
     """Waits until every node responds and has caught up, and each group serves. Returns what is missing, or None."""
     began = world.now()
-    while True:
+
+    def lagging() -> list[Lag]:
         monitor.raise_error()
-        problem = monitor.why_not_caught_up(began) or monitor.why_not_one_cluster()
-        if problem is None and monitor.is_ready():
-            return None
-        if world.now() > began + timeout_s * 1e9:
-            return problem or f"a leader is missing: {describe_nodes(monitor)}"
-        await monitor.wait_for_polls(began)
+        if lags := monitor.lagging(began):
+            return lags
+        if problem := monitor.why_not_one_cluster():
+            return [Lag("", problem)]
+        return [] if monitor.is_ready() else [Lag("", f"a leader is missing: {describe_nodes(monitor)}")]
+
+    behind = await wait_caught_up(world, lagging, partial(monitor.wait_for_polls, began), timeout_s)
+    return behind and behind.lags[0].text

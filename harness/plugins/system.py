@@ -36,6 +36,7 @@ class _Omitted(IntEnum):
 
 
 _NUMBERS: Final = ("term", "commit", "applied")
+_INDEXES: Final = ("commit", "applied", "last_index", "snapshot_index")
 _BUILTIN: Final = frozenset({int, str, bool, float, type(None), _Omitted})
 
 
@@ -94,6 +95,9 @@ class Status(msgspec.Struct, kw_only=True, frozen=True):
         for name in _NUMBERS:
             if getattr(self, name) is None:
                 msgspec.structs.force_setattr(self, name, _Omitted.OMITTED)
+        for name in _INDEXES:  # a log that begins at index 0 has -1 for none
+            if getattr(self, name) == -1:
+                msgspec.structs.force_setattr(self, name, 0)
 
     @property
     def omitted(self) -> list[str]:

@@ -12,7 +12,8 @@ from functools import partial
 
 from raftstorm.checkers.scenario_log import Stall
 from raftstorm.checkers.traces.polled_invariants import CATCH_UP, RECOVERS, SERVES
-from raftstorm.harness.scenarios.observer import NotReached
+from raftstorm.harness.nemesis.catch_up import Lag, wait_caught_up
+from raftstorm.harness.scenarios.observer import WAIT_INTERVAL_S, NotReached
 from raftstorm.harness.scenarios.requests import Request
 from raftstorm.harness.scenarios.stage import CONCURRENT_REQUESTS, RETRY_S, Stage
 
@@ -28,24 +29,21 @@ async def settle(stage: Stage) -> None:
     await stage.heal()
     await stage.wait_for_tcp()
     key = stage.requests.new_key()
-    goal = stage[leader := await _commit_in_time(stage, key)].reached
-    began_ns = stage.now()
+    goal = stage[await _commit_in_time(stage, key)].reached
 
-    def behind() -> list[str]:
-        return [node for node in stage.nodes if stage[node].reached < goal and node not in stage.unawaited]
+    def lagging() -> list[Lag]:
+        polls, term = [stage[node] for node in stage.nodes], max(stage[node].term for node in stage.nodes)
+        short = (each for each in polls if each.reached < goal and each.node not in stage.unawaited)
+        return [Lag(each.node, f"{each.node} was at entry {each.reached}", each.reached, goal, term) for each in short]
 
-    def is_over(term: int) -> bool:
-        return not behind() or any(stage[node].term > term for node in stage.nodes)
-
-    # A new leader may not know what is committed until it gets a write of its own.
-    while behind() and (left_s := stage.recovery_s - (stage.now() - began_ns) / 1e9) > 0:
-        term = stage[leader].term
-        leader = await _commit_in_time(stage, key)
-        await stage.within(left_s, partial(is_over, term))
-    if behind():
-        node = behind()[0]
-        text = f"entry {goal} was committed after the last fault, but {stage.recovery_s:g} s later {node} had"
-        raise Stalled(Stall(CATCH_UP, node, began_ns, stage.now(), f"{text} reported only entry {stage[node].reached}"))
+    pause, write = partial(stage.sleep, WAIT_INTERVAL_S), partial(_commit_in_time, stage, key)
+    world, limit_s = stage.observer.world, stage.recovery_s
+    if behind := await wait_caught_up(world, lagging, pause, limit_s, write=write, write_after_s=0):
+        text = f"entry {goal} was committed after the last fault, but {behind}"
+        if not behind.is_stalled:
+            raise NotReached(f"{text}, and advanced too slowly to wait for")
+        text += f", and did not advance for {limit_s:g} s"
+        raise Stalled(Stall(CATCH_UP, behind.lags[0].node, behind.still_since_ns, stage.now(), text))
     stage.progress.update((RECOVERS, CATCH_UP))
     stage.say(f"the nodes have caught up with entry {goal}")
 
@@ -57,7 +55,13 @@ async def _commit_in_time(stage: Stage, key: str) -> str:
             return await stage.commit(key=key)
     leader = stage.observer.leader(stage.nodes)
     text = f"no write was acknowledged for {stage.recovery_s:g} s without a fault, and {leader or 'no node'} then led"
+    if (failed := stage.requests.last_failed.get(leader or "")) and (failed.invocation.time or 0) >= began_ns:
+        text += f" (its last error: {_error_of(failed)})"
     raise Stalled(Stall(RECOVERS, leader or stage.nodes[0], began_ns, stage.now(), text))
+
+
+def _error_of(request: Request) -> str:
+    return " ".join(((request.completion and request.completion.error) or "no response").split())
 
 
 async def serve(stage: Stage, leader: str, rule: str = SERVES) -> None:
@@ -85,10 +89,9 @@ async def _succeed(stage: Stage, leader: str, rule: str, send: Callable[[str, st
         if (stage[leader].role, stage[leader].term) != ("leader", term):
             raise NotReached(f"{leader} lost its leadership before it had served")
         if (waited_s := (stage.now() - began_ns) / 1e9) > stage.recovery_s:
-            error = (failed[0].completion and failed[0].completion.error) or "no response"
             text = (
                 f"{leader} led term {term} and was connected to a majority, but for {stage.recovery_s:g} s each "
-                f"{failed[0].invocation.f} of {keys[0]} failed ({' '.join(error.split())})"
+                f"{failed[0].invocation.f} of {keys[0]} failed ({_error_of(failed[0])})"
             )
             stage.say(f"keep sending a {failed[0].invocation.f} to {leader}, which leads term {term}")
             raise Stalled(Stall(rule, leader, began_ns, stage.now(), text))

@@ -35,7 +35,6 @@ from raftstorm.harness.run.driver import final_restart
 from raftstorm.harness.run.driver.cold_data import COUNTING, LOADING, ColdDataSteps
 from raftstorm.harness.run.driver.main_phase import MainPhase
 from raftstorm.harness.run.driver.parts import Environment, Parts
-from raftstorm.harness.run.driver.readiness import describe_nodes
 from raftstorm.harness.run.driver.real_steps import RealSteps
 from raftstorm.harness.run.driver.recorder import Recorder
 from raftstorm.harness.run.driver.recovery_wait import recovery_terms
@@ -56,7 +55,7 @@ log.addHandler(logging.NullHandler())
 LEADER_DEADLINE_S: Final = 20.0
 LEADER_AFTER_HEAL_S: Final = 20.0
 CATCH_UP_S: Final = 30.0
-"""How long healed nodes get to catch up before the final reads."""
+"""The final reads begin once lagging nodes have not advanced for this long."""
 CATCH_UP_LIMITS: Final = 1.5
 """If a system states a short recovery limit, they get only this many times that."""
 FINAL_READS_S: Final = 30.0
@@ -202,7 +201,7 @@ class Coordinator:
         if self.backend_steps.exceeds_recovery_limit:
             self._skip(final_restart.NOT_RECOVERED, CATCHING_UP)
         else:
-            await self._wait_caught_up(CATCH_UP_S)
+            await self._wait_caught_up()
 
     async def _unless_hung(self, step: str, work: Awaitable[None]) -> None:
         """If a step fails, records the servers that run but have not responded for the recovery limit."""
@@ -217,24 +216,17 @@ class Coordinator:
                 self.steps[step] = PlannedStep(step, skipped=reason, harmless=True, unresponsive=hung)
             raise
 
-    async def _wait_caught_up(self, seconds: float, committed: int = 0) -> None:
+    async def _wait_caught_up(self, committed: int = 0) -> None:
         """Waits until every node has applied all committed entries, and at least up to `committed`.
 
         A timeout does not end the run: the final reads show what a lagging node returns.
         """
-        world, monitor = self.parts.world, self.parts.monitor
-        began, seconds = world.now(), min(seconds, CATCH_UP_LIMITS * self.recovery_terms.limit_s)
-        while not monitor.caught_up(began, committed):
-            if self.backend_steps.is_stuck:  # that decides the verdict
-                seconds = min(seconds, (world.now() - began) // 10**9)
-            if world.now() > began + int(seconds * 1e9):
-                await self.backend_steps.wait_for_lagging_replicas()
-                self.caught_up = False
-                log.warning("not every node caught up within %g s: %s", seconds, describe_nodes(monitor))
-                self._skip(f"after {seconds:g} s, {describe_nodes(monitor)}", CATCHING_UP)
-                return
-            await monitor.wait_for_polls(began)
-        if self.caught_up:  # a success after the final restart does not undo a timeout after healing
+        began_ns, limit_s = self.parts.world.now(), min(CATCH_UP_S, CATCH_UP_LIMITS * self.recovery_terms.limit_s)
+        if behind := await self.backend_steps.wait_caught_up(committed, limit_s):
+            seconds, self.caught_up = (self.parts.world.now() - began_ns) // 10**9, False
+            log.warning("not every node caught up within %d s: %s", seconds, behind)
+            self._skip(f"after {seconds} s, {behind}", CATCHING_UP)
+        elif self.caught_up:  # a success after the final restart does not undo a timeout after healing
             self.steps[CATCHING_UP].done = True
 
     # 3. The final reads
@@ -308,4 +300,4 @@ class Coordinator:
             self.restarted = self.steps[final_restart.PHASE].done = True
             parts.monitor.forget()
             await self.backend_steps.wait_ready()
-            await self._wait_caught_up(CATCH_UP_S, committed)
+            await self._wait_caught_up(committed)

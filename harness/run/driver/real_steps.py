@@ -13,7 +13,9 @@ from raftstorm.checkers.cluster.silences import RecoveryTerms
 from raftstorm.checkers.promises import DURABILITY, RECOVERY_LIMIT
 from raftstorm.checkers.servers.server_exits import UNRESPONSIVE
 from raftstorm.harness.errors import ControlError, StartFailed
+from raftstorm.harness.nemesis.catch_up import Behind, wait_caught_up
 from raftstorm.harness.nemesis.nemesis import Nemesis
+from raftstorm.harness.plugins.node.capabilities import SeesRetransmissions
 from raftstorm.harness.plugins.system import PreparesFinalReads, traits
 from raftstorm.harness.run.driver import final_restart
 from raftstorm.harness.run.driver.conditions import ConditionalSchedule
@@ -173,8 +175,25 @@ class RealSteps:
             await recovery.ask_every_node()
             raise
 
-    async def wait_for_lagging_replicas(self) -> None:
-        await self.progress.for_replicas()
+    async def wait_caught_up(self, committed: int, limit_s: float) -> Behind | None:
+        monitor, network, began_ns = self._parts.monitor, self._parts.capabilities.network, self._world.now()
+
+        async def write() -> bool:
+            leader = monitor.leader()
+            return await self.recovery.without_load(partial(self.recovery.write_once, leader.id if leader else None))
+
+        behind = await wait_caught_up(
+            self._world,
+            partial(monitor.lagging, began_ns, committed),
+            partial(monitor.wait_for_polls, began_ns),
+            limit_s,
+            write=write,
+            is_backing_off=network.is_backing_off if isinstance(network, SeesRetransmissions) else None,
+            or_until=lambda: self.is_stuck,  # that decides the verdict
+        )
+        if behind:
+            await self.progress.for_replicas()
+        return behind
 
     # 3. The final reads
 

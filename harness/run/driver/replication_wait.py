@@ -12,6 +12,7 @@ from math import inf
 from typing import Final
 
 from raftstorm.checkers.cluster.progress import NS
+from raftstorm.harness.nemesis.catch_up import Lag, wait_caught_up
 from raftstorm.harness.run.driver.progress_wait import UNCONFIRMED_LIMITS, ProgressWait
 from raftstorm.harness.run.driver.recovery_wait import RecoveryWait
 from raftstorm.harness.run.driver.status_monitor import Monitor
@@ -39,13 +40,20 @@ class ReplicationWait:
         lag, began_ns = self.progress.lag, self.world.now()
         await self._poll()
         goal, since_ns, excused = lag.leader_index, self.world.now(), self.recovery.silences.damaged_nodes(0, inf)
-        deadline_ns = began_ns + UNCONFIRMED_LIMITS * self.progress.terms.limit_s * NS
-        while goal is not None and not lag.stalls and self.world.now() < deadline_ns:
-            nodes = lag.short_of(goal, since_ns) - excused
-            if not nodes or (self._needs_write(nodes, since_ns) and not await self._write()):
-                return
+        cannot_write = False
+
+        def lagging() -> list[Lag]:
+            nodes = set() if goal is None else lag.short_of(goal, since_ns) - excused
+            return [Lag(node, f"{node} is behind", lag.position(node), goal or 0) for node in nodes]
+
+        async def pause() -> None:
+            nonlocal cannot_write
+            cannot_write = self._needs_write([each.node for each in lagging()], since_ns) and not await self._write()
             await self.monitor.wait_for_polls(began_ns)
             self.progress.observe_polls()
+
+        limit_s = UNCONFIRMED_LIMITS * self.progress.terms.limit_s
+        await wait_caught_up(self.world, lagging, pause, limit_s, or_until=lambda: cannot_write or bool(lag.stalls))
 
     def _needs_write(self, nodes: Collection[str], since_ns: int) -> bool:
         lag = self.progress.lag

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any
 
+from raftstorm.harness.nemesis.catch_up import Behind, Lag, wait_caught_up
 from raftstorm.harness.run.driver import final_restart
 from raftstorm.harness.run.driver.conditions import ConditionalSchedule
 from raftstorm.harness.run.driver.convergence import convergent_mode
@@ -52,7 +53,13 @@ class SimulatedSteps:
     async def wait_ready(self) -> None:
         await wait_leader(self._parts.world, self._parts.monitor, self._leader_timeout_s)
 
-    async def wait_for_lagging_replicas(self) -> None: ...
+    async def wait_caught_up(self, committed: int, limit_s: float) -> Behind | None:
+        world, monitor, began_ns = self._parts.world, self._parts.monitor, self._parts.world.now()
+
+        def lagging() -> list[Lag]:  # an advance must not extend the wait
+            return [Lag(lag.node, lag.text) for lag in monitor.lagging(began_ns, committed)]
+
+        return await wait_caught_up(world, lagging, lambda: monitor.wait_for_polls(began_ns), limit_s)
 
     async def final_reads(
         self, run_hook: Callable[[], Awaitable[None]], seconds: float, *, waits: bool, restarted: bool

@@ -19,6 +19,7 @@ from raftstorm.checkers.fault_effects import CRASHES, effects_of
 from raftstorm.checkers.traces.polls import RAFT
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import PluginError
+from raftstorm.harness.nemesis.catch_up import Lag
 from raftstorm.harness.nemesis.leadership import Leadership
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.system import READY, SUPPORTING, UNAVAILABLE, LocatesKeys, Status, System, traits
@@ -152,29 +153,25 @@ class Monitor:
         self._samples.clear()
         self._discovery_until = None
 
-    def caught_up(self, since_ns: int, at_least: int = 0) -> bool:
-        """Returns True if every node has responded since the given time, and has applied all committed entries and
-        the index `at_least`."""
-        return self.why_not_caught_up(since_ns, at_least) is None
-
-    def why_not_caught_up(self, since_ns: int, at_least: int = 0) -> str | None:
-        """Returns what keeps `caught_up` from being true, as a lower-case phrase, or None."""
-        known = {}
-        for node in (each for each in self._nodes if each.name not in self.unawaited):
-            sample = self._samples.get(node.name)
+    def lagging(self, since_ns: int, at_least: int = 0) -> list[Lag]:
+        """Returns the nodes that have not responded since this time, or else those that have not applied all committed
+        entries and the index `at_least`."""
+        known, lags = {}, []
+        for name in (node.name for node in self._nodes if node.name not in self.unawaited):
+            sample = self._samples.get(name)
             if sample is None or sample.time < since_ns or sample.status is None:
-                return f"{node.name} does not respond"
-            if sample.status.role == UNAVAILABLE:
-                return f"{node.name} does not serve requests ({sample.status.detail or UNAVAILABLE})"
-            known[node.name] = sample.status
+                lags.append(Lag(name, f"{name} does not respond"))
+            elif sample.status.role == UNAVAILABLE:
+                lags.append(Lag(name, f"{name} does not serve requests ({sample.status.detail or UNAVAILABLE})"))
+            else:
+                known[name] = sample.status
         groups = self.leadership.group_statuses()
-        for name, members in groups.items():
-            if reason := _disagreement(
-                {node: status for node, status in members.items() if status and node in known}, 0
-            ):
-                return f"in the group {name}, {reason}"
-        if groups or self.leadership.several_leaders:  # the indexes of different groups cannot be compared
-            return None
+        for group, members in () if lags else groups.items():
+            own = _disagreement({node: status for node, status in members.items() if status and node in known}, 0)
+            if own:
+                return [Lag(node, f"in the group {group}, {text}", at, goal) for node, text, at, goal, _ in own]
+        if lags or groups or self.leadership.several_leaders:  # the indexes of different groups cannot be compared
+            return lags
         return _disagreement(
             {name: status for name, status in known.items() if status.role not in (SUPPORTING, COLD_STANDBY)}, at_least
         )
@@ -342,13 +339,22 @@ class Monitor:
         self._write(msgspec.json.encode(line) + b"\n")
 
 
-def _disagreement(replicas: Mapping[str, Status], at_least: int) -> str | None:
+def _disagreement(replicas: Mapping[str, Status], at_least: int) -> list[Lag]:
     committed = max([at_least, *(status.commit for status in replicas.values())])
     leaders = [name for name, status in replicas.items() if status.role == "leader"]
     if not committed and len(leaders) > 1:  # without indexes, a deposed leader is the only sign of disagreement
-        return f"{' and '.join(leaders)} claim to lead"
+        return [Lag(leaders[0], f"{' and '.join(leaders)} claim to lead")]
+    lags = []
     for name, status in replicas.items():
         if status.position is not None and status.position < committed:
             verb = "committed" if "applied" in status.omitted else "applied"
-            return f"{name} has {verb} {status.position} of {committed} entries"
-    return None
+            text = f"{name} has {verb} {status.position} of {committed} entries"
+            term = status.term if _may_need_write(status, committed) else None
+            lags.append(Lag(name, text, status.position, committed, term))
+    return lags
+
+
+def _may_need_write(status: Status, committed: int) -> bool:
+    """Returns True for a leader that may have the committed entries, but no entry of its own term to commit them by."""
+    is_unaware = status.role == "leader" and bool(status.term) and status.commit < committed
+    return is_unaware and status.last_term != status.term and (status.last_index or committed) >= committed

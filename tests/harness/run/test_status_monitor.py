@@ -72,11 +72,11 @@ def test_all_nodes_have_applied_what_any_has_committed(known: list[tuple[int, in
     async def watch() -> None:
         monitor.start()
         await world.sleep(2)
-        assert not monitor.caught_up(world.now() + 1), "earlier statuses do not count"
+        assert monitor.lagging(world.now() + 1), "earlier statuses do not count"
         monitor.stop()
 
     world.run(watch())
-    assert monitor.caught_up(HEALED_NS) is caught_up
+    assert (not monitor.lagging(HEALED_NS)) is caught_up
 
 
 @pytest.mark.parametrize(
@@ -117,5 +117,5 @@ def test_a_supporting_tier_neither_leads_nor_lags(role, leader, caught_up):
         monitor.stop()
 
     world.run(watch())
-    assert (monitor.leader().id, monitor.caught_up(0)) == (leader, caught_up)
+    assert (monitor.leader().id, not monitor.lagging(0)) == (leader, caught_up)
     assert all(monitor.view().values())
