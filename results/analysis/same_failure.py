@@ -102,6 +102,8 @@ def _anomalies(run: AnyRun, verdict: StoredVerdict) -> Iterator[_Anomaly]:
     for position in dict.fromkeys([*clearest, *positions]):
         anomaly, cause = verdict.anomalies[position], causes.get(position, _NO_CAUSE)
         signature = failure(system, anomaly, cause.rule)
+        if anomaly.checker == RAFT_POLLS and cause.rule:  # it may be the consequence of another violation
+            signature = replace(signature, rule=plain(cause.rule, 80))
         if cause.rule == CRASH and position in sites:
             cannot_restart = cause.circumstance == CANNOT_RESTART
             signature = replace(signature, site=sites[position], cannot_restart=cannot_restart)
@@ -225,7 +227,7 @@ def consequences(sighting: ObservedFailure, verdict: StoredVerdict) -> tuple[Obs
     found = []
     for position, observed in observed_failures(verdict).items() if sighting.failure.rule else ():
         alone = failure("", anomaly := verdict.anomalies[position])
-        if observed.failure.rule == sighting.failure.rule and not alone.rule and alone.kind != NODE_FAILED:
+        if observed.failure.rule == sighting.failure.rule != alone.rule and alone.kind != NODE_FAILED:
             alone = replace(alone, lost=NEVER_RETURNED in anomaly.details)
             found.append(ObservedFailure(alone, returned="returned_ns" in anomaly.details, classes=observed.classes))
     return tuple(dict.fromkeys(found))
@@ -349,7 +351,7 @@ def merge_groups(groups: Iterable[FailureGroup]) -> list[FailureGroup]:
 
 
 def _makes_redundant(kept: FailureGroup, dropped: FailureGroup) -> bool:
-    # A violation that polls have shown already has the anomalies that followed it. Any other may be a second bug.
+    # A violation that polls have shown already has its consequences. Any other may be a second bug.
     if (dropped.cause and not kept.cause) or kept.primary.checker == RAFT_POLLS:
         return False
     if kept.evidence[0].limit and not dropped.evidence[0].limit:

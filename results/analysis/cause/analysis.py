@@ -9,7 +9,7 @@ Each step explains some anomalies, and passes the rest on. It has one section of
 Only step 1 establishes a cause. What the others find is context, and is shown as that (`Cause.established`).
 
 Outages and stalled work skip these steps, and get one cause each. Before all that, an invariant that status polls have
-shown to be violated takes every anomaly that followed it.
+shown to be violated takes the anomalies that can have followed from it (polled_violations.py).
 
 A `Cause` is a text made of `claims`. Its `rule` is the id of the violated invariant, and so is UNKNOWN in steps 2
 and 3. Only a cause that has nothing at all to say has a claim with the fact NOT_KNOWN. A cause lists its anomalies by
@@ -88,7 +88,7 @@ from raftstorm.results.analysis.cause.missed_writes import (
     missed_delete,
 )
 from raftstorm.results.analysis.cause.node_failures import crash_cause, outage_cause
-from raftstorm.results.analysis.cause.polled_violations import consequences_of, poll_events
+from raftstorm.results.analysis.cause.polled_violations import consequences_of, found_ns, poll_events
 from raftstorm.results.analysis.cause.related_faults import (
     Related,
     intervals,
@@ -247,10 +247,10 @@ def _causes_from_polls(
     anomalies: Sequence[StoredAnomaly], intervals: Sequence[Related], evidence: Evidence
 ) -> list[Cause]:
     result: list[Cause] = []
-    for position, anomaly in enumerate(anomalies):
-        if (events := poll_events(anomaly)) and (found := from_simulator(anomaly)):
-            taken = {each for earlier in result for each in earlier.anomalies}
-            later = [each for each in consequences_of(anomaly, anomalies, intervals, evidence) if each not in taken]
+    for position, anomaly in sorted(enumerate(anomalies), key=lambda each: found_ns(each[1])):
+        taken = {each for earlier in result for each in earlier.anomalies}
+        if position not in taken and (events := poll_events(anomaly)) and (found := from_simulator(anomaly)):
+            later = [each for each in consequences_of(position, anomalies, intervals, evidence) if each not in taken]
             nodes = [*dict.fromkeys(event.subject for event in events)]
             related = intervals[position]._replace(nodes=nodes)
             suspects = Suspects(dict.fromkeys(nodes, (related.begin_ns, related.end_ns)), events, related.begin_ns)

@@ -9,18 +9,27 @@ from collections.abc import Mapping
 from typing import Final
 
 from raftstorm.results.analysis.cause.direct_violations import CRASH, SIMULATION
-from raftstorm.results.analysis.failure_signature import Failure
+from raftstorm.results.analysis.failure_signature import Failure, Harm, harm_of
 
+_TWO_LEADERS: Final = frozenset({"one-leader-a-term"})
+_TWO_VOTES: Final = frozenset({"one-vote-a-term", "elected-by-a-quorum", *_TWO_LEADERS})
+_LOST_COMMITS: Final = frozenset({"leaders-are-complete", "committed-for-good"})
 HAZARDS: Final[Mapping[str, frozenset[str]]] = {
-    "votes-are-durable-first": frozenset({"terms-are-kept", "votes-are-kept"}),
+    "terms-only-grow": frozenset({"terms-are-kept", "votes-are-kept", *_TWO_VOTES, *_LOST_COMMITS}),
+    "terms-are-kept": frozenset({"votes-are-kept", "votes-are-durable-first", *_TWO_VOTES, *_LOST_COMMITS}),
+    "votes-are-kept": _TWO_VOTES,
+    "one-vote-a-term": _TWO_LEADERS,
+    "elected-by-a-quorum": _TWO_LEADERS | _LOST_COMMITS,
+    "votes-are-durable-first": frozenset({"terms-are-kept", "votes-are-kept", *_TWO_LEADERS}),
     "entries-are-durable-first": frozenset({"entries-are-kept"}),
-    "leaders-count-what-is-durable": frozenset({"leaders-are-complete", "committed-for-good"}),
-    "own-term-is-counted": frozenset({"leaders-are-complete", "committed-for-good"}),
-    "voters-compare-logs": frozenset({"leaders-are-complete"}),
+    "leaders-count-what-is-durable": _LOST_COMMITS,
+    "own-term-is-counted": _LOST_COMMITS,
+    "voters-compare-logs": _LOST_COMMITS,
 }
 """Violations that do no harm until a crash or an election follows, with the invariants that detect the harm.
 
-Those invariants end the run before the harm can spread, so a run can continue past an expected hazard."""
+In the simulator, those invariants end the run before the harm can spread, so it can continue past some expected
+hazards. On real nodes, whatever else follows a hazard is a failure of its own, unless polls have shown such harm."""
 
 _READS: Final = frozenset(
     {
@@ -71,6 +80,15 @@ def may_cause(earlier: Failure, later: Failure) -> bool:
     if earlier.rule in _READS:
         return later.rule in _READS or bool(later.workload and not later.rule)
     return _is_delay(later) if _is_delay(earlier) else True
+
+
+def may_lead_to(polled: Failure, later: Failure) -> bool:
+    """Like `may_cause`, for a violation that polls have shown. The run went on, so it may well show a second bug."""
+    if polled.rule in HAZARDS:
+        return later.rule in HAZARDS[polled.rule]
+    if harm_of(polled) is Harm.UNAVAILABILITY:
+        return harm_of(later) is Harm.UNAVAILABILITY
+    return later.rule not in {*HAZARDS, *_TWO_LEADERS}  # a wrong log does not make a node break these
 
 
 def may_delay(rule: str) -> bool:

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from math import inf
 from typing import Final
 
 import msgspec
 
 from raftstorm.checkers.traces.records import POLLS
+from raftstorm.results.analysis.cause.consequences import HAZARDS, may_lead_to
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.related_faults import Related
+from raftstorm.results.analysis.same_failure import failure
 from raftstorm.results.storage.claims import Claim
 from raftstorm.results.storage.stored_verdict import StoredAnomaly
 from raftstorm.results.storage.untrusted_values import plain, whole
@@ -73,13 +76,35 @@ def _describe(poll: Poll, violation: StoredAnomaly) -> str:
 
 
 def consequences_of(
-    violation: StoredAnomaly, anomalies: Sequence[StoredAnomaly], intervals: Sequence[Related], evidence: Evidence
+    first: int, anomalies: Sequence[StoredAnomaly], intervals: Sequence[Related], evidence: Evidence
 ) -> list[int]:
-    """Returns the positions of the anomalies that ended after the violation may have happened, in its group."""
-    since_ns, group = whole(violation.details.get("time")) or 0, violation.details.get("group")
+    """Returns the positions of the anomalies to which the records show a way from the violation at `first`.
 
-    def follows(anomaly: StoredAnomaly, related: Related) -> bool:
-        is_in_group = not group or group in evidence.groups_of(evidence.operations_at(anomaly.operations))
-        return is_in_group and not polls_of(anomaly) and related.end_ns >= since_ns
+    The way may lead through further violations, as from a lost vote through two leaders to a lost write."""
+    way = [first]
+    for position in way:
+        rest = (each for each in range(len(anomalies)) if each not in way)
+        way += [each for each in rest if _follows(anomalies[position], anomalies[each], intervals[each], evidence)]
+    return sorted(way[1:])
 
-    return [position for position, anomaly in enumerate(anomalies) if follows(anomaly, intervals[position])]
+
+def found_ns(violation: StoredAnomaly) -> int:
+    return whole(violation.details.get("until")) or 0
+
+
+def _follows(violation: StoredAnomaly, anomaly: StoredAnomaly, related: Related, evidence: Evidence) -> bool:
+    polls, group = polls_of(violation), violation.details.get("group")
+    if not polls or not may_lead_to(failure("", violation), failure("", anomaly)):
+        return False
+    operations = evidence.operations_at(anomaly.operations)
+    if polls_of(anomaly):
+        is_later = anomaly.details.get("group") == group and found_ns(anomaly) >= found_ns(violation)
+    else:
+        is_later = related.end_ns >= (whole(violation.details.get("time")) or 0)
+        is_later &= not group or group in evidence.groups_of(operations)
+    # What went wrong with newer data, after a newer fault, has a trigger of its own. A hazard needs just such a fault.
+    began_ns = min((each.invoke.time for each in operations), default=related.begin_ns)
+    last_index = max(poll.last_index or poll.commit or poll.applied or 0 for poll in polls)
+    is_newer = began_ns > found_ns(violation) and (whole(anomaly.details.get("index")) or inf) > last_index
+    has_own_trigger = is_newer and any(fault.from_ns > found_ns(violation) for fault in related.faults)
+    return is_later and (failure("", violation).rule in HAZARDS or not has_own_trigger)

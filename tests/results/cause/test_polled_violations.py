@@ -1,6 +1,7 @@
-"""A violation that polls have shown is the cause of what follows it, and of nothing else."""
+"""A violation that polls have shown is the cause of what can have followed from it, and of nothing else."""
 
 import msgspec
+import pytest
 
 from raftstorm.checkers.promises import Outcome, PromiseRecord, Witness, were_checked
 from raftstorm.results.analysis import fix_evidence
@@ -80,3 +81,47 @@ def test_the_violation_and_no_consequence_is_what_a_fix_must_end():
     lost = stale_read(8, 10) | {"kind": "lost-write"}
     ((first, consequence),) = sightings_by_failure(explained(lost))
     assert (first.failure.checker, consequence.failure.kind) == ("raft-polls", "lost-write")
+
+
+def violation(rule, at_s, index=None, kind="wrong"):
+    polls = [{"node": "n1", "polled": int(at_s * S), "term": 2, "last_index": 7, "contradicts": True}]
+    times = {"time": int(at_s * S) - S // 2, "until": int(at_s * S), "at_ns": int(at_s * S)}
+    details = {"rule": rule, "polls": polls, "group": "", "index": index, **times}
+    return {"kind": kind, "text": rule, "checker": "raft-polls", "details": details}
+
+
+READ = stale_read(4, 6)
+"""It returns at 7.11 s, and misses a write that was sent at 7 s."""
+VOTE, LEADERS, COMMITS = "votes-are-kept", "one-leader-a-term", "committed-for-good"
+
+
+@pytest.mark.parametrize(
+    ("anomalies", "fault_ms", "failures"),
+    [
+        ([violation(VOTE, 3), READ], 1000, {VOTE: [0], "w:stale-read": [1]}),
+        ([violation(VOTE, 3), violation(LEADERS, 4), READ], 1000, {VOTE: [0, 1, 2]}),
+        ([violation(VOTE, 3), violation(LEADERS, 9), READ], 1000, {VOTE: [0, 1], "w:stale-read": [2]}),
+        ([violation(VOTE, 3), violation(LEADERS, 7)], 6500, {VOTE: [0, 1]}),
+        ([violation(VOTE, 4), violation(LEADERS, 3.9)], 1000, {VOTE: [0], LEADERS: [1]}),
+        ([violation(VOTE, 3), violation(COMMITS, 4), READ], 1000, {VOTE: [0], COMMITS: [1, 2]}),
+        ([violation(COMMITS, 3), violation(VOTE, 4), violation(LEADERS, 5)], 1000, {COMMITS: [0], VOTE: [1, 2]}),
+        ([violation(COMMITS, 3), READ], 6500, {COMMITS: [0], "w:stale-read": [1]}),
+        ([violation(COMMITS, 3), violation("logs-match", 7, 7)], 6500, {COMMITS: [0, 1]}),
+        ([violation(COMMITS, 3), violation("logs-match", 7, 8)], 6500, {COMMITS: [0], "logs-match": [1]}),
+        (
+            [violation("terms-only-grow", 9.5), violation("elected-by-a-quorum", 8.15)],
+            1000,
+            {"terms-only-grow": [0], "elected-by-a-quorum": [1]},
+        ),
+        (
+            [violation("everything-heals", 3, kind="no-progress"), READ],
+            1000,
+            {"everything-heals": [0], "w:stale-read": [1]},
+        ),
+    ],
+)
+def test_a_consequence_needs_a_way_from_the_violation(anomalies, fault_ms, failures):
+    late = [done(7000, 7020, "write", 8, index=None), done(7100, 7110, "read", 7, index=None, process=1)]
+    evidence = story([isolated("n2", fault_ms, fault_ms + 300), *late])
+    verdict = with_causes({"verdict": "invalid", "anomalies": anomalies}, evidence)
+    assert {each["id"]: each["anomalies"] for each in verdict["failures"]} == failures
