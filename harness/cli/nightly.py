@@ -152,7 +152,8 @@ def _report_and_exit(
     interrupted: bool,
     as_json: bool,
 ) -> NoReturn:
-    settings = config.settings
+    settings, folders = config.settings, result_folders(store.folder.parent, store.manifest.file)
+    result = result.after(read_results(path for path in folders if path < store.folder))
     summary = _clean_up_and_write_outputs(store, config, result, planned)
     echo(summary, err=as_json)
     verdict = nightly_verdict(result, settings.expected)

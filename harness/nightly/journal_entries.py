@@ -199,6 +199,8 @@ def _entry(run: PlannedRun, outcome: Outcome, *reasons: str) -> JournalEntry:
         reason="; ".join([*reasons, *retry])[:MAX_REASON_LENGTH] or None,
         canary=run.canary,
         forms=tuple(sorted(run.forms)),
+        options=run.options,
+        is_repetition=run.is_repetition,
         tries=1 + len(retry),
         command=run_command(run.experiment),
         schedule=run.schedule,

@@ -7,9 +7,10 @@ table's name and the choices that vary, as in reads/register+bank/partition+kill
 from __future__ import annotations
 
 import os
+import re
 import shlex
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from itertools import product
 from pathlib import Path
 from typing import Any, Final, NamedTuple
@@ -23,7 +24,7 @@ from raftstorm.harness.exploring.trial import DEFAULTS, Outcome
 from raftstorm.harness.plugins.declarations import setting_text
 from raftstorm.harness.plugins.forms import select_forms
 from raftstorm.harness.plugins.system import traits
-from raftstorm.harness.run.config.experiment import OPTIONS, Experiment
+from raftstorm.harness.run.config.experiment import BOOKKEEPING_OPTIONS, OPTIONS, Experiment
 from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.run.config.plugin_selection import OWN_PLUGINS
 from raftstorm.harness.run.config.scenario_options import resolve_scenarios
@@ -31,6 +32,7 @@ from raftstorm.harness.run.provenance import repository_root
 from raftstorm.harness.schedules import Script
 from raftstorm.results.nightly.journal_entry import ShortSchedule
 from raftstorm.results.nightly.reproductions import Expectation
+from raftstorm.results.storage.masking import mask
 
 MATRIX_OPTIONS: Final = ("workload", "nemesis")
 PARAM: Final = "param"
@@ -84,6 +86,8 @@ class Cell:
     """The parts that the name would have if all of them varied."""
     forms: frozenset[str] = frozenset()
     """The client's forms that the cell allows."""
+    options: dict[str, str] = field(default_factory=dict)
+    """What its table says about the test. A night compares that with earlier nights."""
 
 
 def min_duration_s(experiment: Experiment) -> float:
@@ -103,7 +107,7 @@ def expand_cells(
         varied += [setting for setting, axis in zip(settings, axes, strict=True) if len(axis) > 1]
         options = {"runs": runs, **table, **selected, PARAM: list(settings)}
         cell = _create_cell("/".join([name, *varied]), options, folder, canary)
-        yield replace(cell, choices=frozenset([*map("+".join, combination), *settings]))
+        yield replace(cell, choices=frozenset([*map("+".join, combination), *settings]), options=_describe(options))
 
 
 def keep_earlier_name(cell: Cell, earlier: Sequence[str]) -> Cell:
@@ -126,7 +130,15 @@ def search_cell(name: str, table: Mapping[str, Any], folder: Path, seconds: floa
         cell = replace(cell, experiment=msgspec.structs.replace(cell.experiment, scenario=names))
     if cell.experiment.simulated:
         raise BadInput("'explore' searches real nodes; to search in the simulator, give the cell more 'runs'")
-    return replace(cell, search=Search(seconds, frozenset(table) - {"runs"}))
+    return replace(cell, search=Search(seconds, frozenset(table) - {"runs"}), options=_describe(table))
+
+
+def _describe(table: Mapping[str, Any]) -> dict[str, str]:
+    """Gives each parameter an entry of its own. Of a path it keeps only the name, since CI checkouts move."""
+    options = _without(table, PARAM, "seed", "expected", *BOOKKEEPING_OPTIONS)
+    texts = {OPTIONS[name].name: re.sub(r"""[^\s'"]*/""", "", str(value)) for name, value in options.items()}
+    settings = (str(axis[0]) for axis in _parameter_axes(table.get(PARAM, ())))
+    return texts | {f"{PARAM} {each.partition('=')[0]}": mask(each).partition("=")[2] for each in settings}
 
 
 def locate_build(command: str, table: Mapping[str, Any], folder: Path) -> Build:

@@ -54,6 +54,8 @@ class PlannedRun:
     """The group keys of failures that already have a stored run. A simulation that shows no others is not stored."""
     forms: frozenset[str] = frozenset()
     """The client's forms that the cell allows."""
+    options: dict[str, str] | None = None
+    is_repetition: bool = False
 
     @property
     def seed(self) -> int:
@@ -127,6 +129,7 @@ def plan_runs(cells: Sequence[Cell], nightly_seed: int, shard: Shard, folder: Pa
             search=cell.search,
             expectation=cell.expectation,
             forms=cell.forms,
+            options=cell.options,
         )
 
     runs = [create(cell, number) for cell in cells for number in range(cell.runs)]

@@ -34,7 +34,7 @@ from typing import IO, Any, Final, NamedTuple
 import msgspec
 
 from raftstorm.checkers.promises import checked_in_any
-from raftstorm.checkers.scenario_log import best_known
+from raftstorm.checkers.scenario_log import Ending, Play, best_known
 from raftstorm.harness.backends.search_cache import BUILDS_VARIABLE
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.execution.batch.machine_load import CpuMeter
@@ -58,6 +58,7 @@ from raftstorm.harness.nightly.plan import PlannedRun
 from raftstorm.harness.nightly.search_entries import FURTHER_RUNS, KeptRun, entry_of, kept_runs
 from raftstorm.harness.plugins.system_loader import is_location
 from raftstorm.harness.run.config.experiment import OPTIONS, option_flags, to_flags
+from raftstorm.harness.run.config.plugin_selection import NONE
 from raftstorm.python_child import python_argv
 from raftstorm.results.analysis.fix_evidence import Witness
 from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome
@@ -335,7 +336,8 @@ def _search_entries(
     for outcome in outcomes:
         totals.add(outcome)
     forms = sorted({name for outcome in outcomes if outcome.forms for name in outcome.forms.tested})
-    plays = tuple(best_known(play for outcome in outcomes for play in outcome.scenarios))
+    requested = [Play(name, Ending.NOT_PLAYED) for name in run.experiment.scenario if name != NONE]
+    plays = tuple(best_known([*requested, *(play for outcome in outcomes for play in outcome.scenarios)]))
     whole_search = {
         "promises": promises,
         "witness": Witness(dict(totals.faults), promises=promises, forms=tuple(forms), scenarios=plays),

@@ -14,7 +14,7 @@ but did not.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from math import inf
 from pathlib import Path
@@ -34,7 +34,7 @@ from raftstorm.results.analysis.failure_signature import FailureGroup
 from raftstorm.results.nightly.comparison import absent_periods, compare_results
 from raftstorm.results.nightly.fix_detection import FailurePeriod, clean_runs_needed
 from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome, ShortSchedule, format_counts
-from raftstorm.results.nightly.reader import BISECTIONS, PAIRS, NightlyResult, read_result, read_results
+from raftstorm.results.nightly.reader import BISECTIONS, PAIRS, NightlyResult, not_reached, read_result, read_results
 from raftstorm.results.storage.store import RunFolder
 
 if TYPE_CHECKING:
@@ -89,6 +89,7 @@ class _Session:
         self._replay_short_schedules([run for run in self.planned if run.search and run.source_error is None])
         self.progress.begin("running")
         self.scheduler.run(self.planned, reserve_s=investigation_s)
+        self.scheduler.run(plan_repetitions(read_result(self.store.folder), self.planned))
         self._investigate()
 
         # Any time that is left goes back to the matrix, and then to confirming fixes.
@@ -186,6 +187,16 @@ def further_run(
     """Returns a copy of `template` with these options, numbered after all other runs of its cell."""
     number = 1 + max(run.number for runs in (finished, planned) for run in runs if run.cell == template.cell)
     return replace(template.variant(str(number), **options), number=number)
+
+
+def plan_repetitions(result: NightlyResult, planned: Sequence[PlannedRun]) -> Iterator[PlannedRun]:
+    """Plans one more run of the scenarios that missed their situation in each cell. A search repeats them itself."""
+    templates = {run.cell: run for run in planned if not run.search and run.expectation is None}
+    for cell, runs in result.by_cell().items():
+        missed = tuple(play.name for play in not_reached(runs, is_unsupported=False))
+        if missed and cell in templates and not any(run.is_repetition for run in runs):
+            seed = seed_of(f"{cell}/again", 0, templates[cell].seed)
+            yield replace(further_run(templates[cell], runs, planned, scenario=missed, seed=seed), is_repetition=True)
 
 
 def plan_replays(

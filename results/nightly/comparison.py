@@ -18,7 +18,7 @@ A *short schedule* is the schedule to which a failure on real nodes was reduced,
 from __future__ import annotations
 
 from collections.abc import Collection, Container, Hashable, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from typing import Any, NamedTuple
 
@@ -41,7 +41,7 @@ from raftstorm.results.nightly.journal_entry import Bisection, JournalEntry, Out
 from raftstorm.results.nightly.reader import NightlyResult
 from raftstorm.results.nightly.regressions import Regression, confirmed_regressions
 from raftstorm.results.nightly.reproductions import expected_groups
-from raftstorm.results.nightly.versions import version_key
+from raftstorm.results.nightly.versions import changed_options, version_key
 from raftstorm.results.storage.claims import Claim
 from raftstorm.results.storage.recorded_cluster import display_names
 from raftstorm.results.storage.untrusted_values import plain
@@ -181,6 +181,7 @@ def groups_in(runs: Iterable[JournalEntry]) -> list[FailureGroup]:
 
 def compare_results(current: NightlyResult, earlier: Sequence[NightlyResult], expected: Sequence[str]) -> Comparison:
     """The `earlier` results are in chronological order. `expected` has the patterns of known failures."""
+    earlier = _with_other_options(current, earlier)
     all_results = [*earlier, current]
     past_runs = distinct_runs(run for result in earlier for run in result.conclusive)
     comparable_nights = _comparable_nights(current, earlier)
@@ -210,6 +211,21 @@ def compare_results(current: NightlyResult, earlier: Sequence[NightlyResult], ex
         unexplained=unexplained,
         errors=errors,
     )
+
+
+def _with_other_options(current: NightlyResult, earlier: Sequence[NightlyResult]) -> list[NightlyResult]:
+    """Makes a run whose cell had other options than tonight a run of another version."""
+    tonight = {run.cell: run.options for run in current.runs if run.options is not None}
+    known = dict(tonight)
+
+    def marked(run: JournalEntry) -> JournalEntry:
+        now = tonight.get(run.cell, {})
+        then = known[run.cell] = known.get(run.cell, {}) if run.options is None else run.options
+        other = ((name, then.get(name, "")) for name in sorted({*now, *then}) if now.get(name) != then.get(name))
+        return msgspec.structs.replace(run, tested=msgspec.structs.replace(run.tested, other_options=tuple(other)))
+
+    # A night that did not record its options is assumed to have had those of the next one.
+    return [replace(night, runs=tuple(map(marked, night.runs))) for night in reversed(earlier)][::-1]
 
 
 def _comparable_nights(current: NightlyResult, earlier: Sequence[NightlyResult]) -> list[list[JournalEntry]]:
@@ -309,7 +325,7 @@ def _find_origin(
     failing_in_new_version = runs_of_new_versions(failing_tonight, baseline)
     if failing_in_new_version and known_versions(baseline):
         return origin(Status.NEW, failing_in_new_version)
-    return origin(Status.RARE, failing_tonight)
+    return origin(Status.NEW if all(run.tested.other_options for run in baseline) else Status.RARE, failing_tonight)
 
 
 def _failing_runs(group: FailureGroup, runs: Sequence[JournalEntry]) -> list[JournalEntry]:
@@ -338,7 +354,9 @@ def _previous_revision(first: JournalEntry, past_runs: Sequence[JournalEntry]) -
     """Returns the revision that the same cell tested before the run `first`, if it was a different one."""
     before = past_runs[: past_runs.index(first)] if first in past_runs else past_runs
     previous = next((run.tested for run in reversed(before) if run.cell == first.cell), None)
-    return None if previous is None or version_key(previous) == version_key(first.tested) else previous
+    if previous is None or changed_options(previous, first.tested):
+        return previous
+    return None if version_key(previous) == version_key(first.tested) else previous
 
 
 # Step 3: describe and rank it.
@@ -452,6 +470,7 @@ def absent_periods(
     current: NightlyResult, earlier: Sequence[NightlyResult], expected: Sequence[str] = ()
 ) -> Iterator[FailurePeriod]:
     """Yields the earlier failures that have not recurred in `current`, except those already reported as gone."""
+    earlier = _with_other_options(current, earlier)
     nights = _comparable_nights(current, earlier)
     earlier_groups = groups_in(run for night in nights for run in night)
     current_groups = groups_in(current.conclusive)

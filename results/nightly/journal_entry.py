@@ -69,6 +69,8 @@ class Revision(msgspec.Struct, frozen=True, kw_only=True):
     """The program of `--node-command`, which takes the place of the system."""
     installed: bool = False
     """True if the nodes ran the Python sources of an installed package, and not those of `--node-source`."""
+    other_options: tuple[tuple[str, str], ...] = ()
+    """In a comparison, the options of an earlier night's cell that differ from tonight's, with their values then."""
 
 
 class ShortSchedule(msgspec.Struct, frozen=True, kw_only=True):
@@ -224,6 +226,10 @@ class JournalEntry(msgspec.Struct, frozen=True, kw_only=True):
     """What a regular run must do to show each of this run's symptoms again."""
     scenarios: tuple[Play, ...] = ()
     """The Raft scenarios of the run, or of all runs of its search."""
+    is_repetition: bool = False
+    """True if it played only the scenarios that the other runs of its cell had not reached."""
+    options: dict[str, str] | None = None
+    """The options that its cell sets. Earlier releases did not store them."""
 
     @property
     def simulated(self) -> bool:
@@ -323,8 +329,8 @@ def is_conclusive(conclusive_runs: int, total_runs: int, min_share: float = 0.5)
 def is_checked(runs: Iterable[JournalEntry]) -> bool:
     """Returns True if enough of a cell's runs were conclusive.
 
-    Replays of a short schedule are left out, because that schedule may no longer fit the cell."""
-    own = [run for run in runs if run.schedule is None]
+    Replays of a short schedule are left out, because that schedule may no longer fit the cell. So is a repetition."""
+    own = [run for run in runs if run.schedule is None and not run.is_repetition]
     return is_conclusive(sum(run.has_verdict and not run.build_failed for run in own) + count_covered(own), len(own))
 
 

@@ -37,6 +37,8 @@ def render_junit(result: NightlyResult, earlier: Sequence[NightlyResult], compar
         _add_error(_add_case(suite, "summary", "lists every failure"), " ".join(comparison.errors))
     if result.has_checked_no_workload:
         _add_error(_add_case(suite, "summary", "checks a workload"), NO_WORKLOAD)
+    if gaps := result.scenario_gaps():
+        _add_error(_add_case(suite, "summary", "tests its scenarios"), "; ".join(gaps))
     for pattern in comparison.unmatched:
         SubElement(_add_case(suite, "expected", pattern), "skipped", message="the pattern matched nothing")
     past = [run for older in earlier for run in older.conclusive if run.failures]
@@ -44,7 +46,7 @@ def render_junit(result: NightlyResult, earlier: Sequence[NightlyResult], compar
         current = [failure for failure in comparison.failures if cell in failure.cells]
         _add_runs_case(suite, cell, runs, [each.group.title for each in current if not each.expected])
         _add_failure_cases(suite, cell, runs, current, groups_in(run for run in past if run.cell == cell))
-        _add_scenario_cases(suite, cell, [run for run in runs if run.searched is None], current)
+        _add_scenario_cases(suite, cell, runs, current)
     for reproduction in result.reproductions():
         _add_reproduction_case(suite, reproduction)
     for cell, reason in result.skipped.items():

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Final, TypeVar
 
@@ -12,7 +12,7 @@ import msgspec
 
 from raftstorm.checkers.promises import CATALOGUE, checked_in_any, never_checked
 from raftstorm.checkers.raft_invariants import INVARIANTS
-from raftstorm.checkers.scenario_log import best_known, tally
+from raftstorm.checkers.scenario_log import Ending, Play, best_known, tally
 from raftstorm.checkers.servers.assertions import describe_uncovered
 from raftstorm.results.nightly.journal_entry import Bisection, JournalEntry, Outcome, is_checked, run_id
 from raftstorm.results.nightly.reproductions import Reproduction, find_reproduction
@@ -45,6 +45,13 @@ class NightlyResult:
     skipped: Mapping[str, str] = field(default_factory=dict)
     """The unmet requirement of each cell that was not planned."""
     missing_shards: tuple[str, ...] = ()
+    passed_before: frozenset[tuple[str, str]] = frozenset()
+    """The cell and the name of each scenario that has passed in an earlier night."""
+
+    def after(self, earlier: Iterable[NightlyResult]) -> NightlyResult:
+        plays = ((run.cell, play) for night in earlier for run in night.runs for play in run.scenarios)
+        passed = frozenset((cell, play.name) for cell, play in plays if play.outcome is Ending.PASSED)
+        return replace(self, passed_before=passed)
 
     @property
     def conclusive(self) -> list[JournalEntry]:
@@ -102,6 +109,19 @@ class NightlyResult:
         own = [is_checked for name, is_checked in promises.items() if name not in (*CATALOGUE, *INVARIANTS)]
         return bool(own) and not any(own) and any(run.is_expected for run in runs)
 
+    def scenario_gaps(self) -> list[str]:
+        """Names the scenarios that can no longer be played, and the cells whose scenarios have tested nothing."""
+        gaps = []
+        for cell, runs in self.by_cell().items():
+            plays = [play for run in runs for play in run.scenarios]
+            lost = [play for play in not_reached(runs, is_unsupported=True) if (cell, play.name) in self.passed_before]
+            gaps += [f"the scenario {play.name} of cell {cell} passed before, but now {play.text}" for play in lost]
+            is_requested = plays and cell not in self.expectations and "scenario" in (runs[0].options or ())
+            has_failed = any(run.failures and not run.is_expected for run in runs)
+            if is_requested and is_checked(runs) and not has_failed and Ending.PASSED not in {p.outcome for p in plays}:
+                gaps.append(f"no scenario of cell {cell} passed")
+        return gaps
+
     def coverage_gaps(self) -> list[str]:
         """Lists the reasons why this result cannot pass even if nothing failed."""
         gaps = ["the canary was not found"] if self.canary_found is False else []
@@ -119,7 +139,15 @@ class NightlyResult:
             elif cell in self.expectations:
                 gaps.append(f"the expected failure did not occur in cell {cell}")
         gaps += [NO_WORKLOAD] if self.has_checked_no_workload else []
+        gaps += self.scenario_gaps()
         return gaps if cells else [*gaps, "no runs were executed"]
+
+
+def not_reached(runs: Iterable[JournalEntry], *, is_unsupported: bool) -> list[Play]:
+    """Returns the scenarios that none of these runs reached, because they lacked something or else by chance."""
+    plays = sorted((play for run in runs for play in run.scenarios), key=lambda play: not play.is_unsupported)
+    missed = (play for play in best_known(plays) if play.outcome is Ending.NOT_REACHED)
+    return [play for play in missed if play.is_unsupported == is_unsupported]
 
 
 def read_result(folder: Path) -> NightlyResult:

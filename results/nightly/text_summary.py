@@ -31,6 +31,7 @@ from raftstorm.results.nightly.regressions import Regression
 from raftstorm.results.nightly.reproductions import Reproduction
 from raftstorm.results.nightly.versions import (
     SHORT,
+    changed_options,
     checkout_command,
     commit_link,
     is_commit_id,
@@ -198,6 +199,8 @@ def covered_circumstances(comparison: Comparison) -> list[str]:
                 for circumstance, run in failure.circumstances.items()
             )
             sentences.append(f"Expected {pattern!r} covered {failure.group.title} {covered}.")
+            if failure.failure.is_invariant and len(failure.evidence) > 1:
+                sentences.append(f"With its presumed consequences, that is: {plain(evidence(failure), 600)}.")
             if warning := no_fault_warning(pattern, failure.circumstances, "Warning"):
                 sentences.append(warning)
     return [*dict.fromkeys(sentences)]
@@ -316,9 +319,11 @@ def origin(failure: CurrentFailure) -> str:
 def _range_or_date(failure: CurrentFailure) -> str:
     """Returns "GOOD..BAD (3 commits)" if the versions are known, or else "since 2 December"."""
     versions = version_range(failure.before, failure.since) if failure.before else ""
-    if not versions:
-        return f"since {format_day(failure.first_seen)}"
+    options = changed_options(failure.before, failure.since) if failure.before else []
     details = [plural(failure.commits, "commit")] if failure.commits else []
+    details += [f"changed options: {plain(', '.join(options), 200)}"] if options else []
+    if not versions:
+        return ", ".join([f"since {format_day(failure.first_seen)}", *details])
     if failure.since.clean is False:
         details.append("uncommitted changes")
     return f"{plain(versions, 80)} ({', '.join(details)})" if details else plain(versions, 80)

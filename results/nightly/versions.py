@@ -32,7 +32,12 @@ def version_key(tested: Revision) -> Version | None:
         digests = [] if tested.build else [tested.digest]
     source = tested.sources or (None if tested.digest else tested.commit)
     changes = "changed" if source and tested.clean is False else None
-    return tuple(filter(None, (source, changes, tested.version, *digests))) or None
+    key = tuple(filter(None, (source, changes, tested.version, *digests)))
+    return (*key, *map("=".join, tested.other_options)) if key else None
+
+
+def changed_options(old: Revision, new: Revision) -> list[str]:
+    return sorted({name for name, _ in {*old.other_options} ^ {*new.other_options}})
 
 
 def version_label(tested: Revision) -> str | None:
@@ -42,6 +47,8 @@ def version_label(tested: Revision) -> str | None:
 
 def version_range(old: Revision, new: Revision) -> str | None:
     """Returns "OLD..NEW" in terms of what differs, such as the image ids if the commit is the same."""
+    if changed_options(old, new) and _labels(old) == _labels(new):
+        return None
     pairs = [pair for pair in zip(_labels(old), _labels(new), strict=True) if all(pair)]
     return next((f"{first}..{last}" for first, last in sorted(pairs, key=lambda pair: pair[0] == pair[1])), None)
 
