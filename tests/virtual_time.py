@@ -224,6 +224,7 @@ def _replace_child_processes(patch):
         patch(executor, "close", InlineExecutor.close)
     for module in (real_run, shrinking):
         patch(module, "run_child", run_child)
+    patch("raftstorm.harness.execution.batch.scenario_clusters.affordable_jobs", lambda *_, **__: 1)
     patch(os, "setpgid", lambda *_: None)
     for module in ("execution.real_runner", "exploring.real_search.worker"):
         patch(f"raftstorm.harness.{module}.run_online_checker", lambda *_: asyncio.sleep(0))

@@ -14,14 +14,17 @@ import click
 import msgspec
 
 from raftstorm.checkers.formatting.plural import plural
-from raftstorm.checkers.scenario_log import Ending, Play, tally, violated_in
+from raftstorm.checkers.scenario_log import NAME as REACH_CHECKER
+from raftstorm.checkers.scenario_log import Ending, Play, best_known, reached_in, tally, violated_in
 from raftstorm.checkers.verdict import Verdict, merge
 from raftstorm.harness.cli.app import EXIT_INTERRUPTED
+from raftstorm.harness.cli.batch_options import require_positive
 from raftstorm.harness.cli.options import EXIT_CODES, debug_option, json_option, verbose_option
 from raftstorm.harness.cli.output import echo, echo_json
 from raftstorm.harness.cli.run_options import RunCommand, given_options, run_options
-from raftstorm.harness.errors import RaftstormError
+from raftstorm.harness.errors import BadInput, RaftstormError
 from raftstorm.harness.execution import dispatch
+from raftstorm.harness.execution.batch.scenario_clusters import ScenarioClusters, why_one_cluster
 from raftstorm.harness.execution.batch.sequential_runs import Series
 from raftstorm.harness.execution.replay.comparison import Comparison, compare_replays, with_answers
 from raftstorm.harness.execution.replay.confirmation import (
@@ -51,10 +54,16 @@ _WORST_FIRST: Final = (Verdict.INVALID, Verdict.UNKNOWN, Verdict.VALID)
 @click.command(cls=RunCommand, usual=USUAL_OPTIONS)
 @click.argument("experiment", metavar="[EXPERIMENT.toml]", required=False)
 @run_options()
+@click.option(
+    "--jobs",
+    type=int,
+    metavar="N",
+    help="Number of clusters that share the scenarios.  [default: as many as there is CPU for]",
+)
 @verbose_option
 @json_option
 @debug_option
-def run(experiment: str | None, verbose: bool, as_json: bool, **flags: Any) -> None:
+def run(experiment: str | None, jobs: int | None, verbose: bool, as_json: bool, **flags: Any) -> None:
     """Start a cluster, inject faults and check the history.
 
     \b
@@ -75,8 +84,14 @@ def run(experiment: str | None, verbose: bool, as_json: bool, **flags: Any) -> N
     plan, notice = planner(given)
     if notice:
         echo(notice, err=True)
-    session = RunSession(plan, planner, given, [baseline] if baseline else [], as_json=as_json, verbose=verbose)
-    verdicts = session.execute()
+    require_positive(jobs=jobs)
+    if jobs and not (plan.experiment.scenario or baseline):
+        raise BadInput("--jobs needs --scenario or a reproducer: other runs are executed one after another.")
+    if jobs and jobs > 1 and (limit := why_one_cluster(plan)):
+        raise BadInput(f"--jobs cannot be combined with {limit}.")
+    baselines = [baseline] if baseline else []
+    session = RunSession(plan, planner, given, baselines, as_json=as_json, verbose=verbose, jobs=jobs)
+    verdicts = session.execute(scenario_jobs=jobs)
     is_single = "runs" not in (*options, *given) and not (baseline or plan.experiment.keep)
     if plan.experiment.scenario and is_single and not plan.backend.simulated:
         session.write_reproducers()
@@ -121,8 +136,10 @@ class RunSession:
         self._confirmation = Confirmation(self._series, baselines, planner, given, self._echo) if baselines else None
         self._verdicts: list[dict[str, Any]] = []
         self._reproducers: list[str] = []
+        self._lists: list[list[dict[str, Any]]] = []
+        """The runs of each repetition of the scenarios."""
 
-    def execute(self) -> list[dict[str, Any]]:
+    def execute(self, scenario_jobs: int | None = 1) -> list[dict[str, Any]]:
         from raftstorm.results.views.formatting import interrupted_text
 
         verdicts, script = self._verdicts, self._series.plan.script
@@ -131,7 +148,7 @@ class RunSession:
         if self._until_answered:
             echo(f"running until there is an answer (at most {MAX_RUNS} runs or {MAX_MINUTES} minutes)", err=True)
         try:
-            for verdict in self._run():
+            for verdict in self._run(scenario_jobs):
                 verdicts.append(verdict)
                 if self._is_series:
                     outcome = ", ".join(
@@ -150,23 +167,39 @@ class RunSession:
         finally:  # the earlier results come before any error message
             if self._until_answered:
                 self._requested = len(verdicts)
-            if not self._summarizes_each_run:
-                self._print_distinct_results()
-            if len(verdicts) > 1 and not self._confirmation and (plays := _played(verdicts)):
-                self._echo(f"\nScenarios of all {len(verdicts)} runs: {tally(plays)}")
+            self._print_results()
             if 0 < len(verdicts) < self._requested:
                 self._echo(f"\nstopped early: {len(verdicts)} of {self._requested} runs finished")
         return verdicts
 
-    def _run(self) -> Iterator[dict[str, Any]]:
+    def _run(self, scenario_jobs: int | None) -> Iterator[dict[str, Any]]:
         if self._confirmation:
             yield from self._confirmation.run(until_answered=self._until_answered)
-        while not (self._confirmation or self._series.is_interrupted) and self._series.started < self._requested:
-            for verdict in self._series.run():
+        while not (self._confirmation or self._series.is_interrupted) and len(self._verdicts) < self._requested:
+            if not self._series.plan.experiment.scenario:
+                yield from self._series.run()
+                continue
+            self._lists.append(runs := list[dict[str, Any]]())
+            for verdict in ScenarioClusters(self._series, scenario_jobs, partial(echo, err=True)).play():
+                self._requested += bool(runs)
+                runs.append(verdict)
                 yield verdict
-                for further in self._series.play_rest(verdict):
-                    self._requested += 1
-                    yield further
+
+    def _played(self) -> list[Play]:
+        """Returns each scenario once for each repetition, in the order of the list."""
+        if not self._lists:
+            return _plays_of(self._verdicts)
+        unplayed = [Play(name, Ending.NOT_PLAYED) for name in self._series.plan.experiment.scenario]
+        return [play for runs in self._lists if runs for play in best_known([*unplayed, *_plays_of(runs)])]
+
+    def _decisive(self) -> list[dict[str, Any]]:
+        """Leaves out a run that is unknown only because it reached no scenario, if another with its list did.
+
+        A run of scenarios that was interrupted comes first, so that the result says so."""
+        shared = (runs for runs in self._lists if reached_in(_plays_of(runs)))
+        excused = [verdict for runs in shared for verdict in runs if _lacks_only_scenarios(verdict)]
+        decisive = [verdict for verdict in self._verdicts if verdict not in excused]
+        return sorted(decisive, key=lambda verdict: not (self._lists and verdict.get("interrupted")))
 
     def _first_of_each_failure(self) -> Iterator[dict[str, Any]]:
         known: list[ObservedFailure] = []
@@ -199,6 +232,20 @@ class RunSession:
             except (RaftstormError, StoreError) as error:
                 self._echo(f"{source.name} has no reproducer: {error}")
 
+    def _print_results(self) -> None:
+        verdicts, plays = self._verdicts, self._played()
+        is_shared = len(verdicts) > 1 and not (self._is_series or self._confirmation or self._verbose)
+        if is_shared and all(verdict["verdict"] != Verdict.INVALID for verdict in verdicts):
+            worst = min(self._decisive(), key=_rank)
+            self._print_summary(worst | {"scenarios": msgspec.to_builtins(plays)})
+            self._echo(f"\n{len(verdicts)} runs shared the scenarios. The rest of the summary is about one.")
+            self._echo("\n".join(f"Further run: {verdict['run']}" for verdict in verdicts if verdict is not worst))
+            return
+        if not self._summarizes_each_run:
+            self._print_distinct_results()
+        if len(verdicts) > 1 and not self._confirmation and plays:
+            self._echo(f"\nScenarios of all {len(verdicts)} runs: {tally(plays)}")
+
     def _print_distinct_results(self) -> None:
         """Summarizes the first run with each failure, or else the worst run. Passes need nothing but their answer."""
         for verdict in (failing := [*self._first_of_each_failure()]):
@@ -206,7 +253,7 @@ class RunSession:
         for verdict in () if self._is_series else self._verdicts:  # a series has a line for each run
             if verdict["verdict"] == Verdict.INVALID and verdict not in failing:
                 self._echo(f"Also invalid, with one of those failures: {verdict['run']}")
-        worst = min(self._verdicts, key=_rank, default=None)
+        worst = min(self._decisive(), key=_rank, default=None)
         if worst and not failing and not (self._confirmation and worst["verdict"] == Verdict.VALID):
             self._print_summary(worst)
 
@@ -216,9 +263,27 @@ class RunSession:
         text = summary(verdict, RunFolder(Path(verdict["run"] or "")).report_path, verbose=self._verbose)
         self._echo(f"\n{text}" if self._is_series or "scenarios" in verdict else text)
 
+    def _combine(self) -> dict[str, Any]:
+        """Returns the verdict of the worst run, with a list of all runs added.
+
+        If the series is incomplete, a valid verdict becomes unknown."""
+        verdicts, decisive = self._verdicts, self._decisive()
+        if self._requested == 1:
+            return verdicts[0]
+        missing = [Verdict.UNKNOWN] if len(verdicts) < self._requested else []
+        return min(decisive, key=_rank) | {
+            "verdict": merge([*(Verdict(outcome["verdict"]) for outcome in decisive), *missing]).value,
+            "runs": [
+                {name: outcome.get(name) for name in ("run", "seed", "verdict", "seconds", "interrupted")}
+                for outcome in verdicts
+            ],
+            "runs_asked": self._requested,
+            **({"scenarios": msgspec.to_builtins(plays)} if (plays := self._played()) else {}),
+        }
+
     def finish(self, comparison: Comparison | None, command: str) -> None:
         """Prints the answers and the JSON object, and exits. `command` continues the series."""
-        combined = _combine(self._verdicts, self._requested)
+        combined = self._combine()
         if self._reproducers:
             combined = combined | {"reproducers": self._reproducers}
         if comparison:
@@ -235,29 +300,13 @@ class RunSession:
         )
 
 
-def _played(verdicts: Sequence[Mapping[str, Any]]) -> list[Play]:
-    """Leaves out the scenarios that a run has left to the next one."""
-    *earlier, last = (decode_verdict(verdict).scenarios for verdict in verdicts)
-    return [*(play for plays in earlier for play in plays if play.outcome is not Ending.NOT_PLAYED), *last]
+def _plays_of(verdicts: Sequence[Mapping[str, Any]]) -> list[Play]:
+    return [play for verdict in verdicts for play in decode_verdict(verdict).scenarios]
+
+
+def _lacks_only_scenarios(verdict: Mapping[str, Any]) -> bool:
+    return [each["checker"] for each in verdict["checkers"] if each["verdict"] != Verdict.VALID] == [REACH_CHECKER]
 
 
 def _rank(verdict: Mapping[str, Any]) -> int:
     return _WORST_FIRST.index(Verdict(verdict["verdict"]))
-
-
-def _combine(verdicts: Sequence[dict[str, Any]], requested: int) -> dict[str, Any]:
-    """Returns the verdict of the worst run, with a list of all runs added.
-
-    If the series is incomplete, a valid verdict becomes unknown."""
-    if requested == 1:
-        return verdicts[0]
-    missing = [Verdict.UNKNOWN] if len(verdicts) < requested else []
-    return min(verdicts, key=_rank) | {
-        "verdict": merge([*(Verdict(outcome["verdict"]) for outcome in verdicts), *missing]).value,
-        "runs": [
-            {name: outcome.get(name) for name in ("run", "seed", "verdict", "seconds", "interrupted")}
-            for outcome in verdicts
-        ],
-        "runs_asked": requested,
-        **({"scenarios": msgspec.to_builtins(plays)} if (plays := _played(verdicts)) else {}),
-    }

@@ -297,6 +297,7 @@ class Runner:
 
     def _show_outcome(self, play: Play) -> None:
         self._progress.note("")
+        self._progress.on_play(play)
         self._echo_detail(plain(play.line(), 1000))
 
     def _echo_detail(self, text: str) -> None:
@@ -655,11 +656,15 @@ class Runner:
             self._run_file.save(cold_data=msgspec.to_builtins(coordinator.cold_data.result))
         if coordinator.backend_steps.replica_reads is not None:
             self._run_file.save(replica_reads=msgspec.to_builtins(coordinator.backend_steps.replica_reads))
+        as_run = self._plan.experiment
         if (length_s := coordinator.main.extended_to_s or coordinator.main.stopped_after_s) is not None:
-            as_run = msgspec.structs.replace(self._plan.experiment, time_limit=length_s)
+            as_run = msgspec.structs.replace(as_run, time_limit=length_s)
+        if (player := coordinator.main.scenarios) is not None:
+            self._run_file.save(scenarios=msgspec.to_builtins(player.log))
+            if as_run.scenario:  # without those that other clusters have taken
+                as_run = msgspec.structs.replace(as_run, scenario=tuple(play.name for play in player.log.plays))
+        if as_run != self._plan.experiment:
             self._run_file.save(options=as_run.stored_options())
-        if coordinator.main.scenarios is not None:
-            self._run_file.save(scenarios=msgspec.to_builtins(coordinator.main.scenarios.log))
         if coordinator.main.manual_requests:
             self._run_file.save(manual_faults=coordinator.main.manual_requests)
         if coordinator.states is not None:

@@ -16,6 +16,7 @@ from rich.table import Table
 from rich.text import Text
 
 from raftstorm.checkers.events import NEMESIS, Event, EventType
+from raftstorm.checkers.scenario_log import Play
 from raftstorm.harness.run.checking.time_budgets import KEY_PROGRESS
 from raftstorm.results.model.fault_intervals import place_text, size_text
 from raftstorm.results.storage.phase_names import phase_label
@@ -52,6 +53,9 @@ class Progress:
     """True while images are built or pulled."""
     is_out_of_time: bool = False
     """Set by a search, to end the main phase as its time limit would."""
+    on_refresh: Callable[[], object] = bool
+    on_play: Callable[[Play], object] = bool
+    """Called at the end of each scenario."""
     _samples: list[tuple[float, int]] = field(default_factory=list)
 
     def begin(self, phase: str, seconds: float | None = None) -> None:
@@ -96,6 +100,7 @@ class Progress:
 
     def sample(self) -> None:
         """Notes how many operations have completed. Displays call it at every refresh."""
+        self.on_refresh()
         now = self.now_s()
         self._samples = [mark for mark in self._samples if mark[0] > now - RATE_OVER_S] + [(now, self.done)]
 

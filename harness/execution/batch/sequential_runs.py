@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field, replace
 from itertools import chain
 from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from raftstorm.checkers.scenario_log import remaining
 from raftstorm.harness.backends.search_cache import shared_between_runs
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.execution import dispatch
@@ -20,8 +19,9 @@ from raftstorm.harness.run.checking.time_budgets import available_cpus
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.run.progress import PlainDisplay, Progress, RunConsole, display
+from raftstorm.harness.run.shared_scenarios import SharedList
+from raftstorm.results.storage.phase_names import phase_label
 from raftstorm.results.storage.store import RunFolder
-from raftstorm.results.storage.stored_verdict import decode_verdict
 
 MIN_PARALLEL_S: Final = 8.0
 """Shorter runs are not worth starting a worker process."""
@@ -35,18 +35,20 @@ class SeriesRun(NamedTuple):
 
 
 @dataclass(frozen=True)
-class _WorkerRun:
+class WorkerRun:
     planner: Planner
     experiment: Experiment
     cluster_name: str | None
     folder: RunFolder
     cache: dict[str, Any]
+    shared_list: SharedList | None
 
     def execute(self) -> tuple[dict[str, Any], bool]:
         try:
             with shared_between_runs(self.cache):
                 plan = replace(self.planner()[0], experiment=self.experiment, cluster_name=self.cluster_name)
-                return execute_with_display(SeriesRun(plan, self.folder), is_shown=False)
+                run = SeriesRun(replace(plan, shared_list=self.shared_list), self.folder)
+                return execute_with_display(run, is_shown=False)
         except CannotRun as error:  # its subclasses cannot all be rebuilt in another process
             raise CannotRun(str(error)) from None
 
@@ -67,13 +69,9 @@ class Series:
 
     def run(self, wanted: int = 1) -> Iterator[dict[str, Any]]:
         """Executes up to this many runs at once, as far as the last ones left CPU to spare. Yields their verdicts."""
-        meter, (own, *others) = CpuMeter(), [self._create() for _ in range(min(wanted, self.jobs))]
+        meter, (own, *others) = CpuMeter(), [self.create(self.plan) for _ in range(min(wanted, self.jobs))]
         with ProcessExecutor(len(others)) if others else InlineExecutor() as workers:
-            tasks = (
-                _WorkerRun(self.planner, plan.experiment, plan.cluster_name, folder, dict(self.cache))
-                for plan, folder in others
-            )
-            futures = [workers.submit(_WorkerRun.execute, task) for task in tasks]
+            futures = [workers.submit(WorkerRun.execute, self.for_worker(run)) for run in others]
             with shared_between_runs(self.cache):
                 result = execute_with_display(own, self.notices)
             for verdict, is_interrupted in chain([result], (future.result() for future in futures)):
@@ -84,17 +82,11 @@ class Series:
             self.jobs = affordable_jobs(meter.read(), 1 + len(others), available_cpus())
             self.jobs = min(self.jobs, self.max_jobs or self.jobs)
 
-    def play_rest(self, verdict: Mapping[str, Any]) -> Iterator[dict[str, Any]]:
-        """Plays the scenarios that a violation has cut off on fresh clusters, so that one bug hides no other."""
-        while not self.is_interrupted and (rest := remaining(decode_verdict(verdict).scenarios)):
-            self.started += 1
-            with shared_between_runs(self.cache):
-                run = SeriesRun(*dispatch.create_run(self.plan.with_scenarios(rest), self.started - 1))
-                verdict, self.is_interrupted = execute_with_display(run, self.notices)
-            yield verdict
+    def for_worker(self, run: SeriesRun) -> WorkerRun:
+        plan, folder = run
+        return WorkerRun(self.planner, plan.experiment, plan.cluster_name, folder, dict(self.cache), plan.shared_list)
 
-    def _create(self) -> SeriesRun:
-        plan = self.plan
+    def create(self, plan: Plan) -> SeriesRun:
         if self.fresh_seeds and self.started and not plan.clock_rates:  # the seed chooses those rates
             plan = replace(plan, experiment=msgspec.structs.replace(plan.experiment, seed=None))
         self.started += 1
@@ -102,12 +94,19 @@ class Series:
 
 
 def execute_with_display(
-    run: SeriesRun, notices: set[str] | None = None, *, is_shown: bool = True
+    run: SeriesRun,
+    notices: set[str] | None = None,
+    *,
+    is_shown: bool = True,
+    on_refresh: Callable[[bool, Callable[[str], object]], object] = lambda is_in_main_phase, echo: None,
 ) -> tuple[dict[str, Any], bool]:
     """Executes a run with its own progress display. Returns its verdict and whether it was interrupted."""
     started_s = time.monotonic()
     progress = Progress(now_s=lambda: time.monotonic() - started_s, notices=notices)
     with display(progress) if is_shown else PlainDisplay(progress, RunConsole(quiet=True)) as output:
+        progress.on_refresh = lambda: on_refresh(progress.phase == phase_label("main"), output.echo)
+        if run.plan.shared_list is not None and not is_shown:
+            progress.on_play = run.plan.shared_list.report
         if notices is None:
             output.echo(f"run {run.folder.name}, seed {run.plan.experiment.seed}, in {run.folder.path}")
         try:

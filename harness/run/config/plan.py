@@ -31,6 +31,7 @@ from raftstorm.harness.plugins.topology import (
 from raftstorm.harness.plugins.workload import Workload
 from raftstorm.harness.run.config.clock_drift import clock_rates
 from raftstorm.harness.run.config.experiment import Experiment
+from raftstorm.harness.run.shared_scenarios import SharedList
 from raftstorm.harness.schedules import Script
 from raftstorm.harness.world.random_streams import stream
 
@@ -71,6 +72,8 @@ class Plan:
     """Combinations of simultaneous faults to schedule, in addition to the standard ones."""
     cluster_name: str | None = None
     """Replaces the run's name as the name of its cluster, which must be unique on the machine."""
+    shared_list: SharedList | None = None
+    """Set if other clusters may take some of its scenarios."""
     keeps_sources: bool = False
     """Whether to store the code and the settings that a bug report quotes. They may contain passwords."""
     loses_setup: bool = False

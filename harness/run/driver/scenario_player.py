@@ -5,8 +5,8 @@ Anything can follow a violation, so it ends the run. The caller may play the rem
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, nullcontext, suppress
 from typing import Any, Final
 
 from raftstorm.checkers.checker import Budget, Recording
@@ -29,6 +29,7 @@ from raftstorm.harness.plugins.system import Definite, Indefinite, ReportsLog, T
 from raftstorm.harness.run.config.scenario_options import scenario_workload
 from raftstorm.harness.run.config.stated_promises import withdrawals
 from raftstorm.harness.run.driver.parts import Parts
+from raftstorm.harness.run.shared_scenarios import Learnt, ListState
 from raftstorm.harness.scenarios import SCENARIOS
 from raftstorm.harness.scenarios.faults import Faults, NotHealed, NotRestarted
 from raftstorm.harness.scenarios.observer import NotReached, Observer, Unsupported, campaigns
@@ -73,6 +74,7 @@ class ScenarioPlayer:
         self._play = Play("", Ending.NOT_PLAYED)
         self._events: list[Event] = []
         self._next_check_ns = 0
+        self._unshared = ListState()
 
         workload, options = scenario_workload(plan), plan.experiment.workload_options(traits(system))
         self._checkers = () if own_promise(workload.name) in self._withdrawn else workload.checkers(options)
@@ -104,10 +106,13 @@ class ScenarioPlayer:
 
     async def play(self, plays: Sequence[Play]) -> bool:
         """Fills in these entries of `log`. Returns False if the main phase cannot go on. Raises ScenarioViolated."""
-        self._poller.observer = self._add_poll
+        self._poller.observer, shared = self._add_poll, self._parts.plan.shared_list
         try:
-            for play in plays:
-                await self._play_one(play)
+            for play in [*plays]:
+                if shared is None or shared.take(play.name):
+                    await self._play_one(play)
+                else:
+                    self.log.plays.remove(play)
             while self._stage.requests.pending:
                 await self._world.sleep(0.05)
         except (_Stopped, NotHealed, Stalled):
@@ -214,21 +219,37 @@ class ScenarioPlayer:
         await self._observer.refresh()
 
     async def _measure_elections(self) -> None:
-        """Times a failover, and lets all nodes campaign alone. That shows who votes, and whether there is pre-vote."""
+        """Times a failover, and lets all nodes campaign alone. That shows who votes, and whether there is pre-vote.
+
+        A later cluster of the command only shows who votes, since its nodes may still be joining."""
         stage = self._stage
-        rest, began_ns = stage.others(await stage.commit()), stage.now()
-        term = max(stage[node].term for node in rest)
-        await stage.connect(rest)
-        first = await stage.see(rest, lambda poll: poll.term > term, "no node began an election", began_ns)
-        election_s, leader = (first.polled - began_ns) / 1e9, await stage.elect(*rest)
+        with self._learnt() as learnt:
+            election_s = learnt.election_s
+        leader = await stage.commit()
+        rest, began_ns = stage.others(leader), stage.now()
+        if not election_s:
+            term = max(stage[node].term for node in rest)
+            await stage.connect(rest)
+            first = await stage.see(rest, lambda poll: poll.term > term, "no node began an election", began_ns)
+            election_s, leader = (first.polled - began_ns) / 1e9, await stage.elect(*rest)
         term, followers = stage[leader].term, [node for node in rest if node != leader]
         await stage.connect()
         await stage.within(3 * election_s, lambda: all(campaigns(stage[n]) or stage[n].term > term for n in followers))
         await stage.look()
-        stage.election_s, stage.has_pre_vote = election_s, all(stage[node].term <= term for node in followers)
+        with self._learnt() as learnt:
+            if not learnt.election_s:
+                learnt.election_s, learnt.has_pre_vote = election_s, all(stage[n].term <= term for n in followers)
+        stage.election_s, stage.has_pre_vote = learnt.election_s, learnt.has_pre_vote
         stage.hears_candidates = not stage.has_pre_vote
         self._observer.limit_s = max(MIN_STEP_S, ELECTIONS_PER_STEP * election_s)
         await settle(stage)
+
+    @contextmanager
+    def _learnt(self) -> Iterator[Learnt]:
+        """Yields what the command's clusters know, and hands any change to the others. It locks: await nothing."""
+        shared = self._parts.plan.shared_list
+        with shared.edit() if shared else nullcontext(self._unshared) as state:
+            yield state.learnt
 
     # Checking
 

@@ -130,7 +130,8 @@ def test_help_lists_documented_names_under_headings(capsys):
     text = help_of(capsys, "run", "--help-all")
     assert re.findall(r"^(\w.*):$", text, re.MULTILINE)[:2] == ["Common options", "Your own system"]
     listed = set(re.findall(r"^  --([\w-]+)", text, re.MULTILINE)) - {"help", "help-all"}
-    assert listed == {option.name for option in OPTIONS.values() if option.heading} | {"verbose", "json", "debug"}
+    of_the_command = {"jobs", "verbose", "json", "debug"}
+    assert listed == {option.name for option in OPTIONS.values() if option.heading} | of_the_command
 
 
 @pytest.mark.parametrize(

@@ -199,7 +199,12 @@ def test_a_scenario_that_a_search_has_no_time_to_measure_is_measured_when_it_res
 
 
 def test_a_night_keeps_a_violation_if_the_cluster_for_the_other_scenarios_cannot_start(monkeypatch):
-    monkeypatch.setattr(Series, "play_rest", Mock(side_effect=CannotRun("No port is free.")))
+    def create_once(series, plan, create=Series.create):
+        if series.started:
+            raise CannotRun("No port is free.")
+        return create(series, plan)
+
+    monkeypatch.setattr(Series, "create", create_once)
     cell = f'name = "raft"\nsystem = "{SYSTEM[1]}"\ncluster = "local"\nnodes = 3\nruns = 1\n'
     cell += 'scenario = ["figure-8", "short-stale-log"]\nparam = ["mistake=commit-old-terms"]'
     Path("night.toml").write_text(f'budget = "20m"\n[[cell]]\n{cell}')

@@ -1,0 +1,154 @@
+"""Several clusters share a list of scenarios. In virtual time, a worker's cluster starts once the first has ended."""
+
+import json
+import subprocess
+from concurrent.futures import Future
+from pathlib import Path
+from unittest.mock import Mock
+
+import pytest
+
+from benchmarks.raft_invariants import system
+from raftstorm.harness.errors import CannotRun
+from raftstorm.harness.execution.batch import scenario_clusters
+from raftstorm.harness.execution.batch.local_executors import ProcessExecutor
+from raftstorm.harness.execution.batch.scenario_clusters import ScenarioClusters, why_one_cluster
+from raftstorm.harness.execution.batch.sequential_runs import WorkerRun
+from raftstorm.harness.run.shared_scenarios import SharedList
+from raftstorm.harness.scenarios.stage import Stage
+from raftstorm.python_child import python_argv
+from raftstorm.results.storage.store import RunFolder
+from tests.command import command_output
+from tests.harness.scenarios.test_command import CLUSTER, outcomes
+
+FOUR = ["short-log-campaigns", "two-candidates", "figure-8", "short-stale-log"]
+
+
+@pytest.fixture
+def workers(textbook, monkeypatch):
+    """Has each task that was submitted. A worker counts as playing from then on."""
+    futures, supervise = [], ScenarioClusters._supervise
+
+    def submit(executor, function, task):
+        futures.append((Future(), task))
+        return futures[-1][0]
+
+    def begin_to_play(*arguments):
+        supervise(*arguments)
+        for _, task in futures:
+            task.shared_list.take(task.experiment.scenario[0])
+
+    def execute(*_):
+        future, task = next(each for each in futures if not each[0].done())
+        try:
+            future.set_result(task.execute())
+        except CannotRun as error:
+            future.set_exception(error)
+
+    monkeypatch.setattr(ProcessExecutor, "submit", submit)
+    monkeypatch.setattr(ScenarioClusters, "_supervise", begin_to_play)
+    monkeypatch.setattr(scenario_clusters, "wait", execute)
+    return futures
+
+
+def run(names, *arguments):
+    return command_output("run", *CLUSTER, "--scenario", ",".join(names), "--runs=1", *arguments)
+
+
+def shares(verdict):
+    return [RunFolder(Path(each["run"])).run()["options"]["scenario"] for each in verdict["runs"]]
+
+
+def test_a_scenario_is_taken_once_and_a_dismissed_run_keeps_only_its_own(tmp_path):
+    (path := tmp_path / "list").touch()
+    first, second = SharedList(path, "first"), SharedList(path, "second")
+    assert [first.take("a"), second.take("a"), second.take("b"), first.take("b")] == [True, False, True, False]
+    with first.edit() as state:
+        state.dismissed.add("second")
+    assert [second.take("b"), second.take("c"), first.take("c")] == [True, False, True]
+
+
+@pytest.mark.heavy
+def test_the_result_is_one_checklist_and_one_summary(workers):
+    code, out, err = run(FOUR, "--jobs=2")
+    assert (code, out.count("VALID"), "Scenarios     4 passed\n" in out) == (0, 1, True), out
+    assert "2 runs shared the scenarios" in out
+    assert [err.count(f"✓ {name} passed") for name in FOUR] == [1, 1, 1, 1]
+
+
+@pytest.mark.heavy
+def test_each_run_records_its_share_and_only_the_first_times_a_failover(workers, monkeypatch):
+    waits, see = [], Stage.see
+
+    def note(stage, nodes, shows, otherwise, *rest):
+        waits.append(otherwise)
+        return see(stage, nodes, shows, otherwise, *rest)
+
+    monkeypatch.setattr(Stage, "see", note)
+    verdict = json.loads(run(FOUR, "--jobs=2", "--json")[1])
+    assert shares(verdict) == [[FOUR[0], *FOUR[2:]], [FOUR[1]]]
+    assert [*outcomes(verdict).items()] == [(name, "passed") for name in FOUR]
+    assert waits.count("no node began an election") == 1
+    assert [len(RunFolder(Path(each["run"])).run()["scenarios"]["voters"]) for each in verdict["runs"]] == [3, 3]
+
+
+@pytest.mark.heavy
+def test_a_violation_on_a_further_cluster_is_the_verdict(workers):
+    names = ["two-candidates", "figure-8", "short-stale-log"]
+    code, out, _ = run(names, "--jobs=2", "--param=mistake=commit-old-terms")
+    assert (code, "Scenarios of all 2 runs: 2 passed; 1 violated (figure-8)" in out) == (1, True), out
+
+
+@pytest.mark.heavy
+def test_a_share_that_cannot_be_reached_does_not_make_the_list_unknown(workers):
+    verdict = json.loads(run(["two-candidates", "late-acknowledgement"], "--jobs=2", "--json")[1])
+    assert (verdict["verdict"], [each["verdict"] for each in verdict["runs"]]) == ("valid", ["valid", "unknown"])
+
+
+@pytest.mark.heavy
+def test_the_share_of_a_cluster_that_cannot_start_is_played_by_another(workers, monkeypatch):
+    monkeypatch.setattr(WorkerRun, "execute", Mock(side_effect=CannotRun("No port is free.")))
+    code, out, err = run(FOUR[:2], "--jobs=2")
+    assert (code, "2 passed" in out, "no more are added. No port is free." in err) == (0, True, True), out
+
+
+@pytest.mark.heavy
+@pytest.mark.parametrize(("affordable", "is_dismissed"), [([2] * 99, False), ([2] + [1] * 99, True)])
+def test_the_number_of_clusters_follows_the_cpu_use(workers, monkeypatch, affordable, is_dismissed):
+    dismissed, stop = [], ScenarioClusters._wait_for_workers
+
+    def note(clusters):
+        with clusters._list.edit() as state:
+            dismissed.append(bool(state.dismissed))
+        stop(clusters)
+
+    monkeypatch.setattr(ScenarioClusters, "_wait_for_workers", note)
+    monkeypatch.setattr(scenario_clusters, "affordable_jobs", Mock(side_effect=affordable))
+    monkeypatch.setattr(scenario_clusters, "MIN_SHARE", 1)
+    monkeypatch.setattr(scenario_clusters, "MEASUREMENT_S", 1)
+    verdict = json.loads(run(FOUR, "--json")[1])
+    assert (verdict["verdict"], len(workers), dismissed) == ("valid", 1, [is_dismissed])
+
+
+@pytest.mark.parametrize(
+    ("arguments", "message"),
+    [(["--scenario=all"], "cannot be combined with a simulated run"), ([], "needs --scenario or a reproducer")],
+)
+def test_jobs_are_not_ignored(arguments, message):
+    code, _, error = command_output("run", "--cluster=sim", "--jobs=2", *arguments)
+    assert (code, message in error) == (3, True), error
+
+
+def test_hosts_have_one_cluster():
+    assert "hosts" in why_one_cluster(Mock(experiment=Mock(inventory="hosts.toml")))
+
+
+@pytest.mark.processes
+def test_real_clusters_play_side_by_side(tmp_path):
+    names = ["deposed-leader-is-asked", "deposed-leader-appends", "short-stale-log"]
+    options = ["--system", f"{system.__file__}:TEXTBOOK", "--cluster=local", "--nodes=3", f"--results={tmp_path}"]
+    command = python_argv("-m", "raftstorm", "run", *options, "--scenario", ",".join(names), "--jobs=2", "--json")
+    verdict = json.loads(subprocess.run(command, capture_output=True, check=True).stdout)
+    assert (verdict["verdict"], [*outcomes(verdict)]) == ("valid", names)
+    first, second = shares(verdict)
+    assert (sorted(first + second), first[0], second[0]) == (sorted(names), names[0], names[1])
