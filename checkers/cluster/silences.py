@@ -423,9 +423,8 @@ class Silences:
         if is_before_faults or found is not ResponseClass.TOOK_EFFECT:
             self._standbys.observe(kind, event, is_before_faults=is_before_faults)
             found = self.classify(kind, event)
-        if event.probe and kind.workload in self._terms.lease_s:
-            lease = event.key, str(event.value if event.f == "acquire" else invoke.value)
-            self._leased_ns[lease] = invoke.time if event.type is EventType.OK and event.f != "release" else inf
+        if kind.workload in self._terms.lease_s:
+            self._observe_lease(invoke, event)
         if not kind.read_only:
             self.tolerance.observe_write(invoke, event)
         if found is ResponseClass.TOOK_EFFECT:
@@ -440,6 +439,11 @@ class Silences:
             return
         if node is not None and node != event.node:  # a redirection is an answer too, but leaves failed polls in force
             self._end_silences([each._replace(node=event.node) for each in services if each.node], invoke.time)
+
+    def _observe_lease(self, invoke: Event, event: Event) -> None:
+        if event.probe:
+            lease = event.key, str(event.value if event.f == "acquire" else invoke.value)
+            self._leased_ns[lease] = invoke.time if event.type is EventType.OK and event.f != "release" else inf
 
     def _record_effect(self, kind: Kind, invoke: Event, event: Event) -> None:
         if invoke.time > self.effective_ns.get(kind, -1):

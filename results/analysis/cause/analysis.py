@@ -41,6 +41,7 @@ from raftstorm.results.analysis.cause.circumstances import (
     disagreement,
     find_circumstance,
 )
+from raftstorm.results.analysis.cause.consequences import HAZARDS
 from raftstorm.results.analysis.cause.damaged_files import Damage, caveats_of, damage_of
 from raftstorm.results.analysis.cause.direct_violations import (
     CRASH,
@@ -126,7 +127,7 @@ DETECTORS: Final[Sequence[Callable[[Operation, Evidence], Cause | None]]] = (
 """Each detector examines one operation of an anomaly. All are conclusive, so the first match wins."""
 OUTAGE_CAUSES: Final = {NO_RECOVERY: outage_cause, STUCK_NODE: outage_cause, STALLED: stall_cause}
 
-CORRUPTING: Final = frozenset({ANSWERED, APPLIED, HOLDS_ALL, *PROPERTIES.values()}) - {CRASH}
+CORRUPTING: Final = frozenset({ANSWERED, APPLIED, HOLDS_ALL, *PROPERTIES.values()}) - {CRASH, *HAZARDS}
 """Violations that corrupt state, and can therefore explain any other anomaly. A correct cluster survives a crash."""
 LISTED_LAST: Final = {TWO_LEADERS: 1, LAGGING_NODE: 2}
 """The sort order of circumstances that name no fault. All others have 0 and come first, because they say more."""
