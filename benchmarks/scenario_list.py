@@ -5,6 +5,7 @@
 OTHER is a commit, or a checkout. A SETUP is `textbook` (raft_invariants/textbook.py of this checkout), `etcd`, or a
 folder with a raftstorm.toml. The first two are the default, and run in containers. Each round runs both versions in
 turn with one seed, after a short run has built their images. `--jobs` is for this version. `--busy` adds busy loops.
+The table also has the median time of a change of partition.
 """
 
 import argparse
@@ -15,6 +16,7 @@ import sys
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
+from itertools import pairwise
 from pathlib import Path
 from statistics import median
 from tempfile import TemporaryDirectory, mkdtemp
@@ -23,6 +25,7 @@ from typing import NamedTuple
 from tabulate import tabulate
 
 ROOT = Path(__file__).resolve().parents[1]
+COLUMNS = ("set-up", "version", "seconds", "ratio", "change, ms", "reached", "runs", "verdict", "no longer reached")
 CONTAINERS = ["--cluster", "docker", "--nodes", "3"]
 BUILT_IN = {
     "textbook": ["--system", f"{ROOT}/benchmarks/raft_invariants/system.py:TEXTBOOK", *CONTAINERS],
@@ -35,6 +38,7 @@ class Measurement(NamedTuple):
     verdict: str
     runs: int
     outcomes: dict[str, str]
+    changes_ms: list[float]
 
     @property
     def reached(self) -> set[str]:
@@ -52,7 +56,18 @@ def measure(checkout: Path, setup: str, results: Path, arguments: list[str]) -> 
         sys.exit(f"{checkout} could not run {setup}:\n{result.stderr}")
     verdict = json.loads(result.stdout)
     outcomes = {play["name"]: play["outcome"] for play in verdict.get("scenarios", ())}
-    return Measurement(seconds, verdict["verdict"], len(verdict.get("runs", [verdict])), outcomes)
+    runs = [Path(each["run"]) for each in verdict.get("runs", [verdict])]
+    return Measurement(seconds, verdict["verdict"], len(runs), outcomes, [ms for run in runs for ms in changes_ms(run)])
+
+
+def changes_ms(run: Path) -> Iterator[float]:
+    """Yields how long it took to replace one partition by another, until both steps were verified."""
+    events = map(json.loads, (run / "history.jsonl").read_text().splitlines())
+    steps = [event for event in events if event["f"] == "partition"]
+    last = {(each["fault"], each["value"]["action"]): each["time"] for each in steps}
+    for old, new in pairwise(each for each in steps if (each["type"], each["value"]["action"]) == ("invoke", "begin")):
+        if (healed := last.get((old["fault"], "end"), 0)) > new["time"]:
+            yield (max(healed, last[new["fault"], "begin"]) - new["time"]) / 1e6
 
 
 @contextmanager
@@ -84,6 +99,7 @@ def compare(setup: str, other: Path, results: Path, given: argparse.Namespace) -
             name,
             round(median(each.seconds for each in own)),
             round(median(each.seconds / old.seconds for each, old in pairs), 2),
+            round(median([ms for each in own for ms in each.changes_ms] or [0])),
             ", ".join(f"{len(each.reached)} of {len(each.outcomes)}" for each in own),
             ", ".join(str(each.runs) for each in own),
             ", ".join(each.verdict for each in own),
@@ -107,7 +123,7 @@ def main() -> None:
         for _ in range(given.busy):
             stack.callback(stack.enter_context(subprocess.Popen([sys.executable, "-c", "while True: pass"])).kill)
         rows = [row for setup in given.setups for row in compare(setup, other, results, given)]
-    print(tabulate(rows, ["set-up", "version", "seconds", "ratio", "reached", "runs", "verdict", "no longer reached"]))
+    print(tabulate(rows, COLUMNS))
 
 
 if __name__ == "__main__":

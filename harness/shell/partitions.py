@@ -14,7 +14,7 @@ The evidence of cutting and of healing also counts the traffic other than probes
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Coroutine, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Final, NamedTuple, Protocol
 
@@ -143,8 +143,11 @@ class ShellNetwork:
         bypasses = await self._bypasses(fault, links)
         lapsed = await self._count_final_traffic(fault, links)
         removal = await self._remove_rules(fault, links)
-        rule_errors = await self._remaining_rule_errors(fault, links)
-        outcomes = await self._probe(self._links_cut_only_by(links, fault), HEALED_PROBE_S)
+        checks: dict[str, Coroutine[Any, Any, Any]] = {
+            "probes": self._probe(self._links_cut_only_by(links, fault), HEALED_PROBE_S),
+            "rules": self._remaining_rule_errors(fault, links),
+        }
+        outcomes, rule_errors = (await gather(self._world, checks, name="healed")).values()
         details: Details = {"probes": by_link(outcomes), "rules_left": rule_errors}
         if bypasses:
             details[BYPASS] = bypasses
