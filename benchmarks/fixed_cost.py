@@ -5,11 +5,13 @@
 The system is tests/end_to_end/tinykv: three small services that elect a leader. Compose alone starts them, waits until
 one logs that it leads, and removes them. A *command* is `raftstorm run` in a new process. A *trial* is a later run of
 a search: its modules are imported, and its compose file is resolved. Each round measures all cases in turn.
+A command finds its modules compiled, as after an installation, even where PYTHONDONTWRITEBYTECODE is set.
 """
 
 from __future__ import annotations
 
 import argparse
+import os
 import subprocess
 import time
 from collections.abc import Callable
@@ -52,7 +54,9 @@ def compose_alone_s() -> float:
 
 def run_command(**options: object) -> None:
     flags = [f"--{name.replace('_', '-')}={value}" for name, value in options.items()]
-    result = subprocess.run(python_argv("-m", "raftstorm", "run", *flags), capture_output=True, text=True)
+    environment = os.environ | {"PYTHONDONTWRITEBYTECODE": "", "PYTHONPYCACHEPREFIX": os.path.abspath("bytecode")}
+    command = python_argv("-m", "raftstorm", "run", *flags)
+    result = subprocess.run(command, env=environment, capture_output=True, text=True)
     assert result.returncode in (0, 2), result.stdout + result.stderr  # a second may have too few operations
 
 
@@ -81,6 +85,7 @@ def main() -> None:
         write_project(Path(directory), ensure(print))
         Path("power.toml").write_text(SCHEDULE)
         raftstorm.run(**POWER)  # a search's first run
+        run_command(**POWER)  # compiles the modules
         rounds = [[measure() for measure in CASES.values()] for _ in range(count)]
     for index, name in enumerate(CASES):
         seconds, ratios = [each[index] for each in rounds], [each[index] / each[0] for each in rounds]

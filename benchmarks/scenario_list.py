@@ -49,6 +49,7 @@ def measure(checkout: Path, setup: str, results: Path, arguments: list[str]) -> 
     command = [sys.executable, "-P", "-m", "raftstorm", "run", *BUILT_IN.get(setup, ["raftstorm.toml"]), *arguments]
     command += ["--runs=1", f"--results={results}", "--json"]  # with --runs, no reproducer is measured
     folder, environment = results if setup in BUILT_IN else setup, os.environ | {"PYTHONPATH": str(checkout)}
+    environment |= {"PYTHONDONTWRITEBYTECODE": "", "PYTHONPYCACHEPREFIX": f"{results}/.bytecode"}  # as if installed
     began_s = time.monotonic()
     result = subprocess.run(command, cwd=folder, env=environment, capture_output=True, text=True, check=False)
     seconds = time.monotonic() - began_s
