@@ -26,8 +26,8 @@ class Watched(Path):
         super().__init__(Random(1))
         self.held = asyncio.Event()
 
-    def hold(self, size: int, *, dial: bool) -> None:
-        super().hold(size, dial=dial)
+    def hold(self, size: int, *, dial: bool, probe: bool = False) -> None:
+        super().hold(size, dial=dial, probe=probe)
         self.held.set()
 
 
