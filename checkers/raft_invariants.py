@@ -104,6 +104,9 @@ INVARIANTS: Final[Mapping[str, Invariant]] = {
         "logs that share an entry's index and term are identical up to that entry",
         "Raft paper, figure 3, log matching",
     ),
+    "log-terms-only-grow": _invariant(
+        "Term order in a log", "the terms of a log's entries never decrease", "Raft paper, 5.3"
+    ),
     "previous-entries-match": _invariant(
         "Append consistency check",
         "a follower appends entries only if the preceding entry matches the leader's",

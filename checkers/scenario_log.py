@@ -8,7 +8,8 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from raftstorm.checkers.verdict import Result, Verdict
+from raftstorm.checkers.raft_invariants import invariant_title
+from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 
 NAME: Final = "scenarios"
 NO_PROGRESS: Final = "no-progress"
@@ -35,12 +36,14 @@ class NodeState(NamedTuple):
     """Each term in the entries that a poll has read, with its first and its last index."""
 
 
-class Step(msgspec.Struct, frozen=True):
+class Step(msgspec.Struct, frozen=True, omit_defaults=True):
     time: int
     """When the step was complete."""
     text: str
     nodes: dict[str, NodeState | None] = {}
     """None stands for a node that a fault had stopped."""
+    is_violation: bool = False
+    """It marks the moment at which the records proved a violation."""
 
 
 class Stall(msgspec.Struct, frozen=True):
@@ -63,12 +66,21 @@ class Play(msgspec.Struct, omit_defaults=True):
     begin: int = 0
     end: int = 0
     steps: list[Step] = []
-    """Those of the last attempt."""
+    """Those of the last attempt, or of all attempts after a violation."""
+    rules: list[str] = []
+    """The ids of the invariants that it tests. If it has passed, each had an occasion to fail."""
+    fields: list[str] = []
+    """The fields and methods from which its polls had any data, if it has played a step."""
     witness: list[tuple[str, int]] = []
     """The node and the time of each line of status.jsonl that shows the situation."""
     progress: list[str] = []
     """The invariants about progress that it saw hold."""
     stall: Stall | None = None
+    broken: str = ""
+    """The id of the invariant whose violation has ended it."""
+    tolerated: list[str] = []
+    """The invariants that were violated meanwhile, but are expected or have been listed under another scenario."""
+    needs_five_nodes: bool = False
     is_unsupported: bool = False
     """It was not reached because the set-up lacks something that it needs, so playing it again would not help."""
 
@@ -106,13 +118,38 @@ class ScenarioLog(msgspec.Struct):
         return sum(since_ns <= time_ns for since_ns in self.voters.values()) // 2 + 1
 
 
+def describe(anomaly: Anomaly) -> str:
+    rule = anomaly.details.get("rule")
+    return f"{quote_rules([rule])}: {anomaly.text}" if rule else anomaly.text
+
+
+def ended_by(rule: str, first: str) -> str:
+    """`first` is the scenario under which the violation is listed, or empty if it is expected."""
+    return f"it ended at the violation of {quote_rules([rule])}, which {f'{first} shows' if first else 'is expected'}"
+
+
+def listed_once(plays: Iterable[Play]) -> list[Play]:
+    """Leaves a violation to the first scenario that shows it, and to those that are for its rule."""
+    first, listed = dict[str, str](), []
+    for play in plays:
+        is_foreign = play.outcome is Ending.VIOLATED and play.broken and play.broken not in play.rules
+        name = first.setdefault(play.broken, play.name) if play.outcome is Ending.VIOLATED else play.name
+        if is_foreign and name != play.name:
+            listed.append(msgspec.structs.replace(play, outcome=Ending.NOT_REACHED, text=ended_by(play.broken, name)))
+        else:
+            listed.append(play)
+    return listed
+
+
 def judged(plays: Sequence[Play], results: Sequence[Result]) -> list[Play]:
     """Corrects the outcomes by the check of the whole run, which sees more than the one after each scenario."""
     anomalies, corrected = [each for result in results for each in result.anomalies], []
     for play in plays:
-        own = [each for each in anomalies if play.begin <= each.details.get("at_ns", -1) <= play.end]
-        if own and play.outcome is not Ending.VIOLATED:
-            corrected.append(msgspec.structs.replace(play, outcome=Ending.VIOLATED, text=own[0].text))
+        during = (each for each in anomalies if play.begin <= each.details.get("at_ns", -1) <= play.end)
+        own = [each for each in during if each.details.get("rule") not in play.tolerated]
+        if own and play.outcome is not Ending.VIOLATED and not play.broken:
+            text, rule = describe(own[0]), own[0].details.get("rule", "")
+            corrected.append(msgspec.structs.replace(play, outcome=Ending.VIOLATED, text=text, broken=rule))
         elif play.outcome is Ending.VIOLATED and not anomalies:
             corrected.append(msgspec.structs.replace(play, outcome=Ending.NOT_REACHED))
         else:
@@ -145,7 +182,7 @@ def best_known(plays: Iterable[Play]) -> list[Play]:
     order, best = (Ending.VIOLATED, Ending.PASSED, Ending.NOT_REACHED, Ending.NOT_PLAYED), dict[str, Play]()
     for play in plays:
         best[play.name] = min(best.get(play.name, play), play, key=lambda each: order.index(each.outcome))
-    return [*best.values()]
+    return listed_once(best.values())
 
 
 def violated_in(plays: Iterable[Play]) -> tuple[str, ...]:
@@ -156,6 +193,17 @@ def up_to_violation(plays: Sequence[Play]) -> list[Play]:
     """Returns the plays that did something, without any after the first violation."""
     end = next((at + 1 for at, play in enumerate(plays) if play.outcome is Ending.VIOLATED), None)
     return [play for play in plays[:end] if play.steps or play.outcome is Ending.VIOLATED]
+
+
+def five_node_advice(plays: Sequence[Play]) -> str:
+    """With three nodes, a leader and one follower are a majority, which hides a miscounted copy."""
+    rules = dict.fromkeys(rule for play in plays if play.needs_five_nodes for rule in play.rules)
+    how = "use --nodes 5, or add two nodes to your compose file or inventory"
+    return f"Only five nodes can test {quote_rules(rules)}: {how}." if rules else ""
+
+
+def quote_rules(rules: Iterable[str]) -> str:
+    return " and ".join(f'"{invariant_title(rule)}"' for rule in rules)
 
 
 def tally(plays: Sequence[Play]) -> str:

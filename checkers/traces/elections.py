@@ -80,7 +80,7 @@ def lost_terms_and_votes(traces: Polls) -> Iterator[Anomaly]:
     for node, before, after in restarts(traces):
         term, vote, details = before.term, before.vote, {"node": node, **cited(before, after)}
         if after.term < term:
-            verb = "led" if before.role == "leader" else "committed entries in"
+            verb = "led" if before.role == "leader" else "voted or committed entries in"
             text = f"{node} had {verb} term {term}, and came back in term {after.term} {source}"
             yield Anomaly(kind="lost-term", text=text, details=details)
         elif after.term == term and vote not in (None, after.vote) and not _has_adopted_leader(after):

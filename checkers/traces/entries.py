@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from itertools import pairwise
 from typing import Final
 
-from raftstorm.checkers.traces.records import Entry, Poll, Polls, cited, records
+from raftstorm.checkers.traces.records import LAG_NS, Entry, Poll, Polls, cited, records
 from raftstorm.checkers.traces.state_hashes import Digest, differences
 from raftstorm.checkers.verdict import Anomaly
 
@@ -57,6 +57,28 @@ def mismatched_logs(traces: Polls) -> Iterator[Anomaly]:
         anomaly = _anomaly("different-entries", text, one, other)
         anomaly.details["index"] -= 1
         yield anomaly
+
+
+def count_changes_of_term(traces: Polls) -> int:
+    return sum(one.term != other.term for _, record in records(traces) for one, other in pairwise(record.log))
+
+
+def falling_terms(traces: Polls) -> Iterator[Anomaly]:
+    """A log that is being overwritten may look like that for a moment, and so may one whose status is late."""
+    for node, trace in traces.items():
+        since: dict[tuple[Entry, Entry], Poll] = {}
+        for later in trace:
+            falls = [(one, other) for one, other in pairwise(later.log) if 0 < other.term < one.term]
+            since = {fall: later if later.paused else since.get(fall, later) for fall in falls}
+            if falls and later.sent - (earlier := since[falls[0]]).polled >= LAG_NS:
+                one, other = falls[0]
+                yield Anomaly(
+                    kind="log-term-went-back",
+                    text=f"{node} had entry {other.position} of term {other.term} after entry {one.position} of term "
+                    f"{one.term}, which no leader can have sent (Raft paper, 5.3)",
+                    details={"node": node, "index": one.position, **cited(earlier, later)},
+                )
+                break
 
 
 def committed_terms(traces: Polls) -> Iterator[Digest]:

@@ -1,7 +1,7 @@
 """Checks Raft's invariants on the status polls of a system that states `implements_raft`.
 
-`RULES` lists them. The rules themselves are those for traces, and polls.py makes traces from the polls. Once a rule is
-broken, anything can follow, so only the first violation in each replication group is reported.
+`RULES` lists them. The rules themselves are those for traces, and polls.py makes traces from the polls. The first
+violation of each rule in each replication group is reported, and none comes before one that may have led to it.
 """
 
 from __future__ import annotations
@@ -17,11 +17,11 @@ from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.counterexample import join_and
 from raftstorm.checkers.fault_effects import Effect, declaration_advice
 from raftstorm.checkers.promises import DURABILITY, RAFT_INVARIANTS, RECOVERY
-from raftstorm.checkers.scenario_log import NO_PROGRESS, Play, ScenarioLog
+from raftstorm.checkers.scenario_log import NO_PROGRESS, Ending, Play, ScenarioLog
 from raftstorm.checkers.servers.server_exits import Downtime
 from raftstorm.checkers.traces import elections, entries, quorums, state_hashes
 from raftstorm.checkers.traces.polls import first_loss, poll_traces
-from raftstorm.checkers.traces.records import POLLS, Poll, Polls, records
+from raftstorm.checkers.traces.records import ORDER, POLLS, Poll, Polls, records
 from raftstorm.checkers.traces.state_hashes import count_compared
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 
@@ -42,11 +42,11 @@ class Rule(NamedTuple):
     find: Callable[[Polls], Iterable[Anomaly]]
     kind: str
     """The kind of the anomalies of `find` that violate it."""
-    count: Callable[[Polls], int]
-    """Counts the occasions on which a violation would have shown."""
-    needs: tuple[str, ...]
-    """The fields and methods without which there are none."""
-    occasion: str
+    count: Callable[[Polls], int] = lambda traces: 0
+    """Counts the occasions on which a violation would have shown, besides the scenarios that have passed the rule."""
+    needs: tuple[str, ...] = ()
+    """The fields and methods without which polls show none."""
+    occasion: str = "no scenario that tests it has passed"
     """What must happen for there to be one."""
 
 
@@ -101,29 +101,6 @@ def _incomplete_leaders(traces: Polls) -> Iterator[Anomaly]:
     yield from elections.incomplete_leaders(traces)
 
 
-def _steps(is_occasion: Callable[[Poll, Poll], object]) -> Callable[[Polls], int]:
-    def count(traces: Polls) -> int:
-        pairs = (pair for trace in traces.values() for pair in pairwise(trace))
-        return sum(later.quorum > 1 and bool(is_occasion(earlier, later)) for earlier, later in pairs)
-
-    return count
-
-
-def _got_old_entries(earlier: Poll, later: Poll) -> bool:
-    return later.end > earlier.end and later.last_term is not None and later.last_term < later.term
-
-
-def _got_snapshot(earlier: Poll, later: Poll) -> bool:
-    return earlier.last_term != later.last_term and (later.snapshot_index or 0) > earlier.reached
-
-
-_won = _steps(lambda earlier, later: later.role == "leader" != earlier.role)
-_won_with_log = _steps(lambda earlier, later: later.role == "leader" != earlier.role and earlier.last_term is not None)
-_followed = _steps(
-    lambda earlier, later: later.reached > earlier.reached and later.last_index and later.role != "leader"
-)
-_NO_ELECTION: Final = "no leader was elected"
-_NO_LOG: Final = "no follower reported its log"
 _BLANK_ADVICE: Final = "If status() returns None until the server has read its files, the term was lost."
 _POLLED_TWICE: Final = "no node was polled twice"
 _COMPARED: Final = "no two nodes reported the same index"
@@ -141,6 +118,9 @@ RULES: Final[Mapping[str, Rule]] = {
         elections.term_and_vote_violations, "voted-twice", _successive(lambda each: each.vote), ("vote",),
         _POLLED_TWICE),
     "one-leader-a-term": Rule(elections.two_leaders, "two-leaders", _led_terms, (), "no node led"),
+    "log-terms-only-grow": Rule(
+        entries.falling_terms, "log-term-went-back", entries.count_changes_of_term, (LOG,),
+        "no poll read entries of two terms"),
     "leader-only-appends": Rule(
         elections.shortened_logs, "leader-cut-its-log",
         _successive(lambda each: each.role == "leader" and each.last_index is not None), ("last_index",),
@@ -154,33 +134,27 @@ RULES: Final[Mapping[str, Rule]] = {
     "committed-for-good": Rule(
         entries.different_commits, "different-commits", lambda traces: count_compared(entries.committed_terms(traces)),
         ("applied", LOG), _COMPARED),
+    "commits-in-order": Rule(
+        state_hashes.unapplied_entries, "applied-went-back", _successive(lambda each: each.applied), ("applied",),
+        _POLLED_TWICE),
     "same-log-same-state": Rule(
         state_hashes.different_hashes, "different-states",
         lambda traces: count_compared(state_hashes.polled_hashes(traces)), ("applied", "hash"), _COMPARED),
 }
 """By invariant id. A violation of one may well cause a violation of a later one."""
 SCENARIO_RULES: Final[Mapping[str, Rule]] = {
-    "elected-by-a-quorum": Rule(quorums.leaders_without_quorum, "leader-without-quorum", _won, (), _NO_ELECTION),
-    "votes-are-durable-first": Rule(
-        quorums.leaders_without_quorum, "unsynced-vote", _steps(lambda _, later: later.restarted), (),
-        "no node restarted"),
-    "voters-compare-logs": Rule(
-        quorums.votes_for_older_logs, "vote-for-older-log", _won_with_log, ("last_index", "last_term"), _NO_ELECTION),
-    "entries-are-kept": Rule(
-        quorums.commits_without_quorum, "lost-copy", _steps(lambda _, later: later.restarted and later.last_index),
-        ("last_index",), "no node reported its log after a restart"),
-    "only-conflicts-are-cut": Rule(quorums.commits_without_quorum, "removed-copy", _followed, ("last_index",), _NO_LOG),
+    "elected-by-a-quorum": Rule(quorums.leaders_without_quorum, "leader-without-quorum"),
+    "votes-are-durable-first": Rule(quorums.leaders_without_quorum, "unsynced-vote"),
+    "voters-compare-logs": Rule(quorums.votes_for_older_logs, "vote-for-older-log", needs=("last_index", "last_term")),
+    "entries-are-kept": Rule(quorums.commits_without_quorum, "lost-copy", needs=("last_index",)),
+    "only-conflicts-are-cut": Rule(quorums.commits_without_quorum, "removed-copy", needs=("last_index",)),
     "only-committed-is-applied": Rule(
-        quorums.commits_without_quorum, "applied-without-commit", _followed, ("commit", "applied", "last_index"),
-        _NO_LOG),
-    "committed-by-a-quorum": Rule(
-        quorums.commits_without_quorum, "commit-without-quorum", _followed, ("last_index",), _NO_LOG),
+        quorums.commits_without_quorum, "applied-without-commit", needs=("commit", "applied", "last_index")),
+    "committed-by-a-quorum": Rule(quorums.commits_without_quorum, "commit-without-quorum", needs=("last_index",)),
     "own-term-is-counted": Rule(
-        quorums.commits_of_old_terms, "committed-old-term", _steps(_got_old_entries),
-        ("commit", "last_index", "last_term"), "no leader copied entries of an earlier term alone"),
+        quorums.commits_of_old_terms, "committed-old-term", needs=("commit", "last_index", "last_term")),
     "snapshots-replace-other-logs": Rule(
-        entries.logs_behind_snapshots, "log-behind-snapshot", _steps(_got_snapshot), ("last_index", "last_term"),
-        "no node got a snapshot of a later term"),
+        entries.logs_behind_snapshots, "log-behind-snapshot", needs=("last_index", "last_term")),
 }
 """Only scenarios make these provable. They come before those `RULES` that their violation goes on to break."""
 # fmt: on
@@ -210,8 +184,7 @@ class PolledInvariants:
         groups, loss = self._groups(recording)
         counts = {name: sum(map(rule.count, groups.values())) for name, rule in self._rules().items()}
         reported = reported_fields(groups)
-        counts |= {name: 0 for name in counts if name in SCENARIO_RULES and missing_fields(name, reported)}
-        counts |= Counter(rule for play in self._plays for rule in play.progress if self._promises_progress(rule))
+        counts |= Counter(counts) + Counter(filter(self.promises, self._shown_by_scenarios()))
         unchecked = {name: self._why_unchecked(name, reported) for name in self._catalogue() if not counts.get(name)}
         missing = [each for name in self._rules() if name in unchecked for each in missing_fields(name, reported)]
         warnings = [] if loss is None else [_describe_loss(loss)]
@@ -250,13 +223,22 @@ class PolledInvariants:
     def _catalogue(self) -> Mapping[str, Rule]:
         return {**{name: RULES[name] for name in _OF_TERMS}, **SCENARIO_RULES, **RULES} if self._plays else RULES
 
-    def _promises_progress(self, rule: str) -> bool:
-        return rule not in self.withdrawn and RECOVERY not in self.withdrawn
+    def promises(self, rule: str) -> bool:
+        is_implied = (rule in _NEED_ONE_LEADER and "one-leader-a-term" in self.withdrawn) or (
+            rule in PROGRESS_RULES and RECOVERY in self.withdrawn
+        )
+        return rule not in self.withdrawn and not is_implied
+
+    def _shown_by_scenarios(self) -> Iterator[str]:
+        """A leader that serves after a transfer shows nothing unless its scenario has proved that transfers arrive."""
+        for play in self._plays:
+            passed = play.rules if play.outcome is Ending.PASSED else ()
+            yield from dict.fromkeys([*(rule for rule in play.progress if rule != ABANDONS_TRANSFER), *passed])
 
     def _stalls(self, traces: Polls) -> Iterator[tuple[str, Anomaly]]:
         """Any fault of its scenario may have caused a stall."""
         for begin, stall in ((play.begin, play.stall) for play in self._plays if play.stall):
-            if not self._promises_progress(stall.rule):
+            if not self.promises(stall.rule):
                 continue
             own = [poll for poll in traces.get(stall.node, ()) if poll.polled <= stall.until]
             if own and (stall.rule != CATCH_UP or (own[-1].commit, own[-1].applied) != (None, None)):
@@ -265,8 +247,7 @@ class PolledInvariants:
                 yield stall.rule, Anomaly(kind=NO_PROGRESS, text=stall.text, details=details)
 
     def _rules(self) -> dict[str, Rule]:
-        withdrawn = {*self.withdrawn, *(_NEED_ONE_LEADER if "one-leader-a-term" in self.withdrawn else ())}
-        return {name: rule for name, rule in self._catalogue().items() if name not in withdrawn}
+        return {name: rule for name, rule in self._catalogue().items() if self.promises(name)}
 
     def _why_unchecked(self, name: str, reported: Collection[str]) -> str:
         if name not in self._rules():
@@ -279,20 +260,30 @@ class PolledInvariants:
         return AT_ONCE_NS // 20 if self._plays and rule not in (*_OF_TERMS, *SCENARIO_RULES) else AT_ONCE_NS
 
     def _violations(self, groups: Mapping[str, Polls]) -> list[Anomaly]:
-        first = []
+        ordered = []
         for group, traces in groups.items():
             anomalies = {find: [*find(traces)] for find in {rule.find for rule in self._rules().values()}}
-            found = [
-                (name, anomaly)
+            found = {
+                name: min(own, key=_found_ns)
                 for name, rule in self._rules().items()
-                for anomaly in anomalies[rule.find]
-                if anomaly.kind == rule.kind
-            ] or [*self._stalls(traces)]
-            earliest_ns = min((_found_ns(anomaly) for _, anomaly in found), default=0)
-            at_once = (each for each in found if _found_ns(each[1]) <= earliest_ns + self._at_once_ns(each[0]))
-            if violation := next(at_once, None):
-                first.append(_with_evidence(*violation, group, traces))
-        return first
+                if (own := [anomaly for anomaly in anomalies[rule.find] if anomaly.kind == rule.kind])
+            }
+            while found:
+                rule = self._first(found)
+                ordered.append(_with_evidence(rule, found.pop(rule), group, traces))
+            ordered += [_with_evidence(*stall, group, traces) for stall in self._stalls(traces)]
+        for position, anomaly in enumerate(ordered):
+            anomaly.details[ORDER] = position
+        return ordered
+
+    def _first(self, found: Mapping[str, Anomaly]) -> str:
+        """The proof of a cause may come after its effect, but the cause must have begun by then."""
+        earliest_ns = min(map(_found_ns, found.values()))
+        return next(
+            rule
+            for rule, anomaly in found.items()
+            if _since_ns(anomaly) <= earliest_ns and _found_ns(anomaly) <= earliest_ns + self._at_once_ns(rule)
+        )
 
 
 def reported_fields(groups: Mapping[str, Polls]) -> set[str]:
@@ -322,12 +313,17 @@ def _found_ns(anomaly: Anomaly) -> int:
     return time_ns
 
 
+def _since_ns(anomaly: Anomaly) -> int:
+    time_ns: int = min(record.previous for record in anomaly.details[POLLS])
+    return time_ns
+
+
 def _with_evidence(rule: str, anomaly: Anomaly, group: str, traces: Polls) -> Anomaly:
     """Dates a violation, and replaces its records with what the report shows: those, and one of each other node."""
     found_ns, index = _found_ns(anomaly), anomaly.details.get("index", anomaly.details.get("committed"))
     contradicting = sorted(anomaly.details[POLLS], key=lambda record: record.polled)
     polls = [_shown(record, index) | {"contradicts": True} for record in contradicting]
-    since_ns = min(record.previous for record in contradicting)
+    since_ns = _since_ns(anomaly)
     for node, trace in traces.items():
         recent = [record for record in trace if record.polled <= found_ns + AT_ONCE_NS]
         since = (record for record in recent if record.polled >= since_ns)

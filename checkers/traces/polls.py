@@ -28,8 +28,8 @@ from raftstorm.checkers.cluster.version_changes import version_changes
 from raftstorm.checkers.fault_effects import CRASHES, Effect, Effects
 from raftstorm.checkers.scenario_log import ScenarioLog
 from raftstorm.checkers.servers.server_exits import Downtime, downtimes
-from raftstorm.checkers.traces.quorums import LAG_NS, mark_deciding_votes
-from raftstorm.checkers.traces.records import Poll, Polls, RaftPoll, records
+from raftstorm.checkers.traces.quorums import mark_deciding_votes
+from raftstorm.checkers.traces.records import LAG_NS, Poll, Polls, RaftPoll, records
 
 RAFT: Final = "raft"
 """The field of a line of status.jsonl that has a `RaftPoll` for each group. A cluster of one group has the name ""."""

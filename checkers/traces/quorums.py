@@ -12,16 +12,12 @@ from bisect import bisect_left
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from itertools import accumulate, product
-from typing import Final
 
 from raftstorm.checkers.counterexample import join_and
 from raftstorm.checkers.traces import elections, entries
-from raftstorm.checkers.traces.records import Poll, Polls, cited, records
+from raftstorm.checkers.traces.records import LAG_NS, Poll, Polls, cited, records
 from raftstorm.checkers.traces.state_hashes import different_hashes
 from raftstorm.checkers.verdict import Anomaly
-
-LAG_NS: Final = 200_000_000
-"""A status may be published this long after the node has acted."""
 
 
 def _since(trace: Sequence[Poll], time_ns: int) -> int:
@@ -146,7 +142,8 @@ def votes_for_older_logs(polls: Polls) -> Iterator[Anomaly]:
 def _before_term(trace: Sequence[Poll], term: int) -> Poll | None:
     """Returns a node's last poll before this term, if that shows the log with which it entered the term."""
     at = next((at for at, poll in enumerate(trace) if poll.term >= term), 0)
-    return trace[at - 1] if at and trace[at - 1].pid == trace[at].pid and trace[at - 1].last_term is not None else None
+    last = trace[at - 1] if at and trace[at - 1].pid == trace[at].pid else None
+    return last if last and last.last_term is not None and last.last_term < term else None
 
 
 # Commits
@@ -214,7 +211,10 @@ def commits_of_old_terms(polls: Polls) -> Iterator[Anomaly]:
     Section 5.4.2 also allows a leader to commit an entry that every node has."""
     for first in elected(polls):
         leading = [poll for poll in polls[first.node] if (poll.role, poll.term) == ("leader", first.term)]
-        old_end = max((each.position for poll in leading for each in poll.log if each.term < first.term), default=0)
+        in_term = (
+            poll for _, poll in records(polls) if poll.term == first.term
+        )  # a follower may show what it was sent
+        old_end = max((each.position for poll in in_term for each in poll.log if each.term < first.term), default=0)
         inherited = max((poll.reached for _, poll in records(polls) if poll.term < first.term), default=0)
         claims = {poll.commit: poll for poll in leading[::-1] if poll.commit and inherited < poll.commit <= old_end}
         for index, claim in sorted(claims.items()):

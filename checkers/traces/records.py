@@ -9,8 +9,12 @@ import msgspec
 
 START: Final = "start"
 """The event of a process's first line."""
+LAG_NS: Final = 200_000_000
+"""A status may be published this long after the node has acted."""
 POLLS: Final = "polls"
 """The detail of an anomaly that lists the polls which contradict each other."""
+ORDER: Final = "order"
+"""The detail that says which of several such anomalies came first, as far as the polls show that."""
 
 
 class Entry(NamedTuple):

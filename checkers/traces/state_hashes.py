@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from itertools import pairwise
 
 import msgspec
 
@@ -41,6 +42,19 @@ def different_hashes(polls: Polls) -> Iterator[Anomaly]:
             "or their effects did (Raft paper, section 2)",
             details={"index": one.entry, **cited(one.record, other.record)},
         )
+
+
+def unapplied_entries(polls: Polls) -> Iterator[Anomaly]:
+    """A state machine may go back to a snapshot that has arrived late, and report 0 while it loads one."""
+    for node, trace in polls.items():
+        for earlier, later in pairwise(trace):
+            if earlier.pid == later.pid and (later.snapshot_index or 0) < (later.applied or 0) < (earlier.applied or 0):
+                yield Anomaly(
+                    kind="applied-went-back",
+                    text=f"{node} had applied entry {earlier.applied}, and went back to entry {later.applied} without "
+                    "a restart (lastApplied, Raft paper, figure 2)",
+                    details={"node": node, "index": earlier.applied, **cited(earlier, later)},
+                )
 
 
 def different_snapshots(traces: Traces) -> Iterator[Anomaly]:

@@ -16,6 +16,7 @@ import msgspec
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.scenario_log import NAME as REACH_CHECKER
 from raftstorm.checkers.scenario_log import Ending, Play, best_known, reached_in, tally, violated_in
+from raftstorm.checkers.traces.polled_invariants import NAME as RAFT_POLLS
 from raftstorm.checkers.verdict import Verdict, merge
 from raftstorm.harness.cli.app import EXIT_INTERRUPTED
 from raftstorm.harness.cli.batch_options import require_positive
@@ -30,6 +31,7 @@ from raftstorm.harness.execution.replay.comparison import Comparison, compare_re
 from raftstorm.harness.execution.replay.confirmation import (
     MAX_RUNS,
     Baseline,
+    Conclusion,
     distinct_failures,
     stored_baseline,
 )
@@ -37,6 +39,7 @@ from raftstorm.harness.execution.replay.recorded_build import MAX_MINUTES, Confi
 from raftstorm.harness.run.config.experiment import OPTIONS, option_flags
 from raftstorm.harness.run.config.loading import normalize, override, read_experiment
 from raftstorm.harness.run.config.plan import Plan
+from raftstorm.harness.run.config.scenario_options import with_split_parts
 from raftstorm.results.analysis.failure_signature import ObservedFailure
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.run_info import RunInfo
@@ -80,6 +83,14 @@ def run(experiment: str | None, jobs: int | None, verbose: bool, as_json: bool, 
             beside = RunFolder(Path(str(experiment)).parent).run()
             if stored_baseline(beside, "run.json") == baseline:
                 baseline = msgspec.structs.replace(baseline, build=beside)
+    if (
+        baseline
+        and not baseline.scenario_rules
+        and {*(names := with_split_parts(baseline.scenarios))} - {*baseline.scenarios}
+    ):
+        options = {**options, "scenario": with_split_parts(options.get("scenario", ()))}
+        fingerprint = msgspec.structs.replace(baseline.fingerprint, test="")
+        baseline = msgspec.structs.replace(baseline, scenarios=tuple(names), fingerprint=fingerprint)
     given, planner = given_options(flags), partial(_plan_with, options)
     plan, notice = planner(given)
     if notice:
@@ -201,10 +212,21 @@ class RunSession:
         decisive = [verdict for verdict in self._verdicts if verdict not in excused]
         return sorted(decisive, key=lambda verdict: not (self._lists and verdict.get("interrupted")))
 
+    def _in_list_order(self) -> list[dict[str, Any]]:
+        """Clusters end in any order, but a failure belongs to the first scenario that shows it."""
+        names = [*dict.fromkeys(violated_in(self._played()))]
+
+        def position(verdict: Mapping[str, Any]) -> int:
+            return min(
+                (names.index(name) for name in violated_in(_plays_of([verdict])) if name in names), default=len(names)
+            )
+
+        return sorted(self._verdicts, key=position)
+
     def _first_of_each_failure(self) -> Iterator[dict[str, Any]]:
         known: list[ObservedFailure] = []
-        for verdict in self._verdicts:
-            if new := distinct_failures([verdict], known):
+        for verdict in self._in_list_order():
+            if new := _new_failures(verdict, known):
                 known += new
                 yield verdict
 
@@ -214,15 +236,24 @@ class RunSession:
         from raftstorm.harness.exploring.real_shrink.search import INTERRUPTED
 
         reliable: list[ObservedFailure] = []
-        for verdict in self._verdicts:
-            new = violated_in(decode_verdict(verdict).scenarios) and distinct_failures([verdict], reliable)
-            if not (new and verdict["run"]) or self._was_aborted or self._series.is_interrupted:
+        for verdict in self._in_list_order():
+            play = next((each for each in _plays_of([verdict]) if each.outcome is Ending.VIOLATED), None)
+            new = [
+                each for each in _new_failures(verdict, reliable) if play and each.failure.rule not in play.tolerated
+            ]
+            if not (play and new and verdict["run"]) or self._was_aborted or self._series.is_interrupted:
                 continue
             source, plan = RunFolder(Path(verdict["run"])), self._series.plan
-            plan = replace(plan, experiment=msgspec.structs.replace(plan.experiment, seed=verdict["seed"]))
+            expected = (*plan.experiment.expected, *play.tolerated)  # or else they would end the scenario first
+            experiment = msgspec.structs.replace(
+                plan.experiment, seed=verdict["seed"], expected=tuple(dict.fromkeys(expected))
+            )
+            plan, failure = replace(plan, experiment=experiment), new[0] if play.tolerated else None
             self._echo("")
             try:
-                result = make_reproducer(source, plan, source.path.parent, None, MEASURING_MINUTES, self._as_json, None)
+                result = make_reproducer(
+                    source, plan, source.path.parent, None, MEASURING_MINUTES, self._as_json, None, failure
+                )
                 self._reproducers.append(result["experiment"])
                 reliable += new if 2 * result["rate"]["failed"] > result["rate"]["runs"] else ()
                 self._was_aborted = result["incomplete"] == INTERRUPTED
@@ -291,6 +322,10 @@ class RunSession:
                 comparison = with_answers(comparison, runs.baselines, self._verdicts, runs.attempts, runs.earlier)
             self._echo("\n".join(["", *comparison.lines(command)]))
             combined = combined | {"replay": msgspec.to_builtins(comparison)}
+            answers = {each.answer and each.answer.conclusion for each in comparison.failures}
+            others = {each["verdict"] for each in self._verdicts if not _lacks_only_scenarios(each)}
+            if answers == {Conclusion.GONE} and others <= {Verdict.VALID}:  # that may not need a scenario to pass
+                combined["verdict"] = Verdict.VALID.value
         if self._as_json:
             echo_json(combined)
         verdict = Verdict(combined["verdict"])
@@ -302,6 +337,12 @@ class RunSession:
 
 def _plays_of(verdicts: Sequence[Mapping[str, Any]]) -> list[Play]:
     return [play for verdict in verdicts for play in decode_verdict(verdict).scenarios]
+
+
+def _new_failures(verdict: Mapping[str, Any], known: Sequence[ObservedFailure]) -> list[ObservedFailure]:
+    """Each scenario has faults of its own, so there the trigger does not tell two violations of a rule apart."""
+    rules = {each.failure.rule for each in known if each.failure.checker == RAFT_POLLS and "scenarios" in verdict}
+    return [each for each in distinct_failures([verdict], known) if each.failure.rule not in rules]
 
 
 def _lacks_only_scenarios(verdict: Mapping[str, Any]) -> bool:

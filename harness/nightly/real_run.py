@@ -107,7 +107,8 @@ def execute_real_run(run: PlannedRun) -> RunResult:
     if run.search:
         result = _execute_search(run, run.search, should_abort)
     else:
-        once = ["--runs=1"] if run.experiment.scenario else []  # the night itself measures a new failure's rate
+        # The night itself measures a new failure's rate, and decides how many clusters run at once.
+        once = ["--runs=1", "--jobs=1"] if run.experiment.scenario else []
         child = run_child(["run", *to_flags(run.experiment), *once], should_abort)
         first, *further = _read_entries(run, child)
         result = RunResult(first, child.lag_ms, further=tuple(further))

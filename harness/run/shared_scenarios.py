@@ -23,6 +23,12 @@ class Learnt(msgspec.Struct):
     election_s: float = 0.0
     """It is 0 until elections have been measured."""
     has_pre_vote: bool = False
+    has_step_down: bool = True
+    starts_alone: bool = True
+    no_snapshots: str = ""
+    """What the set-up lacks for snapshots."""
+    listed: dict[str, str] = {}
+    """By the id of each violated invariant, the first scenario that showed it."""
 
 
 class ListState(msgspec.Struct):

@@ -2,126 +2,151 @@
 
 from __future__ import annotations
 
-from itertools import product
+from itertools import pairwise, product
 from typing import Final
 
-from raftstorm.harness.scenarios.faults import PACKETS, PAUSE
-from raftstorm.harness.scenarios.observer import NotReached, Unsupported
+from raftstorm.checkers.counterexample import join_and
+from raftstorm.checkers.traces.records import Poll
+from raftstorm.harness.scenarios.faults import KILL, PACKETS, PAUSE
+from raftstorm.harness.scenarios.observer import FOLLOWERS_LOG, NotReached, Unsupported
 from raftstorm.harness.scenarios.requests import Request
-from raftstorm.harness.scenarios.stage import Stage, Witness
+from raftstorm.harness.scenarios.scenario import Witness, scenario
+from raftstorm.harness.scenarios.stage import FIVE_NODES, LONE_START, READS, Stage
 
 READ_INTERVAL_NS: Final = 25_000_000
+MAX_BATCH: Final = 80
+"""A leader that sends more entries at once is taken to send all that it has."""
 
 
+@scenario("own-term-is-counted", needs=("commit", "last_index", "last_term", PACKETS))
 async def figure_8(stage: Stage) -> Witness:
     """A leader copies entries of an earlier term to a majority, before any of its own term (5.4.2).
 
     If a new leader appends an entry at once, the old ones must fill a whole batch. But one that steps back through a
     follower's log entry by entry may lose its office before it has copied so many. So the attempts try both."""
-    stage.needs("commit", "last_index", "last_term", faults=[PACKETS])
     near, _ = stage.halves(leader := await stage.elect())
-    await stage.delay([leader], near)
     old = await stage.append(leader, stage.rng.randint(2, 4) if stage.attempt % 2 else stage.rng.randint(90, 120))
+    await stage.delay([leader], near, share=0.3)
     await stage.depose(leader)
+    if stage.has_pre_vote:  # they are still in the old term, and would accept its appends
+        await stage.drop_messages(*near)
     common, began_ns = max(stage[node].end for node in near), stage.now()
     await stage.connect([leader, *near])
-    await stage.wait(lambda: all(stage[node].end >= old.end for node in near), f"{leader} did not copy its old entries")
-    stage.say(f"{leader} has copied its log up to entry {old.end}")
+
+    def has_only_old_entries(poll: Poll) -> bool:
+        before = [each for each in stage.since(began_ns, poll.node) if each.term == poll.term]
+        return poll.end > before[0].end and (poll.last_term or poll.term) < poll.term
+
+    await stage.wait(lambda: all(stage[node].end > common for node in near), f"{leader} did not copy its old entries")
+    await stage.observer.refresh(leader)
+    leading = stage[leader]
+    stage.say(f"{leader} has begun to copy its entries of term {old.term}")
     await stage.look()
-    for poll in stage.since(began_ns, *near):
-        if poll.end > common and poll.last_term is not None and poll.last_term < poll.term:
-            text = (
-                f"in term {poll.term}, {poll.node} got entries of term {poll.last_term} from {leader}, and no newer one"
-            )
-            return Witness(leader, text, [old, poll])
-    raise NotReached(f"{leader} sent {old.end - common} old entries together with one of its new term")
+    if not (copies := [*filter(has_only_old_entries, stage.since(began_ns, *near))]):
+        reason = f"{leader} sent {old.end - common} old entries together with one of its new term"
+        raise NotReached(reason, is_final=old.end - common > MAX_BATCH)
+    text = f"in term {leading.term}, {leader} copied entries of term {old.term} to {join_and(sorted(near))}"
+    firsts = {poll.node: poll for poll in copies[::-1]}
+    return Witness(leader, f"{text}, and left them uncommitted meanwhile", [old, *firsts.values(), leading])
 
 
+@scenario("commits-follow-the-match", needs=("last_index", PACKETS, KILL, LONE_START))
 async def follower_commit_bound(stage: Stage) -> Witness:
-    """A follower with stale entries hears of a commit index beyond them (figure 2, AppendEntries, step 5).
+    """An append ends before a follower's stale entries, and has a commit index beyond them (figure 2, step 5).
 
-    After a restart, it may also be sent a batch that ends before the first of them."""
-    stage.needs("last_index", faults=[PACKETS])
-    await stage.commit(count=stage.rng.randint(60, 80))
-    old, leader, common = await stage.diverge(stale=3, committed=4)
-    await stage.connect()
-    await stage.depose(leader, rest := stage.others(old.node))  # the next leader does not know where the logs diverge
-    await stage.connect(rest)
-    leader = await stage.commit(*rest)
-    if stage.crash_kind in stage.faults.kinds and stage.starts_alone:
-        await stage.undo(await stage.crash(old.node))
+    The leader must back up by more than a batch. Some go back to the follower's commit index, which a restart resets,
+    some to the beginning of its last term, and some one step for each rejection, which can pile up."""
+    await stage.commit(count=stage.rng.randint(70, 90))
+    old, leader = await stage.diverge(stale=3, committed=4)
+    leader = await stage.reelect(leader, old.node)
+    await stage.undo(await stage.kill(old.node))
+    await stage.look()
+    restarted, committed = stage[old.node], stage[leader]
     await stage.delay(stage.nodes, [old.node])
-    committed, began_ns = stage[leader], stage.now()
     await stage.connect(stage.nodes)
-    await stage.commit()
-    await stage.see([old.node], lambda poll: poll.reached >= committed.reached, f"{old.node} did not catch up")
-    for poll in stage.since(began_ns, old.node):
-        if poll.term >= committed.term and poll.role == "follower" and poll.reached <= common:
-            text = f"{old.node} followed in term {poll.term} with stale entries up to {old.end}"
-            return Witness(old.node, f"{text}, when entry {committed.reached} was committed", [old, committed, poll])
-    raise NotReached(f"{old.node} replaced its stale entries as soon as it learnt the new term")
+    if stage.attempt:
+        hold = await stage.hold([old.node], [await stage.follow(old.node)])
+        await stage.sleep(8 * stage.election_s)
+        await stage.undo(hold)
+    await stage.see([old.node], lambda poll: poll.reached > restarted.reached, f"{old.node} accepted no append")
+    await stage.look()
+    polls = [restarted, *stage.since(restarted.polled + 1, old.node)]
+    advances = [(one, other) for one, other in pairwise(polls) if one.reached < other.reached <= old.reached]
+    # The first advance may have come from a snapshot.
+    is_append = advances and stage.shows_snapshots and (advances[0][1].snapshot_index or 0) < advances[0][1].reached
+    if not (advances := advances[0 if is_append else 1 :]):
+        reason = f"the leader never backed up so far that an append ended before the stale entries of {old.node}"
+        raise NotReached(reason, is_final=stage.attempt > 0)
+    text = f"{old.node} had stale entries from {old.reached + 1} on, and committed only up to {advances[0][1].reached}"
+    return Witness(
+        old.node, f"{text} when its leader had committed {committed.reached}", [old, committed, *advances[0]]
+    )
 
 
+@scenario("reads-wait-for-a-commit", needs=(PACKETS, READS))
 async def new_leader_reads(stage: Stage) -> Witness:
     """A new leader gets reads before it knows that the last write of its predecessor is committed (section 8)."""
-    stage.needs("commit", faults=[PACKETS])
     near, far = stage.halves(old := await stage.elect())
-    new, key, term = near[0], stage.requests.new_key(), stage[old].term
-    await stage.delay([*near, *far], [old, new], share=0.15)
+    new, share, writes, reads = near[0], 0.35, list[Request](), list[Request]()
+    await stage.delay([*near, *far], [old, new], share)
     await stage.connect([old, *near])  # the others fall behind, so the next commit will take several round trips
     cut = None
     while cut is None or cut.result is None:  # the last acknowledgements arrive when the leader can no longer send
-        stage.requests.write(old, key)
+        writes.append(stage.requests.write(old, stage.requests.new_key()))
         await stage.sleep(0.03)
         cut = cut or stage.begin_cut([[new, *far]], [*product(near, [old])])
     await stage.replace_cut(cut, [[new, *far]])
-    if stage.attempt and stage.crash_kind in stage.faults.kinds:  # most servers forget their commit index
-        await stage.undo(await stage.crash(new))
-    began_ns, reads = stage.now(), list[Request]()
+    began_ns = stage.now()
 
     def has_read() -> bool:
-        is_due = not reads or reads[-1].invocation.time < stage.now() - READ_INTERVAL_NS
-        if stage[new].term > term and is_due:
-            reads.append(stage.requests.read(new, key))
+        stage.observer.hasten(new)
+        acknowledged = [each.invocation.key for each in writes if each.is_ok]
+        if acknowledged and (not reads or reads[-1].invocation.time < stage.now() - READ_INTERVAL_NS):
+            reads.append(stage.requests.read(new, str(acknowledged[-1])))
         return any(each.is_ok for each in reads)
 
     await stage.wait(has_read, f"{new} served no read")
-    for poll in stage.since(began_ns, new):
-        if poll.role == "leader" and poll.reached < stage[old].reached:
-            text = f"{new} got reads while it led term {poll.term} with the commit index {poll.reached}"
-            return Witness(new, f"{text}, after {old} had committed entry {stage[old].reached}", [stage[old], poll])
-    raise NotReached("the new leader knew of every commit when it was first polled")
+    await stage.glance()
+    committed = stage[old]
+    behind = [poll for poll in stage.since(began_ns, new) if poll.role == "leader" and poll.reached < committed.reached]
+    if not behind or behind[-1].sent - behind[0].sent < stage.delay_s(share) * 1e9 + READ_INTERVAL_NS:
+        raise NotReached(f"{new} knew of every commit before a read could have been confirmed")
+    text = f"{new} got reads while it led term {behind[0].term} with the commit index {behind[-1].reached}"
+    text += f", after {old} had committed entry {committed.reached}"
+    return Witness(new, text, [committed, behind[0], behind[-1]], [*writes, *reads])
 
 
+@scenario("committed-by-a-quorum", needs=(FIVE_NODES, "last_index", PACKETS, PAUSE))
 async def late_acknowledgement(stage: Stage) -> Witness:
     """A node leads again, and a follower's acknowledgements are of entries that have been replaced since (5.3)."""
-    if len(stage.nodes) < 5:
-        raise Unsupported("needs five nodes")
-    stage.needs("last_index", faults=[PACKETS, PAUSE])
     follower, *rest = stage.others(leader := await stage.elect())
-    stale = await stage.append(leader, 20, [leader, follower], rest)
-    await stage.within(stage.election_s, lambda: stage[follower].end >= stale.end)
-    copied, hold = stage[follower], await stage.hold(follower, leader)
-    await stage.connect(rest, one_way=[(follower, leader)])
+    stale, back = await stage.append(leader, 20, [leader, follower], rest), [(follower, leader)]
+    if stage[follower].last_index is None:
+        raise Unsupported(FOLLOWERS_LOG)
+    await stage.within(3 * stage.election_s, lambda: stage[follower].end >= stale.end)
+    copied, hold = stage[follower], await stage.hold([follower], [leader])
+    await stage.glance()
+    if stage[leader].role != "leader":
+        raise NotReached(f"{leader} stepped down before an acknowledgement could be held")
+    await stage.connect(rest, one_way=back)
     pause = await stage.pause(follower)  # it would campaign, and a newer term would depose the leader
     await stage.commit(*rest)
-    await stage.connect([leader, *rest], one_way=[(follower, leader)])
+    await stage.connect([leader, *rest], one_way=back)
     goal = stage[await stage.commit(leader, *rest)].end
     await stage.commit(leader, *rest)
     await stage.see([leader], lambda poll: poll.reached >= goal, f"{leader} did not catch up")
-    await stage.connect(*([leader, node] for node in rest), one_way=[(follower, leader)])
+    await stage.connect(*([leader, node] for node in rest), one_way=back)
     if successor := stage.observer.leader(rest):
-        await stage.connect(*([leader, node] for node in rest if node != successor), one_way=[(follower, leader)])
+        await stage.connect(*([leader, node] for node in rest if node != successor), one_way=back)
     await stage.commit(leader)
     partners = [node for node in rest if node != successor][: len(stage.nodes) // 2 - 1]
-    again = await stage.append(leader, 1, [leader, *partners], [leader, follower])
+    await stage.append(leader, 1, [leader, *partners], [leader, follower])
     await stage.undo(hold)
+    await stage.glance()
+    again, copies = stage[leader], [stage[node] for node in partners]
     await stage.connect()
     await stage.undo(pause)
     await stage.look()
-    if again.end > copied.end:
-        raise NotReached(f"the log of {leader} had grown beyond the entries that it had sent {follower}")
-    text = f"{leader} had sent {follower} entries up to {copied.end} in term {stale.term}"
-    return Witness(
-        leader, f"{text}, and lacked one copy of another entry {again.end} in term {again.term}", [copied, again]
-    )
+    text = f"{follower} had acknowledged entries up to {copied.end} in term {stale.term}, and {leader} did not count"
+    text += f" that for another entry {again.end} in term {again.term}"
+    return Witness(leader, text, [stale, copied, *copies, again, stage[leader]])

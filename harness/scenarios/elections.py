@@ -2,180 +2,196 @@
 
 from __future__ import annotations
 
+from itertools import product
 from typing import Final
 
 from raftstorm.checkers.counterexample import join_and
-from raftstorm.checkers.traces.records import Poll
-from raftstorm.harness.scenarios.faults import PACKETS, PAUSE
-from raftstorm.harness.scenarios.observer import NotReached, campaigns
+from raftstorm.harness.scenarios.campaigns import campaign, lose_leader, open_ballot, respond_once, star, stop_before
+from raftstorm.harness.scenarios.faults import KILL, PAUSE
+from raftstorm.harness.scenarios.observer import NotReached, Unsupported, campaigns
 from raftstorm.harness.scenarios.progress import settle
-from raftstorm.harness.scenarios.stage import Stage, Witness
+from raftstorm.harness.scenarios.scenario import Witness, scenario
+from raftstorm.harness.scenarios.stage import LONE_START, Stage
 
-RACES: Final = 6
-"""How often a step is repeated if the wrong node may be the first to time out."""
+RACES: Final = 4
+"""How often a step is repeated if the nodes' timers must fall within a short time."""
 
 
+@scenario("voters-compare-logs", needs=(PAUSE,))
 async def short_log_campaigns(stage: Stage) -> Witness:
-    """A node that lacks a committed entry asks for the vote of one that has it (5.4.1)."""
-    seen, (near, behind) = None, stage.halves(leader := await stage.elect())
-    await stage.connect([leader, *near])
-    for _ in range(RACES):
-        leader = await stage.commit(*stage.others(*behind), count=stage.rng.randint(1, 3))
-        candidate, was_heard = await _ask_for_vote(stage, behind, leader)
-        seen = candidate or seen
-        if was_heard or not seen:  # only a lost race is worth repeating within an attempt
-            break
-        behind = [leader]
-    if seen is None:
-        raise NotReached("no node with a short log was seen as a candidate")
-    return _lost_election(seen, "without a committed entry", was_heard=was_heard and seen is candidate)
+    """A node that lacks a committed entry asks for the votes of those that have it (5.4.1)."""
+    rest = stage.others(candidate := stage.others(await stage.elect())[0])
+    await stage.connect(rest)
+    return await _ask_for_votes(stage, candidate, "lacked a committed entry")
 
 
+@scenario("voters-compare-logs", needs=("last_index", PAUSE))
 async def old_log_campaigns(stage: Stage) -> Witness:
-    """A former leader campaigns with a longer log than the voter's, but of an older term (5.4.1)."""
-    seen, old = None, await stage.elect()
-    for _ in range(RACES):
-        near, far = stage.halves(old)
-        stale = await stage.append(old, stage.rng.randint(10, 20), [near[0], *far])
-        leader = await stage.commit(near[0], *far)
-        is_longer = stale.end > stage[leader].end
-        candidate, was_heard = await _ask_for_vote(stage, [old, *near[1:]], leader)
-        seen = (is_longer and candidate) or seen
-        if was_heard or not seen:
-            break
-        old = await stage.commit(*stage.others(leader))
-    if seen is None:
-        raise NotReached("no node with a longer but older log was seen as a candidate")
-    return _lost_election(seen, "with a longer but older log", was_heard=was_heard and seen is candidate)
+    """A former leader campaigns with a longer log than the voters', but of an older term (5.4.1)."""
+    old = await stage.elect()
+    stale = await stage.append(old, stage.rng.randint(10, 20), stage.others(old))
+    return await _ask_for_votes(stage, old, "had a longer but older log", longer_than=stale.end)
 
 
-def _lost_election(seen: Poll, log: str, *, was_heard: bool) -> Witness:
-    doubt = "" if was_heard else ", but the voter may have campaigned before it was asked"
-    return Witness(seen.node, f"{seen.node} campaigned in term {seen.term} {log}, and lost{doubt}", [seen])
-
-
-async def _ask_for_vote(stage: Stage, behind: list[str], leader: str) -> tuple[Poll | None, bool]:
-    """Lets the first node of a minority reach one follower. Returns its poll as a candidate, and if it was heard.
-
-    The voter must not win an election of its own first. It does not campaign while it has its leader, but many servers
-    ignore candidates meanwhile. A pause also holds it back, except from pre-votes, where the two must race."""
-    candidate, voter = behind[0], stage.others(leader, *behind)[0]
-    star, term, began_ns = [[candidate, node] for node in (voter, *behind[1:])], stage[voter].term, stage.now()
-    if stage.hears_candidates:
-        await stage.connect(stage.others(*behind), *star)
-        stage.hears_candidates = bool(await stage.within(4 * stage.election_s, lambda: stage[voter].term > term))
-    elif stage.has_pre_vote and stage[candidate].term < term:  # its first request only tells it the current term
-        await stage.connect(stage.others(*behind), *star)
-        await stage.within(5 * stage.election_s, lambda: stage[candidate].term >= term)
-    if was_heard := stage.hears_candidates:
-        await stage.look()
-    elif was_heard := len(star) > 1:  # only the candidate reaches a majority
-        await stage.connect(*star)
-        await stage.sleep(5 * stage.election_s)
+async def _ask_for_votes(stage: Stage, candidate: str, log: str, longer_than: int | None = None) -> Witness:
+    """Commits without a node that is cut off, and then lets it ask a bare majority."""
+    rest = stage.others(candidate)
+    leader = await stage.commit(*rest, count=2, together=False)
+    if longer_than is not None and stage[leader].end >= longer_than:
+        raise NotReached(f"the stale log of {candidate} was not the longer one")
+    voters = stage.others(leader, candidate)[: len(stage.nodes) // 2]
+    term = stage[leader].term
+    await stage.see(voters[:1], lambda poll: poll.reached > stage[candidate].reached, "no follower learnt of a commit")
+    if stage[candidate].role == "leader" or (stage.has_pre_vote and stage[candidate].term < term):
+        await _tell_term(stage, candidate, leader, voters)
     else:
-        was_heard = await _race(stage, candidate, voter)
-    return next(filter(campaigns, stage.since(began_ns, candidate)[::-1]), None), was_heard
+        await stage.connect()
+        await lose_leader(stage, leader, [candidate, *voters])
+    pause, before = await stage.pause(*voters), stage[voters[0]]
+    await stage.connect([candidate, *voters])
+    await stage.wait_for_tcp()
+    if stage.has_pre_vote:
+        await stage.sleep(2 * stage.election_s)
+    else:  # a voter that wakes up may first begin an election of its own
+        await campaign(stage, candidate, above=max(stage[node].term for node in voters) + 1)
+    asking = stage[candidate]
+    await stage.undo(pause)
+    await stage.glance()
+    if stage.has_pre_vote and campaigns(stage[candidate]) and stage[candidate].term > asking.term:
+        await _break_tie(stage, candidate, voters)
+    if stage.has_pre_vote:  # a refusal leaves no trace, but a voter's own election shows that the link works
+        await stage.elect(candidate, *voters)
+    await stage.look()
+    request = "a pre-vote" if stage.has_pre_vote else f"a vote in term {asking.term}"
+    text = f"{candidate} {log}, asked {join_and(sorted(voters))} for {request}, and lost"
+    return Witness(before.node, text, [asking, before, stage[before.node]])
 
 
-async def _race(stage: Stage, candidate: str, voter: str) -> bool:
-    """Connects two nodes that both campaign. Returns True if the candidate's request came first."""
-    await stage.within(4 * stage.election_s, lambda: campaigns(stage[candidate]))
+async def _tell_term(stage: Stage, candidate: str, leader: str, voters: list[str]) -> None:
+    """A former leader's first request only tells it the current term. Ends with all nodes disconnected."""
+    term = stage[leader].term
+    await stage.connect(stage.others(candidate), [candidate, voters[0]])
+    is_told = await stage.within(3 * stage.election_s, lambda: stage[candidate].term >= term)
     await stage.connect()
-    await stage.within(3 * stage.election_s, lambda: campaigns(stage[voter]))  # its timer has now begun last
-    can_hold = campaigns(stage[candidate]) and not stage.has_pre_vote and PAUSE in stage.faults.kinds
-    pause = await stage.pause(voter) if can_hold else None
-    before, began_ns = stage[voter], stage.now()
-    await stage.connect([candidate, voter])
-    if pause is not None:
-        await _campaign(stage, candidate, above=before.term + 1)
+    await lose_leader(stage, leader, [candidate, *voters] if is_told else voters)
+    if not is_told:  # the voters ignore it while they have a leader
+        stage.needs(KILL, LONE_START)
+        await respond_once(stage, candidate, voters, [])
+        await stage.wait(lambda: stage[candidate].term >= term, f"{candidate} did not learn of term {term}")
+        await stage.connect()
+        await lose_leader(stage, leader, [candidate])
+        await stage.drop_messages(*voters)  # its answer to their pre-votes would reach them before its own
+
+
+async def _break_tie(stage: Stage, candidate: str, voters: list[str]) -> None:
+    """Helps a candidate that has passed the pre-vote at the same time as a voter, so that the harm can show.
+
+    A timer that counts ticks stands still in a pause, and one that reads a clock expires. So both are tried."""
+    for race in range(RACES):
+        if race % 2 == 0:
+            await stage.connect()
+        pause = await stage.pause(*([candidate] if race % 2 == 0 else voters))
+        await stage.sleep(2 * stage.election_s)
+        await stage.connect([candidate, *voters])
         await stage.undo(pause)
-    await stage.elect(voter, candidate)
-    return can_hold and any(
-        poll.role == "follower" and poll.term > before.term for poll in stage.since(began_ns, voter)
-    )
+        await stage.glance()
+        if stage.observer.leader([candidate, *voters]):
+            return
 
 
+@scenario("one-vote-a-term", needs=(PAUSE,))
 async def two_candidates(stage: Stage) -> Witness:
     """Two candidates with equal logs ask the same voters in one term (5.2)."""
-    stage.needs(faults=[PAUSE])
-    for _ in range(RACES):
-        leader, began_ns = await stage.elect(), stage.now()
-        one, other, *rest = stage.others(leader)
-        if stage.has_pre_vote:  # a leader grants no pre-vote
-            await stage.connect()
-            await stage.depose(leader)
-            pause = await stage.pause(leader, *rest)
-            await stage.connect([one, leader, *rest], [other, leader, *rest])
-            await stage.sleep(1.5 * stage.election_s)
-        else:
-            await stage.connect([one, leader, *rest], [other, leader, *rest])
-            pause = await stage.pause(leader, *rest)
-            for node in (one, other):
-                await stage.see([node], campaigns, f"{node} was not seen as a candidate", began_ns)
-        before, resumed_ns = [stage[one], stage[other]], stage.now()
-        await stage.undo(pause)
-        await stage.look()
-        polls = [*before, *stage.since(resumed_ns, one, other)]
-        first_term = stage.since(0, leader)[0].term if not stage.has_pre_vote else before[0].term
-        rivals = {(poll.node, poll.term): poll for poll in polls if poll.role in ("candidate", "leader")}
-        for node, term in rivals:
-            if node == one and (other, term) in rivals and term > first_term:
-                text = f"{one} and {other} both campaigned in term {term}, and reached {join_and([leader, *rest])}"
-                return Witness(leader, text, [rivals[one, term], rivals[other, term]])
+    for race in range(RACES):
+        if witness := await _race(stage, margin=race % 2):
+            return witness
         await settle(stage)
-    raise NotReached("no two nodes were seen to campaign in one term")
+    raise NotReached(f"in {RACES} tries, no candidate was still waiting for a vote when another had won its term")
 
 
+async def _race(stage: Stage, margin: int) -> Witness | None:
+    """With a `margin`, the candidates are so many terms further, in case a voter campaigns as it wakes up."""
+    one, other, *rest = stage.others(leader := await stage.elect())
+    voters = [leader, *rest]
+    await stage.equal_logs()
+    await stage.connect()
+    waiting = [] if stage.has_pre_vote else [await stage.pause(one, other)]  # or else their terms would drift apart
+    await lose_leader(stage, leader, voters)
+    pause, before = await stage.pause(*voters), stage[leader]
+    await stage.connect(*star(one, voters), *star(other, voters))
+    await stage.wait_for_tcp()
+    if stage.has_pre_vote:
+        await stage.sleep(2 * stage.election_s)
+    else:
+        await stage.undo(*waiting)
+        above = max(stage[node].term for node in voters) + margin
+        await stage.within(10 * stage.election_s, lambda: stage[one].term == stage[other].term > above)
+    await stage.undo(pause)
+    await stage.within(stage.election_s, lambda: stage.observer.leader([one, other]))
+    await stage.glance()
+    winner, loser = sorted([stage[one], stage[other]], key=lambda poll: poll.role != "leader")
+    won = next(poll for poll in stage.since(0, winner.node) if (poll.role, poll.term) == (winner.role, winner.term))
+    await stage.look()
+    if winner.role != "leader" or loser.term != winner.term or not campaigns(loser):
+        return None
+    text = f"{one} and {other} both asked {join_and(sorted(voters))} in term {won.term}, and only {won.node} won"
+    # After a pre-vote, the winner's first append may overtake the second request, which many voters then ignore.
+    return Witness(before.node, text, [before, won, loser, stage[before.node]], may_be_luck=stage.has_pre_vote)
+
+
+@scenario("one-vote-a-term", needs=(PAUSE,))
+async def candidate_after_append(stage: Stage) -> Witness:
+    """A voter has accepted the winner's first append, and then gets another request of that term (5.2)."""
+    has_votes = stage.reports("vote")
+    if stage.has_pre_vote and not has_votes:
+        raise Unsupported("needs vote, because with pre-vote no second candidate can ask in the same term")
+    majority, absent = stage.halves(old := await stage.elect())
+    majority, rival = [old, *majority], absent[0]
+    await stage.equal_logs()
+    await stage.connect()
+    pause, before = await stage.pause(*absent), {node: stage[node] for node in majority}
+    await lose_leader(stage, old, majority)
+    await stage.connect(majority)
+    await stage.see(majority, lambda poll: poll.role == "leader" and poll.term > before[old].term, "no node won")
+    winner = stage[await stage.elect(*majority)]
+    voter, *_ = voters = [node for node in majority if node != winner.node]
+    await stage.look()
+    if has_votes and stage[voter].vote:
+        await stage.commit(winner.node, count=2, together=False)
+        after = await stage.see([voter], lambda poll: poll.reached > winner.reached, f"{voter} accepted no append")
+        text = f"{voter} still had its vote of term {winner.term} after it had accepted entries from {winner.node}"
+        return Witness(voter, text, [before[voter], winner, after])
+    if stage.has_pre_vote:
+        raise NotReached(f"{voter} elected {winner.node} in term {winner.term}, but then reported no vote")
+    pause = await stop_before(stage, rival, winner.term, pause)
+    await stage.connect(majority, *star(rival, voters))
+    await stage.undo(pause)
+    asking = await stage.see([rival], lambda poll: poll.term >= winner.term, f"{rival} began no election")
+    if not await stage.within(3 * stage.election_s, lambda: stage[rival].role == "leader"):
+        reason = f"{voter} refused {rival} also in later terms, so its vote of term {winner.term} decided nothing"
+        raise NotReached(reason) if has_votes or not stage.attempt else Unsupported(f"needs vote: {reason}")
+    await stage.observer.refresh()
+    text = f"{voter} followed {winner.node} in term {winner.term}, and elected {rival} only in a later term"
+    return Witness(voter, text, [before[voter], winner, asking, stage[voter]])
+
+
+@scenario("elected-by-a-quorum", needs=(PAUSE,))
 async def late_vote(stage: Stage) -> Witness:
     """A vote is granted when its candidate campaigns in a later term already (5.1)."""
-    stage.needs(faults=[PAUSE, PACKETS, stage.crash_kind] if stage.has_pre_vote else [PAUSE])
-    stage.needs(lone_start=stage.has_pre_vote)
-    leader = await stage.elect()
-    if stage.has_pre_vote:  # each campaign needs a majority, which must then stop before it gets the real request
-        candidate, (voters, absent) = leader, stage.halves(leader)
-        await stage.delay([candidate], stage.nodes, share=0.4)
-        await stage.append(candidate, 1)
-        await stage.depose(candidate)
-        await stage.connect([candidate, *voters])
-        first = await _campaign(stage, candidate)
-        pause = await stage.pause(*voters)
-        await stage.sleep(0.5 * stage.election_s)
-        await stage.connect([candidate, *absent], one_way=[(voter, candidate) for voter in voters])
-        later = await _campaign(stage, candidate)
-        away = await stage.crash(*absent)
-    else:
-        voters, absent = stage.halves(candidate := stage.others(leader)[0], leader)
-        away = await stage.pause(*absent)
-        if not stage.hears_candidates or stage.attempt:  # the voters must have given up their leader
-            await stage.connect()
-            await stage.within(4 * stage.election_s, lambda: stage[leader].role != "leader")
-            pause = await stage.pause(*voters)
-            await stage.connect([candidate, *voters])
-        else:
-            await stage.connect([candidate, *voters])
-            pause = await stage.pause(*voters)
-        first = await _campaign(
-            stage, candidate, above=max(stage[node].term for node in voters) + (0 if stage.hears_candidates else 1)
-        )
-        await stage.connect(one_way=[(voter, candidate) for voter in voters])
-        for _ in range(3):
-            later = await _campaign(stage, candidate)
-    asleep = max(stage[node].term for node in voters)
+    first, voters, absent, pause, away = await open_ballot(stage)
+    candidate, asleep = first.node, max(stage[node].term for node in voters)
+    if stage.has_pre_vote:
+        await respond_once(stage, candidate, absent, [*product(voters, [candidate])])
+    else:  # the voters must still be in an older term when they are polled
+        await campaign(stage, candidate, above=first.term + 2)
     await stage.undo(pause)
-    vote = await stage.see(voters, lambda poll: poll.term > asleep, "the request did not reach the voter")
+    await stage.glance()
+    later, votes = stage[candidate], [stage[node] for node in voters]
     await stage.look()
     await stage.connect()
-    await stage.undo(away)
-    if vote.term >= later.term or vote.vote != first.vote or (vote.vote is None and campaigns(vote)):
-        raise NotReached(f"{vote.node} did not grant the late request of {candidate}")
-    text = f"{vote.node} got the vote request of term {vote.term} when {candidate} had reached term {later.term}"
-    return Witness(candidate, text, [first, later, vote])
-
-
-async def _campaign(stage: Stage, node: str, above: int = 0) -> Poll:
-    term = max(stage[node].term, above)
-    poll = await stage.see([node], lambda each: each.term > term, f"{node} began no election")
-    if poll.role == "leader":
-        raise NotReached(f"{node} was elected before its voters could be stopped")
-    stage.say(f"{node} campaigns in term {poll.term}")
-    return poll
+    await stage.undo(*away)
+    await stage.look()
+    if any(vote.term <= asleep or vote.vote != first.vote for vote in votes) or later.role != first.role:
+        raise NotReached(f"{join_and(voters)} did not grant the late request while {candidate} was a candidate")
+    text = f"{candidate} campaigned in term {later.term} when {join_and(sorted(voters))} got its request of term"
+    return Witness(candidate, f"{text} {votes[0].term}", [first, later, *votes])

@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import count
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from raftstorm.checkers.events import Event, EventType
+from raftstorm.checkers.fault_outcomes import deviation_of
 from raftstorm.harness.nemesis.commands import Begin
 from raftstorm.harness.nemesis.disk import DiskFault
 from raftstorm.harness.nemesis.fault_lifecycle import FaultLifecycle
@@ -18,7 +19,7 @@ from raftstorm.harness.world import Task
 
 KINDS: Final = ("partition", "packets", "pause", "kill", "power", "disk", "membership")
 PARTITION, PACKETS, PAUSE, KILL, POWER, DISK, MEMBERSHIP = KINDS
-UNVERIFIED: Final = "a fault was not verified in time"
+UNVERIFIED: Final = "a fault was not verified"
 
 
 class NotHealed(Exception):
@@ -29,11 +30,19 @@ class NotRestarted(NotHealed):
     """A server cannot start again."""
 
 
+class Crash(NamedTuple):
+    nodes: Sequence[str]
+    time: int
+    """When it was verified."""
+    is_in_sync: bool
+
+
 @dataclass(eq=False)
 class Fault:
     lifecycle: FaultLifecycle
     task: Task[None]
     stops: Sequence[str]
+    is_torn: bool
     result: Event | None = None
     """The completion of its injection."""
 
@@ -45,6 +54,7 @@ class Faults:
         if DISK in self.kinds:  # a disk that is only slow need not keep other faults from its node
             self.kinds[DISK] = replace(DiskFault(), exclusive=False)
         self.active: list[Fault] = []
+        self.crashes: list[Crash] = []
         self._numbers = count(1)
 
     def observe(self, event: Event) -> None:
@@ -52,6 +62,8 @@ class Faults:
             if event.fault == fault.lifecycle.fault and event.type is not EventType.INVOKE and fault.result is None:
                 fault.result = event
                 self._observer.stopped.update(fault.stops)
+                if event.f in (KILL, POWER) and event.type is EventType.OK:
+                    self.crashes.append(Crash(fault.stops, event.time, fault.is_torn and not deviation_of(event)))
 
     def begin(self, kind: str, **details: Any) -> Fault:
         """Starts to inject a fault, with the details that a schedule would give."""
@@ -60,7 +72,7 @@ class Faults:
         command = Begin(f"s{next(self._numbers)}", kind, exact=details, once=True)
         lifecycle = self._nemesis.create(self.kinds[kind], command)
         stops = details["nodes"] if kind in (PAUSE, KILL, POWER) else ()
-        self.active.append(Fault(lifecycle, self._nemesis.start(lifecycle), stops))
+        self.active.append(Fault(lifecycle, self._nemesis.start(lifecycle), stops, "torn" in details))
         return self.active[-1]
 
     async def confirm(self, fault: Fault) -> Fault:

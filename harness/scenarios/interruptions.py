@@ -4,19 +4,20 @@ from __future__ import annotations
 
 from typing import Final
 
-from raftstorm.checkers.traces.polled_invariants import ABANDONS_TRANSFER
+from raftstorm.checkers.traces.polled_invariants import ABANDONS_TRANSFER, RECOVERS
 from raftstorm.harness.scenarios.faults import MEMBERSHIP, PACKETS, PAUSE
 from raftstorm.harness.scenarios.observer import NotReached, Unsupported
-from raftstorm.harness.scenarios.progress import serve
-from raftstorm.harness.scenarios.stage import Stage, Witness
+from raftstorm.harness.scenarios.progress import serve, settle
+from raftstorm.harness.scenarios.scenario import Witness, scenario
+from raftstorm.harness.scenarios.stage import SNAPSHOTS, TRANSFER, Stage
 
 INTERRUPTED_TRANSFERS: Final = 8
 """What a step-down leaves of a transfer often depends on a race between threads."""
 
 
+@scenario("who-is-behind-gets-a-snapshot", needs=(PACKETS, PAUSE, SNAPSHOTS))
 async def snapshot_loses_leader(stage: Stage) -> Witness:
     """A node that needs a snapshot loses the leader, and gets a later snapshot from the next one (figure 13)."""
-    stage.needs(faults=[PACKETS, PAUSE], snapshots=True)
     rest = stage.others(behind := await stage.elect())
     await stage.connect(rest)
     index = await stage.compact(rest, stage[behind].end)
@@ -38,10 +39,16 @@ async def snapshot_loses_leader(stage: Stage) -> Witness:
     return Witness(behind, text, [sender, waiting, await stage.installed(behind, index)])
 
 
+@scenario(ABANDONS_TRANSFER, needs=(TRANSFER,))
 async def transfer_loses_leader(stage: Stage) -> Witness:
     """A leader tries to hand over to a node that it cannot reach, steps down, and leads again (dissertation, 3.10)."""
-    if stage.transfer is None:
-        raise Unsupported("needs transfer_leadership()")
+    successor = stage.others(leader := await stage.elect())[0]
+    with stage.transferring(
+        leader, successor
+    ) as errors:  # requests that are meant to fail cannot show that they arrive
+        works = await stage.within(4 * stage.election_s, lambda: stage[successor].role == "leader")
+    if not works and errors and all(errors):
+        raise Unsupported(f"needs a transfer_leadership() that works: a transfer to {successor} failed ({errors[-1]})")
     near, far = stage.halves(leader := await stage.elect())
     first = stage[leader]
     await stage.connect([leader, *near])
@@ -58,13 +65,15 @@ async def transfer_loses_leader(stage: Stage) -> Witness:
         near, far = far, near  # they lack the last write, so only the same node can win
         await stage.connect([leader, *near])
     await serve(stage, await stage.elect(leader, *near), ABANDONS_TRANSFER)
+    if not works:
+        raise NotReached(f"a transfer to the connected node {successor} had no effect", is_final=True)
     text = f"{leader} was asked to hand over to a node that was cut off, lost its majority, and led again"
     return Witness(leader, f"{text}, {INTERRUPTED_TRANSFERS} times", [first, stage[leader]])
 
 
+@scenario(RECOVERS, needs=("commit", "last_index", MEMBERSHIP, PACKETS))
 async def removal_loses_leader(stage: Stage) -> Witness:
     """A leader is cut off when it has appended a new configuration, but not committed it (section 6)."""
-    stage.needs("commit", "last_index", faults=[MEMBERSHIP, PACKETS])
     rest = stage.others(leader := await stage.elect())
     delay, before = await stage.delay(rest, [leader], share=0.4), stage[leader]
     removal = stage.faults.begin(MEMBERSHIP, nodes=rest[:1])
@@ -82,4 +91,7 @@ async def removal_loses_leader(stage: Stage) -> Witness:
     if halfway.reached >= changed.end:
         raise NotReached(f"{leader} had committed the removal before it could be cut off")
     text = f"{leader} was cut off during the removal of {rest[0]}, before it had committed entry {changed.end}"
-    return Witness(rest[0], text, [before, halfway])
+    await settle(stage)
+    await stage.lead(rest[0])
+    await serve(stage, rest[0])
+    return Witness(leader, text, [before, halfway])

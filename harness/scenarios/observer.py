@@ -12,14 +12,28 @@ from raftstorm.harness.world import World
 
 T = TypeVar("T")
 WAIT_INTERVAL_S: Final = 0.01
+FOLLOWERS_LOG: Final = "needs last_index from followers too"
 
 
 class NotReached(Exception):
     """The situation did not come about. The message says what was missing."""
 
+    def __init__(self, text: str, *, is_final: bool = False) -> None:
+        super().__init__(text)
+        self.is_final = is_final
+        """True if the polls show that it cannot arise on this server, so that another attempt would not help."""
+
 
 class Unsupported(NotReached):
-    """Another attempt would not help."""
+    """The set-up lacks something that the scenario needs."""
+
+    def __init__(self, text: str) -> None:
+        super().__init__(text, is_final=True)
+
+
+class TimedOut(NotReached):
+    def __init__(self, text: str, seconds: float) -> None:
+        super().__init__(f"{text} within {seconds:.3g} s")
 
 
 def campaigns(poll: Poll) -> bool:
@@ -63,7 +77,7 @@ class Observer:
 
     async def wait(self, condition: Callable[[], T | None], otherwise: str, seconds: float | None = None) -> T:
         if (result := await self.within(seconds or self.limit_s, condition)) is None:
-            raise NotReached(otherwise)
+            raise TimedOut(otherwise, seconds or self.limit_s)
         return result
 
     def since(self, time_ns: int, *nodes: str) -> list[Poll]:
@@ -80,4 +94,4 @@ class Observer:
             return not awaited
 
         if not await self.within(seconds or self.limit_s, is_fresh):
-            raise NotReached(f"{join_and(awaited)} reported no term")
+            raise TimedOut(f"{join_and(awaited)} reported no term", seconds or self.limit_s)

@@ -96,6 +96,9 @@ class Requests:
             else:
                 await client.close()
 
+    def connected(self, node: str) -> int:
+        return len(self._idle[node])
+
     async def disconnect(self, *nodes: str) -> None:
         for node in nodes:
             while self._idle[node]:

@@ -11,40 +11,28 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from itertools import groupby, permutations, product
 from random import Random
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from raftstorm.checkers.counterexample import join_and
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.scenario_log import NodeState, Step
-from raftstorm.checkers.traces.quorums import LAG_NS
-from raftstorm.checkers.traces.records import Poll
-from raftstorm.harness.scenarios.faults import DISK, KILL, PACKETS, PARTITION, PAUSE, POWER, Fault, Faults
-from raftstorm.harness.scenarios.observer import NotReached, Observer, Unsupported, campaigns
+from raftstorm.checkers.traces.records import LAG_NS, Poll
+from raftstorm.harness.nemesis.catch_up import MAX_RETRANSMISSION_S
+from raftstorm.harness.scenarios.faults import DISK, KILL, KINDS, PACKETS, PARTITION, PAUSE, POWER, Fault, Faults
+from raftstorm.harness.scenarios.observer import NotReached, Observer, TimedOut, Unsupported, campaigns
 from raftstorm.harness.scenarios.requests import Request, Requests
 
 Nodes = Sequence[str]
 CONCURRENT_REQUESTS: Final = 12
 RETRY_S: Final = 0.05
-MAX_RETRANSMISSION_S: Final = 120
 ARMING_S: Final = 0.25
-"""How long it takes until a disk waits for the sync in which it is to lose power."""
+"""How long it usually takes until a disk waits for the sync in which it is to lose power."""
 SNAPSHOT_WRITES: Final = (24, 12, 24, 60, 120, 360)
 """The batches after which a leader should have taken a snapshot."""
-
-
-class Witness(NamedTuple):
-    affected: str
-    """The node that must lead and serve afterwards."""
-    text: str
-    polls: Sequence[Poll]
-
-
-class Divergence(NamedTuple):
-    old: Poll
-    """The former leader with its stale entries, before it was deposed."""
-    leader: str
-    common: int
-    """The logs agree at least up to this index."""
+CRASHES, SNAPSHOTS, FIVE_NODES, TRANSFER = "crashes", "snapshots", "five nodes", "transfer_leadership()"
+READS: Final = "linearizable reads"
+LONE_START: Final = "a server that reports its status after a restart without a majority"
+"""What a scenario may need, besides fields and kinds of fault."""
 
 
 def _state_of(poll: Poll) -> NodeState:
@@ -64,8 +52,11 @@ class Stage:
     """Returns the last index that a node's snapshot covers, if that is above the given one."""
     keeps_entry: Callable[[str, int], Awaitable[bool]]
     """Returns True if a node shows that its log still has an entry."""
-    transfer: Callable[[str, str], Awaitable[None]] | None
-    """Asks the first node once to hand over to the second."""
+    log_error: Callable[[], str]
+    """Returns why `log_entries()` last failed, unless it has worked since."""
+    transfer: Callable[[str, str], Awaitable[str]] | None
+    """Asks the first node once to hand over to the second. Returns the client's error, if there is one."""
+    checks_reads: bool
     rng: Random
     unawaited: Collection[str]
     """The nodes that do not promise to catch up."""
@@ -74,8 +65,10 @@ class Stage:
     election_s: float = 0.0
     """How long the cluster takes to replace a leader."""
     has_pre_vote: bool = False
-    hears_candidates: bool = True
-    """False if followers seem to ignore candidates for as long as they have a leader."""
+    has_step_down: bool = True
+    """False if a leader has kept its role for long without a majority."""
+    no_snapshots: str = ""
+    """What the server needs in order to take snapshots, if it has taken none."""
     starts_alone: bool = True
     """False if a server that restarts without a majority does not respond."""
     progress: set[str] = field(default_factory=set)
@@ -89,7 +82,7 @@ class Stage:
         self._write_s = RETRY_S
         self._kept_entries = 10
         """How many of the entries that its snapshot covers a leader is assumed to keep."""
-        self._no_snapshots = "" if self.snapshot_index else "needs snapshot_index or log_entries()"
+        self.quorum = len(self.nodes) // 2 + 1
 
     # What the nodes report
 
@@ -105,21 +98,38 @@ class Stage:
         followers = [*first, *self.others(leader, *first)]
         return followers[: len(followers) // 2], followers[len(followers) // 2 :]
 
-    def needs(
-        self, *fields: str, faults: Iterable[str] = (), snapshots: bool = False, lone_start: bool = False
-    ) -> None:
-        missing = [name for name in fields if all(getattr(poll, name) is None for poll in self.observer.polls)]
-        if missing := missing + [f"{kind} faults" for kind in faults if kind not in self.faults.kinds]:
-            raise Unsupported(f"needs {join_and(missing)}")
-        if lone_start and not self.starts_alone:
-            raise Unsupported("needs a server that reports its status after a restart without a majority")
-        if snapshots and self._no_snapshots:
-            raise Unsupported(self._no_snapshots)
+    def reports(self, name: str) -> bool:
+        return any(getattr(poll, name) not in (None, []) for poll in self.observer.polls)
+
+    @property
+    def shows_snapshots(self) -> bool:
+        return self.reports("snapshot_index") or self.reports("entries")
+
+    def needs(self, *names: str) -> None:
+        """Raises Unsupported unless the set-up has all these fields, kinds of fault and other things."""
+        error = f" (which failed: {self.log_error()})" if self.log_error() else ""
+        has_snapshots = self.snapshot_index is not None and (self.reports("snapshot_index") or not error)
+        lacking = {
+            FIVE_NODES: len(self.nodes) < 5 and FIVE_NODES,
+            TRANSFER: self.transfer is None and TRANSFER,
+            READS: not self.checks_reads and f"the promise of {READS}",
+            LONE_START: not self.starts_alone and LONE_START,
+            SNAPSHOTS: self.no_snapshots if has_snapshots else f"snapshot_index or log_entries(){error}",
+            CRASHES: self.crash_kind not in self.faults.kinds and f"{KILL} faults",
+            **{kind: kind not in self.faults.kinds and f"{kind} faults" for kind in KINDS},
+        }
+        missing = (lacking[name] if name in lacking else not self.reports(name) and name for name in names)
+        if texts := [text for text in missing if isinstance(text, str) and text]:
+            raise Unsupported(f"needs {join_and(texts)}")
 
     def say(self, text: str) -> None:
         running = self.observer.latest.keys() - self.observer.stopped
         states = {node: _state_of(self[node]) if node in running else None for node in self.nodes}
         self.narrate(Step(self.now(), text, states))
+
+    def states_at(self, time_ns: int) -> dict[str, NodeState | None]:
+        latest = {poll.node: poll for poll in self.observer.polls if poll.polled <= time_ns}
+        return {node: _state_of(latest[node]) if node in latest else None for node in self.nodes}
 
     async def sleep(self, seconds: float) -> None:
         await self.within(seconds, bool)
@@ -129,6 +139,28 @@ class Stage:
         await self.observer.refresh()
         await self.sleep(LAG_NS / 1e9)
         await self.observer.refresh()
+
+    async def glance(self) -> None:
+        """Like `look`, for a state that ends with the next timeout. Most statuses are not even half as late."""
+        await self.sleep(LAG_NS / 2e9)
+        await self.observer.refresh()
+
+    async def equal_logs(self) -> None:
+        """Gives the followers a moment to get the last entry."""
+        await self.within(
+            self.election_s, lambda: len({(self[node].end, self[node].reached) for node in self.nodes}) == 1
+        )
+
+    async def steps_down(self, leader: str) -> bool:
+        """Waits until a leader that is cut off gives up its role, unless this server has shown that it does not."""
+        await self.within(3 * self.election_s * self.has_step_down, lambda: self[leader].role != "leader")
+        self.has_step_down &= self[leader].role != "leader"
+        return self[leader].role != "leader"
+
+    async def has_compacted(self, node: str, index: int) -> bool:
+        """Returns True if a node shows that it may have to send a snapshot instead of this entry."""
+        is_covered = self.snapshot_index is not None and await self.snapshot_index(node, index - 1) >= index
+        return is_covered and not await self.keeps_entry(node, index)
 
     async def see(self, nodes: Nodes, shows: Callable[[Poll], object], otherwise: str, since_ns: int = 0) -> Poll:
         """Waits for a poll of one of these nodes, which may also be any since `since_ns`."""
@@ -184,15 +216,26 @@ class Stage:
     def crash_kind(self) -> str:
         return POWER if POWER in self.faults.kinds else KILL
 
-    async def crash(self, *nodes: str) -> Fault:
-        verb = "cut the power of" if self.crash_kind == POWER else "kill"
+    async def drop_messages(self, *nodes: str) -> None:
+        """A cut only delays what TCP carries. Restarting the nodes that are cut off loses that, if they can start."""
+        if nodes and KILL in self.faults.kinds and self.starts_alone:
+            await self.undo(await self.kill(*nodes))
+
+    async def kill(self, *nodes: str) -> Fault:
+        """This is for a step that only needs a restart. A power failure would let other bugs end the scenario."""
         await self.requests.disconnect(*nodes)
-        return await self._inject(f"{verb} {join_and(nodes)}", self.crash_kind, nodes=nodes)
+        return await self._inject(f"kill {join_and(nodes)}", KILL, nodes=nodes)
+
+    async def crash(self, *nodes: str) -> Fault:
+        if self.crash_kind == KILL:
+            return await self.kill(*nodes)
+        await self.requests.disconnect(*nodes)
+        return await self._inject(f"cut the power of {join_and(nodes)}", POWER, nodes=nodes)
 
     async def crash_in_next_sync(self, node: str) -> Fault:
         """`faults.confirm` waits for the crash."""
         fault = self.faults.begin(POWER, nodes=[node], torn=True)
-        await self.sleep(ARMING_S)
+        await self.sleep(ARMING_S * (1 + 2 * self.attempt))
         self.say(f"let {node} lose power during its next sync")
         return fault
 
@@ -200,26 +243,29 @@ class Stage:
         text = f"let each sync of {node} take {seconds * 1000:.0f} ms"
         return await self._inject(text, DISK, nodes=[node], shape="slow", sync_s=round(seconds, 3))
 
-    async def delay(self, senders: Nodes, receivers: Nodes, share: float = 0.2) -> Fault:
-        """Delays messages by this share of an election: long enough for a poll to see each, and too short for one.
+    def delay_s(self, share: float) -> float:
+        """Each attempt shortens a delay, since a server may give up on its peers' responses sooner."""
+        return round(share * self.election_s / (1 + self.attempt / 2), 3)
 
-        Each attempt halves that, since a server may give up on its peers' responses sooner."""
-        seconds = round(share * self.election_s / 2**self.attempt, 3)
+    async def delay(self, senders: Nodes, receivers: Nodes, share: float = 0.2) -> Fault:
+        """Delays messages by this share of an election: long enough for a poll to see each, and too short for one."""
+        seconds = self.delay_s(share)
         text = f"delay the messages from {join_and(senders)} to {join_and(receivers)} by {seconds * 1000:.0f} ms"
         links = [link for link in product(senders, receivers) if link[0] != link[1]]
         if self._cut is not None and self._open.isdisjoint(links):  # a fault can be verified only on an open link
             links += sorted(self._open)[:1]
         return await self._inject(text, PACKETS, links=links, delay_s=seconds)
 
-    async def hold(self, sender: str, receiver: str) -> Fault:
+    async def hold(self, senders: Nodes, receivers: Nodes) -> Fault:
         """Holds messages back until the fault is undone."""
-        text = f"hold the messages from {sender} to {receiver}"
-        return await self._inject(text, PACKETS, links=[(sender, receiver)], clogged=True)
+        text = f"hold the messages from {join_and(senders)} to {join_and(receivers)}"
+        return await self._inject(text, PACKETS, links=[*product(senders, receivers)], clogged=True)
 
     async def undo(self, *faults: Fault) -> None:
         crashed = [node for fault in faults if fault.result and fault.result.f != PAUSE for node in fault.stops]
         is_alone = bool(crashed) and self._cut is not None and all(link[0] not in crashed for link in self._open)
-        self.needs(lone_start=is_alone)
+        if is_alone:
+            self.needs(LONE_START)
         try:
             await self.faults.undo(*faults, seconds=max(self.observer.limit_s, self.recovery_s / 3))
         except NotReached:
@@ -258,32 +304,40 @@ class Stage:
         await self.within(self.recovery_s, is_over)
         return sum(each.is_ok for each in requests)
 
-    async def commit(self, *among: str, count: int = 1, key: str | None = None) -> str:
-        """Commits entries through whichever of these nodes leads, and returns that node."""
+    async def commit(self, *among: str, count: int = 1, key: str | None = None, together: bool = True) -> str:
+        """Commits entries through whichever of these nodes leads, and returns that node.
+
+        Unless they go `together`, each has its own key, and tells the followers that the previous one is committed."""
         key, remaining, progress_ns = key or self.requests.new_key(), count, self.now()
         while remaining:
             leader, began_ns = await self.elect(*among), self.now()
-            writes = [self.requests.write(leader, key) for _ in range(min(remaining, CONCURRENT_REQUESTS))]
+            keys = [key] * min(remaining, CONCURRENT_REQUESTS) if together else [self.requests.new_key()]
+            writes = [self.requests.write(leader, each) for each in keys]
             if done := await self.responses(leader, writes):
                 remaining, progress_ns, self._write_s = remaining - done, self.now(), (self.now() - began_ns) / 1e9
             elif self.now() > progress_ns + self.observer.limit_s * 1e9:
-                raise NotReached(f"{leader} led, but acknowledged no write")
+                raise TimedOut(f"{leader} led, but acknowledged no write", self.observer.limit_s)
             else:
                 await self.sleep(RETRY_S)
         await self.observer.refresh(leader)
         self.say(f"{leader} commits {plural(count, 'write')} in term {self[leader].term}")
         return leader
 
-    async def append(self, leader: str, count: int, *groups: Nodes) -> Poll:
+    async def connect_clients(self, leader: str, count: int) -> None:
+        """Connecting may take a request, which a node that is paused or cut off would not serve."""
+        if self.requests.connected(leader) < count:
+            key = self.requests.new_key()
+            await self.responses(leader, [self.requests.read(leader, key) for _ in range(count)])
+
+    async def append(self, leader: str, count: int, *groups: Nodes, one_way: Sequence[tuple[str, str]] = ()) -> Poll:
         """Connects only these groups, and lets a leader without a majority append entries. Returns its longest log.
 
         A leader may step down before the partition is verified. So writes begin as soon as one goes unanswered."""
-        self.needs("last_index")
+        await self.connect_clients(leader, count)
         key = self.requests.new_key()
-        await self.responses(leader, [self.requests.read(leader, key) for _ in range(count)])  # connects the clients
-        began_ns, term, cut = self.now(), self[leader].term, self.begin_cut(groups)
+        began_ns, term, cut = self.now(), self[leader].term, self.begin_cut(groups, one_way)
         assert cut is not None
-        writes: list[Request] = []
+        writes, was_cut = list[Request](), None
         while self[leader].role == "leader" and all(each.is_ok for each in writes[:1]):
             was_cut, writes = cut.result, [self.requests.write(leader, key)]
             if not await self.within(0 if was_cut else min(2 * self._write_s, self.election_s / 5), writes[0].done):
@@ -294,6 +348,9 @@ class Stage:
             if was_cut:
                 break
         await self.replace_cut(cut, groups)
+        if not was_cut:  # a write that was only slow may have got through
+            self.requests.write(leader, key)
+            await self.sleep(LAG_NS / 2e9)
         await self.within(self.election_s, lambda: self[leader].uncommitted >= count or self[leader].role != "leader")
         await self.observer.refresh()
         longest = max(self.since(began_ns, leader), key=lambda poll: (poll.end, poll.reached))
@@ -305,18 +362,19 @@ class Stage:
         return longest
 
     @contextmanager
-    def transferring(self, leader: str, to: str) -> Iterator[None]:
-        """Keeps asking a node to hand over, for as long as it leads."""
+    def transferring(self, leader: str, to: str) -> Iterator[list[str]]:
+        """Keeps asking a node to hand over, for as long as it leads. Yields the errors, with "" for each success."""
 
         async def ask() -> None:
             while self.transfer is not None and self[leader].role == "leader":
-                await self.transfer(leader, to)
+                errors.append(await self.transfer(leader, to))
                 await self.observer.world.sleep(RETRY_S / 2)
 
         self.say(f"ask {leader} to hand over to {to}")
+        errors: list[str] = []
         task = self.observer.world.spawn(ask(), name="transfer")
         try:
-            yield
+            yield errors
         finally:
             task.cancel()
 
@@ -334,22 +392,36 @@ class Stage:
             self.say(f"{node} leads term {self[node].term}")
 
     async def depose(self, leader: str, among: Nodes = ()) -> None:
-        """Waits until a leader that is cut off has stepped down, or will at its next contact. Otherwise it crashes."""
+        """Waits until a leader that is cut off has stepped down, or will at its next contact. Or else kills it."""
 
         def is_deposed() -> bool:
             running = set(among or self.nodes) - {leader} - self.observer.stopped
             return self[leader].role != "leader" or all(self[node].term > self[leader].term for node in running)
 
         if not await self.within(4 * self.election_s, is_deposed):
-            await self.undo(await self.crash(leader))
+            await self.undo(await self.kill(leader))
         else:
             self.say(f"wait until the term of the leader {leader} is over")
 
-    async def diverge(self, stale: int, committed: int) -> Divergence:
-        """Leaves the leader cut off with `stale` entries of its own, while the others commit different ones."""
+    async def diverge(self, stale: int, committed: int) -> tuple[Poll, str]:
+        """Leaves the leader cut off with `stale` entries of its own, while the others commit different ones.
+
+        Returns its poll, and the new leader."""
         rest = self.others(old := await self.elect())
         longest = await self.append(old, stale, rest)
-        return Divergence(longest, await self.commit(*rest, count=committed), longest.reached)
+        return longest, await self.commit(*rest, count=committed, together=False)
+
+    async def reelect(self, leader: str, absent: str) -> str:
+        """Returns the leader of a further term, which does not know where the absent node's log diverges."""
+        await self.connect()
+        await self.depose(leader, rest := self.others(absent))
+        await self.connect(rest)
+        return await self.commit(*rest)
+
+    async def await_snapshots(self) -> None:
+        """Finds out whether the server compacts its log before a node is left hundreds of entries behind."""
+        if not await self.has_compacted(await self.elect(), 1):
+            await self.compact(self.nodes, 0)
 
     async def compact(self, among: Nodes, beyond: int) -> int:
         """Commits until all these nodes have a snapshot well beyond an index. Returns the lowest such snapshot.
@@ -363,10 +435,11 @@ class Stage:
                 lowest = min([await self.snapshot_index(node, beyond) for node in among])
                 if lowest > beyond and not any([await self.keeps_entry(node, needed) for node in among]):
                     self.say(f"the snapshots of {join_and(sorted(among))} cover entry {lowest}")
+                    await self.drop_messages(*self.others(*among))  # those may be the entries that it is to miss
                     return lowest
                 await self.sleep(0.1)
-        self._no_snapshots = f"needs smaller snapshot settings: {sum(SNAPSHOT_WRITES)} writes did not compact the log"
-        raise Unsupported(self._no_snapshots)
+        self.no_snapshots = f"smaller snapshot settings: {sum(SNAPSHOT_WRITES)} writes did not compact the log"
+        raise Unsupported(f"needs {self.no_snapshots}")
 
     async def installed(self, node: str, index: int) -> Poll:
         """Waits until a node that is behind gets a snapshot of this index or a later one."""

@@ -235,8 +235,11 @@ def _scenario_steps(plays: Sequence[Play], anomaly: StoredAnomaly, evidence: Evi
     steps = [f"Start {join_and(evidence.nodes)} without any data."]
     before = plays[:-1] if plays[-1].outcome is Ending.VIOLATED else ()  # their steps would crowd out its own
     played, failed_ns = [step for play in plays[len(before) :] for step in play.steps], _failed_ns(anomaly, evidence)
-    begun = sum(step.time < failed_ns for step in played) + 1
-    steps += [f"{format_time(step.time)}: {step.text}." for step in played[:begun]]
+    marked = (at + 1 for at, step in enumerate(played) if step.is_violation)
+    shown = played[: next(marked, sum(step.time < failed_ns for step in played) + 1)]
+    steps += [
+        f"{format_time(each.time)}{', VIOLATION' * each.is_violation}: {each.text.rstrip('.')}." for each in shown
+    ]
     if failed_ns > plays[-1].end:
         steps += _load(evidence)
         steps += ["Restart all nodes."] if FINAL_RESTART in triggers.circumstances_of(anomaly) else []

@@ -103,10 +103,13 @@ class NightlyResult:
 
     @property
     def has_checked_no_workload(self) -> bool:
-        """A run that ends at an expected failure has a verdict, but may have checked nothing else."""
+        """A run that ends at an expected failure has a verdict, but may have checked nothing else.
+
+        A scenario that has passed has checked its own history."""
         runs = [run for run in self.runs if run.cell not in self.expectations]
         promises = checked_in_any([run.promises for run in runs])
         own = [is_checked for name, is_checked in promises.items() if name not in (*CATALOGUE, *INVARIANTS)]
+        own += [True for run in runs for play in run.scenarios if play.outcome is Ending.PASSED]
         return bool(own) and not any(own) and any(run.is_expected for run in runs)
 
     def scenario_gaps(self) -> list[str]:

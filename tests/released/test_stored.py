@@ -27,9 +27,11 @@ from raftstorm.results.comments import read_comments
 from raftstorm.results.storage.store import RunFolder
 from tests.audit.plugin import differences
 from tests.command import command
+from tests.harness.scenarios.virtual_textbook import use_textbook_backend
 from tests.harness.shell.test_server_scripts import free_port
 from tests.released.conftest import oldest_and_newest_by_default, releases_with
 from tests.released.describe import field_paths
+from tests.virtual_time import use_virtual_time
 
 RUNS = {"valid": 0, "invalid": 1, "local": 0}
 """Maps each stored run to the exit code of `check`."""
@@ -325,3 +327,29 @@ def test_a_new_run_records_that_limit(stored: Path) -> None:
     options = "--cluster local --nodes 1 --nemesis none --final-restart --time-limit 1 --workload append --name new"
     assert command("run", "--system", "forgetful.py", *options.split()) == 1
     assert [*differences(Path("results/runs/new"))] == []
+
+
+@pytest.mark.heavy
+@releases_with("runs/scenario-passed")
+def test_a_pass_without_its_rule_holds_no_rule_of_a_scenario(stored: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    assert command("report", "scenario-passed", "--results", "runs") == 0
+    assert command("check", "scenario-passed", "--results", "runs", "--json") == 0
+    verdict = last_line(capsys)
+    [invariants] = (each for each in verdict["promises"] if each["name"] == "raft-invariants")
+    assert [each["outcome"] for each in verdict["scenarios"]] == ["passed"]
+    assert "committed-by-a-quorum" not in invariants["witness"]["invariants"]
+    assert command("check", "scenario-violated-small", "--results", "runs", "--json") == 1
+
+
+@pytest.mark.heavy
+@releases_with("runs/scenario-violated-small")
+def test_a_reproducer_plays_each_part_of_a_scenario_that_was_split(
+    stored: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    use_virtual_time(monkeypatch)
+    use_textbook_backend(monkeypatch)
+    assert command("run", "runs/scenario-violated-small/reproducer.toml") == 1
+    assert command("run", "runs/scenario-violated-small/reproducer.toml", "--param=mistake=none", "--json") == 0
+    verdict = last_line(capsys)
+    assert {each["name"] for each in verdict["scenarios"]} == {"crash-after-acknowledgement", "crash-after-commit"}
+    assert verdict["replay"]["failures"][0]["answer"]["conclusion"] == "gone"

@@ -6,10 +6,13 @@ from collections.abc import Iterator, Sequence
 from itertools import pairwise
 from typing import Final, NamedTuple
 
+from msgspec.structs import replace
+
 from raftstorm.checkers.coverage.recovery_gaps import UNRECOVERED
 from raftstorm.checkers.events import EventType, EventWithRequests
 from raftstorm.checkers.promises import were_checked
-from raftstorm.checkers.scenario_log import Ending, violated_in
+from raftstorm.checkers.scenario_log import NAME as REACH_CHECKER
+from raftstorm.checkers.scenario_log import Ending, Play, violated_in
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.plugins.generator.base import NS
 from raftstorm.harness.run.driver import final_restart
@@ -21,19 +24,23 @@ from raftstorm.results.analysis.sent_requests import FORMS, read_completions
 from raftstorm.results.analysis.triggers import FAILED_BY
 from raftstorm.results.storage.run_info import RunInfo
 from raftstorm.results.storage.store import RunFolder
-from raftstorm.results.storage.stored_verdict import AnyVerdict, decode_verdict
+from raftstorm.results.storage.stored_verdict import AnyVerdict, StoredVerdict, decode_verdict
 from raftstorm.results.storage.untrusted_values import plain, whole
 
 AT_ONCE_NS: Final = NS // 20
 SILENCE_NS: Final = BLOCKED_S * NS - AT_ONCE_NS
 
 
+def _why_unknown(verdict: StoredVerdict) -> str:
+    """That no scenario was reached is left to `missing_evidence`, which knows what a failure needs of them."""
+    unknown = (each for each in verdict.checkers if each.verdict == Verdict.UNKNOWN and each.checker != REACH_CHECKER)
+    return next((each.reason or each.checker for each in unknown), "it was interrupted" if verdict.interrupted else "")
+
+
 def witness_of(verdict: AnyVerdict, folder: RunFolder | None) -> Witness:
     """`folder` is None for a run that was not kept. Raises StoreError."""
     stored, run = decode_verdict(verdict), folder.info() if folder else RunInfo()
-    unknown = [each.reason or each.checker for each in stored.checkers if each.verdict == Verdict.UNKNOWN]
-    if stored.interrupted:
-        unknown.append("it was interrupted")
+    unknown = _why_unknown(stored)
     steps, overtaken = run.records("steps"), tuple[tuple[int, int], ...]()
     is_complete = bool(steps) and all(each.get("done") for each in steps)
     if folder and (scripted := run.operations_in_turn):
@@ -42,7 +49,7 @@ def witness_of(verdict: AnyVerdict, folder: RunFolder | None) -> Witness:
     are_scenarios_the_test = run.options.get("scenario") or violated_in(stored.scenarios)  # a live run does more
     return Witness(
         {row.kind: row.effective for row in stored.faults or () if row.effective},
-        plain(unknown[0], 200).rstrip(".") if unknown else "",
+        plain(unknown, 200).rstrip("."),
         promises=were_checked(stored.promises),
         withdrawn=tuple(entry for each in stored.promises for entry in each.withdrawn),
         skipped_restart=any(each.get("name") == final_restart.READS_PHASE and not each.get("done") for each in steps),
@@ -61,12 +68,9 @@ def needs_of(sighting: ObservedFailure, verdict: AnyVerdict, run: Witness) -> Ne
     restart_ns = next((phase.begin for phase in stored.phases if phase.name == final_restart.PHASE), None)
     failed_ns = [whole(each.details.get(FAILED_BY)) for each in anomalies]
     names_forms = harm_of(sighting.failure) is Harm.WRONG_DATA and any(FORMS in each.details for each in anomalies)
-    violated = violated_in(run.scenarios)
-    passed = tuple(play.name for play in run.scenarios if play.outcome is Ending.PASSED)
-    return Needs(
+    needs = Needs(
         sighting,
-        {} if violated or passed else run.faults,
-        scenarios=violated[:1] or passed,
+        run.faults,
         promises=tuple(sorted({each.promise for each in anomalies if each.promise})),
         withdrawn=run.withdrawn,
         needs_restart=restart_ns is not None and not any(time and time < restart_ns for time in failed_ns),
@@ -74,6 +78,17 @@ def needs_of(sighting: ObservedFailure, verdict: AnyVerdict, run: Witness) -> Ne
         overtaken=run.overtaken,
         consequences=consequences(sighting, stored),
     )
+    return _with_scenarios(needs, run.scenarios)
+
+
+def _with_scenarios(needs: Needs, plays: Sequence[Play]) -> Needs:
+    """A failure after the scenarios needs all that had passed."""
+    if play := next((each for each in plays if each.outcome is Ending.VIOLATED), None):
+        return replace(needs, scenarios=(play.name,), scenario_rules=(*play.rules,), scenario_fields=(*play.fields,))
+    passed = [play for play in plays if play.outcome is Ending.PASSED]
+    rules = tuple(rule for play in passed for rule in play.rules)
+    names = tuple(play.name for play in passed)
+    return replace(needs, faults={} if passed else needs.faults, scenarios=names, scenario_rules=rules)
 
 
 class _Sent(NamedTuple):

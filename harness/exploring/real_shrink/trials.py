@@ -32,6 +32,7 @@ from raftstorm.results.nightly.artifacts import REPRODUCER, portable_path, repea
 from raftstorm.results.nightly.bug_report import write_bug_report
 from raftstorm.results.storage.replay_command import replay_command
 from raftstorm.results.storage.store import BUG_REPORT, SOURCES, RunFolder, write_atomically
+from raftstorm.results.storage.stored_verdict import decode_verdict
 
 UNCONFIRMED: Final = "no experiment has shown that it needs these faults"
 NOT_IN_REPRODUCER: Final = (*BOOKKEEPING_OPTIONS, "schedule", "nemesis", "expected", "swarm")
@@ -183,6 +184,9 @@ def _write_reproducer(
         options.append(f"runs = {runs}  # a single run may pass by chance\n")
     if schedule.scenarios:
         options.append(f"nemesis = {toml(list(experiment.nemesis))}\n")
+        plays = decode_verdict(RunFolder(path.parent).verdict()).scenarios
+        if tolerated := sorted({rule for play in plays for rule in play.tolerated} - {baseline.sighting.failure.rule}):
+            options.append(f"expected = {toml(tolerated)}  # other bugs, which would end the scenario first\n")
     elif script == Script() or (has_turns(script.operations) and not script.faults):
         options.append(f"nemesis = {toml(NONE)}\n")
     # The file has the comment, the options, and then the schedule's tables, with [[fault]] renamed [[schedule.fault]].

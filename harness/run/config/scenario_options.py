@@ -33,6 +33,11 @@ def resolve_scenarios(requested: Sequence[str]) -> tuple[str, ...]:
     return tuple(name for name in SCENARIOS if name in requested or ALL in requested)
 
 
+def with_split_parts(names: Collection[str]) -> list[str]:
+    """Returns the scenarios that now play the situations which had these names in release 0.14."""
+    return [name for name, scenario in SCENARIOS.items() if name in names or scenario.split_from in names]
+
+
 def safe_settings(system: System) -> list[str]:
     """Returns the first `safe` value of each parameter, which makes elections quick and snapshots frequent."""
     declared = traits(system).declared_parameters()

@@ -21,7 +21,7 @@ from raftstorm.checkers.traces.records import Entry, Poll, RaftPoll
 from raftstorm.checkers.verdict import Anomaly
 from raftstorm.harness.errors import PluginError
 from raftstorm.harness.plugins.node import Node
-from raftstorm.harness.plugins.system import ReportsLog, Status, System
+from raftstorm.harness.plugins.system import Definite, Indefinite, ReportsLog, Status, System
 from raftstorm.harness.world import World
 
 MAX_ENTRIES: Final = 64
@@ -55,6 +55,8 @@ class RaftPoller:
         """The highest commit index of each node in each group. A restart may reset the one that it reports."""
         self.polled_ns: dict[str, int] = {}
         """When each node's log was last read. A node that is missing here is due."""
+        self.log_error = ""
+        """Why `log_entries()` last failed, unless it has worked since."""
         self.nemesis: list[Event] = []
         self.lines: deque[Mapping[str, Any]] = deque(maxlen=RECENT_LINES)
         self.observer: Callable[[Poll], None] | None = None
@@ -90,7 +92,11 @@ class RaftPoller:
     async def _read_log(self, node: Node, group: str, first: int, applied: int) -> LogRange:
         assert isinstance(self._system, ReportsLog)
         last = first + MAX_ENTRIES - 1
-        rows = await self._system.log_entries(self._world, node, first, last, group=group, timeout_s=TIMEOUT_S)
+        try:
+            rows = await self._system.log_entries(self._world, node, first, last, group=group, timeout_s=TIMEOUT_S)
+            self.log_error = "" if rows is not None else self.log_error
+        except (Definite, Indefinite) as error:
+            rows, self.log_error = None, " ".join(str(error).split())
         entries = sorted(each for each in _to_entries(rows or ()) if first <= each.position <= last)
         covered = min(entries[0].position - 1 if entries else last, applied)
         is_covered = rows is not None and covered >= first

@@ -1,22 +1,23 @@
 """Plays Raft scenarios (harness/scenarios) on a running cluster, and checks each one before the next begins.
 
-Anything can follow a violation, so it ends the run. The caller may play the remaining scenarios on a fresh cluster.
+Anything can follow a violation, so no further scenario is played on that cluster.
+The run ends, and the caller may play the remaining scenarios on a fresh cluster.
 """
 
 from __future__ import annotations
 
+from bisect import insort
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, nullcontext, suppress
-from typing import Any, Final
+from typing import Any, Final, NoReturn
 
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.events import NEMESIS, NOTE, Event, EventType
 from raftstorm.checkers.history import History
 from raftstorm.checkers.promises import DURABILITY, own_promise
-from raftstorm.checkers.raft_invariants import invariant_title
 from raftstorm.checkers.runner import run_checkers
-from raftstorm.checkers.scenario_log import Ending, Play, ScenarioLog, Step
-from raftstorm.checkers.traces.polled_invariants import PolledInvariants
+from raftstorm.checkers.scenario_log import Ending, Play, ScenarioLog, Step, describe, ended_by, quote_rules
+from raftstorm.checkers.traces.polled_invariants import PolledInvariants, reported_fields
 from raftstorm.checkers.traces.polls import LEARNERS, RAFT, first_loss
 from raftstorm.checkers.traces.records import Poll
 from raftstorm.checkers.verdict import Anomaly
@@ -29,13 +30,16 @@ from raftstorm.harness.plugins.system import Definite, Indefinite, ReportsLog, T
 from raftstorm.harness.run.config.scenario_options import scenario_workload
 from raftstorm.harness.run.config.stated_promises import withdrawals
 from raftstorm.harness.run.driver.parts import Parts
+from raftstorm.harness.run.driver.scenario_violations import Finding, judge
 from raftstorm.harness.run.shared_scenarios import Learnt, ListState
 from raftstorm.harness.scenarios import SCENARIOS
 from raftstorm.harness.scenarios.faults import Faults, NotHealed, NotRestarted
-from raftstorm.harness.scenarios.observer import NotReached, Observer, Unsupported, campaigns
+from raftstorm.harness.scenarios.observer import NotReached, Observer, TimedOut, Unsupported, campaigns
+from raftstorm.harness.scenarios.occasions import Records, require_occasion
 from raftstorm.harness.scenarios.progress import Stalled, read_back, serve, settle
 from raftstorm.harness.scenarios.requests import Requests
-from raftstorm.harness.scenarios.stage import Stage, Witness
+from raftstorm.harness.scenarios.scenario import Witness
+from raftstorm.harness.scenarios.stage import FIVE_NODES, SNAPSHOTS, Stage
 from raftstorm.results.storage.masking import mask
 
 ATTEMPTS: Final = 3
@@ -48,7 +52,7 @@ ELECTIONS_PER_STEP: Final = 10
 
 class ScenarioViolated(CannotRun):
     def __init__(self, scenario: str, anomaly: Anomaly) -> None:
-        super().__init__(f"The run ended early, because the scenario {scenario} showed a violation.")
+        super().__init__(f"The run ended early, because of a violation during the scenario {scenario}.")
         self.anomaly = anomaly
 
 
@@ -73,11 +77,16 @@ class ScenarioPlayer:
         self.has_crashed: Callable[[], bool] = bool
         self._play = Play("", Ending.NOT_PLAYED)
         self._events: list[Event] = []
-        self._next_check_ns = 0
         self._unshared = ListState()
+        self._listed: Mapping[str, str] = {}
+        self._tolerated: list[Finding] = []
+        self._next_check_ns, self._first_step = 0, 0
+        self._is_patient = False
+        """True once a step has timed out. The next attempt then gives each step the whole recovery limit."""
 
         workload, options = scenario_workload(plan), plan.experiment.workload_options(traits(system))
         self._checkers = () if own_promise(workload.name) in self._withdrawn else workload.checkers(options)
+        self._workload = workload.name
         mode = options.read_mode or READ_MODES[0]
         can_delete = traits(system).deletes_keys and hasattr(workload, "deletable_prefix") and mode == READ_MODES[0]
         factory = workload.client(system, parts.client_nodes, options)
@@ -92,7 +101,9 @@ class ScenarioPlayer:
             recovery_s,
             self._snapshot_index if has_snapshots or isinstance(system, ReportsLog) else None,
             lambda node, index: self._poller.keeps_entry(self._nodes[node], index),
+            lambda: self._poller.log_error,
             self._transfer if isinstance(system, TransfersLeadership) else None,
+            bool(self._checkers) and mode == READ_MODES[0],
             world.random("scenarios"),
             parts.monitor.unawaited,
             network.is_backing_off if isinstance(network, SeesRetransmissions) else None,
@@ -108,11 +119,14 @@ class ScenarioPlayer:
         """Fills in these entries of `log`. Returns False if the main phase cannot go on. Raises ScenarioViolated."""
         self._poller.observer, shared = self._add_poll, self._parts.plan.shared_list
         try:
+            self._tolerated = []
             for play in [*plays]:
-                if shared is None or shared.take(play.name):
-                    await self._play_one(play)
-                else:
+                if shared is not None and not shared.take(play.name):
                     self.log.plays.remove(play)
+                elif self._tolerated:
+                    raise ScenarioViolated(self._play.name, self._tolerated[0].anomaly)
+                else:
+                    await self._play_one(play)
             while self._stage.requests.pending:
                 await self._world.sleep(0.05)
         except (_Stopped, NotHealed, Stalled):
@@ -127,13 +141,11 @@ class ScenarioPlayer:
         for records in (self._events, self._observer.polls, stage.requests.keys, stage.progress):
             records.clear()
         stage.rng = self._world.random(f"scenario-{play.name}")
+        play.rules = [*filter(PolledInvariants(self._withdrawn).promises, SCENARIOS[play.name].rules)]
         self._note(f"scenario {play.name}")
+        self._exchange_lessons()
         try:
             await self._attempt_until_reached(play)
-        except ScenarioViolated as violation:
-            rule, text = violation.anomaly.details.get("rule"), violation.anomaly.text
-            play.outcome, play.text = Ending.VIOLATED, f'"{invariant_title(rule)}": {text}' if rule else text
-            raise
         except NotHealed as error:
             play.outcome, play.text = (
                 Ending.VIOLATED if isinstance(error, NotRestarted) else Ending.NOT_REACHED,
@@ -151,24 +163,14 @@ class ScenarioPlayer:
                 sorted(stage.progress),
                 mask(play.text, foreign=True),
             )
+            play.fields = sorted(reported_fields({"": {"": self._observer.polls}})) if play.steps else []
+            self._exchange_lessons()
             self.on_end(play)
         await stage.requests.disconnect(*self._nodes)
 
     async def _attempt_until_reached(self, play: Play) -> None:
-        stage, witness = self._stage, None
         try:
-            for stage.attempt in range(ATTEMPTS):
-                play.steps = []
-                try:
-                    witness = await self._attempt(play)
-                    break
-                except Unsupported as reason:
-                    play.text, play.is_unsupported = str(reason), True
-                    await self._clean_up()
-                    break
-                except NotReached as reason:
-                    play.text = str(reason)
-                    await self._clean_up()
+            witness = await self._find_witness(play)
         except Stalled as stalled:
             play.stall = stalled.stall
             self._check(with_history=True)
@@ -176,32 +178,74 @@ class ScenarioPlayer:
             raise
         self._check(with_history=True)
         play.outcome = Ending.PASSED if witness else Ending.NOT_REACHED
+        if not self._tolerated:
+            play.steps = play.steps[self._first_step :]
+        elif not witness and not play.is_unsupported:  # the violation may be why
+            self._end_at(self._tolerated[0])
         if witness:
-            play.text, play.witness = witness.text, [(poll.node, poll.polled) for poll in witness.polls]
+            play.text = f"{quote_rules(play.rules)}: {witness.text}"
+            play.witness = [(poll.node, poll.polled) for poll in witness.polls]
+
+    async def _find_witness(self, play: Play) -> Witness | None:
+        stage, lucky = self._stage, None
+        stage.attempt, self._is_patient = 0, False
+        while stage.attempt < ATTEMPTS + bool(lucky):
+            self._first_step = len(play.steps)
+            try:
+                witness = await self._attempt(play)
+                if lucky or not witness.may_be_luck:
+                    return witness
+                lucky = witness
+                stage.say("play it again, since a race may have hidden a mistake")
+            except NotReached as reason:
+                play.text, play.is_unsupported = str(reason), isinstance(reason, Unsupported)
+                await self._clean_up()
+                if reason.is_final or (isinstance(reason, TimedOut) and self._is_patient):
+                    break
+                self._is_patient |= isinstance(reason, TimedOut)
+                stage.attempt += 1
+                if stage.attempt < ATTEMPTS + bool(lucky):
+                    stage.say(f"try again, because {reason}")
+        if lucky:
+            play.text = f"it was reached only once, which may have been luck: later, {play.text}"
+        return None
 
     async def _attempt(self, play: Play) -> Witness:
-        stage = self._stage
+        stage, scenario = self._stage, SCENARIOS[play.name]
         await self._require_one_group()
+        if not play.rules:
+            raise Unsupported(f"needs the promise of {quote_rules(scenario.rules)}")
+        play.needs_five_nodes = FIVE_NODES in scenario.needs and len(stage.nodes) < 5
+        stage.needs(*scenario.needs)
         if not stage.election_s:
             await self._measure_elections()
-            play.steps = []
-        witness = await SCENARIOS[play.name](stage)
-        for remaining in reversed(range(ATTEMPTS)):
+            self._first_step = len(play.steps)
+        step_s = max(MIN_STEP_S, ELECTIONS_PER_STEP * stage.election_s)
+        self._observer.limit_s = max(step_s, stage.recovery_s) if self._is_patient else step_s
+        if SNAPSHOTS in scenario.needs:
+            await stage.await_snapshots()
+        first_poll, first_crash = len(self._observer.polls), len(stage.faults.crashes)
+        witness = await scenario.steps(stage)
+        polls, crashes = self._observer.polls[first_poll:], stage.faults.crashes[first_crash:]
+        records = Records(witness, polls, crashes, stage.quorum, stage.starts_alone)
+        for remaining in reversed(range(ATTEMPTS)):  # this may show harm even if the witness is not enough to pass
             try:
                 await settle(stage)
-                await stage.lead(witness.affected)
-                await serve(stage, witness.affected)
-                await read_back(stage, witness.affected)
+                await stage.lead(witness.node)
+                await serve(stage, witness.node)
+                await read_back(stage, witness.node)
                 break
             except NotReached:
                 if not remaining:
                     raise
+        for rule in play.rules:
+            require_occasion(rule, records)
         await settle(stage)
         return witness
 
     async def _clean_up(self) -> None:
         """An attempt that has missed its situation may still have shown a bug."""
-        if self._play.steps or self._stage.faults.active:
+        if self._play.steps[self._first_step :] or self._stage.faults.active:
             with suppress(NotReached):
                 await self._stage.look()
             with suppress(NotReached):
@@ -240,8 +284,6 @@ class ScenarioPlayer:
             if not learnt.election_s:
                 learnt.election_s, learnt.has_pre_vote = election_s, all(stage[n].term <= term for n in followers)
         stage.election_s, stage.has_pre_vote = learnt.election_s, learnt.has_pre_vote
-        stage.hears_candidates = not stage.has_pre_vote
-        self._observer.limit_s = max(MIN_STEP_S, ELECTIONS_PER_STEP * election_s)
         await settle(stage)
 
     @contextmanager
@@ -250,6 +292,16 @@ class ScenarioPlayer:
         shared = self._parts.plan.shared_list
         with shared.edit() if shared else nullcontext(self._unshared) as state:
             yield state.learnt
+
+    def _exchange_lessons(self) -> None:
+        stage, play = self._stage, self._play
+        with self._learnt() as learnt:
+            stage.has_step_down = learnt.has_step_down = stage.has_step_down and learnt.has_step_down
+            stage.starts_alone = learnt.starts_alone = stage.starts_alone and learnt.starts_alone
+            stage.no_snapshots = learnt.no_snapshots = stage.no_snapshots or learnt.no_snapshots
+            if play.outcome is Ending.VIOLATED and play.broken:
+                learnt.listed.setdefault(play.broken, play.name)
+            self._listed = learnt.listed
 
     # Checking
 
@@ -269,13 +321,42 @@ class ScenarioPlayer:
         # Only recent lines are kept, and a node that has been down for longer may belong to any majority.
         voters = self.log.voters if self._nodes.keys() <= {line["node"] for line in lines if RAFT in line} else {}
         found = PolledInvariants(self._withdrawn, scenarios=ScenarioLog([play], voters)).violations(recording)
-        if with_history and not found:
+        findings = [*map(Finding.of, found)]
+        if with_history:
             budget = Budget(lambda: HISTORY_CHECK_S - (self._world.now() - began_ns) / 1e9)
             results = run_checkers(self._checkers, recording, lambda: budget, float)
-            found = [anomaly for result in results for anomaly in result.anomalies]
-        if found:
-            raise ScenarioViolated(play.name, found[0])
+            findings += [
+                Finding.of(each, self._workload, result.checker) for result in results for each in result.anomalies
+            ]
+        # The polls that showed an earlier violation may no longer be among the recent ones.
+        findings = [*self._tolerated, *(each for each in findings if each.failure.rule not in play.tolerated)]
+        self._tolerated, ending = judge(findings, play.rules, self._listed, self._parts.plan.experiment.expected)
+        play.tolerated = [each.failure.rule for each in self._tolerated]
+        if ending:
+            self._end_at(ending)
         self._next_check_ns = self._world.now() + CHECK_INTERVAL_NS
+
+    def _end_at(self, finding: Finding) -> NoReturn:
+        play, anomaly = self._play, finding.anomaly
+        play.outcome, play.text, play.broken = Ending.VIOLATED, describe(anomaly), finding.failure.rule
+        if finding in self._tolerated:
+            play.outcome, play.text = Ending.NOT_REACHED, ended_by(play.broken, self._listed.get(play.broken, ""))
+        self._mark_violation(anomaly)
+        raise ScenarioViolated(play.name, anomaly)
+
+    def _mark_violation(self, anomaly: Anomaly) -> None:
+        """The check comes later than the violation, so its step is inserted among the others."""
+        text, time_ns = describe(anomaly), anomaly.details.get("at_ns", self._world.now())
+        operations = [each for each in History(self._events).operations if each.invoke.index in anomaly.operations]
+        if operations:
+            last = max(operations, key=lambda each: each.invoke.time)
+            response = last.completion or last.invoke
+            text, time_ns = (
+                f"send {response.node} a {response.f} of {response.key}, which is wrong: {text}",
+                response.time,
+            )
+        step = Step(time_ns, mask(text, foreign=True), self._stage.states_at(time_ns), is_violation=True)
+        insort(self._play.steps, step, key=lambda each: each.time)
 
     # What the stage needs of the run
 
@@ -312,12 +393,13 @@ class ScenarioPlayer:
     async def _snapshot_index(self, node: str, above: int) -> int:
         return await self._poller.snapshot_index(self._nodes[node], above)
 
-    async def _transfer(self, leader: str, to: str) -> None:
+    async def _transfer(self, leader: str, to: str) -> str:
         system, timeout_s = self._parts.system, self._stage.election_s
         assert isinstance(system, TransfersLeadership)
         try:
             await system.transfer_leadership(self._world, self._nodes[leader], to, timeout_s=timeout_s)
-        except (Definite, Indefinite):
-            pass  # it is meant to fail
+        except (Definite, Indefinite) as error:  # most transfers are meant to fail
+            return " ".join(str(error).split()) or type(error).__name__
         except Exception as error:
             self._stage.requests.error = PluginError(f"transfer_leadership() raised {plugins.describe(error)}.")
+        return ""

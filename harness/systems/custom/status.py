@@ -53,15 +53,18 @@ class StatusPoller:
         return result or await unavailable(self._world, self._node, self._failure)
 
     async def locate(self, key: str, timeout_s: float) -> str | None:
-        group = await self.ask("group_of", timeout_s, key)
-        return None if group is None else _group_name(self._errors.client.group_of, group)
+        with suppress(Definite, Indefinite):
+            group = await self.ask("group_of", timeout_s, key)
+            return None if group is None else _group_name(self._errors.client.group_of, group)
+        return None
 
     async def ask(self, method: str, timeout_s: float, *arguments: Any) -> Any:
-        """Returns what a method of the client returns, or None if the call fails."""
-        with suppress(Definite, Indefinite, TimeoutError):
+        """Returns what a method of the client returns. Raises Definite or Indefinite if the call fails."""
+        try:
             async with asyncio.timeout(timeout_s), self._in_use:
                 return await self._session.call(method, *arguments)
-        return None
+        except TimeoutError:
+            raise Indefinite("timeout") from None
 
     async def _probe(self) -> Status | Exception | None:
         has_status = hasattr(self._errors.client, "status")

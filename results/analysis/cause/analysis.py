@@ -89,7 +89,7 @@ from raftstorm.results.analysis.cause.missed_writes import (
     missed_delete,
 )
 from raftstorm.results.analysis.cause.node_failures import crash_cause, outage_cause
-from raftstorm.results.analysis.cause.polled_violations import consequences_of, found_ns, poll_events
+from raftstorm.results.analysis.cause.polled_violations import consequences_of, order_of, poll_events
 from raftstorm.results.analysis.cause.related_faults import (
     Related,
     intervals,
@@ -248,7 +248,7 @@ def _causes_from_polls(
     anomalies: Sequence[StoredAnomaly], intervals: Sequence[Related], evidence: Evidence
 ) -> list[Cause]:
     result: list[Cause] = []
-    for position, anomaly in sorted(enumerate(anomalies), key=lambda each: found_ns(each[1])):
+    for position, anomaly in sorted(enumerate(anomalies), key=lambda each: order_of(each[1])):
         taken = {each for earlier in result for each in earlier.anomalies}
         if position not in taken and (events := poll_events(anomaly)) and (found := from_simulator(anomaly)):
             later = [each for each in consequences_of(position, anomalies, intervals, evidence) if each not in taken]

@@ -31,7 +31,7 @@ HAZARDS: Final[Mapping[str, frozenset[str]]] = {
 In the simulator, those invariants end the run before the harm can spread, so it can continue past some expected
 hazards. On real nodes, whatever else follows a hazard is a failure of its own, unless polls have shown such harm."""
 
-_READS: Final = frozenset(
+READS: Final = frozenset(
     {
         *("reads-are-confirmed", "reads-wait-for-a-commit", "reads-see-what-is-committed", "reads-tell-their-index"),
         *("leases-end-in-time", "leases-end-with-a-transfer", "voters-keep-leases", "lease-is-over-first"),
@@ -77,8 +77,8 @@ def may_cause(earlier: Failure, later: Failure) -> bool:
         return False
     if earlier.rule in HAZARDS:
         return later.rule in HAZARDS[earlier.rule]
-    if earlier.rule in _READS:
-        return later.rule in _READS or bool(later.workload and not later.rule)
+    if earlier.rule in READS:
+        return later.rule in READS or bool(later.workload and not later.rule)
     return _is_delay(later) if _is_delay(earlier) else True
 
 
@@ -93,7 +93,7 @@ def may_lead_to(polled: Failure, later: Failure) -> bool:
 
 def may_delay(rule: str) -> bool:
     """Returns True if a violation of this invariant can keep the cluster from making progress."""
-    return rule not in HAZARDS and rule not in _READS
+    return rule not in HAZARDS and rule not in READS
 
 
 def _is_delay(failure: Failure) -> bool:

@@ -8,7 +8,7 @@ from typing import Final
 
 import msgspec
 
-from raftstorm.checkers.traces.records import POLLS
+from raftstorm.checkers.traces.records import ORDER, POLLS
 from raftstorm.results.analysis.cause.consequences import HAZARDS, may_lead_to
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.related_faults import Related
@@ -88,6 +88,10 @@ def consequences_of(
     return sorted(way[1:])
 
 
+def order_of(violation: StoredAnomaly) -> int:
+    return whole(violation.details.get(ORDER)) or 0
+
+
 def found_ns(violation: StoredAnomaly) -> int:
     return whole(violation.details.get("until")) or 0
 
@@ -98,7 +102,7 @@ def _follows(violation: StoredAnomaly, anomaly: StoredAnomaly, related: Related,
         return False
     operations = evidence.operations_at(anomaly.operations)
     if polls_of(anomaly):
-        is_later = anomaly.details.get("group") == group and found_ns(anomaly) >= found_ns(violation)
+        is_later = anomaly.details.get("group") == group and order_of(anomaly) > order_of(violation)
     else:
         is_later = related.end_ns >= (whole(violation.details.get("time")) or 0)
         is_later &= not group or group in evidence.groups_of(operations)

@@ -76,9 +76,9 @@ def test_a_scenario_that_missed_its_situation_is_played_again_and_then_listed(mi
     async def unlucky(stage):
         if stages.setdefault(id(stage), (len(stages), stage))[0] < missed_runs:
             raise NotReached("bad luck")
-        return await play(stage)
+        return await play.steps(stage)
 
-    monkeypatch.setitem(SCENARIOS, "long-stale-log", unlucky)
+    monkeypatch.setitem(SCENARIOS, "long-stale-log", play._replace(steps=unlucky))
     code, out = night('scenario = ["short-stale-log", "long-stale-log"]')
     assert (code, f"Scenarios in the cell cell0: {tally}" in out) == (0, True), out
     assert [len(run["scenarios"]) for run in journal()] == [2, 1]

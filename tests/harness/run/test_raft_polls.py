@@ -16,6 +16,7 @@ from raftstorm.harness.plugins.system import Status
 from raftstorm.harness.run.driver.raft_polls import MAX_ENTRIES
 from raftstorm.harness.run.driver.status_monitor import Monitor
 from raftstorm.harness.world.virtual import VirtualWorld
+from raftstorm.results.analysis.cause.consequences import HAZARDS
 from tests.harness.run.model_raft import FIELDS, NODES, ModelRaft
 from tests.paths import manual_page
 from tests.sampling import sizes
@@ -50,9 +51,10 @@ def test_a_mistake_is_named_and_only_by_rules_that_it_has_broken(mistake, rule, 
     named = set()
     for seed in range(30):
         model = ModelRaft(seed, mistake)
-        found = {anomaly.details["rule"] for anomaly in model.run(10).anomalies}
-        assert found <= model.broken, seed
-        named |= found
+        found = [anomaly.details["rule"] for anomaly in model.run(10).anomalies]
+        assert {*found} <= model.broken.union(*(HAZARDS.get(each, ()) for each in found[:1])), seed
+        assert {*found[:1]} <= model.broken, seed
+        named |= {*found[:1]}
         if rule in named and seed >= seeds:
             break
     assert rule in named
@@ -95,6 +97,7 @@ FOLLOWED = [poll(at / 2, "n1", 3, vote="n2", commit=at) for at in range(1, 5)]
 TWO_LEADERS = [LED, poll(3, "n2", 3, "leader")]
 COMMITTED = poll(1, "n1", 2, commit=7, applied=7, entries=[[6, 1, "a"], [7, 2, "b"]])
 BOOTSTRAPPED = [poll(1, node, 1, applied=3, entries=[[1, 1, node], [2, 1, node], [3, 1, "a"]]) for node in ("n1", "n2")]
+FALLING = [[5, 2, "a"], [6, 3, "b"], [7, 2, "c"]]
 CASES = {
     "a leader loses its term": ([LED, poll(2.5, "n1", 2)], KILL, "terms-are-kept"),
     "a follower loses its term": ([*FOLLOWED, poll(2.5, "n1", 2)], KILL, "terms-are-kept"),
@@ -151,6 +154,14 @@ CASES = {
     "the log changed while it was read": ([COMMITTED, poll(2, "n2", 3, entries=[[6, 2, "c"], [7, 2, "b"]])], (), None),
     "states differ": (
         [poll(1, "n1", 1, applied=5, hash="a"), poll(2, "n2", 1, applied=5, hash="b")], (), "same-log-same-state"),
+    "terms fall in a log": ([poll(at, "n1", 3, entries=FALLING) for at in (2, 2.5)], (), "log-terms-only-grow"),
+    "they fall after the entries that were read": (
+        [poll(at, "n1", 3, entries=FALLING[:2], last_index=9, last_term=2) for at in (2, 2.5)], (),
+        "log-terms-only-grow"),
+    "they fall while it is overwritten": ([poll(at, "n1", 3, entries=FALLING) for at in (2, 2.1)], (), None),
+    "applied falls": ([poll(2, "n1", 1, applied=5), poll(2.5, "n1", 1, applied=4)], (), "commits-in-order"),
+    "it falls to a snapshot": ([poll(2, "n1", 1, applied=5), poll(3, "n1", 1, applied=4, snapshot_index=4)], (), None),
+    "commit falls": ([poll(2, "n1", 1, commit=5, applied=4), poll(2.5, "n1", 1, commit=4, applied=4)], (), None),
     "indexes fall in a restart": (
         [poll(2, "n1", 1, commit=5, applied=5, hash="a"), poll(3, "n1", 1, commit=2, applied=2, hash="b")], KILL, None),
 }  # fmt: skip
@@ -158,7 +169,17 @@ CASES = {
 
 @pytest.mark.parametrize(("polls", "faults", "rule"), CASES.values(), ids=CASES)
 def test_polls_show_a_violation_only_if_nothing_else_explains_them(polls, faults, rule):
-    assert [anomaly.details["rule"] for anomaly in check(polls, faults).anomalies] == ([rule] if rule else [])
+    assert [anomaly.details["rule"] for anomaly in check(polls, faults).anomalies[:1]] == ([rule] if rule else [])
+
+
+@pytest.mark.parametrize(
+    ("regression_s", "rules"),
+    [(3.2, ["terms-only-grow", "committed-for-good"]), (4.5, ["committed-for-good", "terms-only-grow"])],
+)
+def test_a_later_violation_comes_first_only_if_it_may_have_begun_first(regression_s, rules):
+    polls = [COMMITTED, poll(3, "n2", 3, applied=7, entries=[[7, 1, "b"]])]
+    polls += [poll(regression_s - 0.6, "n3", 3), poll(regression_s - 0.3, "n3", 3), poll(regression_s, "n3", 2)]
+    assert [each.details["rule"] for each in check(sorted(polls, key=lambda each: each["time"])).anomalies] == rules
 
 
 def test_an_exit_may_explain_a_lower_term():
@@ -235,7 +256,7 @@ def test_a_correct_cluster_violates_nothing_whichever_fields_it_leaves_out(subse
 def test_the_result_says_what_would_add_more():
     details = check([LED, poll(2.5, "n1", 3, "leader", vote="n1")]).details
     assert [*details["invariants"]] == ["terms-only-grow", "one-vote-a-term", "one-leader-a-term"]
-    assert details["missing"] == ["last_index", "commit", "log_entries()", "applied", "hash"]
+    assert details["missing"] == ["log_entries()", "last_index", "commit", "applied", "hash"]
     assert details["unchecked"]["terms-are-kept"].startswith("no node with a synced term was polled")
 
 

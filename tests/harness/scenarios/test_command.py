@@ -11,7 +11,8 @@ from raftstorm.harness.errors import BadInput
 from raftstorm.harness.run.driver import raft_polls
 from raftstorm.harness.run.steering.controller import Controller
 from raftstorm.harness.scenarios import SCENARIOS
-from raftstorm.harness.scenarios.stage import Witness
+from raftstorm.harness.scenarios.occasions import OCCASIONS
+from raftstorm.harness.scenarios.scenario import Scenario, Witness
 from tests import virtual_time
 from tests.command import command_output
 from tests.harness.scenarios import virtual_textbook
@@ -32,10 +33,22 @@ def outcomes(verdict):
     return {each["name"]: each["outcome"] for each in verdict["scenarios"]}
 
 
+def replace_figure_8(monkeypatch, steps):
+    """For tests of what follows the steps. Any witness passes."""
+
+    async def with_polls(stage):
+        witness = await steps(stage)
+        return witness._replace(polls=stage.since(0, witness.node))
+
+    monkeypatch.setitem(SCENARIOS, "figure-8", Scenario("figure-8", ("own-term-is-counted",), (), with_polls))
+    monkeypatch.setitem(OCCASIONS, "own-term-is-counted", bool)
+
+
 @pytest.mark.parametrize(
     ("mistake", "scenario", "rule"),
     [
         ("forget-term", "crash-after-vote", "terms-are-kept"),
+        ("forget-vote", "crash-after-vote", "votes-are-kept"),
         ("never-sync", "crash-after-acknowledgement", "entries-are-kept"),
         ("vote-by-length", "old-log-campaigns", "voters-compare-logs"),
         ("vote-twice", "two-candidates", "one-leader-a-term"),
@@ -60,7 +73,7 @@ def test_any_fault_of_its_scenario_may_have_caused_a_stall(monkeypatch):
             receive(raft, message)
 
     monkeypatch.setattr(Raft, "receive", receive)
-    verdict = run("follower-commit-bound", "--seed=1")
+    verdict = run("crash-around-truncation", "--seed=1")
     details = verdict["anomalies"][0]["details"]
     assert "lost power" in json.dumps(verdict["cause"])
     assert (details["rule"], "power failure" in details["after"]) == ("everybody-catches-up", True)
@@ -94,7 +107,7 @@ def test_a_server_with_slow_reads_is_not_accused_of_failing_to_read_many_keys(mo
 
         serve(raft, message, respond_in_turn if message["op"] == "read" else respond)
 
-    monkeypatch.setitem(SCENARIOS, "figure-8", write_many_keys)
+    replace_figure_8(monkeypatch, write_many_keys)
     monkeypatch.setattr(Raft, "request", request)
     assert outcomes(run("figure-8", "--no-final-restart")) == {"figure-8": "passed"}
 
@@ -172,7 +185,9 @@ def test_a_stall_on_an_overloaded_machine_is_no_violation(monkeypatch):
 
 
 def test_a_rule_can_be_withdrawn():
-    assert run("figure-8", "--not-promised=own-term-is-counted", mistake="commit-old-terms")["verdict"] == "valid"
+    verdict = run("figure-8,short-stale-log", "--not-promised=own-term-is-counted", mistake="commit-old-terms")
+    assert (verdict["verdict"], outcomes(verdict)["figure-8"]) == ("valid", "not reached")
+    assert verdict["scenarios"][0]["text"] == 'needs the promise of "Current-term commit rule"'
 
 
 @pytest.mark.parametrize(
@@ -235,7 +250,7 @@ def test_a_node_whose_polls_are_too_old_for_the_check_still_counts_towards_a_maj
         await stage.sleep(6)
         return Witness(leader, "the only other copy was down", [])
 
-    monkeypatch.setitem(SCENARIOS, "figure-8", long_outage)
+    replace_figure_8(monkeypatch, long_outage)
     monkeypatch.setattr(raft_polls, "RECENT_LINES", 200)
     assert outcomes(run("figure-8")) == {"figure-8": "passed"}
 
@@ -278,7 +293,7 @@ def test_a_link_that_tcp_has_not_resumed_is_no_stall(is_reported, monkeypatch):
         links.send, links.is_backing_off = lambda link, text: is_stuck(link) or send(link, text), is_backing_off
         return capabilities
 
-    monkeypatch.setitem(SCENARIOS, "figure-8", long_cut)
+    replace_figure_8(monkeypatch, long_cut)
     monkeypatch.setattr(virtual_time._FakeCluster, "capabilities", with_backoff)
     assert outcomes(run("figure-8")) == {"figure-8": "passed" if is_reported else "violated"}
 
@@ -293,6 +308,6 @@ def test_figure_8_is_reached_on_a_server_that_cannot_copy_a_long_log_in_time(mon
 
 
 def test_a_run_that_shares_the_summary_of_another_is_named():
-    arguments = "--scenario=short-stale-log,long-stale-log", "--param=mistake=no-back-up", "--runs=1"
+    arguments = "--scenario=short-log-campaigns,old-log-campaigns", "--param=mistake=no-back-up", "--runs=1"
     out = command_output("run", *CLUSTER, *arguments)[1]
     assert (out.count("INVALID"), out.count("Also invalid, with one of those failures: results/runs/")) == (1, 1)

@@ -1,6 +1,7 @@
 """From a violated scenario to a confirmed fix, in a search, a run and a night. All of it is in virtual time."""
 
 import json
+from math import ceil
 from pathlib import Path
 from unittest.mock import Mock
 from xml.etree import ElementTree
@@ -13,7 +14,7 @@ from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.execution.batch.sequential_runs import Series
 from raftstorm.harness.exploring.real_search import reduction
-from raftstorm.harness.exploring.real_search.scenario_runs import SHARE, plan_scenario_run
+from raftstorm.harness.exploring.real_search.scenario_runs import PER_RUN, SHARE, plan_scenario_run
 from raftstorm.harness.exploring.real_search.space import read_space
 from raftstorm.harness.exploring.trial import Outcome
 from raftstorm.harness.nightly.bisection import _probe
@@ -72,21 +73,21 @@ def test_a_run_writes_a_reproducer_whose_passes_count_only_with_the_witness():
 
 def test_a_search_plays_every_scenario_first_and_then_gives_them_their_share():
     space, _ = read_space({"system": SYSTEM[1], "cluster": "local"})
-    finished = []
+    finished, first_pass = [], ceil(len(SCENARIOS) / PER_RUN)
     for number in range(200):
         trial = plan_scenario_run(space, number, number, finished, [])
         names = trial.choices["scenario"] if trial else ()
         plays = [Play(name, Ending.VIOLATED if name == "figure-8" else Ending.PASSED) for name in names]
         run = {"number": number, "seed": number, "verdict": Verdict.VALID, "wall_s": 30.0}
         finished.append(Outcome(**run, choices=trial.choices if trial else {}, scenarios=tuple(plays)))
-    assert [play.name for run in finished[:4] for play in run.scenarios] == [*SCENARIOS]
-    assert not finished[4].scenarios
-    assert {play.name for run in finished[4:] for play in run.scenarios} == {*SCENARIOS} - {"figure-8"}
+    assert [play.name for run in finished[:first_pass] for play in run.scenarios] == [*SCENARIOS]
+    assert not finished[first_pass].scenarios
+    assert {play.name for run in finished[first_pass:] for play in run.scenarios} == {*SCENARIOS} - {"figure-8"}
     assert sum(bool(run.scenarios) for run in finished) == pytest.approx(200 * SHARE, abs=1)
     assert {run.choices["nodes"] for run in finished if run.scenarios} == {3, 5}
 
 
-@pytest.mark.parametrize(("run_s", "runs"), [(30, 4), (50, 3), (75, 2)])
+@pytest.mark.parametrize(("run_s", "runs"), [(30, 5), (50, 3), (75, 2)])
 def test_the_first_pass_takes_about_half_of_a_search_of_five_minutes(run_s, runs):
     space, _ = read_space({"system": SYSTEM[1], "cluster": "local"})
     finished = []

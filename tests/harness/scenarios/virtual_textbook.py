@@ -21,7 +21,11 @@ LATENCY_S, FAULT_S = 0.002, 0.03
 
 
 class Links:
-    """The capabilities `network` and `packets`. Each link keeps its order, and a cut loses what is sent meanwhile."""
+    """The capabilities `network` and `packets`. Each link keeps its order, and a cut loses what is sent meanwhile.
+
+    With `retransmits`, that arrives after the cut instead, as with TCP, unless its receiver has restarted."""
+
+    retransmits = False
 
     def __init__(self):
         self.faults, self.queues, self.servers = {}, defaultdict(deque), {}
@@ -30,15 +34,20 @@ class Links:
         return [impairment for links, impairment in self.faults.values() if link in links]
 
     def send(self, link, text):
-        if None not in (impairments := self._on(link)):
-            delay_s = LATENCY_S + sum(each.delay_s for each in impairments)
-            self.queues[link].append((time.monotonic() + delay_s, text))
+        impairments, receiver = self._on(link), self.servers.get(link[1])
+        if self.retransmits or None not in impairments:
+            delay_s = LATENCY_S + sum(each.delay_s for each in impairments if each)
+            self.queues[link].append((time.monotonic() + delay_s, text, None in impairments and receiver))
             asyncio.get_running_loop().call_later(delay_s, self.deliver, link)
 
     def deliver(self, link):
-        queue, server = self.queues[link], self.servers.get(link[1])
-        is_held = any(each and each.clogged for each in self._on(link)) or (server and server.machine.is_paused)
-        while queue and queue[0][0] <= time.monotonic() and not is_held:
+        queue, server, impairments = self.queues[link], self.servers.get(link[1]), self._on(link)
+        is_held = any(each and each.clogged for each in impairments) or (server and server.machine.is_paused)
+        if None not in impairments and any(
+            dropped_for for *_, dropped_for in queue
+        ):  # a paused node's kernel gets them
+            queue = self.queues[link] = deque((*each[:2], False) for each in queue if each[2] in (False, server))
+        while queue and queue[0][0] <= time.monotonic() and not (is_held or queue[0][2]):
             message = json.loads(queue.popleft()[1])
             if server:
                 server.step(server.raft.receive, message)
@@ -69,6 +78,7 @@ class Power:
         servers[0].fails_in_sync = torn
         while torn and servers[0].has_power and time.monotonic() < deadline_s:  # noqa: ASYNC110
             await asyncio.sleep(0.01)
+        await asyncio.sleep(servers[0].crash_s)
         evidence = await self._kill(names)
         for server in servers:
             del server.records[server.synced :]
@@ -81,13 +91,15 @@ class Server:
         self.records = machine.disk.setdefault("log", [])
         self.synced, self.fails_in_sync, self.has_power = len(self.records), False, True
         records, rng = [*map(json.loads, self.records)], Random(f"{name} {machine.pid}")
-        self.raft = Raft({**config, "node": name}, records, self.write, self.send, time.monotonic, rng)
+        self.crash_s, own = config.get("crash_s", 0), {**config, "node": name, "torn": machine.disk.pop("torn", None)}
+        self.raft = config.get("class", Raft)(own, records, self.write, self.send, time.monotonic, rng)
         links.servers[name] = machine.memory["server"] = self
         self.tick()
 
     def write(self, record, sync):
         self.records.append(json.dumps(record))
-        self.has_power &= not (sync and self.fails_in_sync)
+        if sync and self.fails_in_sync and self.has_power:
+            self.has_power, self.machine.disk["torn"] = False, record
         if sync and self.has_power:
             self.synced = len(self.records)
 

@@ -86,7 +86,7 @@ def test_the_violation_and_no_consequence_is_what_a_fix_must_end():
 def violation(rule, at_s, index=None, kind="wrong"):
     polls = [{"node": "n1", "polled": int(at_s * S), "term": 2, "last_index": 7, "contradicts": True}]
     times = {"time": int(at_s * S) - S // 2, "until": int(at_s * S), "at_ns": int(at_s * S)}
-    details = {"rule": rule, "polls": polls, "group": "", "index": index, **times}
+    details = {"rule": rule, "polls": polls, "group": "", "index": index, "order": round(10 * at_s), **times}
     return {"kind": kind, "text": rule, "checker": "raft-polls", "details": details}
 
 

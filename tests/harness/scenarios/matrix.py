@@ -1,0 +1,134 @@
+"""Plays each scenario on seeded variations of the textbook server, without a mistake and with each that it is for.
+
+    python -m tests.harness.scenarios.matrix SEEDS [SCENARIO ...] [--first 0] [--verbose]
+
+It counts the plays that passed a mistake, that accused a correct server, and that were reached on a correct one.
+"""
+
+import argparse
+import contextlib
+import tempfile
+from collections import Counter
+from random import Random
+from unittest import mock
+
+import pytest
+
+from raftstorm.checkers.scenario_log import Ending
+from raftstorm.harness.run.driver.scenario_player import ScenarioPlayer
+from raftstorm.harness.scenarios import SCENARIOS
+from tests.command import command_output
+from tests.harness.scenarios import varied_textbook
+from tests.harness.scenarios.virtual_textbook import use_textbook_backend
+from tests.virtual_time import use_virtual_time
+
+CLAIMS = {
+    "short-log-campaigns": ["vote-without-log-check"],
+    "old-log-campaigns": ["vote-without-log-check", "vote-by-length"],
+    "two-candidates": ["vote-twice"],
+    "candidate-after-append": ["append-clears-vote"],
+    "late-vote": ["count-old-votes"],
+    "figure-8": ["commit-old-terms"],
+    "follower-commit-bound": ["commit-past-match", "commit-without-bound"],
+    "new-leader-reads": ["read-before-own-commit"],
+    "late-acknowledgement": ["keep-match", "count-old-acks", "commit-alone"],
+    "deposed-leader-is-asked": ["local-reads"],
+    "late-response-to-read": ["late-response-confirms-read", "local-reads"],
+    "deposed-leader-appends": ["accept-old-appends"],
+    "short-stale-log": ["keep-conflicts", "answer-on-append"],
+    "long-stale-log": ["no-previous-check", "apply-before-commit"],
+    "short-stale-log-gets-snapshot": ["merge-snapshot"],
+    "long-stale-log-gets-snapshot": ["keep-log-after-snapshot"],
+    "crash-after-vote": ["forget-term", "forget-vote"],
+    "crash-during-vote": ["rewrite-term"],
+    "crash-after-acknowledgement": ["never-sync"],
+    "crash-after-commit": ["never-sync"],
+    "crash-during-append": ["ack-before-sync"],
+    "crash-during-truncation": ["rewrite-log"],
+    "crash-around-truncation": ["replaced-entries-return"],
+    "crash-during-snapshot": ["discard-log-first"],
+    "crash-around-snapshot": ["forget-snapshot"],
+    "snapshot-loses-leader": ["never-send-snapshot"],
+    "transfer-loses-leader": ["never-give-up-transfer", "keep-transfer"],
+}
+"""The others need slow disks or changes of members, and are tested on the bundled node."""
+CHOICES = {
+    **dict.fromkeys(("first-entry", "pre-vote", "sticky", "step-down", "heartbeat-reads", "eager"), 0.5),
+    **dict.fromkeys(("no-snapshots", "late-status", "slow-crash", "no-log"), 0.3),
+}
+ALTERNATIVES = (
+    ("batch-of-one", "whole-batch", "batch-of-50"),
+    ("back-up-by-entry", "back-up-by-term", "back-up-by-20"),
+)
+OPTIONAL = ("vote", "last_index", "last_term", "hash", "snapshot_index")
+
+
+class _Played(BaseException):
+    """Ends the run, whose further phases would take most of the time."""
+
+
+def sample(scenario, seed):
+    """Returns the number of nodes, the variations, and the fields that the client leaves out."""
+    rng = Random(f"{scenario} {seed}")
+    variations = [name for name, share in CHOICES.items() if rng.random() < share] + [*map(rng.choice, ALTERNATIVES)]
+    left_out = [name for name in (*OPTIONAL, rng.choice(("commit", "applied"))) if rng.random() < 0.25]
+    variations += ["retransmits"] * (seed % 2)
+    return 5 if scenario == "late-acknowledgement" or rng.random() < 0.3 else 3, variations, left_out
+
+
+def options(nodes, variations, left_out, mistake):
+    is_of_heartbeats = "read-before-own-commit" in mistake or "late-response" in mistake
+    parameters = {
+        "variations": "+".join([*variations, *["heartbeat-reads"] * is_of_heartbeats]) or "none",
+        "left_out": "+".join(left_out) or "nothing",
+        "mistake": mistake,
+    }
+    settings = [f"--param={name}={value}" for name, value in parameters.items()]
+    return ["--system", varied_textbook.__file__, "--cluster=local", f"--nodes={nodes}", *settings]
+
+
+def play(scenario, seed, mistake="none", combination=None):
+    async def play_and_end(player, plays, play=ScenarioPlayer.play):
+        with contextlib.suppress(Exception):
+            await play(player, plays)
+        played.extend(plays)
+        raise _Played
+
+    played, arguments = [], options(*combination or sample(scenario, seed), mistake)
+    with mock.patch.object(ScenarioPlayer, "play", play_and_end), contextlib.suppress(_Played):
+        raise AssertionError(command_output("run", *arguments, f"--scenario={scenario}", f"--seed={seed}", "--runs=1"))
+    return played[0]
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("seeds", type=int)
+    parser.add_argument("scenarios", nargs="*")
+    parser.add_argument("--first", type=int, default=0)
+    parser.add_argument("--verbose", action="store_true", help="print each play that is not as it should be")
+    given, patches, totals = parser.parse_intermixed_args(), pytest.MonkeyPatch(), Counter()
+    use_virtual_time(patches)
+    use_textbook_backend(patches)
+    for scenario in given.scenarios or [name for name in CLAIMS if name in SCENARIOS]:
+        counts = Counter()
+        for seed in range(given.first, given.first + given.seeds):
+            for mistake in ("none", *CLAIMS[scenario]):
+                with tempfile.TemporaryDirectory() as folder, contextlib.chdir(folder):
+                    result = play(scenario, seed, mistake)
+                outcome = "unsupported" if result.text.startswith("needs") else result.outcome.value
+                counts["correct" if mistake == "none" else "mistake", outcome] += 1
+                expected = Ending.PASSED if mistake == "none" else Ending.VIOLATED
+                if given.verbose and outcome not in (expected, "unsupported"):
+                    nodes, variations, left_out = sample(scenario, seed)
+                    print(f"  {seed} {mistake} {nodes} {' '.join(variations)} -{','.join(left_out)}: {result.line()}")
+        print(f"{scenario}: {_describe(counts)}", flush=True)
+        totals += counts
+    print(f"all: {_describe(totals)}")
+
+
+def _describe(counts):
+    return "; ".join(f"{server} {outcome} {count}" for (server, outcome), count in sorted(counts.items()))
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,124 @@
+"""A scenario passes only if its rule could have failed, and a fix is confirmed only by such evidence."""
+
+import json
+from random import Random
+
+import pytest
+
+from raftstorm.checkers.scenario_log import Ending
+from raftstorm.harness.scenarios import SCENARIOS
+from raftstorm.harness.scenarios.occasions import OCCASIONS
+from raftstorm.harness.scenarios.scenario import Scenario, Witness
+from tests.command import command_output
+from tests.harness.scenarios.matrix import CLAIMS, options, play, sample
+from tests.sampling import slow_after
+
+pytestmark = pytest.mark.usefixtures("textbook")
+PAIRS = [(scenario, mistake) for scenario, mistakes in CLAIMS.items() for mistake in mistakes]
+CASES = [(*each, seed) for seed in range(100, 104) for each in Random(seed).sample(PAIRS, len(PAIRS))]
+
+
+@pytest.mark.heavy
+@pytest.mark.parametrize("case", slow_after(3, CASES), ids=str)
+def test_no_variation_passes_a_mistake_or_is_accused_without_it(case):
+    scenario, mistake, seed = case
+    assert play(scenario, seed, mistake).outcome is not Ending.PASSED, sample(scenario, seed)
+    assert play(scenario, seed).outcome is not Ending.VIOLATED, sample(scenario, seed)
+
+
+@pytest.mark.parametrize("scenario", ["crash-after-commit", "deposed-leader-is-asked"])
+def test_a_small_sample_of_the_matrix(scenario):
+    assert [play(scenario, 1, each).outcome for each in ("none", *CLAIMS[scenario])] == [Ending.PASSED, Ending.VIOLATED]
+
+
+@pytest.mark.heavy
+@pytest.mark.parametrize(
+    ("scenario", "mistake", "variations", "left_out"),
+    [
+        ("two-candidates", "vote-twice", "sticky step-down first-entry", ""),
+        ("candidate-after-append", "append-clears-vote", "", "vote"),
+        ("crash-after-vote", "forget-term", "first-entry slow-crash eager", ""),
+        ("crash-after-vote", "forget-vote", "", "vote"),
+        ("late-vote", "count-old-votes", "pre-vote sticky step-down first-entry eager", "vote"),
+        ("figure-8", "commit-old-terms", "first-entry no-log", ""),
+        ("follower-commit-bound", "commit-without-bound", "batch-of-one back-up-by-term no-snapshots eager", ""),
+        ("late-response-to-read", "late-response-confirms-read", "first-entry heartbeat-reads", ""),
+        ("crash-around-truncation", "replaced-entries-return", "", ""),
+        ("crash-around-snapshot", "forget-snapshot", "", ""),
+        ("new-leader-reads", "read-before-own-commit", "first-entry heartbeat-reads whole-batch eager", ""),
+        ("late-acknowledgement", "keep-match", "eager", ""),
+    ],
+)
+def test_a_scenario_passes_the_correct_server_and_exposes_its_mistake(scenario, mistake, variations, left_out):
+    combination = 5 if scenario == "late-acknowledgement" else 3, variations.split(), left_out.split()
+    correct, wrong = (play(scenario, 1, each, combination) for each in ("none", mistake))
+    assert (correct.outcome, wrong.outcome) == (Ending.PASSED, Ending.VIOLATED), (correct.text, wrong.text)
+    assert correct.rules == [*SCENARIOS[scenario].rules]
+
+
+@pytest.mark.heavy
+@pytest.mark.parametrize(
+    ("scenario", "variations", "left_out", "text"),
+    [
+        ("transfer-loses-leader", "no-transfer", "", "404 Not Found"),
+        ("crash-around-snapshot", "no-log", "snapshot_index", "404 Not Found"),
+        ("crash-after-vote", "pre-vote", "vote", "needs vote"),
+    ],
+)
+def test_a_scenario_says_what_kept_its_rule_from_being_checked(scenario, variations, left_out, text):
+    played = play(scenario, 1, "none", (3, variations.split(), left_out.split()))
+    assert (played.outcome, played.is_unsupported, text in played.text) == (Ending.NOT_REACHED, True, True), played.text
+
+
+@pytest.mark.heavy
+@pytest.mark.parametrize("rule", slow_after(3, [*OCCASIONS]))
+def test_polls_of_a_quiet_cluster_are_no_witness(rule, monkeypatch):
+    async def do_nothing(stage):
+        await stage.look()
+        return Witness(await stage.elect(), "anything", stage.since(stage.now() - 300_000_000, *stage.nodes))
+
+    monkeypatch.setitem(SCENARIOS, "figure-8", Scenario("figure-8", (rule,), (), do_nothing))
+    assert play("figure-8", 1, "none", (3, ["eager"], [])).text.startswith("the records do not show that")
+
+
+def run(scenario, mistake, variations=(), left_out=(), nodes=3):
+    arguments = options(nodes, variations, left_out, mistake)
+    return json.loads(command_output("run", *arguments, f"--scenario={scenario}", "--seed=1", "--json")[1])
+
+
+def held(verdict):
+    return next(each for each in verdict["promises"] if each["name"] == "raft-invariants")["witness"]["invariants"]
+
+
+@pytest.mark.heavy
+def test_only_a_scenario_that_passes_holds_its_rule():
+    assert "own-term-is-counted" in held(run("figure-8", "none"))
+    assert "own-term-is-counted" not in held(run("figure-8,short-stale-log", "none", ["first-entry", "whole-batch"]))
+
+
+@pytest.mark.heavy
+@pytest.mark.parametrize(
+    ("scenario", "mistake", "change"),
+    [
+        ("transfer-loses-leader", "never-give-up-transfer", "variations=no-transfer"),
+        ("crash-after-vote", "forget-vote", "left_out=vote"),
+        pytest.param("figure-8", "commit-old-terms", "variations=first-entry+whole-batch", marks=pytest.mark.slow),
+    ],
+)
+def test_a_bug_is_not_gone_because_it_can_no_longer_show(scenario, mistake, change):
+    [reproducer] = run(scenario, mistake)["reproducers"]
+    code, out, _ = command_output("run", reproducer, f"--param={change}")
+    assert (code != 0, "Gone:" in out) == (True, False), out
+
+
+@pytest.mark.heavy
+def test_a_fix_is_confirmed_by_a_scenario_that_cannot_pass_on_this_server():
+    [reproducer] = run("crash-after-vote", "forget-term", ["pre-vote"], ["vote"])["reproducers"]
+    code, out, _ = command_output("run", reproducer, "--param=mistake=none")
+    assert (code, "Gone:" in out) == (0, True), out
+
+
+@pytest.mark.heavy
+def test_the_summary_names_the_rules_that_need_five_nodes():
+    out = command_output("run", *options(3, [], [], "none"), "--scenario=figure-8,late-acknowledgement", "--jobs=1")[1]
+    assert 'Only five nodes can test "Commit quorum": use --nodes 5' in " ".join(out.split())
