@@ -70,7 +70,7 @@ class Play(msgspec.Struct, omit_defaults=True):
     rules: list[str] = []
     """The ids of the invariants that it tests. If it has passed, each had an occasion to fail."""
     fields: list[str] = []
-    """The fields and methods from which its polls had any data, if it has played a step."""
+    """The fields and methods from which its polls had any data."""
     witness: list[tuple[str, int]] = []
     """The node and the time of each line of status.jsonl that shows the situation."""
     progress: list[str] = []
@@ -80,6 +80,8 @@ class Play(msgspec.Struct, omit_defaults=True):
     """The id of the invariant whose violation has ended it."""
     tolerated: list[str] = []
     """The invariants that were violated meanwhile, but are expected or have been listed under another scenario."""
+    is_complete: bool = False
+    """Its last attempt played all steps, whether or not they tested its rules."""
     needs_five_nodes: bool = False
     is_unsupported: bool = False
     """It was not reached because the set-up lacks something that it needs, so playing it again would not help."""

@@ -144,7 +144,8 @@ RULES: Final[Mapping[str, Rule]] = {
 """By invariant id. A violation of one may well cause a violation of a later one."""
 SCENARIO_RULES: Final[Mapping[str, Rule]] = {
     "elected-by-a-quorum": Rule(quorums.leaders_without_quorum, "leader-without-quorum"),
-    "votes-are-durable-first": Rule(quorums.leaders_without_quorum, "unsynced-vote"),
+    "votes-are-durable-first": Rule(
+        quorums.leaders_without_quorum, "unsynced-vote", occasion="polls can prove only its violation"),
     "voters-compare-logs": Rule(quorums.votes_for_older_logs, "vote-for-older-log", needs=("last_index", "last_term")),
     "entries-are-kept": Rule(quorums.commits_without_quorum, "lost-copy", needs=("last_index",)),
     "only-conflicts-are-cut": Rule(quorums.commits_without_quorum, "removed-copy", needs=("last_index",)),

@@ -11,7 +11,7 @@ from __future__ import annotations
 from bisect import bisect_left
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
-from itertools import accumulate, product
+from itertools import accumulate, pairwise, product
 
 from raftstorm.checkers.counterexample import join_and
 from raftstorm.checkers.traces import elections, entries
@@ -211,10 +211,10 @@ def commits_of_old_terms(polls: Polls) -> Iterator[Anomaly]:
     Section 5.4.2 also allows a leader to commit an entry that every node has."""
     for first in elected(polls):
         leading = [poll for poll in polls[first.node] if (poll.role, poll.term) == ("leader", first.term)]
-        in_term = (
-            poll for _, poll in records(polls) if poll.term == first.term
-        )  # a follower may show what it was sent
-        old_end = max((each.position for poll in in_term for each in poll.log if each.term < first.term), default=0)
+        steps = (pair for trace in polls.values() for pair in pairwise(trace))
+        copies = (new for old, new in steps if old.term == new.term == first.term and new.end > old.end)
+        own = (entry for poll in (*leading, *copies) for entry in poll.log)  # a follower shows what it has been sent
+        old_end = max((entry.position for entry in own if entry.term < first.term), default=0)
         inherited = max((poll.reached for _, poll in records(polls) if poll.term < first.term), default=0)
         claims = {poll.commit: poll for poll in leading[::-1] if poll.commit and inherited < poll.commit <= old_end}
         for index, claim in sorted(claims.items()):

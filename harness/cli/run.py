@@ -40,6 +40,7 @@ from raftstorm.harness.run.config.experiment import OPTIONS, option_flags
 from raftstorm.harness.run.config.loading import normalize, override, read_experiment
 from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.run.config.scenario_options import with_split_parts
+from raftstorm.harness.scenarios.faults import KINDS
 from raftstorm.results.analysis.failure_signature import ObservedFailure
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.run_info import RunInfo
@@ -83,14 +84,8 @@ def run(experiment: str | None, jobs: int | None, verbose: bool, as_json: bool, 
             beside = RunFolder(Path(str(experiment)).parent).run()
             if stored_baseline(beside, "run.json") == baseline:
                 baseline = msgspec.structs.replace(baseline, build=beside)
-    if (
-        baseline
-        and not baseline.scenario_rules
-        and {*(names := with_split_parts(baseline.scenarios))} - {*baseline.scenarios}
-    ):
-        options = {**options, "scenario": with_split_parts(options.get("scenario", ()))}
-        fingerprint = msgspec.structs.replace(baseline.fingerprint, test="")
-        baseline = msgspec.structs.replace(baseline, scenarios=tuple(names), fingerprint=fingerprint)
+    if baseline and baseline.scenarios and not baseline.is_split:
+        options, baseline = _with_split_parts(options, baseline)
     given, planner = given_options(flags), partial(_plan_with, options)
     plan, notice = planner(given)
     if notice:
@@ -108,6 +103,18 @@ def run(experiment: str | None, jobs: int | None, verbose: bool, as_json: bool, 
         session.write_reproducers()
     comparison = compare_replays(str(experiment), RunInfo(), {}, verdicts) if baseline else None
     session.finish(comparison, command_again("run", str(experiment), given) if baseline else "")
+
+
+def _with_split_parts(options: Mapping[str, Any], baseline: Baseline) -> tuple[dict[str, Any], Baseline]:
+    """A reproducer of release 0.14 may need a situation that is now a scenario of its own. The test is the same."""
+    kinds = options.get("nemesis", KINDS)
+    names, required = (with_split_parts(each, kinds) for each in (options.get("scenario", ()), baseline.scenarios))
+    fingerprint = msgspec.structs.replace(baseline.fingerprint, test="")
+    if {*names} <= {*options.get("scenario", ())}:
+        return {**options}, baseline
+    return {**options, "scenario": names}, msgspec.structs.replace(
+        baseline, scenarios=(*required,), fingerprint=fingerprint
+    )
 
 
 def _plan_with(options: Mapping[str, Any], overrides: Mapping[str, Any]) -> tuple[Plan, str]:

@@ -29,7 +29,6 @@ SCENARIOS: Final[Mapping[str, Scenario]] = {
         elections.candidate_after_append,
         elections.late_vote,
         commitment.figure_8,
-        commitment.follower_commit_bound,
         commitment.new_leader_reads,
         commitment.late_acknowledgement,
         deposed_leaders.deposed_leader_is_asked,
@@ -37,6 +36,7 @@ SCENARIOS: Final[Mapping[str, Scenario]] = {
         deposed_leaders.deposed_leader_appends,
         deposed_leaders.short_stale_log,
         deposed_leaders.long_stale_log,
+        commitment.follower_commit_bound,  # after those two, which also expose a bug in heartbeats, and can pass
         deposed_leaders.short_stale_log_gets_snapshot,
         deposed_leaders.long_stale_log_gets_snapshot,
         crashes.crash_after_vote,

@@ -61,7 +61,6 @@ async def respond_once(stage: Stage, candidate: str, helpers: Nodes, links: Sequ
     The other `links` stay open."""
     pause = await stage.pause(*helpers)
     await stage.connect(*star(candidate, helpers), one_way=links)
-    await stage.wait_for_tcp()
     await stage.sleep(2 * stage.election_s)
     await stage.connect(one_way=[*links, *product(helpers, [candidate])])
     await stage.undo(pause)
@@ -94,7 +93,6 @@ async def open_ballot(stage: Stage) -> Ballot:
     else:
         pause = await stage.pause(*voters)
         await stage.connect(*star(candidate, voters))
-        await stage.wait_for_tcp()
         first = await campaign(stage, candidate, above=max(stage[node].term for node in voters) + 1)
     await stage.connect(one_way=product(voters, [candidate]))
     return Ballot(first, voters, absent, pause, away)

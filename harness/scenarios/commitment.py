@@ -14,8 +14,6 @@ from raftstorm.harness.scenarios.scenario import Witness, scenario
 from raftstorm.harness.scenarios.stage import FIVE_NODES, LONE_START, READS, Stage
 
 READ_INTERVAL_NS: Final = 25_000_000
-MAX_BATCH: Final = 80
-"""A leader that sends more entries at once is taken to send all that it has."""
 
 
 @scenario("own-term-is-counted", needs=("commit", "last_index", "last_term", PACKETS))
@@ -25,29 +23,35 @@ async def figure_8(stage: Stage) -> Witness:
     If a new leader appends an entry at once, the old ones must fill a whole batch. But one that steps back through a
     follower's log entry by entry may lose its office before it has copied so many. So the attempts try both."""
     near, _ = stage.halves(leader := await stage.elect())
-    old = await stage.append(leader, stage.rng.randint(2, 4) if stage.attempt % 2 else stage.rng.randint(90, 120))
+    count = stage.rng.randint(2, 4) if stage.attempt % 2 else stage.rng.randint(90, 120)
+    await stage.connect_clients(leader, count)
     await stage.delay([leader], near, share=0.3)
+    old = await stage.append(leader, count)
     await stage.depose(leader)
     if stage.has_pre_vote:  # they are still in the old term, and would accept its appends
         await stage.drop_messages(*near)
-    common, began_ns = max(stage[node].end for node in near), stage.now()
+    began_ns = stage.now()
     await stage.connect([leader, *near])
 
-    def has_only_old_entries(poll: Poll) -> bool:
-        before = [each for each in stage.since(began_ns, poll.node) if each.term == poll.term]
-        return poll.end > before[0].end and (poll.last_term or poll.term) < poll.term
+    def old_copy(node: str) -> Poll | None:
+        """Returns the first poll in which a node has got entries in a new term, but none of that term."""
+        steps = pairwise(stage.since(began_ns, node))
+        grown = (later for earlier, later in steps if earlier.term == later.term and earlier.end < later.end)
+        return next((poll for poll in grown if (poll.last_term or poll.term) < poll.term), None)
 
-    await stage.wait(lambda: all(stage[node].end > common for node in near), f"{leader} did not copy its old entries")
+    def has_copied() -> bool:
+        return all(old_copy(node) or stage[node].end >= old.end for node in near)
+
+    await stage.wait(has_copied, f"{leader} did not copy its old entries")
     await stage.observer.refresh(leader)
-    leading = stage[leader]
+    leading, copies = stage[leader], [*filter(None, map(old_copy, near))]
     stage.say(f"{leader} has begun to copy its entries of term {old.term}")
     await stage.look()
-    if not (copies := [*filter(has_only_old_entries, stage.since(began_ns, *near))]):
-        reason = f"{leader} sent {old.end - common} old entries together with one of its new term"
-        raise NotReached(reason, is_final=old.end - common > MAX_BATCH)
+    if not copies:
+        reason = f"no poll showed the {old.uncommitted} old entries of {leader} on a follower without a newer one"
+        raise NotReached(reason)
     text = f"in term {leading.term}, {leader} copied entries of term {old.term} to {join_and(sorted(near))}"
-    firsts = {poll.node: poll for poll in copies[::-1]}
-    return Witness(leader, f"{text}, and left them uncommitted meanwhile", [old, *firsts.values(), leading])
+    return Witness(leader, f"{text}, and left them uncommitted meanwhile", [old, *copies, leading])
 
 
 @scenario("commits-follow-the-match", needs=("last_index", PACKETS, KILL, LONE_START))

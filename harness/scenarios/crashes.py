@@ -140,7 +140,9 @@ async def crash_during_append(stage: Stage) -> Witness:
 async def crash_during_truncation(stage: Stage) -> Witness:
     """A former leader loses power while it replaces its stale entries."""
     old, leader = await stage.diverge(stale=stage.rng.randint(10, 20), committed=1)
-    await stage.reelect(leader, old.node)
+    leader = await stage.reelect(leader, old.node)
+    if await stage.has_compacted(leader, old.reached + 1):
+        raise NotReached(f"{old.node} would have got a snapshot instead of entries")
     await stage.drop_messages(old.node)
     return await _crash_while_catching_up(stage, old, "while its stale entries were to be replaced")
 
@@ -166,7 +168,7 @@ async def _crash_while_catching_up(stage: Stage, old: Poll, when: str) -> Witnes
     if not stage.faults.crashes[-1].is_in_sync or before.term != following.term or before.reached > old.reached:
         raise NotReached(f"{old.node} did not lose power in a sync {when}")
     text = f"{old.node} lost power in a sync {when}, and came back with its committed entries up to {old.reached}"
-    return Witness(old.node, text, [old, before, after])
+    return Witness(old.node, text, [old, before, after], may_be_luck=after.end == old.end)  # it may have synced a term
 
 
 @scenario("what-is-durable-stays", needs=("last_index", CRASHES))

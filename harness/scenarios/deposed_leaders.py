@@ -84,14 +84,19 @@ async def deposed_leader_appends(stage: Stage) -> Witness:
     await stage.connect([old, follower])
     await stage.observer.refresh(follower)
     before = stage[follower]
-    await stage.undo(hold, pause)
-    await stage.see([old], lambda poll: poll.term >= new.term, f"{old} did not reach {follower}")
-    await stage.observer.refresh(follower)
-    after = stage[follower]
+    await stage.undo(hold)
+    await stage.glance()
+    await stage.undo(pause)
+    await stage.see([old], lambda poll: poll.term >= new.term, f"{old} did not reach {follower}", before.polled)
     await stage.look()
+    polls = stage.since(before.polled, follower)  # its log rightly grows once one of the two has won an election
+    won = [poll.term for poll in stage.since(before.polled, old, follower) if poll.role == "leader"]
+    after = [poll for poll in polls if not any(before.term < term <= poll.term for term in won)][-1]
     if (before.snapshot_index or 0) > stale.reached:
         raise NotReached(f"a snapshot of {follower} covered the entries that {old} sent")
-    text = f"{follower} got the entries that {old} had sent in term {stale.term}, and kept those of term {new.term}"
+    text = (
+        f"{follower} kept its entries of term {new.term} when the appends of {old} from term {stale.term} were let in"
+    )
     return Witness(follower, text, [stale, before, after], may_be_luck=not stage.shows_snapshots)
 
 
@@ -119,7 +124,8 @@ async def _replace_stale_entries(stage: Stage, old: Poll, new: Poll) -> Witness:
     await stage.heal()
     await stage.wait_for_tcp()
     back = await stage.see([old.node], lambda poll: poll.reached > old.reached, f"{old.node} did not catch up")
-    if await stage.has_compacted(new.node, old.reached + 1):
+    has_entry = any(entry.position == old.reached + 1 for entry in back.entries)
+    if not has_entry and await stage.has_compacted(new.node, old.reached + 1):
         raise NotReached(f"{old.node} may have got a snapshot instead of entries")
     text = f"{old.node} replaced its stale entries {old.reached + 1} to {old.end}"
     text += f", when the leader's log ended at {new.end}"

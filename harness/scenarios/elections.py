@@ -49,7 +49,6 @@ async def _ask_for_votes(stage: Stage, candidate: str, log: str, longer_than: in
         await lose_leader(stage, leader, [candidate, *voters])
     pause, before = await stage.pause(*voters), stage[voters[0]]
     await stage.connect([candidate, *voters])
-    await stage.wait_for_tcp()
     if stage.has_pre_vote:
         await stage.sleep(2 * stage.election_s)
     else:  # a voter that wakes up may first begin an election of its own
@@ -119,7 +118,6 @@ async def _race(stage: Stage, margin: int) -> Witness | None:
     await lose_leader(stage, leader, voters)
     pause, before = await stage.pause(*voters), stage[leader]
     await stage.connect(*star(one, voters), *star(other, voters))
-    await stage.wait_for_tcp()
     if stage.has_pre_vote:
         await stage.sleep(2 * stage.election_s)
     else:
@@ -161,15 +159,16 @@ async def candidate_after_append(stage: Stage) -> Witness:
         after = await stage.see([voter], lambda poll: poll.reached > winner.reached, f"{voter} accepted no append")
         text = f"{voter} still had its vote of term {winner.term} after it had accepted entries from {winner.node}"
         return Witness(voter, text, [before[voter], winner, after])
+    cleared = f"{voter} elected {winner.node} in term {winner.term}, but then reported no vote, which looks wrong"
     if stage.has_pre_vote:
-        raise NotReached(f"{voter} elected {winner.node} in term {winner.term}, but then reported no vote")
+        raise NotReached(cleared, is_final=True)
     pause = await stop_before(stage, rival, winner.term, pause)
     await stage.connect(majority, *star(rival, voters))
     await stage.undo(pause)
     asking = await stage.see([rival], lambda poll: poll.term >= winner.term, f"{rival} began no election")
     if not await stage.within(3 * stage.election_s, lambda: stage[rival].role == "leader"):
         reason = f"{voter} refused {rival} also in later terms, so its vote of term {winner.term} decided nothing"
-        raise NotReached(reason) if has_votes or not stage.attempt else Unsupported(f"needs vote: {reason}")
+        raise NotReached(cleared, is_final=True) if has_votes else Unsupported(f"needs vote: {reason}")
     await stage.observer.refresh()
     text = f"{voter} followed {winner.node} in term {winner.term}, and elected {rival} only in a later term"
     return Witness(voter, text, [before[voter], winner, asking, stage[voter]])

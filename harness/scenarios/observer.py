@@ -31,6 +31,10 @@ class Unsupported(NotReached):
         super().__init__(text, is_final=True)
 
 
+class Suspicious(NotReached):
+    """The node under test seems to have broken its rule, but the polls cannot prove it. No later attempt may pass."""
+
+
 class TimedOut(NotReached):
     def __init__(self, text: str, seconds: float) -> None:
         super().__init__(f"{text} within {seconds:.3g} s")

@@ -15,7 +15,7 @@ from typing import Final
 from raftstorm.checkers.traces.polled_invariants import ABANDONS_TRANSFER, RECOVERS
 from raftstorm.checkers.traces.records import Poll
 from raftstorm.harness.scenarios.faults import Crash
-from raftstorm.harness.scenarios.observer import FOLLOWERS_LOG, NotReached, Unsupported, campaigns
+from raftstorm.harness.scenarios.observer import FOLLOWERS_LOG, NotReached, Suspicious, Unsupported, campaigns
 from raftstorm.harness.scenarios.requests import Request
 from raftstorm.harness.scenarios.scenario import Witness
 from raftstorm.harness.scenarios.stage import LONE_START
@@ -39,6 +39,10 @@ class Records:
     def require(self, is_shown: object, otherwise: str) -> None:
         if not is_shown:
             raise NotReached(f"the records do not show that {self.node} {otherwise}")
+
+    def suspect(self, seems_wrong: object, what: str) -> None:
+        if seems_wrong:
+            raise Suspicious(f"{self.node} {what}, which looks wrong, but the polls prove no violation")
 
     def require_log_ends(self) -> None:
         if any(poll.last_index is None for poll in self.own):
@@ -83,11 +87,10 @@ def _refused_older_log(records: Records) -> None:
     records.require(candidate and after.term > before.term, "was asked by a candidate with an older log")
     assert candidate is not None
     later = records.after(candidate)
-    if candidate.term > before.term:
-        is_refused = after.term >= candidate.term and all(poll.role != "leader" for poll in later)
-    else:
-        is_refused = all(poll.role == "follower" or poll.term == candidate.term for poll in later)
-    records.require(is_refused, f"refused {candidate.node}")
+    has_passed_pre_vote = candidate.term <= before.term and any(campaigns(x) and x.term > candidate.term for x in later)
+    has_won = any(poll.role == "leader" for poll in later)
+    records.suspect(has_passed_pre_vote or has_won, f"supported {candidate.node}, whose log was older")
+    records.require(after.term >= candidate.term, f"got the request of {candidate.node}")
 
 
 def _voted_once(records: Records) -> None:
@@ -109,7 +112,7 @@ def _ignored_old_votes(records: Records) -> None:
     votes = [poll for poll in records.others if poll.role == "follower" and first.term <= poll.term < last.term]
     has_votes = len({poll.node for poll in votes}) >= records.quorum - 1
     records.require(has_votes and campaigns(last), "was a candidate when it got the votes of an earlier term")
-    records.require(all(poll.role != "leader" for poll in records.after(first)), "ignored the votes of an earlier term")
+    records.suspect(any(poll.role == "leader" for poll in records.after(first)), "won after votes of an earlier term")
 
 
 # Commitment
@@ -122,7 +125,7 @@ def _waited_for_own_term(records: Records) -> None:
     records.require(leader.role == "leader" and has_copies, "led while a majority had only its older entries")
     old = records.own[0]
     has_committed = any(old.reached < (poll.commit or 0) <= old.end for poll in records.after(old))
-    records.require(not has_committed, "waited for an entry of its own term")
+    records.suspect(has_committed, "committed an older entry before one of its own term")
 
 
 def _bounded_commit(records: Records) -> None:
@@ -138,7 +141,7 @@ def _waited_for_majority(records: Records) -> None:
     new_copies = {poll.node for poll in records.others if poll.term == leading.term and poll.end >= leading.end}
     is_one_short = len(old_copies | new_copies) >= records.quorum - 1 > len(new_copies)
     records.require(leading.role == "leader" and is_one_short, "led again, and lacked just the copy that was replaced")
-    records.require(last.reached < leading.end, "ignored the old acknowledgement")
+    records.suspect(last.reached >= leading.end, f"committed entry {leading.end} after an old acknowledgement")
 
 
 def _replaced_stale_entries(records: Records) -> None:
@@ -155,7 +158,7 @@ def _kept_log(records: Records) -> None:
     stale = [poll for poll in records.others if poll.term < before.term and poll.end != before.end]
     has_responded = any(poll.term >= before.term for each in stale for poll in records.after(each))
     records.require(has_responded, "responded to a former leader")
-    records.require(after.log_end == before.log_end, "kept its log")
+    records.suspect(after.log_end != before.log_end, "changed its log for a former leader")
 
 
 # Reads
@@ -220,12 +223,14 @@ def _got_no_entries_first(records: Records) -> None:
 def _kept_term(records: Records) -> None:
     """A term that the log has too could be restored from there, unless the crash can have torn it."""
     before, crash, after = records.restart_alone()
+    records.suspect(after.term < before.term, f"came back in term {after.term} from term {before.term}")
     is_unlogged = (after.last_term or 0) < before.term == after.term and after.role == "follower"
-    records.require((crash.is_in_sync and after.term >= before.term) or is_unlogged, f"kept term {before.term}")
+    records.require(crash.is_in_sync or is_unlogged, f"kept term {before.term}")
 
 
 def _kept_vote(records: Records) -> None:
     before, _, after = records.restart_alone()
+    records.suspect(before.vote and after.term == before.term and after.vote != before.vote, "lost its vote in a crash")
     has_vote = before.vote and (before.term, before.vote) == (after.term, after.vote)
     if not has_vote and all(poll.vote is None for poll in records.polls) and not records.others:
         raise Unsupported("needs vote, because with pre-vote no second candidate can ask in the same term")
@@ -252,7 +257,7 @@ def _recovered_log(records: Records) -> None:
     if after.end < committed or not crash.is_in_sync:
         records.require_log_ends()
     is_kept = after.end >= committed if crash.is_in_sync else after.end == before.end
-    records.require(is_kept, f"kept its log: it ended at {before.end} before the crash, and at {after.end} after it")
+    records.suspect(not is_kept, f"had a log up to entry {before.end} before a crash, and up to {after.end} after it")
 
 
 def _followed_newer_terms(records: Records) -> None:

@@ -286,7 +286,9 @@ class Stage:
         self._cut = None
 
     async def wait_for_tcp(self) -> None:
-        """A cut acts until TCP's next retransmission, and the next cut would put that off for twice as long."""
+        """A cut acts until TCP's next retransmission, and the next cut would put that off for twice as long.
+
+        Call it only without a cut, since that would keep TCP backing off."""
         if self.is_backing_off is not None and await self.is_backing_off():
             self.say("wait until TCP resends what the partitions have dropped")
             deadline_ns = self.now() + MAX_RETRANSMISSION_S * 1e9

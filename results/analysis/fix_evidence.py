@@ -18,7 +18,7 @@ from raftstorm.checkers.promises import AWAY, NODE_RECOVERY, RECOVERY
 from raftstorm.checkers.raft_invariants import invariant_title
 from raftstorm.checkers.scenario_log import Ending, Play
 from raftstorm.checkers.traces.polled_invariants import NAME as RAFT_POLLS
-from raftstorm.checkers.traces.polled_invariants import RULES, SCENARIO_RULES
+from raftstorm.checkers.traces.polled_invariants import RULES, SCENARIO_RULES, missing_fields
 from raftstorm.old_names.promise_names import violated_promise
 from raftstorm.results.analysis.cause.consequences import READS
 from raftstorm.results.analysis.failure_signature import ObservedFailure
@@ -46,11 +46,11 @@ class Needs(msgspec.Struct, frozen=True):
     consequences: tuple[ObservedFailure, ...] = ()
     """The other anomalies that its run put down to it, as they would appear by themselves."""
     scenarios: tuple[str, ...] = ()
-    """The Raft scenarios that must be played. If they pass, their faults are not counted, since those vary."""
+    """The Raft scenarios that must be played. Their faults depend on what the nodes do, so those are not counted."""
     scenario_fields: tuple[str, ...] = ()
     """The fields and methods from which the polls of a violated scenario had any data."""
-    scenario_rules: tuple[str, ...] = ()
-    """What they test. Release 0.14 did not record that, and some of its scenarios have been split since."""
+    is_split: bool = False
+    """False in a record of release 0.14, some of whose scenarios have been split since."""
 
     def may_recur_as(self, seen: ObservedFailure) -> bool:
         return any(each.may_recur_as(seen) for each in (self.sighting, *self.consequences))
@@ -90,12 +90,12 @@ class Witness(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 def _missing_from(play: Play, needs: Needs) -> str:
-    """A scenario must pass to clear its own rule. Any other failure only needs the same steps and the same fields,
-    since a scenario can expose a bug on a server on which it can never pass."""
-    failure, rules = needs.sighting.failure, needs.scenario_rules
-    is_own = failure.rule in {*rules} - {*RULES} if failure.rule else not READS.isdisjoint(rules)
-    has_steps = play.outcome is Ending.NOT_REACHED and not play.broken and needs.scenario_fields
-    if play.outcome is not Ending.PASSED and (is_own or not has_steps or not play.fields):
+    """A set-up may lack what a scenario needs to pass, and yet have shown another failure in its steps.
+
+    The same steps then test that one, as long as the nodes report what they did before."""
+    rule = needs.sighting.failure.rule
+    is_own = rule in {*play.rules} - {*RULES} if rule else not READS.isdisjoint(play.rules)
+    if play.outcome is not Ending.PASSED and (is_own or not (play.is_unsupported and play.is_complete)):
         return f"the scenario {play.name} was {play.outcome}{play.text and f' ({play.text})'}"
     missing = [name for name in needs.scenario_fields if name not in play.fields]
     return f"the scenario {play.name} lacked {join_and(missing)}" if missing else ""
@@ -103,14 +103,20 @@ def _missing_from(play: Play, needs: Needs) -> str:
 
 def _missing_steps(needs: Needs, run: Witness) -> str:
     played = {play.name: play for play in run.scenarios}
-    plays = [played.get(name, Play(name, Ending.NOT_PLAYED)) for name in needs.scenarios]
-    if reason := next(filter(None, (_missing_from(play, needs) for play in plays)), ""):
-        return plain(reason, 300)
-    has_passed = plays and all(play.outcome is Ending.PASSED for play in plays)
-    for kind, count in () if has_passed else needs.faults.items():
+    for name in needs.scenarios:
+        if reason := _missing_from(played.get(name, Play(name, Ending.NOT_PLAYED)), needs):
+            return plain(reason, 300)
+    for kind, count in needs.faults.items():
         if (effective := run.faults.get(kind, 0)) < MIN_FAULT_SHARE * count:
             return f"only {effective} of {plural(count, f'{plain(kind, 60)} fault')} took effect"
     return ""
+
+
+def _has_tested(rule: str, needs: Needs, run: Witness) -> bool:
+    """A scenario may have broken a rule that is not its own. Its steps test that too, if the polls can show it."""
+    plays = [play for play in run.scenarios if play.name in needs.scenarios]
+    is_provable = rule in SCENARIO_RULES and any(not missing_fields(rule, play.fields) for play in plays)
+    return rule in (run.promises or ()) or (is_provable and rule not in run.withdrawn)
 
 
 def missing_evidence(needs: Needs, run: Witness) -> str:
@@ -132,8 +138,6 @@ def missing_evidence(needs: Needs, run: Witness) -> str:
     for name in needs.promises_among(run.promises):
         if name in withdrawn or not run.has_checked(name, needs):
             return f'the promise "{plain(name, 60)}" was {"withdrawn" if name in withdrawn else "not checked"}'
-    failure = needs.sighting.failure
-    is_repeated = needs.scenario_fields and failure.rule in SCENARIO_RULES and failure.rule not in run.withdrawn
-    if failure.checker == RAFT_POLLS and failure.rule not in run.promises and not is_repeated:
+    if (failure := needs.sighting.failure).checker == RAFT_POLLS and not _has_tested(failure.rule, needs, run):
         return f'the invariant "{plain(invariant_title(failure.rule), 60)}" was not checked'
     return ""

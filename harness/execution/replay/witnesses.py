@@ -83,12 +83,11 @@ def needs_of(sighting: ObservedFailure, verdict: AnyVerdict, run: Witness) -> Ne
 
 def _with_scenarios(needs: Needs, plays: Sequence[Play]) -> Needs:
     """A failure after the scenarios needs all that had passed."""
-    if play := next((each for each in plays if each.outcome is Ending.VIOLATED), None):
-        return replace(needs, scenarios=(play.name,), scenario_rules=(*play.rules,), scenario_fields=(*play.fields,))
-    passed = [play for play in plays if play.outcome is Ending.PASSED]
-    rules = tuple(rule for play in passed for rule in play.rules)
-    names = tuple(play.name for play in passed)
-    return replace(needs, faults={} if passed else needs.faults, scenarios=names, scenario_rules=rules)
+    violated = [play for play in plays if play.outcome is Ending.VIOLATED][:1]
+    names = tuple(play.name for play in violated or plays if play.outcome in (Ending.VIOLATED, Ending.PASSED))
+    fields = tuple(name for play in violated for name in play.fields)
+    is_split = any(play.rules for play in plays)
+    return replace(needs, faults={}, scenarios=names, scenario_fields=fields, is_split=is_split) if names else needs
 
 
 class _Sent(NamedTuple):

@@ -33,9 +33,10 @@ def resolve_scenarios(requested: Sequence[str]) -> tuple[str, ...]:
     return tuple(name for name in SCENARIOS if name in requested or ALL in requested)
 
 
-def with_split_parts(names: Collection[str]) -> list[str]:
-    """Returns the scenarios that now play the situations which had these names in release 0.14."""
-    return [name for name, scenario in SCENARIOS.items() if name in names or scenario.split_from in names]
+def with_split_parts(names: Collection[str], kinds: Collection[str] = KINDS) -> list[str]:
+    """Adds the scenarios that were part of these in release 0.14, if a run with these kinds of fault played them."""
+    parts = (each for each in SCENARIOS.values() if each.split_from in names and {*each.needs} & {*KINDS} <= {*kinds})
+    return [*names, *(part.name for part in parts if part.name not in names)]
 
 
 def safe_settings(system: System) -> list[str]:

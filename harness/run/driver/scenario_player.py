@@ -34,7 +34,7 @@ from raftstorm.harness.run.driver.scenario_violations import Finding, judge
 from raftstorm.harness.run.shared_scenarios import Learnt, ListState
 from raftstorm.harness.scenarios import SCENARIOS
 from raftstorm.harness.scenarios.faults import Faults, NotHealed, NotRestarted
-from raftstorm.harness.scenarios.observer import NotReached, Observer, TimedOut, Unsupported, campaigns
+from raftstorm.harness.scenarios.observer import NotReached, Observer, Suspicious, TimedOut, Unsupported, campaigns
 from raftstorm.harness.scenarios.occasions import Records, require_occasion
 from raftstorm.harness.scenarios.progress import Stalled, read_back, serve, settle
 from raftstorm.harness.scenarios.requests import Requests
@@ -163,7 +163,7 @@ class ScenarioPlayer:
                 sorted(stage.progress),
                 mask(play.text, foreign=True),
             )
-            play.fields = sorted(reported_fields({"": {"": self._observer.polls}})) if play.steps else []
+            play.fields = sorted(reported_fields({"": {"": self._observer.polls}}))
             self._exchange_lessons()
             self.on_end(play)
         await stage.requests.disconnect(*self._nodes)
@@ -187,18 +187,21 @@ class ScenarioPlayer:
             play.witness = [(poll.node, poll.polled) for poll in witness.polls]
 
     async def _find_witness(self, play: Play) -> Witness | None:
-        stage, lucky = self._stage, None
+        stage, lucky, suspicion = self._stage, None, ""
         stage.attempt, self._is_patient = 0, False
         while stage.attempt < ATTEMPTS + bool(lucky):
-            self._first_step = len(play.steps)
+            self._first_step, play.is_complete = len(play.steps), False
             try:
                 witness = await self._attempt(play)
+                if suspicion:
+                    break
                 if lucky or not witness.may_be_luck:
                     return witness
                 lucky = witness
                 stage.say("play it again, since a race may have hidden a mistake")
             except NotReached as reason:
                 play.text, play.is_unsupported = str(reason), isinstance(reason, Unsupported)
+                suspicion = play.text if isinstance(reason, Suspicious) else suspicion
                 await self._clean_up()
                 if reason.is_final or (isinstance(reason, TimedOut) and self._is_patient):
                     break
@@ -206,7 +209,9 @@ class ScenarioPlayer:
                 stage.attempt += 1
                 if stage.attempt < ATTEMPTS + bool(lucky):
                     stage.say(f"try again, because {reason}")
-        if lucky:
+        if suspicion:
+            play.text, play.is_unsupported = suspicion, False
+        elif lucky:
             play.text = f"it was reached only once, which may have been luck: later, {play.text}"
         return None
 
@@ -238,6 +243,7 @@ class ScenarioPlayer:
             except NotReached:
                 if not remaining:
                     raise
+        play.is_complete = True
         for rule in play.rules:
             require_occasion(rule, records)
         await settle(stage)

@@ -293,6 +293,9 @@ QUORUM_CASES = {
         [LEADS, HAS, ABSENT, *RESTART[0], poll(2.5, "n2", 3, **SHORT)], RESTART[1], "entries-are-kept"),
     "its copy is in a snapshot": ([LEADS, poll(1.5, "n2", 3, **SHORT, applied=7), ABSENT], (), None),
     "figure 8": ([poll(0.9, "n2", 3, **SHORT), OLD_ENTRY, OLD_COPY, ABSENT], (), "own-term-is-counted"),
+    "a stale log ends after the leader's own entry": (
+        [poll(0.9, "n2", 3, **SHORT), LEADS, poll(1.01, "n2", 3, **SHORT), ABSENT | {"time": S + 9, "sent": S + 8},
+         poll(1.1, "n2", 3, last_index=7, last_term=3), poll(1.6, "n3", 3, last_index=60, last_term=1)], (), None),
     "an earlier leader may have committed it": ([poll(0.9, "n2", 2, **SHORT), OLD_ENTRY, OLD_COPY, ABSENT], (), None),
     "the copy is in a snapshot that is still being restored": (
         [LEADS, HAS, ABSENT, *RESTART[0], poll(2.5, "n2", 3, vote="n1", applied=0, last_index=0, snapshot_index=7)],

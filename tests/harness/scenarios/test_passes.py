@@ -11,6 +11,7 @@ from raftstorm.harness.scenarios.occasions import OCCASIONS
 from raftstorm.harness.scenarios.scenario import Scenario, Witness
 from tests.command import command_output
 from tests.harness.scenarios.matrix import CLAIMS, options, play, sample
+from tests.harness.scenarios.varied_raft import VariedRaft
 from tests.sampling import slow_after
 
 pytestmark = pytest.mark.usefixtures("textbook")
@@ -81,6 +82,19 @@ def test_polls_of_a_quiet_cluster_are_no_witness(rule, monkeypatch):
     assert play("figure-8", 1, "none", (3, ["eager"], [])).text.startswith("the records do not show that")
 
 
+@pytest.mark.heavy
+def test_no_attempt_passes_after_one_that_looked_wrong(monkeypatch):
+    def recover(raft, records, torn, recover=VariedRaft._recover_wrongly):
+        if records and not restarts.setdefault("was_wrong", False):
+            restarts["was_wrong"] = True
+            recover(raft, records, torn)
+
+    restarts = {}
+    monkeypatch.setattr(VariedRaft, "_recover_wrongly", recover)
+    played = play("crash-around-truncation", 1, "replaced-entries-return", (3, ["no-log", "no-snapshots"], []))
+    assert (played.outcome, "which looks wrong" in played.text) == (Ending.NOT_REACHED, True), played.text
+
+
 def run(scenario, mistake, variations=(), left_out=(), nodes=3):
     arguments = options(nodes, variations, left_out, mistake)
     return json.loads(command_output("run", *arguments, f"--scenario={scenario}", "--seed=1", "--json")[1])
@@ -102,6 +116,7 @@ def test_only_a_scenario_that_passes_holds_its_rule():
     [
         ("transfer-loses-leader", "never-give-up-transfer", "variations=no-transfer"),
         ("crash-after-vote", "forget-vote", "left_out=vote"),
+        pytest.param("crash-around-snapshot", "forget-snapshot", "variations=no-snapshots", marks=pytest.mark.slow),
         pytest.param("figure-8", "commit-old-terms", "variations=first-entry+whole-batch", marks=pytest.mark.slow),
     ],
 )
