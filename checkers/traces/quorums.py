@@ -9,6 +9,7 @@ and these rules find nothing.
 from __future__ import annotations
 
 from bisect import bisect_left
+from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from itertools import accumulate, pairwise, product
@@ -97,7 +98,9 @@ def mark_deciding_votes(polls: Polls) -> None:
 
 
 def leaders_without_quorum(polls: Polls) -> Iterator[Anomaly]:
-    for leader, out in _non_voters(polls):
+    """Leaves out a term with two leaders, which is reported as that."""
+    leaders = Counter(poll.term for poll in elected(polls))
+    for leader, out in (each for each in _non_voters(polls) if leaders[each[0].term] == 1):
         restarted = _restarted(polls, out, leader.previous)
         running = _too_many(polls, [poll for poll in out if poll not in restarted], leader)
         if proof := running or _too_many(polls, out, leader):

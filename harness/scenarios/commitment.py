@@ -37,7 +37,9 @@ async def figure_8(stage: Stage) -> Witness:
         """Returns the first poll in which a node has got entries in a new term, but none of that term."""
         steps = pairwise(stage.since(began_ns, node))
         grown = (later for earlier, later in steps if earlier.term == later.term and earlier.end < later.end)
-        return next((poll for poll in grown if (poll.last_term or poll.term) < poll.term), None)
+        return next(
+            (poll for poll in grown if poll.end > old.reached and (poll.last_term or poll.term) < poll.term), None
+        )
 
     def has_copied() -> bool:
         return all(old_copy(node) or stage[node].end >= old.end for node in near)

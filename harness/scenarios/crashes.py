@@ -25,7 +25,7 @@ WAKE_UPS: Final = 3
 async def _restart_alone(stage: Stage, crash: Fault, partners: Sequence[str] = ()) -> Poll:
     """Returns the first poll after the restart. A server that needs a majority for that gets these partners, or all."""
     await stage.faults.confirm(crash)
-    group = [*crash.stops, *(partners or stage.others(*crash.stops))]
+    group = [*dict.fromkeys([*crash.stops, *(partners or stage.nodes)])]
     await (stage.connect() if stage.starts_alone else stage.connect(group))
     await stage.requests.disconnect(*crash.stops)
     began_ns = stage.now()
@@ -111,7 +111,8 @@ async def _crash_with_deciding_copy(stage: Stage, holder: str, majority: list[st
     await stage.observer.refresh(holder)
     before, write = stage[holder], stage.requests.write(majority[0], stage.requests.new_key())
     await stage.wait(write.done, f"{majority[0]} did not respond")
-    after = await _restart_alone(stage, await stage.crash(holder), far)
+    also = far if holder == majority[0] else []  # TCP would still deliver the leader's append to a node that runs
+    after = await _restart_alone(stage, await stage.crash(holder, *also), far)
     await stage.undo(*disks)
     await stage.connect([holder, *far])
     await stage.commit(holder, *far)

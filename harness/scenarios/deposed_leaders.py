@@ -76,8 +76,12 @@ async def deposed_leader_appends(stage: Stage) -> Witness:
     follower, *_ = rest = stage.others(old := await stage.elect())
     await stage.connect_clients(old, count := stage.rng.randint(6, 9))
     hold = await stage.hold([old], [follower])
+    if not stage.attempt:  # a leader that steps down quickly needs its writes sooner
+        await stage.connect(rest, one_way=[(old, follower)])
     stale = await stage.append(old, count, rest, one_way=[(old, follower)])
     await stage.glance()
+    if stage[follower].last_index not in (None, stale.reached):
+        raise NotReached(f"the first entry that waited for {follower} was not a stale one")
     pause = await stage.pause(old)
     new = stage[await stage.commit(*rest, count=2, together=False)]
     await stage.see([follower], lambda poll: poll.reached > stale.reached, f"{follower} learnt of no commit")

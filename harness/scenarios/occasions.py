@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
-from itertools import combinations
+from itertools import combinations, pairwise
 from typing import Final
 
 from raftstorm.checkers.traces.polled_invariants import ABANDONS_TRANSFER, RECOVERS
@@ -87,7 +87,8 @@ def _refused_older_log(records: Records) -> None:
     records.require(candidate and after.term > before.term, "was asked by a candidate with an older log")
     assert candidate is not None
     later = records.after(candidate)
-    has_passed_pre_vote = candidate.term <= before.term and any(campaigns(x) and x.term > candidate.term for x in later)
+    has_begun_term = any(campaigns(new) and new.term > old.term for old, new in pairwise([candidate, *later]))
+    has_passed_pre_vote = candidate.term <= before.term and has_begun_term
     has_won = any(poll.role == "leader" for poll in later)
     records.suspect(has_passed_pre_vote or has_won, f"supported {candidate.node}, whose log was older")
     records.require(after.term >= candidate.term, f"got the request of {candidate.node}")

@@ -47,6 +47,9 @@ def test_a_small_sample_of_the_matrix(scenario):
         ("crash-around-truncation", "replaced-entries-return", "", ""),
         ("crash-around-snapshot", "forget-snapshot", "", ""),
         ("new-leader-reads", "read-before-own-commit", "first-entry heartbeat-reads whole-batch eager", ""),
+        ("crash-after-commit", "never-sync", "pre-vote retransmits", "last_index"),
+        ("long-stale-log-gets-snapshot", "keep-log-after-snapshot", "retransmits", ""),
+        ("deposed-leader-appends", "accept-old-appends", "batch-of-one eager retransmits", ""),
         ("late-acknowledgement", "keep-match", "eager", ""),
     ],
 )
