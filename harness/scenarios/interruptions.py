@@ -55,20 +55,30 @@ async def transfer_loses_leader(stage: Stage) -> Witness:
     with stage.transferring(leader, far[0]):
         await stage.sleep(stage.election_s / 2)
     for _ in range(INTERRUPTED_TRANSFERS):
-        if await stage.elect(leader, *near) != leader:
-            raise NotReached(f"{leader} did not stay the leader")
-        await serve(stage, leader, ABANDONS_TRANSFER)
+        await _serve_as_leader(stage, leader, near)
         with stage.transferring(leader, far[0]):
             await stage.sleep(stage.rng.uniform(1, 3) * stage.election_s)  # a request may time out, and be repeated
             await stage.connect()
-            await stage.depose(leader)
-        near, far = far, near  # they lack the last write, so only the same node can win
+            if stage.has_pre_vote and not await stage.steps_down(leader):  # a restart would make it forget the transfer
+                await stage.connect(stage.others(leader))
+                await stage.elect(*stage.others(leader))
+            else:
+                await stage.depose(leader)
+        near, far = far, near  # they lack the last write, so the same node usually wins
         await stage.connect([leader, *near])
-    await serve(stage, await stage.elect(leader, *near), ABANDONS_TRANSFER)
+    await _serve_as_leader(stage, leader, near)
     if not works:
         raise NotReached(f"a transfer to the connected node {successor} had no effect", is_final=True)
     text = f"{leader} was asked to hand over to a node that was cut off, lost its majority, and led again"
     return Witness(leader, f"{text}, {INTERRUPTED_TRANSFERS} times", [first, stage[leader]])
+
+
+async def _serve_as_leader(stage: Stage, node: str, near: list[str]) -> None:
+    if await stage.elect(node, *near) != node:
+        await settle(stage)
+        await stage.lead(node)
+        await stage.connect([node, *near])
+    await serve(stage, node, ABANDONS_TRANSFER)
 
 
 @scenario(RECOVERS, needs=("commit", "last_index", MEMBERSHIP, PACKETS))
