@@ -200,7 +200,7 @@ def up_to_violation(plays: Sequence[Play]) -> list[Play]:
 def five_node_advice(plays: Sequence[Play]) -> str:
     """With three nodes, a leader and one follower are a majority, which hides a miscounted copy."""
     rules = dict.fromkeys(rule for play in plays if play.needs_five_nodes for rule in play.rules)
-    how = "use --nodes 5, or add two nodes to your compose file or inventory"
+    how = "add two nodes to your compose file or inventory, or without one use --nodes 5"
     return f"Only five nodes can test {quote_rules(rules)}: {how}." if rules else ""
 
 

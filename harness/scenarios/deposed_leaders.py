@@ -9,7 +9,7 @@ from raftstorm.checkers.counterexample import join_and
 from raftstorm.checkers.traces.entries import DISCARD_NS
 from raftstorm.checkers.traces.records import Poll
 from raftstorm.harness.scenarios.faults import KILL, PACKETS, PAUSE
-from raftstorm.harness.scenarios.observer import NotReached
+from raftstorm.harness.scenarios.observer import NotReached, campaigns
 from raftstorm.harness.scenarios.requests import Request
 from raftstorm.harness.scenarios.scenario import Witness, scenario
 from raftstorm.harness.scenarios.stage import READS, SNAPSHOTS, Stage
@@ -51,7 +51,9 @@ async def deposed_leader_is_asked(stage: Stage) -> Witness:
 async def late_response_to_read(stage: Stage) -> Witness:
     """A deposed leader gets a read, and then responses to heartbeats that it had sent before (dissertation, 6.4)."""
     old = await stage.commit(key=(key := stage.requests.new_key()))
-    near, _ = stage.halves(old)
+    near, far = stage.halves(old)
+    await stage.connect([old, *near])  # the others then campaign first, and the next leader has no link to this one
+    await stage.within(3 * stage.election_s, lambda: campaigns(stage[far[0]]))
     before, hold = stage[old], await stage.hold(near, [old])
     await stage.sleep(0.4 * stage.election_s)
     pause = await stage.pause(old)  # a leader that counts ticks then does not notice its lost majority
@@ -61,13 +63,17 @@ async def late_response_to_read(stage: Stage) -> Witness:
     read = stage.requests.read(old, key)
     stage.say(f"send {old} a read of {key}")
     await stage.glance()
-    waiting, is_pending = stage[old], not read.done()
+    if (leading := stage[old]).role != "leader" or read.done():
+        reason = f"{old} stepped down before the responses could be released, which a longer election timeout may avoid"
+        raise NotReached(reason, is_final=stage.attempt > 0)
     await stage.undo(hold)
+    await stage.glance()
+    waiting = stage[old]
     await stage.within(stage.election_s, read.done)
-    if waiting.role != "leader" or not is_pending:
-        raise NotReached(f"{old} stepped down before the responses could be released", is_final=stage.attempt > 0)
+    if waiting.term != before.term:
+        raise NotReached(f"{old} may have learnt of term {waiting.term} before it handled the old responses")
     text = f"{old} got a read in term {before.term}, and then old responses of {join_and(sorted(near))}, after"
-    return Witness(old, f"{text} {new.node} had changed the value", [before, new, waiting], [write, read])
+    return Witness(old, f"{text} {new.node} had changed the value", [before, new, leading], [write, read])
 
 
 @scenario("only-conflicts-are-cut", needs=("last_index", PACKETS, PAUSE))

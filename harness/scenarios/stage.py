@@ -250,8 +250,8 @@ class Stage:
     async def delay(self, senders: Nodes, receivers: Nodes, share: float = 0.2) -> Fault:
         """Delays messages by this share of an election: long enough for a poll to see each, and too short for one."""
         seconds = self.delay_s(share)
-        text = f"delay the messages from {join_and(senders)} to {join_and(receivers)} by {seconds * 1000:.0f} ms"
         links = [link for link in product(senders, receivers) if link[0] != link[1]]
+        text = f"delay the messages from {join_and([f'{one} to {to}' for one, to in links])} by {seconds * 1000:.0f} ms"
         if self._cut is not None and self._open.isdisjoint(links):  # a fault can be verified only on an open link
             links += sorted(self._open)[:1]
         return await self._inject(text, PACKETS, links=links, delay_s=seconds)
@@ -266,16 +266,17 @@ class Stage:
         is_alone = bool(crashed) and self._cut is not None and all(link[0] not in crashed for link in self._open)
         if is_alone:
             self.needs(LONE_START)
+        for result in (fault.result for fault in faults if fault.result and not fault.stops):
+            self.say(
+                f"end the {result.f} fault on {join_and(result.value['targets'])}"
+            )  # its effect precedes its proof
         try:
             await self.faults.undo(*faults, seconds=max(self.observer.limit_s, self.recovery_s / 3))
         except NotReached:
             self.starts_alone &= not is_alone
             raise
-        for fault in faults:
-            if fault.stops:
-                self.say(f"{join_and(fault.stops)} {'runs' if len(fault.stops) == 1 else 'run'} again")
-            elif fault.result is not None:
-                self.say(f"end the {fault.result.f} fault on {join_and(fault.result.value['targets'])}")
+        for fault in (each for each in faults if each.stops):
+            self.say(f"{join_and(fault.stops)} {'runs' if len(fault.stops) == 1 else 'run'} again")
 
     async def heal(self) -> None:
         if self.faults.active:

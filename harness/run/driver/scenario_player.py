@@ -358,7 +358,7 @@ class ScenarioPlayer:
             last = max(operations, key=lambda each: each.invoke.time)
             response = last.completion or last.invoke
             text, time_ns = (
-                f"send {response.node} a {response.f} of {response.key}, which is wrong: {text}",
+                f"{response.node} responds to a {response.f} of {response.key}: {text}",
                 response.time,
             )
         step = Step(time_ns, mask(text, foreign=True), self._stage.states_at(time_ns), is_violation=True)
