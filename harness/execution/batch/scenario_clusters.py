@@ -19,7 +19,7 @@ from raftstorm.checkers.scenario_log import Ending, Play
 from raftstorm.harness.backends.search_cache import shared_between_runs
 from raftstorm.harness.errors import RaftstormError
 from raftstorm.harness.execution.batch.local_executors import InlineExecutor, ProcessExecutor
-from raftstorm.harness.execution.batch.machine_load import CLUSTERS_PER_CPU, CpuMeter, affordable_jobs
+from raftstorm.harness.execution.batch.machine_load import CpuMeter, affordable_jobs
 from raftstorm.harness.execution.batch.runner import TICK_S, Executor
 from raftstorm.harness.execution.batch.sequential_runs import Series, SeriesRun, WorkerRun, execute_with_display
 from raftstorm.harness.run.checking.time_budgets import available_cpus
@@ -31,6 +31,8 @@ from raftstorm.results.storage.stored_verdict import decode_verdict
 from raftstorm.results.storage.untrusted_values import plain
 
 MEASUREMENT_S: Final = 4.0
+CLUSTERS_PER_CPU: Final = 2
+"""The first scenarios are the lightest. With more clusters, later ones miss their situations and repeat them."""
 MIN_SHARE: Final = 3
 """Without --jobs, a cluster is added only if this many scenarios are left for each. Fewer would end before it is up."""
 Echo = Callable[[str], object]
