@@ -79,7 +79,12 @@ def _non_voters(polls: Polls) -> Iterator[tuple[Poll, list[Poll]]]:
         out = _ruled_out(polls, leader.polled + LAG_NS, partial(rules_out_vote, leader), asked_ns)
         voters = {node for node in polls if not share_ids or (node, leader.term, leader.vote) in votes}
         out = [poll for poll in out if poll.term < leader.term or poll.node not in voters]
-        yield leader, [poll for poll in out if poll.node != leader.node]
+        yield leader, [poll for poll in out if poll.node != leader.node and not _has_fallen(polls[poll.node], poll)]
+
+
+def _has_fallen(trace: Sequence[Poll], poll: Poll) -> bool:
+    """A term that fell without a restart is a violation of its own, and says nothing about a vote."""
+    return any(each.pid == poll.pid and each.term > poll.term for each in trace[: _since(trace, poll.sent)])
 
 
 def _deciding_votes(polls: Polls) -> Iterator[tuple[Poll, list[str]]]:

@@ -35,7 +35,8 @@ def resolve_scenarios(requested: Sequence[str]) -> tuple[str, ...]:
 
 def with_split_parts(names: Collection[str], kinds: Collection[str] = KINDS) -> list[str]:
     """Adds the scenarios that were part of these in release 0.14, if a run with these kinds of fault played them."""
-    parts = (each for each in SCENARIOS.values() if each.split_from in names and {*each.needs} & {*KINDS} <= {*kinds})
+    unused = [kind for kind in KINDS if kind not in kinds]
+    parts = (each for each in SCENARIOS.values() if each.split_from in names and {*each.needs}.isdisjoint(unused))
     return [*names, *(part.name for part in parts if part.name not in names)]
 
 

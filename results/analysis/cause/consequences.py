@@ -15,7 +15,9 @@ _TWO_LEADERS: Final = frozenset({"one-leader-a-term"})
 _TWO_VOTES: Final = frozenset({"one-vote-a-term", "elected-by-a-quorum", *_TWO_LEADERS})
 _LOST_COMMITS: Final = frozenset({"leaders-are-complete", "committed-for-good"})
 HAZARDS: Final[Mapping[str, frozenset[str]]] = {
-    "terms-only-grow": frozenset({"terms-are-kept", "votes-are-kept", *_TWO_VOTES, *_LOST_COMMITS}),
+    "terms-only-grow": frozenset(
+        {"terms-are-kept", "votes-are-kept", "votes-are-durable-first", *_TWO_VOTES, *_LOST_COMMITS}
+    ),
     "terms-are-kept": frozenset({"votes-are-kept", "votes-are-durable-first", *_TWO_VOTES, *_LOST_COMMITS}),
     "votes-are-kept": _TWO_VOTES,
     "one-vote-a-term": _TWO_LEADERS,
