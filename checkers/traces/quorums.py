@@ -83,7 +83,7 @@ def _non_voters(polls: Polls) -> Iterator[tuple[Poll, list[Poll]]]:
 
 
 def _has_fallen(trace: Sequence[Poll], poll: Poll) -> bool:
-    """A term that fell without a restart is a violation of its own, and says nothing about a vote."""
+    """A term that fell without a restart is a violation of its own, and is no evidence about a vote."""
     return any(each.pid == poll.pid and each.term > poll.term for each in trace[: _since(trace, poll.sent)])
 
 

@@ -1,6 +1,6 @@
 """Sequences that decide which node campaigns, in which term, and when its voters get the request.
 
-A node cannot be told to campaign, and its timer is random. But messages wait for a paused node, and a paused node
+No request makes a node campaign, and its timer is random. But messages wait for a paused node, and a paused node
 begins no election. So the voters are paused while the candidate asks, and wake up to its request.
 
 A cut only delays what TCP carries. So when a link opens again, the former leader's last heartbeats may still arrive on

@@ -43,7 +43,7 @@ async def _ask_for_votes(stage: Stage, candidate: str, log: str, longer_than: in
     term = stage[leader].term
     await stage.see(voters[:1], lambda poll: poll.reached > stage[candidate].reached, "no follower learnt of a commit")
     if stage[candidate].role == "leader" or (stage.has_pre_vote and stage[candidate].term < term):
-        await _tell_term(stage, candidate, leader, voters)
+        await _learn_term(stage, candidate, leader, voters)
     else:
         await stage.connect()
         await lose_leader(stage, leader, [candidate, *voters])
@@ -66,14 +66,14 @@ async def _ask_for_votes(stage: Stage, candidate: str, log: str, longer_than: in
     return Witness(before.node, text, [asking, before, stage[before.node]])
 
 
-async def _tell_term(stage: Stage, candidate: str, leader: str, voters: list[str]) -> None:
-    """A former leader's first request only tells it the current term. Ends with all nodes disconnected."""
+async def _learn_term(stage: Stage, candidate: str, leader: str, voters: list[str]) -> None:
+    """A former leader's first request is rejected with the current term. Ends with all nodes disconnected."""
     term = stage[leader].term
     await stage.connect(stage.others(candidate), [candidate, voters[0]])
-    is_told = await stage.within(3 * stage.election_s, lambda: stage[candidate].term >= term)
+    has_term = await stage.within(3 * stage.election_s, lambda: stage[candidate].term >= term)
     await stage.connect()
-    await lose_leader(stage, leader, [candidate, *voters] if is_told else voters)
-    if not is_told:  # the voters ignore it while they have a leader
+    await lose_leader(stage, leader, [candidate, *voters] if has_term else voters)
+    if not has_term:  # the voters ignore it while they have a leader
         stage.needs(KILL, LONE_START)
         await respond_once(stage, candidate, voters, [])
         await stage.wait(lambda: stage[candidate].term >= term, f"{candidate} did not learn of term {term}")

@@ -64,7 +64,7 @@ class Records:
         return before[-1], crash, self.own[len(before)]
 
     def restart_alone(self) -> tuple[Poll, Crash, Poll]:
-        if not self.starts_alone:  # a leader may have told it what it had lost
+        if not self.starts_alone:  # a leader may have sent it what it had lost
             raise Unsupported(f"needs {LONE_START}")
         return self.restart()
 
@@ -131,9 +131,9 @@ def _waited_for_own_term(records: Records) -> None:
 
 def _bounded_commit(records: Records) -> None:
     stale, before, after = records.own[0], records.own[-2], records.own[-1]
-    is_told_more = any(poll.role == "leader" and poll.reached > stale.reached for poll in records.others)
+    has_higher_commit = any(poll.role == "leader" and poll.reached > stale.reached for poll in records.others)
     has_accepted = before.reached < after.reached <= stale.reached and after.end == stale.end
-    records.require(is_told_more and has_accepted, "accepted an append that ended before its stale entries")
+    records.require(has_higher_commit and has_accepted, "accepted an append that ended before its stale entries")
 
 
 def _waited_for_majority(records: Records) -> None:
