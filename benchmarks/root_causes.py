@@ -56,7 +56,7 @@ PATTERNS: Final[Mapping[str, str]] = {
         "votes-are-durable-first", "entries-are-durable-first", "leaders-count-what-is-durable"
     ),
     "up-to-date logs are elected": _any_of("voters-compare-logs", r"though its own log went up to"),
-    "one vote": _any_of("one-vote-a-term", r"too, so both became leader"),
+    "one vote": _any_of("one-vote-a-term", r"and then for \w+ in term"),
     "elected by a majority": _any_of("elected-by-a-quorum", r"though of \d+ voters"),
     "previous entry": _any_of("previous-entries-match"),
     "only conflicts are cut": _any_of("only-conflicts-are-cut"),

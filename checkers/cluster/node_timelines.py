@@ -48,8 +48,7 @@ class NodeState(NamedTuple):
     applied: int
     last_index: int
     last_term: int | None = None
-    durable: int | None = None
-    """The last index that the node considered durable. The oldest traces lack this and `last_term`."""
+    """The oldest traces lack this."""
     voters: frozenset[str] | None = None
     """The voters, or None during a membership change or if they were not recorded."""
     hash: str | None = None
@@ -240,7 +239,6 @@ def _parse_state(
         applied=_integer(record.get("applied")) or 0,
         last_index=_integer(record.get("last_index")) or 0,
         last_term=_integer(record.get("last_term")),
-        durable=_integer(record.get("durable_index")),
         voters=_shared_set(*map(_name, record["voters"])) if has_stable_voters else None,
         hash=_name(record.get("hash")),
         unconfirmed=_integer(reads.get("nothing")) if isinstance(reads := record.get("reads"), dict) else None,

@@ -22,6 +22,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence, Set
 from dataclasses import dataclass
 from enum import IntEnum
+from functools import partial
 from itertools import product
 from typing import Final, NamedTuple
 
@@ -72,7 +73,6 @@ from raftstorm.results.analysis.cause.incorrect_responses import (
 )
 from raftstorm.results.analysis.cause.interrupted_requests import follow_request, overlapping_update
 from raftstorm.results.analysis.cause.log_messages import REPLACED_DATA, last_line
-from raftstorm.results.analysis.cause.lost_entries import Losses
 from raftstorm.results.analysis.cause.misapplied_commands import (
     aborted_but_applied,
     compared_too_early,
@@ -95,7 +95,7 @@ from raftstorm.results.analysis.cause.related_faults import (
     intervals,
     without_effect_since,
 )
-from raftstorm.results.analysis.cause.stale_reads import HOLDS_ALL, deposed_leader, new_leader
+from raftstorm.results.analysis.cause.stale_reads import deposed_leader, new_leader
 from raftstorm.results.analysis.cause.stalled_work import stall_cause
 from raftstorm.results.analysis.cause.suspects import Suspects, find_suspects
 from raftstorm.results.analysis.cause.ties import explanation, with_account
@@ -127,7 +127,7 @@ DETECTORS: Final[Sequence[Callable[[Operation, Evidence], Cause | None]]] = (
 """Each detector examines one operation of an anomaly. All are conclusive, so the first match wins."""
 OUTAGE_CAUSES: Final = {NO_RECOVERY: outage_cause, STUCK_NODE: outage_cause, STALLED: stall_cause}
 
-CORRUPTING: Final = frozenset({ANSWERED, APPLIED, HOLDS_ALL, *PROPERTIES.values()}) - {CRASH, *HAZARDS}
+CORRUPTING: Final = frozenset({ANSWERED, APPLIED, *PROPERTIES.values()}) - {CRASH, *HAZARDS}
 """Violations that corrupt state, and can therefore explain any other anomaly. A correct cluster survives a crash."""
 LISTED_LAST: Final = {TWO_LEADERS: 1, LAGGING_NODE: 2}
 """The sort order of circumstances that name no fault. All others have 0 and come first, because they say more."""
@@ -260,9 +260,16 @@ def _causes_from_polls(
 
 
 def _find_violations(cases: Sequence[_Case], evidence: Evidence) -> dict[_Case, Cause]:
-    """Asks three sources in turn. The first violation that an anomaly gets is final."""
+    """Asks the sources in turn, from roots to symptoms. The first violation that an anomaly gets is final."""
     violations: dict[_Case, Cause] = {}
-    for explain in (from_simulator, _ViolationSearch(evidence).explain, from_node_checkers):
+    for explain in (
+        from_simulator,
+        partial(from_node_checkers, kinds={"lost-entries"}),
+        Elections(evidence).explain,
+        partial(from_node_checkers, kinds={"voted-twice", "two-leaders", "incomplete-leader"}),
+        partial(_from_operations, evidence),
+        from_node_checkers,
+    ):
         for case in cases:
             if case not in violations and (violation := explain(case.anomaly)):
                 violations[case] = violation
@@ -284,28 +291,17 @@ def _by_invariant(violations: Mapping[_Case, Cause]) -> dict[str, list[_Case]]:
     return {invariant: groups[invariant] for invariant in sorted(groups, key=lambda name: -len(groups[name]))}
 
 
-class _ViolationSearch:
-    """Infers a violated invariant from an anomaly's operations and from the nodes' traces."""
-
-    def __init__(self, evidence: Evidence) -> None:
-        self._evidence = evidence
-        self._node_violations = (Losses(evidence), Elections(evidence))
-        """Node-level violations, to which all later client-visible anomalies are attributed."""
-        self._may_repeat = evidence.info.system.get("at_least_once")
-
-    def explain(self, anomaly: StoredAnomaly) -> Cause | None:
-        operations = self._evidence.operations_at(anomaly.operations)
-        for detector in self._node_violations:
-            if found := detector.explain(operations):
-                return found
-        for detect, operation in product(DETECTORS, reversed(operations)):
-            # The duplicates of a forwarded request are left to `follow_request`, which names their faults.
-            may_repeat = self._may_repeat or self._evidence.is_forwarded(operation)
-            if may_repeat and detect in (executed_twice, conflicting_retry_responses):
-                continue
-            if found := detect(operation, self._evidence.about([operation])):
-                return found
-        return aborted_but_applied(anomaly.kind, operations)
+def _from_operations(evidence: Evidence, anomaly: StoredAnomaly) -> Cause | None:
+    """Infers a violated invariant from an anomaly's requests and responses, which neither polls nor traces contain."""
+    operations = evidence.operations_at(anomaly.operations)
+    for detect, operation in product(DETECTORS, reversed(operations)):
+        # The duplicates of a forwarded request are left to `follow_request`, which names their faults.
+        may_repeat = evidence.info.system.get("at_least_once") or evidence.is_forwarded(operation)
+        if may_repeat and detect in (executed_twice, conflicting_retry_responses):
+            continue
+        if found := detect(operation, evidence.about([operation])):
+            return found
+    return aborted_but_applied(anomaly.kind, operations)
 
 
 class _Rank(IntEnum):

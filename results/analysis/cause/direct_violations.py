@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Container
 from typing import Final
 
 from raftstorm.checkers.servers.node_logs import DECLARED
@@ -78,10 +78,10 @@ def crash_error(anomaly: StoredAnomaly, shorten: Callable[[str], str] = str) -> 
     return f"{shorten(error)} (at {location})" if location else shorten(error)
 
 
-def from_node_checkers(anomaly: StoredAnomaly) -> Cause | None:
-    """Returns the cause for an anomaly in a node's trace, log or state."""
-    rule = UNKNOWN if is_declared_failure(anomaly) else PROPERTIES.get(anomaly.kind)
-    return None if rule is None else _create_cause(rule, plain(anomaly.text, MAX_CHARACTERS), anomaly)
+def from_node_checkers(anomaly: StoredAnomaly, kinds: Container[str] = PROPERTIES) -> Cause | None:
+    """Returns the cause for an anomaly in a node's trace, log or state, if it is of one of the `kinds`."""
+    rule = UNKNOWN if is_declared_failure(anomaly) else PROPERTIES.get(anomaly.kind, UNKNOWN)
+    return _create_cause(rule, plain(anomaly.text, MAX_CHARACTERS), anomaly) if anomaly.kind in kinds else None
 
 
 def first_words(text: str) -> str:

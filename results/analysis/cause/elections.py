@@ -1,6 +1,7 @@
 """Explains anomalies by leaders that should not have been elected (Raft paper, 5.2 and 5.4.1).
 
-This needs traces, which record each vote together with the voter's log. Polled statuses are not enough.
+This needs traces, which record each vote together with the voter's log. The trace checkers report only the harm that
+such an election may do later, and polls prove it only in a scenario.
 """
 
 from __future__ import annotations
@@ -12,13 +13,12 @@ from typing import Final, NamedTuple
 
 from raftstorm.checkers.cluster.node_timelines import Leadership, NodeState, NodeTimeline
 from raftstorm.checkers.counterexample import join_and
-from raftstorm.checkers.history import Operation
-from raftstorm.results.analysis.cause.evidence import Evidence, end_of
+from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.formatting import trace_claim
 from raftstorm.results.storage.claims import Cause, cause
+from raftstorm.results.storage.stored_verdict import StoredAnomaly
 
 COMPLETE: Final = "voters-compare-logs"
-ONE_VOTE: Final = "one-vote-a-term"
 KEPT: Final = "votes-are-kept"
 QUORUM: Final = "elected-by-a-quorum"
 
@@ -36,12 +36,13 @@ class Elections:
     def __init__(self, evidence: Evidence) -> None:
         self._evidence = evidence
         self._timelines = {name: timeline for name, timeline in evidence.timelines.items() if timeline.is_traced}
-        found = [*self._outdated_winners(), *self._double_votes(), *self._minority_winners()] if self._timelines else []
+        found = [*self._outdated_winners(), *self._lost_votes(), *self._minority_winners()] if self._timelines else []
         self.found = sorted(found, key=lambda election: election.time)
 
-    def explain(self, operations: Sequence[Operation]) -> Cause | None:
+    def explain(self, anomaly: StoredAnomaly) -> Cause | None:
         """Returns the cause for the first invalid election before the anomaly's operations ended, if any."""
-        end = end_of(operations, self._evidence)
+        operations = self._evidence.operations_at(anomaly.operations)
+        end = max((operation.done_ns for operation in operations), default=self._evidence.end_ns)
         return next((election.why for election in self.found if election.time <= end), None)
 
     def _outdated_winners(self) -> Iterator[WrongElection]:
@@ -56,17 +57,16 @@ class Elections:
                 if vote is not None and vote.leader is None and _is_better(vote, candidate):
                     yield WrongElection(leadership.begin, _outdated_winner_cause(leadership, candidate, vote))
 
-    def _double_votes(self) -> Iterator[WrongElection]:
-        """Yields terms with two leaders and a node that voted for both."""
+    def _lost_votes(self) -> Iterator[WrongElection]:
+        """Yields terms with two leaders and a node that voted for one before a restart, and for the other after it."""
         terms = Counter(leadership.term for leadership in self._evidence.leaderships)
         for one, other in combinations((each for each in self._evidence.leaderships if terms[each.term] > 1), 2):
             if one.term != other.term or one.node == other.node:
                 continue
             for timeline in self._timelines.values():
                 first, second = _vote(timeline, one), _vote(timeline, other)
-                if first is not None and second is not None:
-                    yield WrongElection(max(one.begin, other.begin), _double_vote_cause(first, second))
-                    break
+                if first is not None and second is not None and first.pid != second.pid:
+                    yield WrongElection(max(one.begin, other.begin), _lost_vote_cause(first, second))
 
     def _minority_winners(self) -> Iterator[WrongElection]:
         """Yields leaders for which a majority cannot have voted."""
@@ -118,13 +118,11 @@ def _outdated_winner_cause(leadership: Leadership, candidate: NodeState, vote: N
     return cause(COMPLETE, [trace_claim(voter_log, vote), trace_claim(winner_log, candidate), elected])
 
 
-def _double_vote_cause(first: NodeState, second: NodeState) -> Cause:
+def _lost_vote_cause(first: NodeState, second: NodeState) -> Cause:
     first, second = sorted((first, second), key=lambda vote: vote.time)
-    restarted = first.pid != second.pid
-    then = ", and when it had started again" if restarted else ", and then"
     voted = trace_claim(f"{first.node} voted for {first.vote} in term {first.term}", first)
-    again = trace_claim(f"{then} for {second.vote} too, so both became leader", second)
-    return cause(KEPT if restarted else ONE_VOTE, [voted, again])
+    again = trace_claim(f", and when it had started again for {second.vote} too, so both became leader", second)
+    return cause(KEPT, [voted, again])
 
 
 def _minority_cause(leadership: Leadership, possible_voters: Sequence[str], voters: int) -> Cause:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 from itertools import pairwise
@@ -137,8 +137,3 @@ def last_write(on_key: Sequence[Operation], index: int) -> Operation | None:
     acknowledged = [op for op in on_key if op.outcome is EventType.OK and op.f in REGISTER_UPDATES and op.matched]
     earlier = [op for op in acknowledged if op.log_index and op.log_index <= index]
     return max(earlier, key=lambda op: op.log_index or 0, default=None)
-
-
-def end_of(operations: Iterable[Operation], evidence: Evidence) -> int:
-    """Returns the latest completion time, or the end of the run if there are no operations."""
-    return max((operation.done_ns for operation in operations), default=evidence.end_ns)

@@ -21,7 +21,6 @@ from raftstorm.results.storage.claims import Cause, Claim, cause
 CONFIRMED: Final = "reads-are-confirmed"
 LEASE: Final = "leases-end-in-time"
 OWN_COMMIT: Final = "reads-wait-for-a-commit"
-HOLDS_ALL: Final = "leaders-are-complete"
 
 
 class StaleRead(NamedTuple):
@@ -72,7 +71,7 @@ def _may_be_unconfirmed(leadership: Leadership, time: int, evidence: Evidence) -
 
 
 def new_leader(operation: Operation, evidence: Evidence) -> Cause | None:
-    """Detects a read at a new leader that lacked committed entries or did not know that they were committed.
+    """Detects a read at a new leader that did not know yet which of its entries were committed.
 
     The text is like "n2 answered a read 5 ms after it was elected, before it knew 3 entries that had been committed".
     """
@@ -81,6 +80,8 @@ def new_leader(operation: Operation, evidence: Evidence) -> Cause | None:
     if stale is None or most_committed is None or most_committed.commit < stale.missed:
         return None
     elected = stale.leadership.elected
+    if elected.last_index < most_committed.commit:
+        return None  # it lacked the entries, which the trace checkers report
     begin, end = operation.span_ns
     timeline = evidence.timelines[stale.leadership.node]
     if not timeline.is_traced or any(state.commit >= stale.missed for state in timeline.within(elected.time, begin)):
@@ -96,8 +97,6 @@ def new_leader(operation: Operation, evidence: Evidence) -> Cause | None:
         claims.append(trace_claim(", without asking anybody", unconfirmed))
     joiner = " and" if unconfirmed else ","
     entries = f"{plural(most_committed.commit - stale.saw, 'entry')} that had been committed"
-    if elected.last_index < most_committed.commit:
-        return cause(HOLDS_ALL, [*claims, trace_claim(f"{joiner} without {entries}", most_committed)])
     claims.append(trace_claim(f"{joiner} before it knew {entries}", most_committed))
     return cause(CONFIRMED if unconfirmed else OWN_COMMIT, claims)
 

@@ -11,13 +11,7 @@ import pytest
 from raftstorm.checkers.history import History
 from raftstorm.checkers.raft_invariants import INVARIANTS, invariant_id, invariant_title
 from raftstorm.harness.cli.manual import with_tables
-from raftstorm.results.analysis.cause import (
-    elections,
-    incorrect_responses,
-    lost_entries,
-    misapplied_commands,
-    stale_reads,
-)
+from raftstorm.results.analysis.cause import elections, incorrect_responses, misapplied_commands, stale_reads
 from raftstorm.results.analysis.cause.direct_violations import PROPERTIES
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.verdict_json import address, find_causes, with_causes
@@ -84,7 +78,7 @@ def test_each_claim_leads_to_its_evidence(evidence: Evidence) -> None:
 def test_every_rule_is_stated_and_in_the_manual() -> None:
     named = {
         value
-        for module in (incorrect_responses, misapplied_commands, elections, lost_entries, stale_reads)
+        for module in (incorrect_responses, misapplied_commands, elections, stale_reads)
         for name, value in vars(module).items()
         if name.isupper() and isinstance(value, str) and "-" in value
     }

@@ -114,27 +114,6 @@ def test_only_a_failed_condition_must_undo_a_transaction(outcome, error, expecte
     assert (aborted_but_applied("G1a", evidence.operations) is not None) == expected
 
 
-KILL = fault("kill", 400, 850, targets=["n2"])
-
-
-@pytest.mark.parametrize(
-    ("events", "words"),
-    [
-        ([op(100, "write", 51, 9, node="n2"), KILL], "at index 9, was stopped"),
-        ([op(100, "write", 51, 9, "fail", node="n2"), KILL], "n2 was stopped"),
-        ([op(100, "read", 51, 9, node="n2"), KILL], "n2 was stopped"),
-        ([op(100, "write", 51, node="n2"), KILL], "n2 was stopped"),
-        ([op(100, "write", 51, 9, node="n3"), KILL], "n2 was stopped"),
-        ([fault("kill", 400, 850, targets=["n3"])], "n2 ended"),
-        ([fault("pause", 400, 850, targets=["n2"])], "n2 ended"),
-        ([fault("kill", 100, 200, targets=["n2"])], "n2 ended"),
-        ([fault("kill", 950, 990, targets=["n2"]), fault("disk", 950, 990, "f2", targets=["n2"])], "n2 ended"),
-    ],
-)
-def test_a_lost_entry_is_tied_to_its_write_and_its_kill(events, words):
-    assert words in nodes.reported(story([nodes.READ, *events], {"n2": [*nodes.LEADS, nodes.back(8)]}))[1]
-
-
 @pytest.mark.parametrize(
     ("later", "is_minority"),
     [

@@ -4,56 +4,37 @@ from __future__ import annotations
 
 from typing import Any
 
+import msgspec
 import pytest
 
-from raftstorm.results.analysis.cause.elections import Elections
+from raftstorm.checkers.traces.durability import lost_entries
+from raftstorm.checkers.traces.elections import term_and_vote_violations, two_leaders
+from raftstorm.checkers.traces.records import states_of
+from raftstorm.checkers.verdict import Anomaly
 from raftstorm.results.analysis.cause.evidence import Evidence
-from raftstorm.results.analysis.cause.lost_entries import Losses
-from tests.results.cause.story import NODES, done, fault, story, was
+from raftstorm.results.analysis.cause.verdict_json import find_causes
+from raftstorm.results.storage.claims import Cause
+from tests.results.cause.story import NODES, done, story, was
 
 WRITE = done(100, 120, "write", 51, node="n2", index=9, key="r8")
-LEADS = [was(0, "leader", 1, 4), was(390, "leader", 1, 12, durable_index=12, pid=1)]
-
-
-def back(last: int) -> dict[str, Any]:
-    return was(900, "follower", 1, 0, last, event="start", pid=2)
-
-
-def reported(evidence: Evidence) -> tuple[str, str] | None:
-    for found in (Losses(evidence), Elections(evidence)):
-        if (why := found.explain(evidence.operations)) is not None:
-            return why.rule, why.text
-    return None
-
-
 READ = done(1000, 1010, "read", 50, node="n2", index=8, key="r8")
 
 
-@pytest.mark.parametrize(
-    ("last", "faults", "text"),
-    [
-        (8, ["kill"], "n2 acknowledged write 51 of r8 at index 9, was stopped at 0.4 s and came back without it"),
-        (8, [], "n2 acknowledged write 51 of r8 at index 9, ended at 0.4 s and came back without it"),
-        (
-            10,
-            ["power"],
-            "n2 lost power at 0.4 s and came back without 2 entries that had been committed and on its disk",
-        ),
-        (12, ["kill"], None),
-        (8, ["disk", "kill"], None),
-        (0, ["replace"], None),
-    ],
-    ids=["with a write", "by itself", "others", "nothing", "its disk was damaged", "its disk was replaced"],
-)
-def test_restart_without_durable_entries(last: int, faults: list[str], text: str | None) -> None:
-    injected = [fault(kind, 400, 850, f"f{number}", targets=["n2"]) for number, kind in enumerate(faults)]
-    evidence = story([WRITE, READ, *injected], {"n2": [*LEADS, back(last)]})
-    assert reported(evidence) == (None if text is None else ("entries-are-kept", text))
+def causes_of(evidence: Evidence, *found: Anomaly) -> list[Cause]:
+    stale = {"kind": "stale-read", "operations": [each.invoked for each in evidence.operations]}
+    return find_causes({"verdict": "invalid", "anomalies": [stale, *msgspec.to_builtins(found)]}, evidence)
 
 
-def test_unsynced_entries_may_be_lost() -> None:
-    leads = [LEADS[0], LEADS[1] | {"durable_index": 8}]
-    assert reported(story([WRITE, READ], {"n2": [*leads, back(8)]})) is None
+def reported(evidence: Evidence, *found: Anomaly) -> tuple[str, str] | None:
+    [why] = causes_of(evidence, *found)
+    return (why.rule, why.text) if why.rule else None
+
+
+def test_a_loss_in_a_trace_explains_what_clients_saw() -> None:
+    leads = [was(0, "leader", 1, 4), was(390, "leader", 1, 12, durable_index=12)]
+    traces = {"n2": [*leads, was(900, "follower", 1, 0, 8, event="start", pid=2)]}
+    [loss] = lost_entries(traces)
+    assert reported(story([WRITE, READ], traces), loss) == ("entries-are-kept", loss.text)
 
 
 def voted(time: int, term: int, vote: str | None, last: int, last_term: int, **more: Any) -> dict[str, Any]:
@@ -87,14 +68,20 @@ def test_a_vote_for_a_log_that_is_not_behind(better: tuple[int, int]) -> None:
 
 @pytest.mark.parametrize(
     ("pid", "rule", "then"),
-    [(1, "one-vote-a-term", "and then"), (2, "votes-are-kept", "and when it had started again")],
+    [
+        (1, "one-vote-a-term", "and then for n4 in term 2"),
+        (2, "votes-are-kept", "in term 2, and when it had started again for n4 too, so both became leader"),
+    ],
 )
 def test_one_vote_for_two_leaders(pid: int, rule: str, then: str) -> None:
     leaders = {"n1": elected("n1", 500, 2, 5, 1), "n4": elected("n4", 700, 2, 5, 1)}
     both = [voted(490, 2, "n1", 5, 1), voted(690, 2, "n4", 5, 1, pid=pid)]
     others = {"n2": [voted(490, 2, "n1", 5, 1)], "n5": [voted(690, 2, "n4", 5, 1)]}
-    evidence = story([WRITE, READ], {**leaders, **others, "n3": both})
-    assert reported(evidence) == (rule, f"n3 voted for n1 in term 2, {then} for n4 too, so both became leader")
+    traces = {**leaders, **others, "n3": both}
+    found = [*two_leaders(states_of(traces)), *term_and_vote_violations(states_of(traces))]
+    causes = {each.rule: each.text for each in causes_of(story([WRITE, READ], traces), *found)}
+    assert causes[rule].startswith(f"n3 voted for n1 {then}")
+    assert causes.keys() <= {rule, "one-leader-a-term"}
 
 
 def test_a_leader_without_a_majority() -> None:

@@ -55,16 +55,16 @@ ELECTED = [was(0, "follower", 4, 9, 12, leader="n2"), was(150, "leader", 5, 9, 1
 BEFORE = [was(0, "leader", 4, 9), was(110, "leader", 4, 12), was(130, "leader", 4, 12)]
 
 
-@pytest.mark.parametrize(
-    ("last", "rule", "how"),
-    [(12, "reads-wait-for-a-commit", "before it knew"), (9, "leaders-are-complete", "without")],
-)
-def test_a_new_leader_may_not_know_what_is_committed(last: int, rule: str, how: str) -> None:
-    elected = [ELECTED[0] | {"last_index": last}, ELECTED[1] | {"last_index": last}, ELECTED[2]]
-    evidence = story([WRITE, READ], {"n1": elected, "n2": BEFORE})
+def test_a_new_leader_may_not_know_what_is_committed() -> None:
+    evidence = story([WRITE, READ], {"n1": [each | {"last_index": 12} for each in ELECTED], "n2": BEFORE})
     assert output(deposed_leader, evidence) is None
-    text = f"n1 answered a read 60 ms after it was elected, {how} 3 entries that had been committed"
-    assert output(new_leader, evidence) == (rule, text)
+    text = "n1 answered a read 60 ms after it was elected, before it knew 3 entries that had been committed"
+    assert output(new_leader, evidence) == ("reads-wait-for-a-commit", text)
+
+
+def test_a_leader_that_lacks_committed_entries_is_left_to_the_trace_checkers() -> None:
+    elected = [ELECTED[0] | {"last_index": 9}, ELECTED[1] | {"last_index": 9}, ELECTED[2]]
+    assert output(new_leader, story([WRITE, READ], {"n1": elected, "n2": BEFORE})) is None
 
 
 @pytest.mark.parametrize("unasked", [0, 3])
