@@ -78,6 +78,8 @@ class MySystem(Client):
     #     """Return this node's role, "leader" or "follower", so that faults can target the leader."""
     #     # Status(role=..., term=..., commit=..., applied=...) also lets a run notice a follower that never catches up.
     #
+    # implements_raft = True  # checks Raft's invariants on that Status, and enables `raftstorm run --scenario all`
+    #
     # @fault(effects=[], target="leader")
     # def step_down(self):
     #     """A fault of your own: use your library or self.run_command(). Return evidence, or False for no effect."""
