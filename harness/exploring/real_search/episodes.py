@@ -10,6 +10,9 @@ A row `needs` some properties, and is played in every role that has them. Most n
 
 Each row belongs to a *family* of similar rows. The families share the time equally, so a new row takes time only from
 its own family.
+
+A row that is `covered_by` a Raft scenario is left out once that scenario has passed in this search. Rows about
+failovers, lag and crashes under load have none: they find bugs of the state machine, which a scenario hardly loads.
 """
 
 from __future__ import annotations
@@ -61,6 +64,8 @@ class Row(NamedTuple):
     role: Role | None = None
     cell: Cell | None = None
     """Where the survey's table shows its result."""
+    covered_by: str | None = None
+    """The scenario that sets up the same situation, and verifies it."""
 
     @property
     def choices(self) -> tuple[str, ...]:
@@ -206,17 +211,19 @@ TABLE: Final = (
     Row(SECOND_FAULT, "lose responses and take the leader away",
         lambda run: _failover(run, Fault("client-network", "drop-responses-all"), run.any_outage(run.leader))),
 
-    Row(DELAY, "stall the leader's disk and isolate it", _stall_and_isolate, POLLED_LEADER),
+    Row(DELAY, "stall the leader's disk and isolate it", _stall_and_isolate, POLLED_LEADER,
+        covered_by="deposed-during-sync"),
     Row(DELAY, "deliver the leader's messages late", _late_delivery),
     Row(DELAY, "deliver the leader's messages after a failover",
-        lambda run: _failover(run, _hold_connection(run), run.any_outage(run.leader))),
+        lambda run: _failover(run, _hold_connection(run), run.any_outage(run.leader)),
+        covered_by="deposed-leader-appends"),
 
     Row(LAG, "isolate a replica and then rely on it", partial(_lag_then_lead, "partition"), Has.REPLICAS),
     Row(LAG, "pause a replica and then rely on it", partial(_lag_then_lead, "pause"), Has.REPLICAS),
     Row(LAG, "kill a replica and then rely on it", partial(_lag_then_lead, "kill"), Has.REPLICAS),
 
     Row(CRASH, "restart the leader at once", lambda run: [run.any_outage(run.leader, ("power", "kill"))]),
-    Row(CRASH, "cut the followers' power in turn", _power_off_in_turn, POLLED_LEADER),
+    Row(CRASH, "cut the followers' power in turn", _power_off_in_turn, POLLED_LEADER, covered_by="crash-during-append"),
     Row(CRASH, "fail a sync, restart the node and cut its power", _failed_sync, Has.DATA),
     Row(CRASH, "cut a recovering node's power repeatedly", _interrupted_recovery, Has.REPLICAS),
 
@@ -264,8 +271,9 @@ def _rows_of_kinds(context: RunContext) -> Iterator[Row]:
                 yield Row(family, f"inject {name}", steps)
 
 
-def _rows_of_role(role: Role) -> Iterator[Row]:
-    rows = [row for row in TABLE if role.has(row.needs)]
+def _rows_of_role(role: Role, passed_scenarios: frozenset[str]) -> Iterator[Row]:
+    passed = passed_scenarios if role.has(POLLED_LEADER) else frozenset()  # scenarios steer no other role
+    rows = [row for row in TABLE if role.has(row.needs) and row.covered_by not in passed]
     if role.has(Has.LEADER) and not role.has(POLLED_LEADER):  # compositions.py has the failovers that polls can follow
         rows.append(Row(FAILOVER, SLOW_FAILOVER, _slow_failover))
     for row in rows:
@@ -274,5 +282,5 @@ def _rows_of_role(role: Role) -> Iterator[Row]:
 
 def applicable_rows(context: RunContext, extra_rows: Iterable[Row] = ()) -> list[Row]:
     """Returns the rows that suit each role, and whose faults the search may inject."""
-    of_roles = [row for role in context.roles.values() for row in _rows_of_role(role)]
+    of_roles = [row for role in context.roles.values() for row in _rows_of_role(role, context.passed_scenarios)]
     return [row for row in (*of_roles, *_rows_of_kinds(context), *extra_rows) if context.allows(row.episode(context))]

@@ -119,6 +119,7 @@ class RunContext:
     focus: Role | None = None
     waited_in_vain_s: Mapping[str, float] = field(default_factory=dict)
     """For each `place` in which the survey has seen no failover, the longest wait for one."""
+    passed_scenarios: frozenset[str] = frozenset()
 
     @cached_property
     def roles(self) -> dict[str, Role]:

@@ -99,6 +99,7 @@ class NextRun:
     overhead_s: float
     """The time that a run spends outside its main phase."""
     time_left_s: Callable[[], float]
+    passed_scenarios: frozenset[str] = frozenset()
 
     @property
     def _is_calibrated(self) -> bool:
@@ -275,6 +276,7 @@ class NextRun:
             connections=frozenset(pair for run in runs for pair in run.connections),
             impossible=frozenset(each for run in runs for each in run.impossible),
             waited_in_vain_s=SurveyResults(self.finished).waits_for_fixed_leaders(),
+            passed_scenarios=self.passed_scenarios,
         )
 
     def _create_planner(self, context: RunContext, changed_parameters: frozenset[str]) -> tuple[RunContext, Planner]:

@@ -18,11 +18,17 @@ from dataclasses import replace
 from itertools import filterfalse
 from math import inf
 
+from raftstorm.checkers.scenario_log import Ending
 from raftstorm.harness.exploring.bugs import Bug, Reduction, list_bugs, occurrences_in
 from raftstorm.harness.exploring.real_search.avoidance import form_label, what_to_avoid
 from raftstorm.harness.exploring.real_search.reduction import Due, Reducer
 from raftstorm.harness.exploring.real_search.run_plan import MIN_LENGTH_S, NextRun
-from raftstorm.harness.exploring.real_search.scenario_runs import is_in_first_pass, plan_scenario_run, plays_scenarios
+from raftstorm.harness.exploring.real_search.scenario_runs import (
+    checklist,
+    is_in_first_pass,
+    plan_scenario_run,
+    plays_scenarios,
+)
 from raftstorm.harness.exploring.real_search.space import SearchSpace, read_space
 from raftstorm.harness.exploring.real_search.trials import RealTrials
 from raftstorm.harness.exploring.real_search.worker import RealTrial
@@ -132,6 +138,7 @@ class RealStrategy:
         finished = [*filterfalse(plays_scenarios, self._outcomes)]
         running = [*filterfalse(plays_scenarios, self._running.values())]
         scenario_runs = len(self._outcomes) + len(self._running) - len(finished) - len(running)
+        plays = checklist((), self._outcomes)
         return NextRun(
             space=self._space,
             number=max(0, number - scenario_runs),
@@ -140,6 +147,7 @@ class RealStrategy:
             avoided=frozenset(avoided_by(finished, self._reductions, self._space)),
             overhead_s=self._overhead_s(),
             time_left_s=self._time_left_s,
+            passed_scenarios=frozenset(play.name for play in plays if play.outcome is Ending.PASSED),
         )
 
     def _discovered_services(self) -> Sequence[str]:

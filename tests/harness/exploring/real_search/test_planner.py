@@ -12,6 +12,7 @@ import msgspec
 import pytest
 
 from raftstorm.checkers.cluster.roles import Has
+from raftstorm.checkers.scenario_log import Ending, Play
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.backends.local.backend import LocalBackend
 from raftstorm.harness.cli.search_session import RealSession
@@ -31,10 +32,11 @@ from raftstorm.harness.exploring.real_search.worker import plan_trial
 from raftstorm.harness.exploring.real_shrink.episodes import play, split_episodes
 from raftstorm.harness.exploring.search_page import render_search_page, totals_of
 from raftstorm.harness.exploring.search_store import SearchSettings, create_search
-from raftstorm.harness.exploring.trial import Finding
+from raftstorm.harness.exploring.trial import Finding, Outcome
 from raftstorm.harness.nemesis.commands import Load
 from raftstorm.harness.nightly import search_record
 from raftstorm.harness.run.config.loading import normalize
+from raftstorm.harness.scenarios import SCENARIOS
 from raftstorm.harness.schedules import write_script
 from raftstorm.results.storage.store import RunFolder
 from tests.command import command
@@ -80,6 +82,17 @@ def test_a_plan_fits_its_run_where_episodes_are_known_to_be_slow(names, changed,
     planner = Planner(cluster(), [Observed(frozenset(changed), survey)], frozenset(), is_early=True)
     planned = len(planner.plan(length_s=40, limit_s=60))
     assert planned == 4 if is_trusted else planned > 8
+
+
+@pytest.mark.parametrize("ending", Ending)
+def test_only_a_scenario_that_has_passed_replaces_its_row(ending):
+    covered = {row.name: row.covered_by for row in TABLE if row.covered_by}
+    assert {*covered.values()} <= {*SCENARIOS}
+    plays = tuple(Play(name, ending) for name in covered.values())
+    scenarios = Outcome(number=99, seed=0, verdict=Verdict.VALID, choices={"scenario": []}, scenarios=plays)
+    strategy = RealStrategy(space_of(**{"time-limit": 5000}), [*long_search()[1][:4], scenarios])
+    left_out = {row.name for row in TABLE} - {episode.name for episode in strategy.trial(5, 5).episodes}
+    assert left_out == ({*covered} if ending is Ending.PASSED else set())
 
 
 def test_every_row_is_played_and_every_event_is_struck_at():
