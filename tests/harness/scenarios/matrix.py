@@ -15,14 +15,18 @@ from unittest import mock
 import pytest
 
 from raftstorm.checkers.scenario_log import Ending
-from raftstorm.harness.run.driver.scenario_player import ScenarioPlayer
+from raftstorm.harness.run.driver.scenario_player import ScenarioPlayer, ScenarioViolated
 from raftstorm.harness.scenarios import SCENARIOS
 from tests.command import command_output
 from tests.harness.scenarios import varied_textbook
-from tests.harness.scenarios.virtual_textbook import use_textbook_backend
+from tests.harness.scenarios.virtual_textbook import use_textbook_backend, with_failing_disks
 from tests.virtual_time import use_virtual_time
 
 CLAIMS = {
+    "healthy-cluster-commits": ["ignore-acks"],
+    "each-majority-commits": ["needs-every-vote", "needs-every-copy"],
+    "minority-commits-nothing": ["commit-alone"],
+    "leader-stays": ["no-heartbeats", "entries-keep-timer"],
     "short-log-campaigns": ["vote-without-log-check"],
     "old-log-campaigns": ["vote-without-log-check", "vote-by-length"],
     "two-candidates": ["vote-twice"],
@@ -50,8 +54,42 @@ CLAIMS = {
     "crash-around-snapshot": ["forget-snapshot"],
     "snapshot-loses-leader": ["never-send-snapshot"],
     "transfer-loses-leader": ["never-give-up-transfer", "keep-transfer"],
+    "lagging-follower-is-read": ["follower-reads-locally", "follower-reads-before-apply"],
+    "restarted-follower-is-read": ["read-locally-after-restart"],
+    "follower-is-read-during-snapshot": ["read-locally-during-install"],
+    "forwarded-write-loses-leader": ["forward-again", "deny-forwarded"],
+    "transfer-during-writes": ["deny-at-transfer"],
+    "read-after-transfer": ["lease-kept-through-transfer"],
+    "transfer-to-lagging-node": ["transfer-before-catch-up"],
+    "transfer-to-stalled-node": ["wait-for-target"],
+    "late-append": ["cut-at-every-append"],
+    "late-append-below-snapshot": ["append-below-snapshot"],
+    "late-snapshot": ["install-old-snapshot"],
+    "late-rejection": ["rejection-below-match"],
+    "acknowledgement-after-restart": ["ack-without-role-check"],
+    "vote-after-restart": ["vote-without-role-check"],
+    "crash-at-each-install-step": ["unfinished-install"],
+    "crash-at-each-compaction-step": ["unfinished-compaction"],
+    "crash-at-each-truncation-step": ["unfinished-truncation"],
+    "leader-cannot-store": ["leader-ignores-disk-error"],
+    "follower-cannot-store": ["follower-ignores-disk-error", "stuck-after-disk-error"],
+    "voter-cannot-store": ["ignore-failed-vote"],
+    "partial-partition-lasts": ["lead-without-quorum"],
+    "snapshot-receiver-restarts": ["resume-mid-snapshot"],
+    "snapshot-sender-is-lost": ["wait-for-old-sender"],
 }
 """The others need slow disks or changes of members, and are tested on the bundled node."""
+REQUIRED = {
+    "read-before-own-commit": ["heartbeat-reads"],
+    "late-response-confirms-read": ["heartbeat-reads"],
+    "follower-reads-before-apply": ["forwards", "slow-apply"],
+    "forwarded-write-loses-leader": ["forwards"],
+    "install-old-snapshot": ["whole-snapshot"],
+    "lead-without-quorum": ["pre-vote", "sticky", "step-down", "promises-failover"],
+    **{f"crash-at-each-{name}-step": ["several-files"] for name in ("install", "compaction", "truncation")},
+    **{f"{role}-cannot-store": ["disks"] for role in ("leader", "follower", "voter")},
+}
+"""The variations without which a scenario cannot be played, or a mistake cannot be made."""
 CHOICES = {
     **dict.fromkeys(("first-entry", "pre-vote", "sticky", "step-down", "heartbeat-reads", "eager"), 0.5),
     **dict.fromkeys(("no-snapshots", "late-status", "slow-crash", "no-log"), 0.3),
@@ -73,29 +111,34 @@ def sample(scenario, seed):
     variations = [name for name, share in CHOICES.items() if rng.random() < share] + [*map(rng.choice, ALTERNATIVES)]
     left_out = [name for name in (*OPTIONAL, rng.choice(("commit", "applied"))) if rng.random() < 0.25]
     variations += ["retransmits"] * (seed % 2)
-    return 5 if scenario == "late-acknowledgement" or rng.random() < 0.3 else 3, variations, left_out
+    nodes = 5 if scenario == "late-acknowledgement" or rng.random() < 0.3 else 3
+    variations += [name for name in ("forwards", "one-connection") if rng.random() < 0.25]
+    return nodes, variations, left_out
 
 
 def options(nodes, variations, left_out, mistake):
-    is_of_heartbeats = "read-before-own-commit" in mistake or "late-response" in mistake
+    variations = [*variations, *(name for each in mistake.split("+") for name in REQUIRED.get(each, ()))]
     parameters = {
-        "variations": "+".join([*variations, *["heartbeat-reads"] * is_of_heartbeats]) or "none",
+        "variations": "+".join(variations) or "none",
         "left_out": "+".join(left_out) or "nothing",
         "mistake": mistake,
     }
     settings = [f"--param={name}={value}" for name, value in parameters.items()]
+    settings += ["--failover-timeout=5"] * ("promises-failover" in variations)
     return ["--system", varied_textbook.__file__, "--cluster=local", f"--nodes={nodes}", *settings]
 
 
 def play(scenario, seed, mistake="none", combination=None):
     async def play_and_end(player, plays, play=ScenarioPlayer.play):
-        with contextlib.suppress(Exception):
+        with contextlib.suppress(ScenarioViolated):
             await play(player, plays)
         played.extend(plays)
         raise _Played
 
-    played, arguments = [], options(*combination or sample(scenario, seed), mistake)
-    with mock.patch.object(ScenarioPlayer, "play", play_and_end), contextlib.suppress(_Played):
+    played, (nodes, variations, left_out) = [], combination or sample(scenario, seed)
+    arguments = options(nodes, variations := [*variations, *REQUIRED.get(scenario, ())], left_out, mistake)
+    disks = with_failing_disks() if "disks" in variations else contextlib.nullcontext()
+    with mock.patch.object(ScenarioPlayer, "play", play_and_end), disks, contextlib.suppress(_Played):
         raise AssertionError(command_output("run", *arguments, f"--scenario={scenario}", f"--seed={seed}", "--runs=1"))
     return played[0]
 
@@ -115,7 +158,7 @@ def main():
             for mistake in ("none", *CLAIMS[scenario]):
                 with tempfile.TemporaryDirectory() as folder, contextlib.chdir(folder):
                     result = play(scenario, seed, mistake)
-                outcome = "unsupported" if result.text.startswith("needs") else result.outcome.value
+                outcome = "unsupported" if result.is_unsupported else result.outcome.value
                 counts["correct" if mistake == "none" else "mistake", outcome] += 1
                 expected = Ending.PASSED if mistake == "none" else Ending.VIOLATED
                 if given.verbose and outcome not in (expected, "unsupported"):

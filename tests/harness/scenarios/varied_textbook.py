@@ -2,7 +2,7 @@
 
 from raftstorm.client import parameter
 from raftstorm.harness.systems.custom.program_client import _on_harness_loop
-from tests.harness.scenarios.varied_raft import VariedRaft
+from tests.harness.scenarios.library_raft import LibraryRaft
 from tests.harness.scenarios.virtual_textbook import Textbook, TextbookSystem
 
 
@@ -27,8 +27,8 @@ class VariedSystem(TextbookSystem):
         await super().install(nodes, options)
         variations = {*self.client.variations.split("+")}
         _, _, links, config = nodes[0].control.arguments
-        links.retransmits = "retransmits" in variations
-        config |= {"class": VariedRaft, "variations": variations, "crash_s": 0.1 * ("slow-crash" in variations)}
+        links.retransmits, links.overtakes = "retransmits" in variations, "one-connection" not in variations
+        config |= {"class": LibraryRaft, "variations": variations, "crash_s": 0.1 * ("slow-crash" in variations)}
         if "no-snapshots" in variations:
             config["snapshot_every_entries"] = 10**9
 

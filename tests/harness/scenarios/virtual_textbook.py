@@ -1,4 +1,4 @@
-"""The textbook Raft server on fake machines in virtual time, with faults of its network and its power.
+"""The textbook Raft server on fake machines in virtual time, with faults of its network, its power and its disk.
 
 This is a client file: pass it as `--system` after `use_textbook_backend`.
 """
@@ -7,9 +7,12 @@ import asyncio
 import json
 import time
 from collections import defaultdict, deque
+from dataclasses import replace
 from random import Random
+from unittest import mock
 
 from benchmarks.raft_invariants.textbook import TICK_S, Raft
+from raftstorm.checkers.coverage.fault_coverage import AFFECTED
 from raftstorm.client import Client, Definite, NotLeader, Status, parameter
 from raftstorm.harness.backends.local.backend import LocalBackend
 from raftstorm.harness.plugins.node.capabilities import Capabilities, Evidence
@@ -23,18 +26,31 @@ LATENCY_S, FAULT_S = 0.002, 0.03
 class Links:
     """The capabilities `network` and `packets`. Each link keeps its order, and a cut loses what is sent meanwhile.
 
-    With `retransmits`, that arrives after the cut instead, as with TCP, unless its receiver has restarted."""
+    With `retransmits`, that arrives after the cut instead, as with TCP, unless its receiver has restarted.
+    With `overtakes`, each message has a connection of its own, so holding a connection lets the later ones pass."""
 
-    retransmits = False
+    retransmits, overtakes = False, True
 
     def __init__(self):
         self.faults, self.queues, self.servers = {}, defaultdict(deque), {}
+        self.held = defaultdict(list)
 
     def _on(self, link):
         return [impairment for links, impairment in self.faults.values() if link in links]
 
+    def _holds(self, link, text):
+        for fault, (links, hold) in self.faults.items():
+            if link in links and hold and hold.connection:
+                is_held = any(each[0] == link for each in self.held[fault])
+                if not self.overtakes if is_held else len(text) >= hold.min_bytes:
+                    self.held[fault].append((link, text, self.servers.get(link[1])))
+                    return True
+        return False
+
     def send(self, link, text):
         impairments, receiver = self._on(link), self.servers.get(link[1])
+        if None not in impairments and receiver and receiver.machine.pid and self._holds(link, text):
+            return
         if self.retransmits or None not in impairments:
             delay_s = LATENCY_S + sum(each.delay_s for each in impairments if each)
             self.queues[link].append((time.monotonic() + delay_s, text, None in impairments and receiver))
@@ -59,7 +75,10 @@ class Links:
 
     async def heal(self, fault):
         self.faults.pop(fault, None)
-        return await self.verify_healed()
+        for link, text, receiver in (held := self.held.pop(fault, [])):
+            if receiver is self.servers[link[1]]:
+                self.send(link, text)
+        return replace(await self.verify_healed(), details={AFFECTED: {"all": len(held)}})
 
     async def verify_healed(self, fault=None):
         await asyncio.sleep(FAULT_S)
@@ -75,14 +94,38 @@ class Power:
 
     async def cut(self, names, *, after_effects=None, torn=False):
         servers, deadline_s = [self._links.servers[name] for name in names], time.monotonic() + 3
-        servers[0].fails_in_sync = torn
-        while torn and servers[0].has_power and time.monotonic() < deadline_s:  # noqa: ASYNC110
+        first, is_deferred = servers[0], torn or after_effects is not None
+        first.fails_in_sync, first.calls_left = torn, after_effects
+        while is_deferred and first.has_power and time.monotonic() < deadline_s:  # noqa: ASYNC110
             await asyncio.sleep(0.01)
+        report = (
+            {} if after_effects is None else {"at_work": not first.has_power, "calls": after_effects - first.calls_left}
+        )
         await asyncio.sleep(servers[0].crash_s)
         evidence = await self._kill(names)
         for server in servers:
             del server.records[server.synced :]
-        return evidence
+        return replace(evidence, details={name: evidence.details[name] | report for name in names})
+
+
+class Disks:
+    """They can fail, but are never slow. What a failed sync has lost stays lost, and later records are dropped too."""
+
+    def __init__(self, links, processes):
+        self._links, self._processes, self.verify_healed = links, processes, processes.verify_healed
+
+    async def slow(self, names, sync_s):
+        return Evidence.refused("a virtual disk is never slow")
+
+    async def fail(self, names, failure):
+        for name in names:
+            self._links.servers[name].machine.disk["fails"] = True
+        return await self._links.verify_healed()
+
+    async def repair(self, names):
+        for name in names:
+            self._links.servers[name].machine.disk.pop("fails", None)
+        return await self._processes.restart(names)
 
 
 class Server:
@@ -90,14 +133,28 @@ class Server:
         self.name, self.machine, self.pid, self.links = name, machine, machine.pid, links
         self.records = machine.disk.setdefault("log", [])
         self.synced, self.fails_in_sync, self.has_power = len(self.records), False, True
+        self.calls_left, self.has_gap = None, False
         records, rng = [*map(json.loads, self.records)], Random(f"{name} {machine.pid}")
         self.crash_s, own = config.get("crash_s", 0), {**config, "node": name, "torn": machine.disk.pop("torn", None)}
         self.raft = config.get("class", Raft)(own, records, self.write, self.send, time.monotonic, rng)
         links.servers[name] = machine.memory["server"] = self
         self.tick()
 
+    def _count_call(self):
+        if self.calls_left is not None and self.has_power:
+            self.has_power = self.calls_left > 0
+            self.calls_left -= self.has_power
+
     def write(self, record, sync):
+        if self.machine.disk.get("fails"):
+            self.has_gap = True
+            raise OSError("Input/output error")
+        if self.has_gap:
+            return
+        self._count_call()
         self.records.append(json.dumps(record))
+        if sync:
+            self._count_call()
         if sync and self.fails_in_sync and self.has_power:
             self.has_power, self.machine.disk["torn"] = False, record
         if sync and self.has_power:
@@ -111,7 +168,7 @@ class Server:
         if self.machine.pid == self.pid and self.has_power and not self.machine.is_paused:
             try:
                 function(*arguments)
-            except (ValueError, LookupError, TypeError) as error:
+            except (ValueError, LookupError, TypeError, AttributeError, AssertionError, OSError) as error:
                 self.machine.exit(1, f"{type(error).__name__}: {error}")
 
     def tick(self):
@@ -176,17 +233,27 @@ class TextbookSystem(virtual_time.FakeSystem):
             node.control.arguments = node.name, node.control, links, config
 
     async def boot(self, machine):
-        Server(*machine.arguments)
+        try:
+            Server(*machine.arguments)
+        except ValueError as error:
+            machine.exit(1, f"ValueError: {error}")
 
 
 def use_textbook_backend(monkeypatch):
     def capabilities(cluster, world, system):
         links, processes = cluster.nodes[0].control.arguments[2], ShellProcesses(world, cluster.nodes, system)
-        return Capabilities(processes=processes, network=links, packets=links, power=Power(links, processes))
+        power, disks = Power(links, processes), Disks(links, processes)
+        return Capabilities(processes=processes, network=links, packets=links, power=power, disks=disks)
 
     monkeypatch.setattr(virtual_time._FakeCluster, "capabilities", capabilities)
     monkeypatch.setattr(LocalBackend, "capabilities", ("processes", "network", "packets", "power"))
     monkeypatch.setattr(LocalBackend, "uses_faulty_disks", lambda *_: False)
+
+
+def with_failing_disks():
+    """Not every test can have them, since they support none of the other disk faults."""
+    capabilities = (*LocalBackend.capabilities, "disks")
+    return mock.patch.multiple(LocalBackend, capabilities=capabilities, uses_faulty_disks=lambda *_: True)
 
 
 SYSTEM = TextbookSystem(Textbook)
