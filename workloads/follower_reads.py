@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Final
+from typing import ClassVar, Final
 
 from raftstorm.checkers.checker import Checker
 from raftstorm.checkers.coverage.stats import Statistics
@@ -34,6 +34,7 @@ class FollowerReadsWorkload:
     name: str = "follower-reads"
     needs: Sequence[type] = (Registers,)
     reads: str = SEQUENTIAL
+    prefix: ClassVar[str] = PREFIX
 
     def client(self, system: System, nodes: Sequence[Node], options: WorkloadOptions) -> ClientFactory:
         return client_factory(system, nodes, timeout_s=options.call_timeout_s, spread_reads=True)

@@ -144,8 +144,7 @@ RULES: Final[Mapping[str, Rule]] = {
 """By invariant id. A violation of one may well cause a violation of a later one."""
 SCENARIO_RULES: Final[Mapping[str, Rule]] = {
     "elected-by-a-quorum": Rule(quorums.leaders_without_quorum, "leader-without-quorum"),
-    "votes-are-durable-first": Rule(
-        quorums.leaders_without_quorum, "unsynced-vote", occasion="polls can prove only its violation"),
+    "votes-are-durable-first": Rule(quorums.leaders_without_quorum, "unsynced-vote"),
     "voters-compare-logs": Rule(quorums.votes_for_older_logs, "vote-for-older-log", needs=("last_index", "last_term")),
     "entries-are-kept": Rule(quorums.commits_without_quorum, "lost-copy", needs=("last_index",)),
     "only-conflicts-are-cut": Rule(quorums.commits_without_quorum, "removed-copy", needs=("last_index",)),
@@ -163,7 +162,9 @@ RECOVERS: Final = "everything-heals"
 CATCH_UP: Final = "everybody-catches-up"
 SERVES: Final = "requests-are-served"
 ABANDONS_TRANSFER: Final = "transfers-are-given-up"
-PROGRESS_RULES: Final = (RECOVERS, CATCH_UP, SERVES, ABANDONS_TRANSFER)
+MAJORITY: Final = "a-majority-is-enough"
+LEADER_STAYS: Final = "leaders-stay"
+PROGRESS_RULES: Final = (RECOVERS, CATCH_UP, SERVES, ABANDONS_TRANSFER, MAJORITY, LEADER_STAYS)
 """A scenario waits for these, and records a `Stall` at the recovery limit."""
 _OF_TERMS: Final = ("terms-are-kept", "votes-are-kept", "terms-only-grow", "one-vote-a-term", "one-leader-a-term")
 _NEED_ONE_LEADER: Final = (

@@ -5,8 +5,8 @@ A `Scenario` has a name, the rules that it tests, what it needs, and its steps. 
 return a `Witness`, or raise `NotReached`.
 
 The steps decide neither outcome. Only the invariants and the history decide a violation, so wherever correct servers
-differ, a scenario may at worst fail to be reached. It passes only if occasions.py finds in the witness that each of its
-rules could have failed.
+differ, a scenario may at worst fail to be reached. It passes only if the records show that each of its rules could
+have failed. occasions.py looks for that in the witness, unless the steps do so themselves.
 
 To add one, write it beside its relatives, list it in `SCENARIOS` and in docs/reference/scenarios.md, and give it its
 mistakes in tests/harness/scenarios/matrix.py. The run's `ScenarioPlayer` plays them.
@@ -17,12 +17,29 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
-from raftstorm.harness.scenarios import commitment, crashes, deposed_leaders, elections, interruptions
+from raftstorm.harness.scenarios import (
+    basics,
+    chunks,
+    commitment,
+    crash_steps,
+    crashes,
+    deposed_leaders,
+    disk_errors,
+    elections,
+    followers,
+    interruptions,
+    late_messages,
+    transfers,
+)
 from raftstorm.harness.scenarios.scenario import Scenario
 
 SCENARIOS: Final[Mapping[str, Scenario]] = {
     scenario.name: scenario
     for scenario in (
+        basics.healthy_cluster_commits,
+        basics.each_majority_commits,
+        basics.minority_commits_nothing,
+        basics.leader_stays,
         elections.short_log_campaigns,
         elections.old_log_campaigns,
         elections.two_candidates,
@@ -50,8 +67,31 @@ SCENARIOS: Final[Mapping[str, Scenario]] = {
         crashes.crash_around_snapshot,
         crashes.deposed_during_sync,
         crashes.newer_term_during_sync,
-        interruptions.snapshot_loses_leader,
+        followers.lagging_follower_is_read,
+        followers.restarted_follower_is_read,
+        followers.follower_is_read_during_snapshot,
+        followers.forwarded_write_loses_leader,
+        transfers.transfer_during_writes,
+        transfers.read_after_transfer,
+        transfers.transfer_to_lagging_node,
+        transfers.transfer_to_stalled_node,
         interruptions.transfer_loses_leader,
+        late_messages.late_append,
+        late_messages.late_append_below_snapshot,
+        late_messages.late_snapshot,
+        late_messages.late_rejection,
+        late_messages.acknowledgement_after_restart,
+        late_messages.vote_after_restart,
+        crash_steps.crash_at_each_install_step,
+        crash_steps.crash_at_each_compaction_step,
+        crash_steps.crash_at_each_truncation_step,
+        disk_errors.leader_cannot_store,
+        disk_errors.follower_cannot_store,
+        disk_errors.voter_cannot_store,
+        basics.partial_partition_lasts,
+        interruptions.snapshot_loses_leader,
+        chunks.snapshot_receiver_restarts,  # late, because their large values stay
+        chunks.snapshot_sender_is_lost,
         interruptions.removal_loses_leader,  # last, because majorities cannot be counted once the members have changed
     )
 }

@@ -22,7 +22,7 @@ WAKE_UPS: Final = 3
 """How often the race between the messages of several terms is repeated."""
 
 
-async def _restart_alone(stage: Stage, crash: Fault, partners: Sequence[str] = ()) -> Poll:
+async def restart_alone(stage: Stage, crash: Fault, partners: Sequence[str] = ()) -> Poll:
     """Returns the first poll after the restart. A server that needs a majority for that gets these partners, or all."""
     await stage.faults.confirm(crash)
     group = [*dict.fromkeys([*crash.stops, *(partners or stage.nodes)])]
@@ -55,7 +55,7 @@ async def crash_after_vote(stage: Stage) -> Witness:
         await stage.connect()
         await stage.undo(*away)
         await stage.look()  # that the others have not voted proves that these votes were sent
-        after = await _restart_alone(stage, crash)
+        after = await restart_alone(stage, crash)
         return Witness(voter, f"{text} with that term and that vote", [before, after])
     await stage.connect()
     pause = await stop_before(stage, rival := absent[0], before.term, away[0])
@@ -83,7 +83,7 @@ async def crash_during_vote(stage: Stage) -> Witness:
     before, crash = stage[near[0]], await stage.crash_in_next_sync(near[0])
     is_early = crash.result is not None
     await stage.connect([near[0], *far])
-    after = await _restart_alone(stage, crash)
+    after = await restart_alone(stage, crash)
     if is_early or not stage.faults.crashes[-1].is_in_sync:
         raise NotReached(f"{before.node} did not lose power during a sync of the election")
     text = f"{before.node} lost power in its first sync after the leader of term {before.term} was cut off"
@@ -112,7 +112,7 @@ async def _crash_with_deciding_copy(stage: Stage, holder: str, majority: list[st
     before, write = stage[holder], stage.requests.write(majority[0], stage.requests.new_key())
     await stage.wait(write.done, f"{majority[0]} did not respond")
     also = far if holder == majority[0] else []  # TCP would still deliver the leader's append to a node that runs
-    after = await _restart_alone(stage, await stage.crash(holder, *also), far)
+    after = await restart_alone(stage, await stage.crash(holder, *also), far)
     await stage.undo(*disks)
     await stage.connect([holder, *far])
     await stage.commit(holder, *far)
@@ -130,7 +130,7 @@ async def crash_during_append(stage: Stage) -> Witness:
     await stage.observer.refresh()
     before, crash = stage[near[0]], await stage.crash_in_next_sync(near[0])
     write = stage.requests.write(leader, stage.requests.new_key())
-    after = await _restart_alone(stage, crash, far)
+    after = await restart_alone(stage, crash, far)
     await stage.connect([before.node, *far])
     await stage.commit(before.node, *far)
     text = f"{before.node} lost power in its first sync after a write to {leader}, which needed its copy"
@@ -164,7 +164,7 @@ async def _crash_while_catching_up(stage: Stage, old: Poll, when: str) -> Witnes
     following, crash = stage[old.node], await stage.crash_in_next_sync(old.node)
     await stage.faults.confirm(crash)
     before = stage[old.node]
-    after = await _restart_alone(stage, crash)
+    after = await restart_alone(stage, crash)
     await stage.undo(delay)
     if not stage.faults.crashes[-1].is_in_sync or before.term != following.term or before.reached > old.reached:
         raise NotReached(f"{old.node} did not lose power in a sync {when}")
@@ -210,7 +210,7 @@ async def _crash_at_rest(stage: Stage, node: str) -> tuple[Poll, Poll]:
     await stage.equal_logs()
     await stage.glance()
     crash, before = await stage.crash(node), stage[node]
-    return before, await _restart_alone(stage, crash)
+    return before, await restart_alone(stage, crash)
 
 
 @scenario("what-is-durable-stays", needs=(DISK, CRASHES), split_from="newer-term-during-sync")

@@ -10,7 +10,7 @@ from typing import Any, Final, NamedTuple
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.fault_outcomes import deviation_of
 from raftstorm.harness.nemesis.commands import Begin
-from raftstorm.harness.nemesis.disk import DiskFault
+from raftstorm.harness.nemesis.disk import FAILURES, DiskFault
 from raftstorm.harness.nemesis.fault_lifecycle import FaultLifecycle
 from raftstorm.harness.nemesis.nemesis import Nemesis
 from raftstorm.harness.plugins.fault import FaultKind
@@ -39,12 +39,16 @@ class Crash(NamedTuple):
 
 @dataclass(eq=False)
 class Fault:
+    kind: str
     lifecycle: FaultLifecycle
     task: Task[None]
     stops: Sequence[str]
+    """The nodes that may not respond while it lasts."""
     is_torn: bool
     result: Event | None = None
     """The completion of its injection."""
+    ending: Event | None = None
+    """That of its healing."""
 
 
 class Faults:
@@ -59,7 +63,11 @@ class Faults:
 
     def observe(self, event: Event) -> None:
         for fault in self.active:
-            if event.fault == fault.lifecycle.fault and event.type is not EventType.INVOKE and fault.result is None:
+            if event.fault != fault.lifecycle.fault or event.type is EventType.INVOKE:
+                continue
+            if fault.result is not None:
+                fault.ending = event
+            else:
                 fault.result = event
                 self._observer.stopped.update(fault.stops)
                 if event.f in (KILL, POWER) and event.type is EventType.OK:
@@ -71,8 +79,8 @@ class Faults:
             raise Unsupported(f"needs {kind} faults")
         command = Begin(f"s{next(self._numbers)}", kind, exact=details, once=True)
         lifecycle = self._nemesis.create(self.kinds[kind], command)
-        stops = details["nodes"] if kind in (PAUSE, KILL, POWER) else ()
-        self.active.append(Fault(lifecycle, self._nemesis.start(lifecycle), stops, "torn" in details))
+        stops = details["nodes"] if kind in (PAUSE, KILL, POWER) or details.get("shape") in FAILURES else ()
+        self.active.append(Fault(kind, lifecycle, self._nemesis.start(lifecycle), stops, "torn" in details))
         return self.active[-1]
 
     async def confirm(self, fault: Fault) -> Fault:

@@ -6,16 +6,17 @@ follower learn that the first is committed. Some state is used only by a leader,
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from functools import partial
 
+from raftstorm.checkers.counterexample import join_and
 from raftstorm.checkers.scenario_log import Stall
 from raftstorm.checkers.traces.polled_invariants import CATCH_UP, RECOVERS, SERVES
 from raftstorm.harness.nemesis.catch_up import Lag, wait_caught_up
 from raftstorm.harness.scenarios.observer import WAIT_INTERVAL_S, NotReached
 from raftstorm.harness.scenarios.requests import Request
-from raftstorm.harness.scenarios.stage import CONCURRENT_REQUESTS, RETRY_S, Stage
+from raftstorm.harness.scenarios.stage import CONCURRENT_REQUESTS, RETRY_S, Nodes, Stage
 
 
 class Stalled(Exception):
@@ -29,14 +30,14 @@ async def settle(stage: Stage) -> None:
     await stage.heal()
     await stage.wait_for_tcp()
     key = stage.requests.new_key()
-    goal = stage[await _commit_in_time(stage, key)].reached
+    goal = stage[await commit_in_time(stage, key)].reached
 
     def lagging() -> list[Lag]:
         polls, term = [stage[node] for node in stage.nodes], max(stage[node].term for node in stage.nodes)
         short = (each for each in polls if each.reached < goal and each.node not in stage.unawaited)
         return [Lag(each.node, f"{each.node} was at entry {each.reached}", each.reached, goal, term) for each in short]
 
-    pause, write = partial(stage.sleep, WAIT_INTERVAL_S), partial(_commit_in_time, stage, key)
+    pause, write = partial(stage.sleep, WAIT_INTERVAL_S), partial(commit_in_time, stage, key)
     world, limit_s = stage.observer.world, stage.recovery_s
     if behind := await wait_caught_up(world, lagging, pause, limit_s, write=write, write_after_s=0):
         text = f"entry {goal} was committed after the last fault, but {behind}"
@@ -48,16 +49,40 @@ async def settle(stage: Stage) -> None:
     stage.say(f"the nodes have caught up with entry {goal}")
 
 
-async def _commit_in_time(stage: Stage, key: str) -> str:
+async def commit_in_time(stage: Stage, key: str, rule: str = RECOVERS, among: Nodes = ()) -> str:
     began_ns = stage.now()
     while stage.now() < began_ns + stage.recovery_s * 1e9:
         with suppress(NotReached):
-            return await stage.commit(key=key)
-    leader = stage.observer.leader(stage.nodes)
-    text = f"no write was acknowledged for {stage.recovery_s:g} s without a fault, and {leader or 'no node'} then led"
+            return await stage.commit(*among, key=key)
+    leader = stage.observer.leader(among or stage.nodes)
+    when = f"while {join_and(among)} were connected to each other" if among else "without a fault"
+    who = leader or ("none of them" if among else "no node")
+    text = f"no write was acknowledged for {stage.recovery_s:g} s {when}, and {who} then led"
     if (failed := stage.requests.last_failed.get(leader or "")) and (failed.invocation.time or 0) >= began_ns:
         text += f" (its last error: {_error_of(failed)})"
-    raise Stalled(Stall(RECOVERS, leader or stage.nodes[0], began_ns, stage.now(), text))
+    raise Stalled(Stall(rule, leader or (among or stage.nodes)[0], began_ns, stage.now(), text))
+
+
+@contextmanager
+def writing(stage: Stage, *, together: bool = True) -> Iterator[list[Request]]:
+    """Meanwhile, each node that leads gets one write at a time. Yields the writes, which share a key if `together`."""
+
+    async def write() -> None:
+        key, latest = stage.requests.new_key(), dict[tuple[str, int], Request]()
+        while True:
+            for poll in (stage[node] for node in stage.nodes if node not in stage.observer.stopped):
+                last = latest.get((poll.node, poll.term))
+                if poll.role == "leader" and (last is None or last.done()):
+                    writes.append(stage.requests.write(poll.node, key if together else stage.requests.new_key()))
+                    latest[poll.node, poll.term] = writes[-1]
+            await stage.observer.world.sleep(WAIT_INTERVAL_S)
+
+    writes: list[Request] = []
+    task = stage.observer.world.spawn(write(), name="writes")
+    try:
+        yield writes
+    finally:
+        task.cancel()
 
 
 def _error_of(request: Request) -> str:

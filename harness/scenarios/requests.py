@@ -6,9 +6,10 @@ node, or a new one with a new process number.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import count
+from string import digits
 from typing import Any, Final
 
 from raftstorm.checkers.events import EventType
@@ -17,10 +18,12 @@ from raftstorm.harness.errors import PluginError
 from raftstorm.harness.plugins.client import Client, ClientFactory, Completion, Invocation
 from raftstorm.harness.world import Task, World
 from raftstorm.harness.world.sync import cancel_all
+from raftstorm.workloads.cold_registers import LARGE
 
 FIRST_KEY: Final = 500_000
 FIRST_PROCESS: Final = 100_000
 """Both are far above the numbers that the load uses."""
+LARGE_VALUES, LARGE_BYTES = 4, 100_000
 
 
 @dataclass(eq=False)
@@ -46,6 +49,9 @@ class Requests:
     read_mode: str
     record: Callable[[Invocation, Completion | None], None]
     can_delete: bool
+    fresh_modes: Mapping[str, str]
+    """By the prefix of their keys, the read modes in which a client must see its own write at any node."""
+    max_value_bytes: int
     keys: list[str] = field(default_factory=list)
     """Those of the current scenario."""
     error: PluginError | None = None
@@ -54,22 +60,39 @@ class Requests:
         self._keys, self._values, self._processes = count(FIRST_KEY), count(1), count(FIRST_PROCESS)
         self._idle: dict[str, list[tuple[int, Client]]] = {node: [] for node in self.nodes}
         self.pending: dict[Request, Task[None]] = {}
+        self._large_keys: list[str] = []
         self.last_failed: dict[str, Request] = {}
         """By node, the latest request that ended with an error."""
 
-    def new_key(self, *, deletable: bool = False) -> str:
+    def new_key(self, *, deletable: bool = False, prefix: str = "") -> str:
         """Each step writes a key of its own, so that no later write hides its loss."""
-        self.keys.append(f"{self.workload.deletable_prefix if deletable else self.workload.prefix}{next(self._keys)}")
+        prefix = prefix or (self.workload.deletable_prefix if deletable else self.workload.prefix)
+        self.keys.append(f"{prefix}{next(self._keys)}")
         return self.keys[-1]
 
     def write(self, node: str, key: str) -> Request:
         return self._send(node, f=self.workload.numbered_update, key=key, value=next(self._values))
 
+    def write_large_values(self, node: str) -> list[Request]:
+        """Writes the same keys each time, so that the state stays small enough for the later scenarios."""
+        size = min(self.max_value_bytes, LARGE_BYTES)
+        if size > 2 * LARGE and not self._large_keys:
+            self._large_keys = [self.new_key(deletable=True) for _ in range(LARGE_VALUES)]
+        self.keys += [key for key in self._large_keys if key not in self.keys]
+        return [
+            self._send(node, f="write", key=key, value=size - next(self._values) % LARGE) for key in self._large_keys
+        ]
+
     def delete(self, node: str, key: str) -> Request:
         return self._send(node, f=self.workload.numbered_update, key=key)
 
-    def read(self, node: str, key: str) -> Request:
-        return self._send(node, f="read", key=key, read=self.read_mode)
+    def read(self, node: str, key: str, *, after: Request | None = None) -> Request:
+        """With `after`, that request's client sends the read, with the log index that it has seen."""
+        for idle in self._idle.values() if after else ():
+            for each in [each for each in idle if after and each[0] == after.invocation.process]:
+                idle.remove(each)
+                self._idle[node].append(each)
+        return self._send(node, f="read", key=key, read=self.fresh_modes.get(key.rstrip(digits), self.read_mode))
 
     def _send(self, node: str, **fields: Any) -> Request:
         if not self._idle[node]:

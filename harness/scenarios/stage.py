@@ -31,6 +31,8 @@ SNAPSHOT_WRITES: Final = (24, 12, 24, 60, 120, 360)
 """The batches after which a leader should have taken a snapshot."""
 CRASHES, SNAPSHOTS, FIVE_NODES, TRANSFER = "crashes", "snapshots", "five nodes", "transfer_leadership()"
 READS: Final = "linearizable reads"
+FRESH_READS: Final = "linearizable or sequential reads"
+REAL_NODES: Final = "real nodes"
 LONE_START: Final = "a server that reports its status after a restart without a majority"
 """What a scenario may need, besides fields and kinds of fault."""
 
@@ -61,6 +63,11 @@ class Stage:
     unawaited: Collection[str]
     """The nodes that do not promise to catch up."""
     is_backing_off: Callable[[], Awaitable[bool]] | None
+    is_real: bool
+    failover_s: float | None
+    """The longest outage that is promised while one node is faulty."""
+    seed: int | None
+    """It chooses the steps of a scenario that has many. With None, all are played."""
     attempt: int = 0
     election_s: float = 0.0
     """How long the cluster takes to replace a leader."""
@@ -113,6 +120,8 @@ class Stage:
             FIVE_NODES: len(self.nodes) < 5 and FIVE_NODES,
             TRANSFER: self.transfer is None and TRANSFER,
             READS: not self.checks_reads and f"the promise of {READS}",
+            FRESH_READS: not self.requests.fresh_modes and f"the promise of {FRESH_READS}",
+            REAL_NODES: not self.is_real and REAL_NODES,
             LONE_START: not self.starts_alone and LONE_START,
             SNAPSHOTS: self.no_snapshots if has_snapshots else f"snapshot_index or log_entries(){error}",
             CRASHES: self.crash_kind not in self.faults.kinds and f"{KILL} faults",
@@ -203,14 +212,14 @@ class Stage:
         one_way = [f"{sender} to {to}" for sender, to in sorted(self._open) if (to, sender) not in self._open]
         self.say(f"{text}, but let messages pass from {join_and(one_way)}" if one_way else text)
 
-    async def _inject(self, text: str, kind: str, **details: Any) -> Fault:
+    async def inject(self, text: str, kind: str, **details: Any) -> Fault:
         fault = await self.faults.inject(kind, **details)
         self.say(text)
         return fault
 
     async def pause(self, *nodes: str) -> Fault:
         """Messages wait for a paused node, and its term stands still."""
-        return await self._inject(f"pause {join_and(nodes)}", PAUSE, nodes=nodes)
+        return await self.inject(f"pause {join_and(nodes)}", PAUSE, nodes=nodes)
 
     @property
     def crash_kind(self) -> str:
@@ -218,19 +227,20 @@ class Stage:
 
     async def drop_messages(self, *nodes: str) -> None:
         """A cut only delays what TCP carries. Restarting the nodes that are cut off loses that, if they can start."""
-        if nodes and KILL in self.faults.kinds and self.starts_alone:
-            await self.undo(await self.kill(*nodes))
+        running = [node for node in nodes if node not in self.observer.stopped]
+        if running and KILL in self.faults.kinds and self.starts_alone:
+            await self.undo(await self.kill(*running))
 
     async def kill(self, *nodes: str) -> Fault:
         """This is for a step that only needs a restart. A power failure would let other bugs end the scenario."""
         await self.requests.disconnect(*nodes)
-        return await self._inject(f"kill {join_and(nodes)}", KILL, nodes=nodes)
+        return await self.inject(f"kill {join_and(nodes)}", KILL, nodes=nodes)
 
     async def crash(self, *nodes: str) -> Fault:
         if self.crash_kind == KILL:
             return await self.kill(*nodes)
         await self.requests.disconnect(*nodes)
-        return await self._inject(f"cut the power of {join_and(nodes)}", POWER, nodes=nodes)
+        return await self.inject(f"cut the power of {join_and(nodes)}", POWER, nodes=nodes)
 
     async def crash_in_next_sync(self, node: str) -> Fault:
         """`faults.confirm` waits for the crash."""
@@ -241,28 +251,30 @@ class Stage:
 
     async def slow_disk(self, node: str, seconds: float) -> Fault:
         text = f"let each sync of {node} take {seconds * 1000:.0f} ms"
-        return await self._inject(text, DISK, nodes=[node], shape="slow", sync_s=round(seconds, 3))
+        return await self.inject(text, DISK, nodes=[node], shape="slow", sync_s=round(seconds, 3))
 
     def delay_s(self, share: float) -> float:
         """Each attempt shortens a delay, since a server may give up on its peers' responses sooner."""
         return round(share * self.election_s / (1 + self.attempt / 2), 3)
 
-    async def delay(self, senders: Nodes, receivers: Nodes, share: float = 0.2) -> Fault:
+    async def delay(self, senders: Nodes, receivers: Nodes, share: float = 0.2, bytes_per_s: int = 0) -> Fault:
         """Delays messages by this share of an election: long enough for a poll to see each, and too short for one."""
         seconds = self.delay_s(share)
         links = [link for link in product(senders, receivers) if link[0] != link[1]]
         text = f"delay the messages from {join_and([f'{one} to {to}' for one, to in links])} by {seconds * 1000:.0f} ms"
         if self._cut is not None and self._open.isdisjoint(links):  # a fault can be verified only on an open link
             links += sorted(self._open)[:1]
-        return await self._inject(text, PACKETS, links=links, delay_s=seconds)
+        limit = {"bytes_per_s": bytes_per_s} if bytes_per_s else {}
+        text += f", and let only {bytes_per_s} bytes per second pass" * bool(limit)
+        return await self.inject(text, PACKETS, links=links, delay_s=seconds, **limit)
 
     async def hold(self, senders: Nodes, receivers: Nodes) -> Fault:
         """Holds messages back until the fault is undone."""
         text = f"hold the messages from {join_and(senders)} to {join_and(receivers)}"
-        return await self._inject(text, PACKETS, links=[*product(senders, receivers)], clogged=True)
+        return await self.inject(text, PACKETS, links=[*product(senders, receivers)], clogged=True)
 
     async def undo(self, *faults: Fault) -> None:
-        crashed = [node for fault in faults if fault.result and fault.result.f != PAUSE for node in fault.stops]
+        crashed = [node for fault in faults if fault.result and fault.result.f in (KILL, POWER) for node in fault.stops]
         is_alone = bool(crashed) and self._cut is not None and all(link[0] not in crashed for link in self._open)
         if is_alone:
             self.needs(LONE_START)
@@ -281,7 +293,8 @@ class Stage:
     async def heal(self) -> None:
         if self.faults.active:
             # The repair of a disk would start its server, so the faults that stop one end first.
-            await self.faults.undo(*(fault for fault in self.faults.active if fault.stops or fault is self._cut))
+            first = (each for each in self.faults.active if each is self._cut or (each.stops and each.kind != DISK))
+            await self.faults.undo(*first)
             await self.faults.undo(*self.faults.active)
             self.say("heal all faults")
         self._cut = None

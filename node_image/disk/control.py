@@ -149,6 +149,7 @@ class Control:
         report = _describe_call(held)
         if after is not None or cut.tear:  # tearing has to wait for a sync
             outage, report["at_work"] = await self._cut_later(cut, within_s)
+            report["calls"] = (after or 0) - cut.calls_left
         else:
             cut.tear = held is not None and held.name == "sync" and cut.rng.random() < TORN_SYNC_PROBABILITY
             outage = self._disk.lose_power(cut)

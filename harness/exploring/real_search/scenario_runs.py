@@ -13,7 +13,8 @@ from raftstorm.checkers.scenario_log import Ending, Play, best_known, violated_i
 from raftstorm.harness.exploring.real_search.space import SearchSpace
 from raftstorm.harness.exploring.real_search.worker import RealTrial
 from raftstorm.harness.exploring.trial import Outcome
-from raftstorm.harness.run.config.scenario_options import SIZES, scenario_faults, scenario_workload
+from raftstorm.harness.run.config.scenario_options import SIZES, scenario_faults, scenario_workloads
+from raftstorm.harness.scenarios import SCENARIOS
 from raftstorm.harness.schedules import Script
 
 PER_RUN: Final = 6
@@ -86,11 +87,13 @@ def plan_scenario_run(
         return None
 
     plan = space.plan
+    if turn:  # alone, such a scenario plays the steps that the first pass has left out
+        names = names[:1] if SCENARIOS[names[0]].has_steps else [x for x in names if not SCENARIOS[x].has_steps]
     choices: dict[str, Any] = {"final-restart": False, **({"nodes": SIZES[turn % 2]} if space.resizable else {})}
     choices = {name: value for name, value in choices.items() if name not in space.options} | {
         "scenario": names[:PER_RUN],
         "nemesis": [*scenario_faults(plan.experiment, plan.backend, plan.limitations)],
-        "workload": [scenario_workload(plan).name],
+        "workload": [each.name for each in scenario_workloads(plan)],
         "param": [values[0] for values in space.settings.values()],
     }
     experiment = msgspec.structs.replace(plan.experiment, seed=seed)

@@ -21,6 +21,7 @@ from raftstorm.harness.run.config.plugin_selection import ALL, NONE, USUAL, reso
 from raftstorm.harness.run.config.stated_promises import withdrawals
 from raftstorm.harness.scenarios import SCENARIOS
 from raftstorm.harness.scenarios.faults import DISK, KILL, KINDS, PARTITION, POWER
+from raftstorm.workloads.follower_reads import FollowerReadsWorkload
 
 SIZES: Final = (3, 5, 7)
 
@@ -68,6 +69,13 @@ def manual_scenario_faults(plan: Plan, available: Mapping[str, FaultKind]) -> di
 
 def scenario_workload(plan: Plan) -> Workload:
     return next(each for each in plan.workloads if getattr(each, "numbered_update", None))
+
+
+def scenario_workloads(plan: Plan) -> list[Workload]:
+    """Adds follower-reads if the run has it, and if the clients of the first workload can serve its registers."""
+    first = scenario_workload(plan)
+    has_registers = hasattr(first, "deletable_prefix")
+    return [first, *(each for each in plan.workloads if has_registers and isinstance(each, FollowerReadsWorkload))]
 
 
 def why_no_scenarios(plan: Plan, kinds: Collection[str]) -> str:

@@ -14,7 +14,7 @@ from typing import Any, Final, NoReturn
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.events import NEMESIS, NOTE, Event, EventType
 from raftstorm.checkers.history import History
-from raftstorm.checkers.promises import DURABILITY, own_promise
+from raftstorm.checkers.promises import DURABILITY, FAILOVER, own_promise
 from raftstorm.checkers.runner import run_checkers
 from raftstorm.checkers.scenario_log import Ending, Play, ScenarioLog, Step, describe, ended_by, quote_rules
 from raftstorm.checkers.traces.polled_invariants import PolledInvariants, reported_fields
@@ -27,9 +27,10 @@ from raftstorm.harness.plugins.client import NULL, READ_MODES, Completion, Invoc
 from raftstorm.harness.plugins.fault import FaultKind
 from raftstorm.harness.plugins.node.capabilities import SeesRetransmissions
 from raftstorm.harness.plugins.system import Definite, Indefinite, ReportsLog, TransfersLeadership, traits
-from raftstorm.harness.run.config.scenario_options import scenario_workload
+from raftstorm.harness.run.config.scenario_options import scenario_workload, scenario_workloads
 from raftstorm.harness.run.config.stated_promises import withdrawals
 from raftstorm.harness.run.driver.parts import Parts
+from raftstorm.harness.run.driver.recovery_wait import recovery_terms
 from raftstorm.harness.run.driver.scenario_violations import Finding, judge
 from raftstorm.harness.run.shared_scenarios import Learnt, ListState
 from raftstorm.harness.scenarios import SCENARIOS
@@ -41,6 +42,7 @@ from raftstorm.harness.scenarios.requests import Requests
 from raftstorm.harness.scenarios.scenario import Witness
 from raftstorm.harness.scenarios.stage import FIVE_NODES, SNAPSHOTS, Stage
 from raftstorm.results.storage.masking import mask
+from raftstorm.workloads.guarantees import SEQUENTIAL, is_strong
 
 ATTEMPTS: Final = 3
 CHECK_INTERVAL_NS: Final = 2_000_000_000
@@ -85,9 +87,12 @@ class ScenarioPlayer:
         """True once a step has timed out. The next attempt then gives each step the whole recovery limit."""
 
         workload, options = scenario_workload(plan), plan.experiment.workload_options(traits(system))
-        self._checkers = () if own_promise(workload.name) in self._withdrawn else workload.checkers(options)
-        self._workload = workload.name
+        promised = [each for each in scenario_workloads(plan) if own_promise(each.name) not in self._withdrawn]
+        self._checkers = {each.name: (each.owns, each.checkers(options)) for each in promised}
         mode = options.read_mode or READ_MODES[0]
+        modes = {getattr(each, "prefix", ""): options.read_mode or getattr(each, "reads", mode) for each in promised}
+        fresh_modes = {prefix: each for prefix, each in modes.items() if is_strong(each) or each == SEQUENTIAL}
+        large_bytes = traits(system).max_value_bytes * hasattr(workload, "deletable_prefix")
         can_delete = traits(system).deletes_keys and hasattr(workload, "deletable_prefix") and mode == READ_MODES[0]
         factory = workload.client(system, parts.client_nodes, options)
         self._observer = Observer(world, [*self._nodes], self._poller.hasten, self._on_wait, recovery_s)
@@ -96,17 +101,22 @@ class ScenarioPlayer:
         self._stage = Stage(
             self._observer,
             Faults(parts.nemesis, kinds, self._observer, recovery_s),
-            Requests(world, [*self._nodes], workload, factory, mode, self._record, can_delete),
+            Requests(
+                world, [*self._nodes], workload, factory, mode, self._record, can_delete, fresh_modes, large_bytes
+            ),
             self._narrate,
             recovery_s,
             self._snapshot_index if has_snapshots or isinstance(system, ReportsLog) else None,
             lambda node, index: self._poller.keeps_entry(self._nodes[node], index),
             lambda: self._poller.log_error,
             self._transfer if isinstance(system, TransfersLeadership) else None,
-            bool(self._checkers) and mode == READ_MODES[0],
+            workload in promised and mode == READ_MODES[0],
             world.random("scenarios"),
             parts.monitor.unawaited,
             network.is_backing_off if isinstance(network, SeesRetransmissions) else None,
+            not plan.backend.simulated,
+            None if FAILOVER in self._withdrawn else recovery_terms(plan, recovery_s).failover_s,
+            plan.experiment.seed if len(plan.experiment.scenario) > 1 else None,
         )
         parts.recorder.subscribe(self._observe)
 
@@ -131,10 +141,22 @@ class ScenarioPlayer:
                 await self._world.sleep(0.05)
         except (_Stopped, NotHealed, Stalled):
             return False
+        except ScenarioViolated:
+            self._skip_dependents(plays)
+            raise
         finally:
             self._poller.observer = None
             await self._stage.requests.close()
         return True
+
+    def _skip_dependents(self, plays: Sequence[Play]) -> None:
+        """Each would take minutes on a fresh cluster, and not be reached."""
+        basic, shared = self._play, self._parts.plan.shared_list
+        if SCENARIOS[basic.name].is_basic and basic.broken in basic.rules:
+            for play in (each for each in plays if each.outcome is Ending.NOT_PLAYED):
+                if shared is None or shared.take(play.name):
+                    play.outcome, play.text = Ending.NOT_REACHED, f"it was skipped, because {basic.name} did not pass"
+                    self.on_end(play)
 
     async def _play_one(self, play: Play) -> None:
         stage, self._play, play.begin = self._stage, play, self._world.now()
@@ -183,6 +205,7 @@ class ScenarioPlayer:
         elif not witness and not play.is_unsupported:  # the violation may be why
             self._end_at(self._tolerated[0])
         if witness:
+            play.rules = [rule for rule in play.rules if rule in (witness.rules or play.rules)]
             play.text = f"{quote_rules(play.rules)}: {witness.text}"
             play.witness = [(poll.node, poll.polled) for poll in witness.polls]
 
@@ -222,7 +245,7 @@ class ScenarioPlayer:
             raise Unsupported(f"needs the promise of {quote_rules(scenario.rules)}")
         play.needs_five_nodes = FIVE_NODES in scenario.needs and len(stage.nodes) < 5
         stage.needs(*scenario.needs)
-        if not stage.election_s:
+        if not (stage.election_s or scenario.is_basic):
             await self._measure_elections()
             self._first_step = len(play.steps)
         step_s = max(MIN_STEP_S, ELECTIONS_PER_STEP * stage.election_s)
@@ -244,7 +267,7 @@ class ScenarioPlayer:
                 if not remaining:
                     raise
         play.is_complete = True
-        for rule in play.rules:
+        for rule in () if scenario.checks_witness else play.rules:
             require_occasion(rule, records)
         await settle(stage)
         return witness
@@ -330,10 +353,9 @@ class ScenarioPlayer:
         findings = [*map(Finding.of, found)]
         if with_history:
             budget = Budget(lambda: HISTORY_CHECK_S - (self._world.now() - began_ns) / 1e9)
-            results = run_checkers(self._checkers, recording, lambda: budget, float)
-            findings += [
-                Finding.of(each, self._workload, result.checker) for result in results for each in result.anomalies
-            ]
+            for name, (owns, checkers) in self._checkers.items():
+                results = run_checkers(checkers, Recording(recording.history.restricted(owns)), lambda: budget, float)
+                findings += [Finding.of(each, name, result.checker) for result in results for each in result.anomalies]
         # The polls that showed an earlier violation may no longer be among the recent ones.
         findings = [*self._tolerated, *(each for each in findings if each.failure.rule not in play.tolerated)]
         self._tolerated, ending = judge(findings, play.rules, self._listed, self._parts.plan.experiment.expected)

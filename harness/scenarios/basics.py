@@ -1,0 +1,138 @@
+"""What any Raft cluster must do, and what a connected majority does during a partial partition."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from itertools import combinations
+from typing import Final
+
+from raftstorm.checkers.counterexample import join_and
+from raftstorm.checkers.scenario_log import Stall
+from raftstorm.checkers.traces.polled_invariants import CATCH_UP, LEADER_STAYS, MAJORITY, SERVES
+from raftstorm.checkers.traces.records import Poll
+from raftstorm.harness.scenarios.observer import NotReached, Suspicious, Unsupported, campaigns
+from raftstorm.harness.scenarios.progress import Stalled, commit_in_time, settle, writing
+from raftstorm.harness.scenarios.scenario import Witness, situation
+from raftstorm.harness.scenarios.stage import Stage
+
+MIN_TERM_S: Final = 3.0
+MIN_LEADERS: Final = 5
+"""A system that moves its leader on purpose does not do that so often in a row."""
+
+
+@situation(SERVES, CATCH_UP, is_basic=True)
+async def healthy_cluster_commits(stage: Stage) -> Witness:
+    """A write is acknowledged, and reaches every node."""
+    leader = await commit_in_time(stage, stage.requests.new_key(), SERVES)
+    return Witness(leader, f"{leader} acknowledged a write, and the other nodes caught up", [stage[leader]])
+
+
+@situation(MAJORITY, is_basic=True)
+async def each_majority_commits(stage: Stage) -> Witness:
+    """Each bare majority is cut off from the leader, elects another, and commits."""
+    remaining, polls, key = [*combinations(stage.nodes, stage.quorum)], [], stage.requests.new_key()
+    while remaining:
+        await settle(stage)
+        if all(stage.observer.leader(stage.nodes) in each for each in remaining):
+            with suppress(NotReached):
+                await stage.lead(stage.others(*remaining[0])[0])
+            await settle(stage)
+        old, began_ns = await stage.elect(), stage.now()
+        remaining.remove(majority := min(remaining, key=lambda each: old in each))
+        await stage.connect(majority)
+        try:
+            polls.append(stage[await commit_in_time(stage, key, MAJORITY, majority)])
+        except Stalled as stalled:
+            if stage.attempt or all(any(map(campaigns, stage.since(began_ns, node))) for node in majority):
+                raise
+            raise NotReached(f"{stalled}, but some of these nodes may not have been voters yet") from None
+    return Witness(polls[-1].node, f"each of the {len(polls)} bare majorities committed a write on its own", polls)
+
+
+@situation("committed-by-a-quorum")
+async def minority_commits_nothing(stage: Stage) -> Witness:
+    """A leader gets a write while it reaches just too few nodes."""
+    old = await stage.elect()
+    minority = [old, *stage.others(old)[: stage.quorum - 2]]
+    rest = stage.others(*minority)
+    if stage.reports("last_index"):  # that notices the cut before a leader can step down
+        before = await stage.append(old, 1, minority, rest)
+    else:
+        await stage.connect_clients(old, 1)
+        await stage.connect(minority, rest)
+        write = stage.requests.write(old, stage.requests.new_key())
+        await stage.glance()
+        if (before := stage[old]).role != "leader":
+            raise NotReached(f"{old} stepped down before it got a write")
+        if await stage.within(stage.election_s, lambda: write.is_ok):
+            await stage.commit(*rest)
+            raise Suspicious(f"{old} acknowledged a write without a majority, but the records prove no violation")
+    await stage.look()
+    after = stage[old]
+    await stage.commit(*rest)
+    if after.reached > before.reached:
+        raise NotReached(f"{old} went on to commit entry {after.reached}, which it may have sent before the cut")
+    text = f"{old} got a write while it led only {len(minority)} of {len(stage.nodes)} nodes, and committed nothing"
+    return Witness(old, text, [before, after])
+
+
+@situation(LEADER_STAYS)
+async def leader_stays(stage: Stage) -> Witness:
+    """Without faults, a leader lasts for several election timeouts: when idle, and with one write at a time."""
+    term_s = max(MIN_TERM_S, 6 * stage.election_s)
+    idle = await _lasting_leader(stage, term_s, "without any request")
+    with writing(stage):
+        busy = await _lasting_leader(stage, term_s, "with one write at a time")
+    text = f"a leader kept its term for {term_s:.3g} s without any request, and as long with one write at a time"
+    return Witness(busy[0].node, text, [*idle, *busy])
+
+
+async def _lasting_leader(stage: Stage, term_s: float, load: str) -> list[Poll]:
+    began_ns, first, limit_s = stage.now(), dict[int, Poll](), max(stage.recovery_s, 4 * term_s)
+
+    def lasting() -> list[Poll]:
+        leading = [stage[node] for node in stage.nodes if stage[node].role == "leader" and stage[node].sent > began_ns]
+        spans = [[first.setdefault(poll.term, poll), poll] for poll in leading]
+        return next((span for span in spans if span[1].sent - span[0].polled > term_s * 1e9), [])
+
+    stage.say(f"wait until a leader has lasted {term_s:.3g} s {load}")
+    if span := await stage.within(limit_s, lasting):
+        return span
+    text = f"without a fault and {load}, {len(first)} terms had a leader in {limit_s:.3g} s"
+    text += f", and none was seen to last {term_s:.3g} s"
+    if len(first) < MIN_LEADERS:
+        raise NotReached(text)
+    raise Stalled(Stall(LEADER_STAYS, first[max(first)].node, began_ns, stage.now(), text))
+
+
+@situation(MAJORITY)
+async def partial_partition_lasts(stage: Stage) -> Witness:
+    """A majority is connected, and the old leader has a link to one of its nodes: in both directions, or in one."""
+    notes, polls, limit_s = [], [], stage.failover_s or stage.observer.limit_s
+    for sends, receives in ((True, True), (True, False), (False, True)):
+        await settle(stage)
+        bridge, *_ = rest = stage.others(old := await stage.elect())
+        polls.append(stage[old])
+        await stage.connect(rest, one_way=[*[(old, bridge)] * sends, *[(bridge, old)] * receives])
+        if (since_ns := await _stalled_since(stage, limit_s)) is not None:
+            link = "exchange messages with" if sends == receives else "send to" if sends else "receive from"
+            text = f"no write was acknowledged for {limit_s:g} s while {join_and(sorted(rest))} were connected"
+            notes.append(f"{text}, and the leader {old} could only {link} {bridge}")
+            if stage.failover_s:
+                raise Stalled(Stall(MAJORITY, old, since_ns, stage.now(), notes[0]))
+    if notes:
+        raise Unsupported(f"{'; '.join(notes)}. The paper's Raft allows that: set failover_timeout_s to rule it out")
+    text = "writes went on while a leader had a link to only one node, in both directions and in each alone"
+    return Witness(polls[-1].node, text, polls)
+
+
+async def _stalled_since(stage: Stage, limit_s: float) -> int | None:
+    """Writes until the nodes that are cut off have campaigned several times."""
+    began_ns = since_ns = stage.now()
+    with writing(stage) as writes:
+        while since_ns < began_ns + 4 * stage.election_s * 1e9:
+            acknowledged = sum(each.is_ok for each in writes)
+            if not await stage.within(limit_s, lambda: sum(each.is_ok for each in writes) > acknowledged):  # noqa: B023
+                return since_ns
+            since_ns = stage.now()
+    return None

@@ -1,0 +1,75 @@
+"""A snapshot of many chunks, whose transfer is interrupted (figure 13, steps 2 to 4).
+
+No status shows a chunk. So one transfer on a slow link is timed, and the next is interrupted after about half as long.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from raftstorm.checkers.traces.records import Poll
+from raftstorm.harness.scenarios.faults import KILL, PACKETS
+from raftstorm.harness.scenarios.observer import NotReached
+from raftstorm.harness.scenarios.progress import settle
+from raftstorm.harness.scenarios.scenario import Witness, situation
+from raftstorm.harness.scenarios.stage import CONCURRENT_REQUESTS, SNAPSHOTS, Nodes, Stage
+
+KEYS: Final = 4 * CONCURRENT_REQUESTS
+DELAY_SHARE: Final = 0.3
+
+
+async def add_keys(stage: Stage, among: Nodes) -> None:
+    """Makes a snapshot larger than any heartbeat."""
+    for _ in range(KEYS // CONCURRENT_REQUESTS):
+        leader, requests = await stage.elect(*among), stage.requests
+        await stage.responses(leader, [requests.write(leader, requests.new_key()) for _ in range(CONCURRENT_REQUESTS)])
+    stage.say(f"write {KEYS} new keys")
+
+
+async def _interrupt_snapshot(stage: Stage) -> tuple[Poll, int, str]:
+    """Returns the receiver's poll, an index that only the snapshot can bring it, and how far the transfer is."""
+    await add_keys(stage, stage.nodes)
+    rest = stage.others(node := stage.others(leader := await stage.elect())[0])
+    await stage.responses(leader, large := stage.requests.write_large_values(leader))
+    await stage.delay(rest, [node], DELAY_SHARE, bytes_per_s=sum(each.invocation.value for each in large))
+    for is_timed in (True, False):
+        down = await stage.kill(node)
+        index = await stage.compact(rest, stage[await stage.elect(*rest)].end)
+        await stage.undo(down)
+        await stage.follow(node)
+        began_ns = stage.now()
+        if is_timed:
+            whole_s = ((await stage.installed(node, index)).polled - began_ns) / 1e9
+    await stage.sleep(part_s := whole_s * stage.rng.uniform(0.45, 0.65) / (1 + stage.attempt / 2))
+    if whole_s < 2 * stage.delay_s(DELAY_SHARE):
+        raise NotReached(
+            f"a snapshot took only {whole_s:.2f} s on a slow link, so it may have had one chunk", is_final=True
+        )
+    return stage[node], index, f"{part_s:.1f} s into the transfer of a snapshot, which had taken {whole_s:.1f} s before"
+
+
+@situation("snapshots-hold-the-state", needs=(PACKETS, KILL, SNAPSHOTS))
+async def snapshot_receiver_restarts(stage: Stage) -> Witness:
+    """A follower restarts between two chunks of a snapshot."""
+    waiting, index, when = await _interrupt_snapshot(stage)
+    down = await stage.kill(waiting.node)
+    if stage[waiting.node].reached >= index:
+        raise NotReached(f"{waiting.node} had its snapshot before it could be stopped")
+    await stage.undo(down)
+    installed = await stage.installed(waiting.node, index)
+    return Witness(waiting.node, f"{waiting.node} was killed {when}", [waiting, installed], may_be_luck=True)
+
+
+@situation("who-is-behind-gets-a-snapshot", needs=(PACKETS, KILL, SNAPSHOTS))
+async def snapshot_sender_is_lost(stage: Stage) -> Witness:
+    """A leader is killed between two chunks, and the next one sends the rest or begins again."""
+    waiting, index, when = await _interrupt_snapshot(stage)
+    down = await stage.kill(sender := await stage.follow(waiting.node))
+    if stage[waiting.node].reached >= index:
+        raise NotReached(f"{waiting.node} had its snapshot before the leader could be stopped")
+    await stage.elect(*stage.others(sender))
+    await stage.undo(down)
+    await settle(stage)
+    installed = await stage.installed(waiting.node, index)
+    text = f"the leader {sender} was killed {when}, and {waiting.node} got one in a later term"
+    return Witness(waiting.node, text, [waiting, installed], may_be_luck=True)

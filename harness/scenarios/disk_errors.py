@@ -1,0 +1,90 @@
+"""A node whose writes fail, and then one whose syncs fail. The server may exit, and is restarted after the repair.
+
+The node's copy or vote is needed for a majority. If that majority succeeds all the same, a crash shows what is missing.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from typing import Final, NoReturn
+
+from raftstorm.harness.plugins.node.capabilities import DiskFailure
+from raftstorm.harness.scenarios.crashes import restart_alone
+from raftstorm.harness.scenarios.faults import DISK, Fault
+from raftstorm.harness.scenarios.observer import NotReached, Suspicious, campaigns
+from raftstorm.harness.scenarios.progress import settle
+from raftstorm.harness.scenarios.scenario import Witness, situation
+from raftstorm.harness.scenarios.stage import CRASHES, READS, Nodes, Stage
+
+CALLS: Final = {DiskFailure.WRITES: "writes", DiskFailure.SYNCS: "syncs"}
+
+
+async def _fail(stage: Stage, node: str, failure: DiskFailure) -> Fault:
+    return await stage.inject(f"let the {CALLS[failure]} of {node} fail", DISK, nodes=[node], shape=failure.value)
+
+
+async def _show_loss(stage: Stage, disk: Fault, partners: Nodes, what: str) -> NoReturn:
+    await stage.connect()
+    await stage.undo(disk)
+    await stage.look()
+    await restart_alone(stage, await stage.crash(*disk.stops), partners)
+    await stage.connect([*disk.stops, *partners])
+    await stage.commit(*disk.stops, *partners)
+    raise Suspicious(f"{what} while the disk of {disk.stops[0]} was failing, but the records prove no violation")
+
+
+async def _each_failure(stage: Stage, play: Callable[[DiskFailure], Awaitable[str]], text: str) -> Witness:
+    polls = []
+    for failure in CALLS:
+        node = await play(failure)
+        await settle(stage)
+        polls.append(stage[node])
+    return Witness(
+        node, f"{text} whose writes failed, nor one whose syncs failed. Each came back after the repair", polls
+    )
+
+
+async def _write_needing(stage: Stage, failure: DiskFailure, *, is_leader: bool) -> str:
+    near, far = stage.halves(leader := await stage.elect())
+    await stage.connect_clients(leader, 1)
+    await stage.connect([leader, *near])
+    disk = await _fail(stage, node := leader if is_leader else near[0], failure)
+    before, write = stage[leader], stage.requests.write(leader, stage.requests.new_key())
+    await stage.within(3 * stage.election_s, write.done)
+    if write.is_ok:
+        await _show_loss(stage, disk, far, f"{leader} acknowledged a write")
+    if before.role != "leader":
+        raise NotReached(f"{leader} stepped down before it got a write")
+    return node
+
+
+@situation("leaders-count-what-is-durable", needs=(DISK, CRASHES, READS))
+async def leader_cannot_store(stage: Stage) -> Witness:
+    text = "no write was acknowledged that needed the copy of a leader"
+    return await _each_failure(stage, lambda failure: _write_needing(stage, failure, is_leader=True), text)
+
+
+@situation("entries-are-durable-first", needs=(DISK, CRASHES, READS))
+async def follower_cannot_store(stage: Stage) -> Witness:
+    text = "no write was acknowledged that needed the copy of a follower"
+    return await _each_failure(stage, lambda failure: _write_needing(stage, failure, is_leader=False), text)
+
+
+@situation("votes-are-durable-first", needs=(DISK, CRASHES))
+async def voter_cannot_store(stage: Stage) -> Witness:
+    async def elect(failure: DiskFailure) -> str:
+        (voter, *near), far = stage.halves(leader := await stage.elect())
+        await stage.equal_logs()
+        await stage.connect([leader, voter, *near])
+        await stage.see(far, campaigns, f"{far[0]} began no election")  # it then usually asks before the voter does
+        disk, began_ns = await _fail(stage, voter, failure), stage.now()
+        await stage.connect([voter, *far])
+        polls = stage.observer.since
+        winner = await stage.within(
+            4 * stage.election_s, lambda: [poll for poll in polls(began_ns, voter, *far) if poll.role == "leader"]
+        )
+        if winner:
+            await _show_loss(stage, disk, [leader, *near], f"{winner[0].node} was elected")
+        return voter
+
+    return await _each_failure(stage, elect, "no candidate was elected that needed the vote of a node")

@@ -1,0 +1,139 @@
+"""Requests at a follower. The history decides, by the read mode of each workload."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from itertools import cycle
+from typing import Final
+
+from raftstorm.checkers.traces.records import Poll
+from raftstorm.harness.scenarios.faults import DISK, KILL, PACKETS, PAUSE
+from raftstorm.harness.scenarios.observer import NotReached, Unsupported
+from raftstorm.harness.scenarios.requests import Request
+from raftstorm.harness.scenarios.scenario import Witness, situation
+from raftstorm.harness.scenarios.stage import FRESH_READS, LONE_START, READS, SNAPSHOTS, Stage
+from raftstorm.workloads.guarantees import SEQUENTIAL
+
+FRESH, MONOTONIC = RULES = "reads-see-what-is-committed", "clients-never-go-back"
+ONCE, DEFINITE = "commands-execute-once", "failures-are-definite"
+READ_INTERVAL_S: Final = 0.02
+ROUNDS: Final = 4
+
+
+async def _write(stage: Stage, leader: str, count: int) -> list[Request]:
+    """Returns acknowledged writes for each read mode. Each has a client of its own, which knows its index."""
+    requests = stage.requests
+    writes = [requests.write(leader, requests.new_key(prefix=each)) for each in [*requests.fresh_modes] * count]
+    if await stage.responses(leader, writes) < len(writes):
+        raise NotReached(f"{leader} did not acknowledge every write")
+    return writes
+
+
+async def _keep_reading(
+    stage: Stage, node: str, writes: Sequence[Request], until: Callable[[], object]
+) -> list[Request]:
+    """Lets the clients of these writes take turns to read them at a node."""
+    reads, latest, turns = [], dict[Request, Request](), cycle(writes)
+    deadline_ns = stage.now() + stage.recovery_s * 1e9
+    while not (reads and until()) and stage.now() < deadline_ns:
+        for write in (next(turns) for _ in stage.requests.fresh_modes):
+            if write not in latest or latest[write].done():
+                latest[write] = stage.requests.read(node, str(write.invocation.key), after=write)
+                reads.append(latest[write])
+        await stage.sleep(READ_INTERVAL_S)
+    return reads
+
+
+async def _witness(stage: Stage, behind: Sequence[Poll], reads: Sequence[Request], when: str) -> Witness:
+    """`behind` are the polls in which the node was in the situation, and lacked what the reads asked for."""
+    if not behind:
+        raise NotReached(f"no poll showed a read at a follower {when}")
+    await stage.within(stage.observer.limit_s, lambda: all(each.done() for each in reads))
+    modes = sorted({str(each.invocation.read) for each in reads})
+    text = f"{behind[0].node} got {' and '.join(modes)} reads of acknowledged writes {when}"
+    text += f", and served {sum(each.is_ok for each in reads)} of {len(reads)}, none with an old value"
+    rules = [*dict.fromkeys(MONOTONIC if mode == SEQUENTIAL else FRESH for mode in modes)]
+    return Witness(behind[0].node, text, [behind[0], behind[-1]], reads, rules=rules)
+
+
+@situation(*RULES, needs=(PACKETS, FRESH_READS))
+async def lagging_follower_is_read(stage: Stage) -> Witness:
+    """A follower gets reads of writes whose acknowledgements have overtaken its own messages."""
+    node = stage.others(leader := await stage.elect())[0]
+    await stage.delay([leader], [node], share=0.4)
+    behind, reads = [], list[Request]()
+    for turn in range(ROUNDS):
+        if turn == ROUNDS // 2 and DISK in stage.faults.kinds:  # the leader's response may then overtake the entry
+            await stage.slow_disk(node, stage.delay_s(0.2))
+        reads.extend(await _keep_reading(stage, node, await _write(stage, leader, 1), lambda: True))
+        await stage.observer.refresh(leader, node)
+        behind += [stage[node]] * (stage[node].role == "follower" and stage[node].reached < stage[leader].reached)
+        await stage.within(stage.observer.limit_s, lambda: all(each.done() for each in reads))
+    return await _witness(stage, behind, reads, "before it knew that they were committed")
+
+
+@situation(*RULES, needs=(KILL, LONE_START, FRESH_READS))
+async def restarted_follower_is_read(stage: Stage) -> Witness:
+    """A follower gets reads as soon as it runs again, and while it catches up."""
+    down = await stage.kill(node := stage.others(leader := await stage.elect())[0])
+    await stage.connect(stage.others(node))
+    writes, began_ns = await _write(stage, leader, ROUNDS), stage.now()
+    down.lifecycle.give_up()  # by the time that the restart is verified, the node may be a candidate
+    await stage.wait(lambda: stage[node].sent > began_ns, f"{node} did not restart", stage.recovery_s)
+    until_ns = stage.now() + stage.election_s * 1e9 / 2
+    reads = await _keep_reading(stage, node, writes[: len(writes) // 2], lambda: stage.now() > until_ns)
+    await stage.undo(down)
+    await stage.observer.refresh()
+    behind, goal = stage.since(reads[0].invocation.time, node), stage[leader].reached
+    await stage.connect(stage.nodes)
+    reads += await _keep_reading(stage, node, writes[len(writes) // 2 :], lambda: stage[node].reached >= goal)
+    return await _witness(stage, behind, reads, "after a restart, before it had heard from a leader")
+
+
+@situation(*RULES, needs=(PACKETS, SNAPSHOTS, FRESH_READS))
+async def follower_is_read_during_snapshot(stage: Stage) -> Witness:
+    """A follower gets reads until it has installed the snapshot that it needs."""
+    rest = stage.others(node := stage.others(await stage.elect())[0])
+    await stage.connect(rest)
+    index = await stage.compact(rest, stage[await stage.elect(*rest)].end)
+    await stage.delay(rest, [node], share=0.3)
+    writes = await _write(stage, await stage.elect(*rest), 3 * ROUNDS)
+    await stage.connect(stage.nodes)
+    await stage.follow(node)
+    reads = await _keep_reading(stage, node, writes, lambda: stage[node].reached >= index)
+    await stage.installed(node, index)
+    polls = stage.since(reads[0].invocation.time, node)
+    behind = [poll for poll in polls if poll.role == "follower" and poll.reached < index]
+    return await _witness(stage, behind, reads, "while it was waiting for a snapshot")
+
+
+@situation(ONCE, DEFINITE, needs=(PAUSE, READS))
+async def forwarded_write_loses_leader(stage: Stage) -> Witness:
+    """A follower has forwarded a write that took effect, and loses its leader before it gets the response."""
+    node, *_ = rest = stage.others(leader := await stage.elect())
+    requests, cut = stage.requests, None
+    writes = [requests.write(node, requests.new_key()) for _ in range(ROUNDS)]
+    await stage.responses(leader, writes)
+    if not any(each.is_ok and each.completion and not each.completion.served_by for each in writes):
+        raise Unsupported("needs followers that forward writes")
+    before = stage[node]
+    while cut is None or cut.result is None:
+        cut = cut or stage.begin_cut([rest, stage.others(node)], [(node, leader)])
+        writes.append(requests.write(node, requests.new_key()))
+        await stage.sleep(READ_INTERVAL_S)
+    await stage.replace_cut(cut, [rest, stage.others(node)])
+    pause = await stage.pause(node)
+    checks = {each: requests.read(leader, str(each.invocation.key)) for each in writes if not each.done()}
+    await stage.responses(leader, [*checks.values()])
+    applied = [write for write, read in checks.items() if read.is_ok and read.completion and read.completion.value]
+    # A second execution shows only in a value that has been overwritten meanwhile.
+    overwritten = await stage.responses(leader, [requests.write(leader, str(each.invocation.key)) for each in applied])
+    await stage.connect(rest)
+    if not overwritten or all(each.done() for each in applied):
+        raise NotReached(f"no write took effect while {node} was still waiting for its response")
+    await stage.undo(pause)
+    await stage.commit(*rest)
+    await stage.within(stage.election_s, lambda: all(each.done() for each in applied))
+    text = f"{node} lost its leader {leader} before it had the responses to {len(applied)} writes that took effect"
+    rules = [ONCE, DEFINITE] if requests.workload.numbered_update == "write" else [DEFINITE]
+    return Witness(node, text, [before, stage[node]], applied, rules=rules)

@@ -1,0 +1,155 @@
+"""Messages that arrive after newer ones, or after their receiver has restarted.
+
+One connection is held, so only a server that then uses another lets a message be overtaken. No record shows what a
+connection carried: only its size distinguishes entries or a snapshot from a heartbeat.
+"""
+
+from __future__ import annotations
+
+from itertools import product
+from typing import Final
+
+from raftstorm.checkers.counterexample import join_and
+from raftstorm.checkers.coverage.fault_coverage import affected_traffic
+from raftstorm.checkers.traces.records import Poll
+from raftstorm.harness.scenarios.campaigns import open_ballot
+from raftstorm.harness.scenarios.chunks import add_keys
+from raftstorm.harness.scenarios.faults import KILL, PACKETS, PAUSE, Fault
+from raftstorm.harness.scenarios.observer import NotReached, Suspicious, campaigns
+from raftstorm.harness.scenarios.scenario import Witness, situation
+from raftstorm.harness.scenarios.stage import CONCURRENT_REQUESTS, LONE_START, REAL_NODES, SNAPSHOTS, Stage
+
+MIN_BYTES: Final = (300, 140)
+"""More than a heartbeat has. The second is for servers that send one entry at a time."""
+KEEPS_RUNNING: Final = "nodes-keep-running"
+
+
+async def _hold(stage: Stage, sender: str, receiver: str, *, is_large: bool = True) -> Fault:
+    size = {"min_bytes": MIN_BYTES[bool(stage.attempt)]} if is_large else {}
+    text = f"hold the next connection on which {sender} sends {receiver} "
+    text += f"{size['min_bytes']} bytes at once" if size else "anything"
+    return await stage.inject(text, PACKETS, links=[(sender, receiver)], connection=1, **size)
+
+
+async def _overtake(stage: Stage, leader: Poll, node: str) -> None:
+    """Waits until a node has what its leader has committed, in spite of the hold."""
+    await stage.within(stage.observer.limit_s, lambda: stage[node].reached >= leader.reached)
+    if stage[node].reached < leader.reached or stage[node].term != leader.term:
+        reason = f"{node} did not catch up in term {leader.term} while one connection was held"
+        raise NotReached(f"{reason}, so its messages may always arrive in order", is_final=True)
+
+
+async def _release(stage: Stage, hold: Fault, node: str) -> tuple[Poll, Poll]:
+    """Returns the receiver's polls before and after."""
+    await stage.observer.refresh(node)
+    before = stage[node]
+    await stage.undo(hold)
+    await stage.glance()
+    if not affected_traffic(hold.ending and hold.ending.evidence):
+        raise NotReached(f"no message to {node} was large enough to be held")
+    if stage[node].term != before.term:
+        raise NotReached(f"{node} may have left term {before.term} before the held connection was released")
+    return before, stage[node]
+
+
+async def _release_to_deciding_copy(stage: Stage, hold: Fault, leader: Poll, node: str, what: str) -> Witness:
+    """The leader cannot repair the node's log, and the next majority has no other copy of the last commit."""
+    near, far = stage.halves(leader.node, node)
+    await stage.connect([leader.node, *near])
+    goal = stage[await stage.commit(leader.node, *near, count=2, together=False)]
+    await stage.connect(one_way=product([leader.node], near))
+    before, after = await _release(stage, hold, node)
+    await stage.connect([node, *far])
+    await stage.commit(node, *far)
+    if after.end < before.end:
+        raise Suspicious(f"the log of {node} shrank to entry {after.end}, but the polls prove no violation")
+    if goal.term != leader.term or before.term != leader.term:
+        raise NotReached(f"term {leader.term} was over before the held connection was released")
+    return Witness(
+        node, f"{node} got a held message of {leader.node} {what}, and kept its log", [leader, before, after]
+    )
+
+
+async def _overtaken_append(stage: Stage) -> tuple[Fault, Poll, str]:
+    node = stage.others(leader := await stage.elect())[0]
+    await stage.connect_clients(leader, CONCURRENT_REQUESTS)
+    hold, term = await _hold(stage, leader, node), stage[leader].term
+    await stage.commit(count=CONCURRENT_REQUESTS)
+    if (committed := stage[await stage.commit()]).term != term:
+        raise NotReached(f"{leader} lost its leadership while one connection was held", is_final=bool(stage.attempt))
+    await _overtake(stage, committed, node)
+    return hold, committed, node
+
+
+@situation("only-conflicts-are-cut", needs=(PACKETS, REAL_NODES))
+async def late_append(stage: Stage) -> Witness:
+    """A follower gets an append after later ones of the same term (figure 2, AppendEntries, step 3)."""
+    return await _release_to_deciding_copy(stage, *await _overtaken_append(stage), "after later entries")
+
+
+@situation("only-conflicts-are-cut", needs=(PACKETS, SNAPSHOTS, REAL_NODES))
+async def late_append_below_snapshot(stage: Stage) -> Witness:
+    """Its entries are older than the follower's snapshot."""
+    hold, leader, node = await _overtaken_append(stage)
+    await stage.compact(stage.nodes, leader.end)
+    return await _release_to_deciding_copy(stage, hold, leader, node, "after it had compacted those entries")
+
+
+@situation("logs-outlive-snapshots", needs=(PACKETS, KILL, SNAPSHOTS, REAL_NODES))
+async def late_snapshot(stage: Stage) -> Witness:
+    """A follower gets a snapshot again, after it has installed one and gone on (figure 13, step 6)."""
+    down = await stage.kill(node := stage.others(await stage.elect())[0])
+    await add_keys(stage, rest := stage.others(node))
+    index = await stage.compact(rest, stage[await stage.elect(*rest)].end)
+    hold, leader = await _hold(stage, name := await stage.elect(*rest), node), stage[name]
+    await stage.undo(down)
+    await _overtake(stage, leader, node)
+    await stage.installed(node, index)
+    return await _release_to_deciding_copy(stage, hold, leader, node, "after a snapshot and later entries")
+
+
+@situation("matches-are-true", needs=(PACKETS, KILL, REAL_NODES))
+async def late_rejection(stage: Stage) -> Witness:
+    """A new leader gets the first response of a follower that was behind, after that node has caught up."""
+    down = await stage.kill(node := stage.others(await stage.elect())[0])
+    name = await stage.reelect(await stage.commit(*stage.others(node), count=3), node)
+    await stage.connect(stage.nodes)
+    hold, leader = await _hold(stage, node, name, is_large=False), stage[name]
+    await stage.undo(down)
+    await _overtake(stage, leader, node)
+    await _overtake(stage, stage[await stage.commit(count=2, together=False)], node)
+    before, after = await _release(stage, hold, name)
+    if after.term != leader.term:
+        raise NotReached(f"term {leader.term} was over before the held connection was released")
+    return Witness(name, f"{name} got the first response of {node} after that node had caught up", [before, after])
+
+
+async def _restart_before_responses(stage: Stage, old: Poll, pause: Fault, what: str) -> Witness:
+    """Restarts a node whose requests wait for paused nodes, and wakes those up before it can begin an election."""
+    down, began_ns = await stage.kill(old.node), stage.now()
+    down.lifecycle.give_up()
+    await stage.wait(lambda: stage[old.node].sent > began_ns, f"{old.node} did not restart", stage.recovery_s)
+    back = stage[old.node]
+    await stage.undo(pause, down)
+    await stage.look()
+    if back.term != old.term or campaigns(back) or stage[pause.stops[0]].term < old.term:
+        raise NotReached(f"{old.node} had left term {old.term} before the others could respond")
+    text = f"{old.node} restarted as a follower of term {old.term}, and then {join_and(sorted(pause.stops))} got {what}"
+    return Witness(old.node, text, [old, back], may_be_luck=True)  # their timers may fire before they respond
+
+
+@situation(KEEPS_RUNNING, needs=(PAUSE, KILL, LONE_START))
+async def acknowledgement_after_restart(stage: Stage) -> Witness:
+    """A former leader gets responses of its own term, for which it has no state."""
+    leader = await stage.elect()
+    old, pause = stage[leader], await stage.pause(*stage.others(leader))
+    stage.requests.write(leader, stage.requests.new_key())
+    await stage.sleep(stage.election_s / 4)
+    return await _restart_before_responses(stage, old, pause, "its earlier appends")
+
+
+@situation(KEEPS_RUNNING, needs=(PAUSE, KILL, LONE_START))
+async def vote_after_restart(stage: Stage) -> Witness:
+    """So does a former candidate."""
+    ballot = await open_ballot(stage)
+    return await _restart_before_responses(stage, ballot.candidate, ballot.pause, "its earlier vote request")
