@@ -1,6 +1,6 @@
 """A snapshot of many chunks, whose transfer is interrupted (figure 13, steps 2 to 4).
 
-No status shows a chunk. So one transfer on a slow link is timed, and the next is interrupted after about half as long.
+No status shows a chunk. So one transfer on a slow link is timed, and the next is interrupted shortly before that time.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from raftstorm.harness.scenarios.scenario import Witness, situation
 from raftstorm.harness.scenarios.stage import CONCURRENT_REQUESTS, SNAPSHOTS, Nodes, Stage
 
 KEYS: Final = 4 * CONCURRENT_REQUESTS
-DELAY_SHARE: Final = 0.3
+DELAY_SHARE: Final = 0.4
 
 
 async def add_keys(stage: Stage, among: Nodes) -> None:
@@ -40,12 +40,12 @@ async def _interrupt_snapshot(stage: Stage) -> tuple[Poll, int, str]:
         began_ns = stage.now()
         if is_timed:
             whole_s = ((await stage.installed(node, index)).polled - began_ns) / 1e9
-    await stage.sleep(part_s := whole_s * stage.rng.uniform(0.45, 0.65) / (1 + stage.attempt / 2))
-    if whole_s < 2 * stage.delay_s(DELAY_SHARE):
-        raise NotReached(
-            f"a snapshot took only {whole_s:.2f} s on a slow link, so it may have had one chunk", is_final=True
-        )
-    return stage[node], index, f"{part_s:.1f} s into the transfer of a snapshot, which had taken {whole_s:.1f} s before"
+    # A leader may take long to reconnect. But its last chunk takes a round trip, and large values take a second.
+    part_s = whole_s - (0.5 if large else 0.7 * stage.delay_s(DELAY_SHARE)) * (1 + stage.attempt / 2)
+    if part_s <= 0:
+        raise NotReached(f"a snapshot took only {whole_s:.2f} s on a slow link", is_final=True)
+    await stage.sleep(part_s)
+    return stage[node], index, f"after {part_s:.2f} s of a wait for a snapshot that had taken {whole_s:.2f} s before"
 
 
 @situation("snapshots-hold-the-state", needs=(PACKETS, KILL, SNAPSHOTS))

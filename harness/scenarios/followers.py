@@ -134,6 +134,6 @@ async def forwarded_write_loses_leader(stage: Stage) -> Witness:
     await stage.undo(pause)
     await stage.commit(*rest)
     await stage.within(stage.election_s, lambda: all(each.done() for each in applied))
-    text = f"{node} lost its leader {leader} before it had the responses to {len(applied)} writes that took effect"
+    text = f"{node} lost its leader {leader} before it had the responses to writes that had taken effect"
     rules = [ONCE, DEFINITE] if requests.workload.numbered_update == "write" else [DEFINITE]
     return Witness(node, text, [before, stage[node]], applied, rules=rules)

@@ -45,7 +45,7 @@ async def transfer_during_writes(stage: Stage) -> Witness:
     return Witness(target, f"{old} handed over to {target} during {len(writes)} writes", [before, *polls], writes)
 
 
-@situation("leases-end-with-a-transfer", needs=(TRANSFER, PACKETS, READS))
+@situation("reads-see-what-is-committed", needs=(TRANSFER, PACKETS, READS))
 async def read_after_transfer(stage: Stage) -> Witness:
     """The old leader gets a read of the new one's write, before it has heard of the new term (dissertation, 6.4.1)."""
     target, *_ = rest = stage.others(old := await stage.elect())

@@ -110,7 +110,7 @@ class ScenarioPlayer:
             lambda node, index: self._poller.keeps_entry(self._nodes[node], index),
             lambda: self._poller.log_error,
             self._transfer if isinstance(system, TransfersLeadership) else None,
-            workload in promised and mode == READ_MODES[0],
+            workload in promised and is_strong(mode),
             world.random("scenarios"),
             parts.monitor.unawaited,
             network.is_backing_off if isinstance(network, SeesRetransmissions) else None,
