@@ -69,7 +69,6 @@ SCENARIOS: Final[Mapping[str, Scenario]] = {
         crashes.newer_term_during_sync,
         followers.lagging_follower_is_read,
         followers.restarted_follower_is_read,
-        followers.follower_is_read_during_snapshot,
         followers.forwarded_write_loses_leader,
         transfers.transfer_during_writes,
         transfers.read_after_transfer,
@@ -90,7 +89,8 @@ SCENARIOS: Final[Mapping[str, Scenario]] = {
         disk_errors.voter_cannot_store,
         basics.partial_partition_lasts,
         interruptions.snapshot_loses_leader,
-        chunks.snapshot_receiver_restarts,  # late, because their large values stay
+        followers.follower_is_read_during_snapshot,  # these three come late, because their large values stay
+        chunks.snapshot_receiver_restarts,
         chunks.snapshot_sender_is_lost,
         interruptions.removal_loses_leader,  # last, because majorities cannot be counted once the members have changed
     )

@@ -26,12 +26,19 @@ async def add_keys(stage: Stage, among: Nodes) -> None:
     stage.say(f"write {KEYS} new keys")
 
 
+async def slow_down_snapshots(stage: Stage, node: str) -> bool:
+    """Delays what a node gets. Returns True if the state also has large values, which take a second to arrive."""
+    leader = await stage.elect(*(rest := stage.others(node)))
+    await stage.responses(leader, large := stage.requests.write_large_values(leader))
+    await stage.delay(rest, [node], DELAY_SHARE, bytes_per_s=sum(each.invocation.value for each in large))
+    return bool(large)
+
+
 async def _interrupt_snapshot(stage: Stage) -> tuple[Poll, int, str]:
     """Returns the receiver's poll, an index that only the snapshot can bring it, and how far the transfer is."""
     await add_keys(stage, stage.nodes)
-    rest = stage.others(node := stage.others(leader := await stage.elect())[0])
-    await stage.responses(leader, large := stage.requests.write_large_values(leader))
-    await stage.delay(rest, [node], DELAY_SHARE, bytes_per_s=sum(each.invocation.value for each in large))
+    rest = stage.others(node := stage.others(await stage.elect())[0])
+    is_large = await slow_down_snapshots(stage, node)
     for is_timed in (True, False):
         down = await stage.kill(node)
         index = await stage.compact(rest, stage[await stage.elect(*rest)].end)
@@ -41,7 +48,7 @@ async def _interrupt_snapshot(stage: Stage) -> tuple[Poll, int, str]:
         if is_timed:
             whole_s = ((await stage.installed(node, index)).polled - began_ns) / 1e9
     # A leader may take long to reconnect. But its last chunk takes a round trip, and large values take a second.
-    part_s = whole_s - (0.5 if large else 0.7 * stage.delay_s(DELAY_SHARE)) * (1 + stage.attempt / 2)
+    part_s = whole_s - (0.5 if is_large else 0.7 * stage.delay_s(DELAY_SHARE)) * (1 + stage.attempt / 2)
     if part_s <= 0:
         raise NotReached(f"a snapshot took only {whole_s:.2f} s on a slow link", is_final=True)
     await stage.sleep(part_s)

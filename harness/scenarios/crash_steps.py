@@ -19,10 +19,10 @@ from raftstorm.harness.scenarios.scenario import Witness, situation
 from raftstorm.harness.scenarios.stage import ARMING_S, LONE_START, REAL_NODES, SNAPSHOTS, Stage
 
 STEPS_IN_A_LIST: Final = 3
-MAX_STEPS: Final = 60
+MAX_STEPS: Final = 100
 NEVER: Final = 1_000_000
-MARGIN: Final = 3
-"""A compaction is expected within this many entries."""
+WRITE_INTERVAL_S: Final = 0.04
+"""Many servers look only now and then whether a snapshot is due."""
 RULE: Final = "what-is-durable-stays"
 
 Arm = Callable[[str], Awaitable[Fault]]
@@ -107,13 +107,13 @@ async def crash_at_each_compaction_step(stage: Stage) -> Witness:
     async def compact(stage: Stage, arm: Arm) -> tuple[Fault, bool]:
         nonlocal period
         node = stage.others(await stage.elect())[0]
-        with writing(stage):
+        with writing(stage, interval_s=WRITE_INTERVAL_S):
             index = await _next_snapshot(stage, node)
             if not period:
                 period, index = (later := await _next_snapshot(stage, node)) - index, later
-            await stage.see([node], lambda poll: poll.reached >= index + period - MARGIN, f"{node} fell behind")
+            await stage.see([node], lambda poll: poll.reached >= index + 0.75 * period, f"{node} fell behind")
         crash = await arm(node)
-        with writing(stage):
+        with writing(stage, interval_s=WRITE_INTERVAL_S):
             await _next_snapshot(stage, node, crash)
         return crash, crash.result is None
 

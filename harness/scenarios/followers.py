@@ -7,6 +7,7 @@ from itertools import cycle
 from typing import Final
 
 from raftstorm.checkers.traces.records import Poll
+from raftstorm.harness.scenarios.chunks import slow_down_snapshots
 from raftstorm.harness.scenarios.faults import DISK, KILL, PACKETS, PAUSE
 from raftstorm.harness.scenarios.observer import NotReached, Unsupported
 from raftstorm.harness.scenarios.requests import Request
@@ -94,9 +95,9 @@ async def restarted_follower_is_read(stage: Stage) -> Witness:
 async def follower_is_read_during_snapshot(stage: Stage) -> Witness:
     """A follower gets reads until it has installed the snapshot that it needs."""
     rest = stage.others(node := stage.others(await stage.elect())[0])
+    await slow_down_snapshots(stage, node)
     await stage.connect(rest)
     index = await stage.compact(rest, stage[await stage.elect(*rest)].end)
-    await stage.delay(rest, [node], share=0.3)
     writes = await _write(stage, await stage.elect(*rest), 3 * ROUNDS)
     await stage.connect(stage.nodes)
     await stage.follow(node)

@@ -40,16 +40,17 @@ async def _overtake(stage: Stage, leader: Poll, node: str) -> None:
 
 
 async def _release(stage: Stage, hold: Fault, node: str) -> tuple[Poll, Poll]:
-    """Returns the receiver's polls before and after."""
-    await stage.observer.refresh(node)
+    """Returns the receiver's polls before and after. By the time that the end is verified, its term may be over."""
     before = stage[node]
-    await stage.undo(hold)
+    hold.lifecycle.give_up()
     await stage.glance()
+    after = stage[node]
+    await stage.undo(hold)
     if not affected_traffic(hold.ending and hold.ending.evidence):
         raise NotReached(f"no message to {node} was large enough to be held")
-    if stage[node].term != before.term:
+    if after.term != before.term:
         raise NotReached(f"{node} may have left term {before.term} before the held connection was released")
-    return before, stage[node]
+    return before, after
 
 
 async def _release_to_deciding_copy(stage: Stage, hold: Fault, leader: Poll, node: str, what: str) -> Witness:
@@ -59,15 +60,15 @@ async def _release_to_deciding_copy(stage: Stage, hold: Fault, leader: Poll, nod
     goal = stage[await stage.commit(leader.node, *near, count=2, together=False)]
     await stage.connect(one_way=product([leader.node], near))
     before, after = await _release(stage, hold, node)
+    is_race = stage[node].term != leader.term
     await stage.connect([node, *far])
     await stage.commit(node, *far)
     if after.end < before.end:
         raise Suspicious(f"the log of {node} shrank to entry {after.end}, but the polls prove no violation")
     if goal.term != leader.term or before.term != leader.term:
         raise NotReached(f"term {leader.term} was over before the held connection was released")
-    return Witness(
-        node, f"{node} got a held message of {leader.node} {what}, and kept its log", [leader, before, after]
-    )
+    text = f"a held connection from {leader.node} to {node} was released {what}, and {node} kept its log"
+    return Witness(node, text, [leader, before, after], may_be_luck=is_race)
 
 
 async def _overtaken_append(stage: Stage) -> tuple[Fault, Poll, str]:
@@ -92,7 +93,7 @@ async def late_append_below_snapshot(stage: Stage) -> Witness:
     """Its entries are older than the follower's snapshot."""
     hold, leader, node = await _overtaken_append(stage)
     await stage.compact(stage.nodes, leader.end)
-    return await _release_to_deciding_copy(stage, hold, leader, node, "after it had compacted those entries")
+    return await _release_to_deciding_copy(stage, hold, leader, node, "after later entries and a compaction")
 
 
 @situation("logs-outlive-snapshots", needs=(PACKETS, KILL, SNAPSHOTS, REAL_NODES))
@@ -121,7 +122,11 @@ async def late_rejection(stage: Stage) -> Witness:
     before, after = await _release(stage, hold, name)
     if after.term != leader.term:
         raise NotReached(f"term {leader.term} was over before the held connection was released")
-    return Witness(name, f"{name} got the first response of {node} after that node had caught up", [before, after])
+    return Witness(
+        name,
+        f"the first connection on which {node} sent to {name} was released after {node} had caught up",
+        [before, after],
+    )
 
 
 async def _restart_before_responses(stage: Stage, old: Poll, pause: Fault, what: str) -> Witness:

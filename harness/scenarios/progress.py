@@ -64,7 +64,7 @@ async def commit_in_time(stage: Stage, key: str, rule: str = RECOVERS, among: No
 
 
 @contextmanager
-def writing(stage: Stage, *, together: bool = True) -> Iterator[list[Request]]:
+def writing(stage: Stage, *, together: bool = True, interval_s: float = WAIT_INTERVAL_S) -> Iterator[list[Request]]:
     """Meanwhile, each node that leads gets one write at a time. Yields the writes, which share a key if `together`."""
 
     async def write() -> None:
@@ -75,7 +75,7 @@ def writing(stage: Stage, *, together: bool = True) -> Iterator[list[Request]]:
                 if poll.role == "leader" and (last is None or last.done()):
                     writes.append(stage.requests.write(poll.node, key if together else stage.requests.new_key()))
                     latest[poll.node, poll.term] = writes[-1]
-            await stage.observer.world.sleep(WAIT_INTERVAL_S)
+            await stage.observer.world.sleep(interval_s)
 
     writes: list[Request] = []
     task = stage.observer.world.spawn(write(), name="writes")
