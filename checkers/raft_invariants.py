@@ -10,6 +10,7 @@ from typing import Final, NamedTuple
 
 APPLICATION: Final = "application"
 CONVENTIONS: Final = "conventions"
+POLLS: Final = "polls"
 FEATURES: Final[Mapping[str, str]] = {
     "pre_vote": "pre-vote",
     "check_quorum": "check-quorum",
@@ -22,6 +23,7 @@ FEATURES: Final[Mapping[str, str]] = {
     "leases": "leader leases",
     APPLICATION: "a node with its own state machine, client protocol and membership procedure",
     CONVENTIONS: "the bundled node's conventions, from which a correct Raft may deviate",
+    POLLS: "status polls, as in a scenario",
 }
 """What an invariant can require beyond Raft state, writes and message summaries."""
 
@@ -366,7 +368,43 @@ INVARIANTS: Final[Mapping[str, Invariant]] = {
     "voters-change-jointly": _invariant(
         "Joint consensus", "voters change through a joint configuration", "Raft paper, section 6", CONVENTIONS
     ),
+    "members-agree": _invariant(
+        "Agreement on the members",
+        "members that have applied an entry after the last change use the same configuration",
+        "Raft paper, section 6",
+        POLLS,
+    ),
+    "changes-are-kept": _invariant(
+        "Membership change persistence",
+        "an acknowledged change stays in force until the next one",
+        "Raft paper, section 6",
+        POLLS,
+    ),
+    "majorities-overlap": _invariant(
+        "Overlap of majorities",
+        "no change takes effect while it could let two disjoint majorities decide",
+        "Ongaro's dissertation, 4.1",
+        POLLS,
+    ),
+    "only-voters-elect": _invariant(
+        "Election by voters only",
+        "the votes of learners and removed nodes do not count",
+        "Ongaro's dissertation, 4.2.1",
+        POLLS,
+    ),
     # Liveness
+    "new-majorities-elect": _invariant(
+        "Availability after a membership change",
+        "a connected majority of the committed voters elects a leader and serves",
+        "Ongaro's dissertation, 4.1 and 4.2.2",
+        POLLS,
+    ),
+    "added-nodes-catch-up": _invariant(
+        "Catch-up of added nodes",
+        "a node that is added gets the log and the configuration",
+        "Ongaro's dissertation, 4.1",
+        POLLS,
+    ),
     "a-majority-is-enough": _invariant(
         "Availability with a majority",
         "a cluster makes progress while a majority of its nodes run and can communicate",

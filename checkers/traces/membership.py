@@ -9,21 +9,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-import msgspec
-
-from raftstorm.checkers.traces.records import START, Traces
+from raftstorm.checkers.traces.records import START, Members, Traces
 from raftstorm.checkers.verdict import Anomaly
-
-
-class Members(msgspec.Struct, frozen=True, gc=False):
-    voters: tuple[str, ...]
-    outgoing: tuple[str, ...]
-    learners: tuple[str, ...]
-
-    def __str__(self) -> str:
-        text = f"voters {', '.join(self.voters)}"
-        text += f" (joint with {', '.join(self.outgoing)})" if self.outgoing else ""
-        return text + (f" and learners {', '.join(self.learners)}" if self.learners else "")
 
 
 def different_members(traces: Traces) -> Iterator[Anomaly]:

@@ -16,10 +16,11 @@ from typing import Any, Final, NamedTuple
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.counterexample import join_and
 from raftstorm.checkers.fault_effects import Effect, declaration_advice
+from raftstorm.checkers.member_changes import periods
 from raftstorm.checkers.promises import DURABILITY, RAFT_INVARIANTS, RECOVERY
 from raftstorm.checkers.scenario_log import NO_PROGRESS, Ending, Play, ScenarioLog
 from raftstorm.checkers.servers.server_exits import Downtime
-from raftstorm.checkers.traces import elections, entries, quorums, state_hashes
+from raftstorm.checkers.traces import configurations, elections, entries, quorums, state_hashes
 from raftstorm.checkers.traces.polls import first_loss, poll_traces
 from raftstorm.checkers.traces.records import ORDER, POLLS, Poll, Polls, records
 from raftstorm.checkers.traces.state_hashes import count_compared
@@ -157,6 +158,17 @@ SCENARIO_RULES: Final[Mapping[str, Rule]] = {
         entries.logs_behind_snapshots, "log-behind-snapshot", needs=("last_index", "last_term")),
 }
 """Only scenarios make these provable. They come before those `RULES` that their violation goes on to break."""
+AGREES: Final = "members-agree"
+KEEPS_CHANGES: Final = "changes-are-kept"
+MEMBER_RULES: Final[Mapping[str, Rule]] = {
+    AGREES: Rule(
+        configurations.different_configurations, "different-configurations", configurations.count_comparisons,
+        ("voters",), "no leader and follower were polled for long enough after a change"),
+    KEEPS_CHANGES: Rule(
+        configurations.lost_changes, "lost-change", configurations.count_kept_changes, ("voters",),
+        "no leader was polled for long enough after an acknowledged call of a client's method"),
+}
+"""A run lists these only if it has requested a change of the members."""
 # fmt: on
 RECOVERS: Final = "everything-heals"
 CATCH_UP: Final = "everybody-catches-up"
@@ -164,7 +176,8 @@ SERVES: Final = "requests-are-served"
 ABANDONS_TRANSFER: Final = "transfers-are-given-up"
 MAJORITY: Final = "a-majority-is-enough"
 LEADER_STAYS: Final = "leaders-stay"
-PROGRESS_RULES: Final = (RECOVERS, CATCH_UP, SERVES, ABANDONS_TRANSFER, MAJORITY, LEADER_STAYS)
+ELECTS: Final = "new-majorities-elect"
+PROGRESS_RULES: Final = (ELECTS, RECOVERS, CATCH_UP, SERVES, ABANDONS_TRANSFER, MAJORITY, LEADER_STAYS)
 """A scenario waits for these, and records a `Stall` at the recovery limit."""
 _OF_TERMS: Final = ("terms-are-kept", "votes-are-kept", "terms-only-grow", "one-vote-a-term", "one-leader-a-term")
 _NEED_ONE_LEADER: Final = (
@@ -185,9 +198,10 @@ class PolledInvariants:
         the reason if there was none. `missing` lists the fields and methods with which more would be."""
         groups, loss = self._groups(recording)
         counts = {name: sum(map(rule.count, groups.values())) for name, rule in self._rules().items()}
-        reported = reported_fields(groups)
+        reported, has_changes = reported_fields(groups), any(periods(recording.history.nemesis))
+        listed = [name for name in self._catalogue() if has_changes or name not in MEMBER_RULES]
         counts |= Counter(counts) + Counter(filter(self.promises, self._shown_by_scenarios()))
-        unchecked = {name: self._why_unchecked(name, reported) for name in self._catalogue() if not counts.get(name)}
+        unchecked = {name: self._why_unchecked(name, reported) for name in listed if not counts.get(name)}
         missing = [each for name in self._rules() if name in unchecked for each in missing_fields(name, reported)]
         warnings = [] if loss is None else [_describe_loss(loss)]
         if "terms-are-kept" in counts and (doubt := _blank_restart(groups)):
@@ -223,7 +237,8 @@ class PolledInvariants:
         return self.scenarios.plays if self.scenarios else ()
 
     def _catalogue(self) -> Mapping[str, Rule]:
-        return {**{name: RULES[name] for name in _OF_TERMS}, **SCENARIO_RULES, **RULES} if self._plays else RULES
+        first = {**{name: RULES[name] for name in _OF_TERMS}, **SCENARIO_RULES} if self._plays else {}
+        return {**first, **RULES, **MEMBER_RULES}
 
     def promises(self, rule: str) -> bool:
         is_implied = (rule in _NEED_ONE_LEADER and "one-leader-a-term" in self.withdrawn) or (
@@ -292,14 +307,14 @@ def reported_fields(groups: Mapping[str, Polls]) -> set[str]:
     """Returns the fields and methods from which the polls have any data."""
     reported: set[str] = set()
     for _, record in (each for traces in groups.values() for each in records(traces)):
-        reported.update(name for name in _SHOWN_FIELDS if getattr(record, name) is not None)
+        reported.update(name for name in (*_SHOWN_FIELDS, "voters") if getattr(record, name) is not None)
         if record.entries:
             reported.add(LOG)
     return reported
 
 
 def missing_fields(rule: str, reported: Collection[str]) -> list[str]:
-    return [name for name in ("term", *{**RULES, **SCENARIO_RULES}[rule].needs) if name not in reported]
+    return [name for name in ("term", *{**RULES, **SCENARIO_RULES, **MEMBER_RULES}[rule].needs) if name not in reported]
 
 
 def _describe_loss(loss: Downtime) -> str:

@@ -16,7 +16,7 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from itertools import accumulate
 from math import inf
 from typing import Any, Final
@@ -25,10 +25,12 @@ import msgspec
 
 from raftstorm.checkers.checker import Recording
 from raftstorm.checkers.cluster.version_changes import version_changes
+from raftstorm.checkers.events import Event
 from raftstorm.checkers.fault_effects import CRASHES, Effect, Effects
+from raftstorm.checkers.member_changes import Period, is_by_request, periods
 from raftstorm.checkers.scenario_log import ScenarioLog
 from raftstorm.checkers.servers.server_exits import Downtime, downtimes
-from raftstorm.checkers.traces.quorums import mark_deciding_votes
+from raftstorm.checkers.traces.quorums import mark_deciding_votes, mark_own_quorums
 from raftstorm.checkers.traces.records import LAG_NS, Poll, Polls, RaftPoll, records
 
 RAFT: Final = "raft"
@@ -111,6 +113,7 @@ class _Replica:
         was_away = self.has_missed_poll or time_ns - last.sent > MAX_GAP_NS
         poll.pid, poll.member = (last.pid or 0) + (is_new or had_crash or has_exited or was_away), last.member + is_new
         poll.previous, poll.restarted = last.polled, has_exited or (had_crash and was_away)
+        poll.joined = sent_ns if is_new else last.joined
         poll.was_blank, poll.synced = self._blank_since_ns is not None, self._has_synced(last, poll)
         self.trace.append(poll)
         self.has_missed_poll, self.has_left_group, self._blank_since_ns = False, False, None
@@ -165,8 +168,8 @@ def first_loss(recording: Recording, *, is_durable: bool) -> Downtime | None:
 
 def poll_traces(recording: Recording, until_ns: float = inf, scenarios: ScenarioLog | None = None) -> dict[str, Polls]:
     """Returns the traces of each replication group. Raises ValidationError for a malformed poll."""
-    faults = _Faults(downtimes(recording.history.nemesis, _DELAYS_START | _MAY_EMPTY), recording.exits)
     nemesis = recording.history.nemesis
+    faults = _Faults(_disturbances(nemesis), recording.exits)
     slow_disks = {event.fault for event in nemesis if isinstance(event.value, dict) and "sync_s" in event.value}
     crashes = _Faults(downtimes(event for event in nemesis if event.fault not in slow_disks), ())
     # Another version may well compute its hash in another way.
@@ -189,15 +192,49 @@ def poll_traces(recording: Recording, until_ns: float = inf, scenarios: Scenario
         for group, replicas in groups.items()
         if len(replicas) > 1
     }
+    changes = [*periods(nemesis, [play.begin for play in scenarios.plays] if scenarios else ())]
     for polls in traces.values():
         _forget_bootstrap_contents(polls)
         _forget_syncs_of_lone_voter(polls)
+        _forget_foreign_names(polls)
+        _mark_settled(polls, changes, faults, is_sharded=len(traces) > 1)
         if scenarios is not None:
-            for _, poll in records(polls):
-                poll.quorum = 0 if faults.had(None, _MAY_EMPTY, 0, poll.polled) else scenarios.quorum_at(poll.polled)
-                poll.paused = faults.paused_since(poll.node, poll.sent - LAG_NS, poll.polled)
-            mark_deciding_votes(polls)
+            _mark_quorums(polls, scenarios, faults, changes[0].begin if changes else inf)
     return traces
+
+
+def _disturbances(nemesis: Sequence[Event]) -> list[Downtime]:
+    """A fault that only lets a scenario request changes leaves its node alone until it is healed."""
+    passive = downtimes(filter(is_by_request, nemesis))
+    active = downtimes((event for event in nemesis if not is_by_request(event)), _DELAYS_START | _MAY_EMPTY)
+    return [*active, *(replace(each, begin=each.healing) for each in passive if each.healing is not None)]
+
+
+def _forget_foreign_names(polls: Polls) -> None:
+    """Voters that are not listed under the names of their nodes cannot be matched with polls."""
+    if not any(node in (poll.voters or ()) for node, poll in records(polls)):
+        for _, poll in records(polls):
+            poll.members = None
+
+
+def _mark_settled(polls: Polls, changes: Sequence[Period], faults: _Faults, *, is_sharded: bool) -> None:
+    """A node with a bad disk may be slow to publish its configuration. A sharded system moves replicas by itself."""
+    for node, poll in records(polls) if changes and not is_sharded else ():
+        begun = bisect_right(changes, poll.polled, key=lambda period: period.begin)
+        if begun and (period := changes[begun - 1]).is_settled and period.begin < poll.sent:
+            is_impaired = faults.had(node, frozenset({Effect.IMPAIRS_DISK}), poll.sent, poll.polled)
+            poll.settled, poll.possible = 0 if is_impaired else period.begin, period.possible
+
+
+def _mark_quorums(polls: Polls, scenarios: ScenarioLog, faults: _Faults, first_change_ns: float) -> None:
+    """Until the first change, the voters are the nodes that have campaigned. After it, a leader must report them."""
+    for _, poll in records(polls):
+        has_changed = poll.polled >= first_change_ns or faults.had(None, _MAY_EMPTY, 0, poll.polled)
+        poll.quorum = 0 if has_changed else scenarios.quorum_at(poll.polled)
+        poll.paused = faults.paused_since(poll.node, poll.sent - LAG_NS, poll.polled)
+    for trace in polls.values():
+        mark_own_quorums(trace, first_change_ns)
+    mark_deciding_votes(polls)
 
 
 def _before(lines: Iterable[Mapping[str, Any]], until_ns: float) -> Iterator[Mapping[str, Any]]:

@@ -4,15 +4,18 @@ Polls cannot show who did. But a node that voted never leaves that term or that 
 entry never loses it. So any later poll can rule a node out, and a rule is broken if too few remain. Scenarios make that
 likely, by leaving a bare majority connected. They also show which nodes are voters: in other runs, `Poll.quorum` is 0,
 and these rules find nothing.
+
+Once the members have changed, a majority is one of the voters that the leader itself reports, and in a joint
+configuration also one of the outgoing voters. That holds whether changes take effect when they are appended or applied.
 """
 
 from __future__ import annotations
 
 from bisect import bisect_left
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from functools import partial
-from itertools import accumulate, pairwise, product
+from itertools import accumulate, groupby, pairwise, product
 
 from raftstorm.checkers.counterexample import join_and
 from raftstorm.checkers.traces import elections, entries
@@ -25,20 +28,55 @@ def _since(trace: Sequence[Poll], time_ns: int) -> int:
     return bisect_left(trace, time_ns, key=lambda poll: poll.sent)
 
 
+def mark_own_quorums(trace: Sequence[Poll], since_ns: float) -> None:
+    """Sets `quorum` where a node's election or commit falls between polls with the same configuration.
+
+    A status may pair an old commit index with a new configuration, so commits count only beyond the second poll."""
+    led_term = None
+    for (members, _), group in groupby(trace, key=lambda poll: (poll.members, poll.member)):
+        stretch = [*group]
+        for at, poll in enumerate(stretch):
+            is_elected = poll.role == "leader" and poll.term != led_term
+            led_term = poll.term if poll.role == "leader" else led_term
+            if at and members and poll.polled >= since_ns and poll.term == led_term:
+                has_campaigned = stretch[0].term < poll.term or "candidate" in stretch[0].role
+                has_committed = poll.reached > (stretch[1].end if stretch[1].commit is None else stretch[1].reached)
+                poll.quorum = len(members.voters) // 2 + 1 if (has_campaigned if is_elected else has_committed) else 0
+
+
+def _electorates(polls: Polls, claim: Poll) -> list[tuple[Collection[str], int]]:
+    """Returns each set of voters of which an election or a commit needed a majority, with the size of that."""
+    if claim.members is None:
+        return [(polls.keys(), claim.quorum)]
+    return [(voters, len(voters) // 2 + 1) for voters in (claim.members.voters, claim.members.outgoing) if voters]
+
+
+def _among(polls: Polls, claim: Poll) -> str:
+    """Names the voters, unless they are simply all nodes."""
+    is_everyone = all({*voters} == polls.keys() for voters, _ in _electorates(polls, claim))
+    return "" if is_everyone else f" with {claim.members}"
+
+
 def _ruled_out(polls: Polls, since_ns: int, is_out: Callable[[Poll], bool], asked_ns: int = 0) -> list[Poll]:
     """Returns each node's first poll from this time on that rules it out.
 
-    A node that was paused after `asked_ns` may have responded, without having published that yet."""
-    later = (trace[_since(trace, since_ns) :] for trace in polls.values())
-    current = ((poll for poll in trace if poll.quorum and poll.paused <= asked_ns) for trace in later)
-    found = (next(filter(is_out, trace), None) for trace in current)
+    A node that was paused after `asked_ns` may have responded, without having published that yet. One that has been
+    emptied since is another member."""
+    found = []
+    for trace in filter(None, polls.values()):
+        later, joined_ns = trace[_since(trace, since_ns) :], since_ns - LAG_NS if since_ns else trace[0].sent
+        current = (poll for poll in later if poll.joined <= joined_ns and poll.paused <= asked_ns)
+        found.append(next(filter(is_out, current), None))
     return sorted(filter(None, found), key=lambda poll: poll.polled)
 
 
 def _too_many(polls: Polls, out: Sequence[Poll], claim: Poll) -> Sequence[Poll]:
     """Returns as many of these polls as it takes to leave no majority, or none."""
-    enough = len(polls) - claim.quorum + 1
-    return out[:enough] if len(out) >= enough else ()
+    for voters, quorum in _electorates(polls, claim):
+        own, enough = [poll for poll in out if poll.node in voters], len(voters) - quorum + 1
+        if len(own) >= enough:
+            return own[:enough]
+    return ()
 
 
 def _names(polls: Sequence[Poll]) -> str:
@@ -60,9 +98,9 @@ def elected(polls: Polls) -> list[Poll]:
     """Returns the first poll of each leader in each term."""
     first: dict[tuple[str, int], Poll] = {}
     for node, poll in records(polls):
-        if poll.role == "leader" and poll.quorum > 1:
+        if poll.role == "leader" and (poll.quorum > 1 or poll.members):
             first.setdefault((node, poll.term), poll)
-    return [*first.values()]
+    return [poll for poll in first.values() if poll.quorum > 1]
 
 
 def rules_out_vote(leader: Poll, poll: Poll) -> bool:
@@ -91,8 +129,9 @@ def _deciding_votes(polls: Polls) -> Iterator[tuple[Poll, list[str]]]:
     """Yields each leader that needed every vote that it can have had, with those voters."""
     for leader, out in _non_voters(polls):
         absent = {poll.node for poll in out} - {poll.node for poll in _restarted(polls, out, leader.previous)}
-        if len(polls) - len(absent) == leader.quorum:
-            yield leader, [node for node in polls if node not in absent and node != leader.node]
+        for voters, quorum in _electorates(polls, leader):
+            if len({*voters} - absent) == quorum:
+                yield leader, [node for node in polls if node in voters and node not in (*absent, leader.node)]
 
 
 def mark_deciding_votes(polls: Polls) -> None:
@@ -114,8 +153,8 @@ def leaders_without_quorum(polls: Polls) -> Iterator[Anomaly]:
             was_lost = not running and any(each.term == leader.term for each in earlier)
             yield Anomaly(
                 kind="unsynced-vote" if was_lost else "leader-without-quorum",
-                text=f"{leader.node} led term {leader.term}, but{after} no majority had a vote for it: "
-                f"{join_and([_describe_vote(poll, leader) for poll in proof])} (Raft paper, 5.2)",
+                text=f"{leader.node} led term {leader.term}{_among(polls, leader)}, but{after} no majority had a vote "
+                f"for it: {join_and([_describe_vote(poll, leader) for poll in proof])} (Raft paper, 5.2)",
                 details={"node": leader.node, **cited(leader, *proof)},
             )
 
@@ -173,8 +212,9 @@ def commit_claims(polls: Polls) -> Iterator[Poll]:
     highest = 0
     for poll in sorted((poll for _, poll in records(polls)), key=lambda poll: poll.polled):
         if poll.reached > highest and poll.quorum > 1:
-            highest = poll.reached
             yield poll
+        if poll.quorum > 1 or (poll.role == "leader" and poll.members):
+            highest = max(highest, poll.reached)
 
 
 def commits_without_quorum(polls: Polls) -> Iterator[Anomaly]:
@@ -202,8 +242,8 @@ def _missing_copies(polls: Polls, claim: Poll, proof: Sequence[Poll]) -> Anomaly
         kind, how = "removed-copy", f", which {_names(lost)} had removed"
     return Anomaly(
         kind=kind,
-        text=f"{claim.node} had {verb} entry {index} in term {claim.term}, but later no majority had that entry{how}: "
-        f"{_names(proof)} lacked it (Raft paper, 5.3)",
+        text=f"{claim.node} had {verb} entry {index} in term {claim.term}{_among(polls, claim)}, but later no "
+        f"majority had that entry{how}: {_names(proof)} lacked it (Raft paper, 5.3)",
         details={"node": (restarted or lost or [claim])[0].node, "index": index, **cited(claim, *proof)},
     )
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
+from enum import StrEnum
 from typing import Any, Final, NamedTuple, TypeVar
 
 import msgspec
@@ -23,6 +24,33 @@ class Entry(NamedTuple):
     term: int
     value: str | None
     """A digest of the content, if that is known."""
+
+
+class Standing(StrEnum):
+    VOTER = "a voter"
+    LEARNER = "a learner"
+    OUT = "a non-member"
+
+
+class Members(msgspec.Struct, frozen=True, gc=False):
+    """A configuration. It is joint if it has `outgoing` voters."""
+
+    voters: tuple[str, ...]
+    outgoing: tuple[str, ...]
+    learners: tuple[str, ...]
+
+    def __contains__(self, node: str) -> bool:
+        return self.standing(node) is not Standing.OUT
+
+    def standing(self, node: str) -> Standing:
+        if node in self.voters or node in self.outgoing:
+            return Standing.VOTER
+        return Standing.LEARNER if node in self.learners else Standing.OUT
+
+    def __str__(self) -> str:
+        text = f"voters {', '.join(self.voters)}" if self.voters else "no voters"
+        text += f" (joint with {', '.join(self.outgoing)})" if self.outgoing else ""
+        return text + (f" and learners {', '.join(self.learners)}" if self.learners else "")
 
 
 class State(msgspec.Struct, kw_only=True, omit_defaults=True):
@@ -51,6 +79,11 @@ class RaftPoll(State, kw_only=True):
     snapshot_index: int | None = None
     """A snapshot covers the log at least up to here."""
     entries: list[Entry] = []
+    members: Members | None = None
+
+    @property
+    def voters(self) -> tuple[str, ...] | None:
+        return self.members and self.members.voters
 
 
 class Poll(RaftPoll, kw_only=True):
@@ -70,7 +103,13 @@ class Poll(RaftPoll, kw_only=True):
     synced: bool = False
     """Its term and its vote must be on its disk."""
     quorum: int = 0
-    """How many nodes a majority has at least, or 0 if that is unknown."""
+    """How many nodes a majority has at least, or 0 if it is unknown who stood behind what this poll newly shows."""
+    joined: int = 0
+    """When `member` last changed."""
+    settled: int = 0
+    """When the last change of the members ended, or 0 if there was none or one is in progress."""
+    possible: Mapping[str, frozenset[Standing]] = {}
+    """What the requested changes can have made of the nodes (member_changes.py)."""
     paused: int = 0
     """When a pause began that has only just ended, or 0. The node may have published this status before it."""
 

@@ -87,6 +87,11 @@ class Status(msgspec.Struct, kw_only=True, frozen=True):
     """A hash of the state machine after it has applied exactly the entries up to `applied`."""
     snapshot_index: int | None = None
     """The last index that its newest snapshot covers, or 0 if it has none."""
+    voters: Sequence[str] | None = None
+    """The names of the voters in the configuration that this node uses now. It need not be one of them."""
+    learners: Sequence[str] | None = None
+    outgoing: Sequence[str] | None = None
+    """In a joint configuration, the former voters, of which a majority is needed too."""
     groups: Mapping[str, Status] | None = None
     """In a sharded system, the node's status in each of its replication groups. `role` is "leader" if it leads any."""
 

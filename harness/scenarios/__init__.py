@@ -29,6 +29,7 @@ from raftstorm.harness.scenarios import (
     followers,
     interruptions,
     late_messages,
+    members,
     transfers,
 )
 from raftstorm.harness.scenarios.scenario import Scenario
@@ -92,6 +93,20 @@ SCENARIOS: Final[Mapping[str, Scenario]] = {
         followers.follower_is_read_during_snapshot,  # these three come late, because their large values stay
         chunks.snapshot_receiver_restarts,
         chunks.snapshot_sender_is_lost,
-        interruptions.removal_loses_leader,  # last, because majorities cannot be counted once the members have changed
+        members.change_is_overwritten,  # last, because after a change only a leader's own report shows its voters
+        members.change_survives_restart,
+        members.change_arrives_in_snapshot,
+        members.two_changes_at_once,
+        members.change_before_first_commit,
+        members.learner_gets_entry,
+        members.learner_is_asked_to_vote,
+        members.leader_stores_own_removal,
+        members.leader_removes_itself,
+        members.promoted_node_votes,
+        members.promoted_node_campaigns,
+        members.removed_node_returns,
+        members.node_starts_before_it_is_added,
+        members.node_is_added_while_down,
+        interruptions.removal_loses_leader,
     )
 }

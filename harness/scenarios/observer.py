@@ -60,6 +60,12 @@ class Observer:
     latest: dict[str, Poll] = field(default_factory=dict)
     stopped: set[str] = field(default_factory=set)
     """The nodes that are down or paused."""
+    absent: set[str] = field(default_factory=set)
+    """The nodes that a scenario is removing or has removed. Their terms do not count, and they need not respond."""
+
+    @property
+    def members(self) -> list[str]:
+        return [node for node in self.nodes if node not in self.absent]
 
     def add(self, poll: Poll) -> None:
         self.polls.append(poll)
@@ -67,8 +73,8 @@ class Observer:
 
     def leader(self, among: Iterable[str]) -> str | None:
         """Returns the node that leads the highest term which any of these is in."""
-        running = [self.latest[node] for node in among if node not in self.stopped]
-        term = max(poll.term for poll in running)
+        running = [self.latest[node] for node in among if node not in self.stopped | self.absent]
+        term = max((poll.term for poll in running), default=0)
         return next((poll.node for poll in running if (poll.role, poll.term) == ("leader", term)), None)
 
     async def within(self, seconds: float, condition: Callable[[], T | None]) -> T | None:
@@ -89,7 +95,7 @@ class Observer:
 
     async def refresh(self, *nodes: str, seconds: float | None = None) -> None:
         """Waits for a poll that begins after now, of these nodes or else of all that run."""
-        began_ns, awaited = self.world.now(), [node for node in nodes or self.nodes if node not in self.stopped]
+        began_ns, awaited = self.world.now(), [node for node in nodes or self.members if node not in self.stopped]
 
         def is_fresh() -> bool:
             awaited[:] = [node for node in awaited if node not in self.latest or self.latest[node].sent < began_ns]

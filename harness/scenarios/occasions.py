@@ -15,6 +15,7 @@ from typing import Final
 from raftstorm.checkers.traces.polled_invariants import ABANDONS_TRANSFER, RECOVERS
 from raftstorm.checkers.traces.records import Poll
 from raftstorm.harness.scenarios.faults import Crash
+from raftstorm.harness.scenarios.member_occasions import MEMBER_OCCASIONS
 from raftstorm.harness.scenarios.observer import FOLLOWERS_LOG, NotReached, Suspicious, Unsupported, campaigns
 from raftstorm.harness.scenarios.requests import Request
 from raftstorm.harness.scenarios.scenario import Witness
@@ -303,5 +304,6 @@ OCCASIONS: Final[Mapping[str, Callable[[Records], None]]] = {
     "terms-only-grow": _followed_newer_terms,
     ABANDONS_TRANSFER: _led_again,
     RECOVERS: _lost_majority_halfway,
+    **MEMBER_OCCASIONS,
 }
 """By invariant id."""

@@ -33,7 +33,7 @@ async def settle(stage: Stage) -> None:
     goal = stage[await commit_in_time(stage, key)].reached
 
     def lagging() -> list[Lag]:
-        polls, term = [stage[node] for node in stage.nodes], max(stage[node].term for node in stage.nodes)
+        polls, term = [stage[node] for node in stage.members], max(stage[node].term for node in stage.members)
         short = (each for each in polls if each.reached < goal and each.node not in stage.unawaited)
         return [Lag(each.node, f"{each.node} was at entry {each.reached}", each.reached, goal, term) for each in short]
 

@@ -15,10 +15,12 @@ from typing import Any, Final
 
 from raftstorm.checkers.counterexample import join_and
 from raftstorm.checkers.formatting.plural import plural
+from raftstorm.checkers.member_changes import ChangeKind
 from raftstorm.checkers.scenario_log import NodeState, Step
 from raftstorm.checkers.traces.records import LAG_NS, Poll
 from raftstorm.harness.nemesis.catch_up import MAX_RETRANSMISSION_S
 from raftstorm.harness.scenarios.faults import DISK, KILL, KINDS, PACKETS, PARTITION, PAUSE, POWER, Fault, Faults
+from raftstorm.harness.scenarios.member_requests import MemberRequests
 from raftstorm.harness.scenarios.observer import NotReached, Observer, TimedOut, Unsupported, campaigns
 from raftstorm.harness.scenarios.requests import Request, Requests
 
@@ -33,6 +35,7 @@ CRASHES, SNAPSHOTS, FIVE_NODES, TRANSFER = "crashes", "snapshots", "five nodes",
 READS: Final = "linearizable reads"
 FRESH_READS: Final = "linearizable or sequential reads"
 REAL_NODES: Final = "real nodes"
+MEMBER_CHANGES, LEARNERS = "add_member() and remove_member()", "add_learner() and promote_learner()"
 LONE_START: Final = "a server that reports its status after a restart without a majority"
 """What a scenario may need, besides fields and kinds of fault."""
 
@@ -68,6 +71,7 @@ class Stage:
     """The longest outage that is promised while one node is faulty."""
     seed: int | None
     """It chooses the steps of a scenario that has many. With None, all are played."""
+    member_requests: MemberRequests | None = None
     attempt: int = 0
     election_s: float = 0.0
     """How long the cluster takes to replace a leader."""
@@ -96,9 +100,13 @@ class Stage:
     def __getitem__(self, node: str) -> Poll:
         return self.observer.latest[node]
 
+    @property
+    def members(self) -> list[str]:
+        return self.observer.members
+
     def others(self, *nodes: str) -> list[str]:
-        """Returns the remaining nodes in random order."""
-        rest = [node for node in self.nodes if node not in nodes]
+        """Returns the remaining members in random order."""
+        rest = [node for node in self.members if node not in nodes]
         return self.rng.sample(rest, len(rest))
 
     def halves(self, leader: str, *first: str) -> tuple[list[str], list[str]]:
@@ -116,7 +124,10 @@ class Stage:
         """Raises Unsupported unless the set-up has all these fields, kinds of fault and other things."""
         error = f" (which failed: {self.log_error()})" if self.log_error() else ""
         has_snapshots = self.snapshot_index is not None and (self.reports("snapshot_index") or not error)
+        changes = self.member_requests.membership.change_kinds if self.member_requests else ()
         lacking = {
+            MEMBER_CHANGES: not changes and MEMBER_CHANGES,
+            LEARNERS: ChangeKind.PROMOTE not in changes and LEARNERS,
             FIVE_NODES: len(self.nodes) < 5 and FIVE_NODES,
             TRANSFER: self.transfer is None and TRANSFER,
             READS: not self.checks_reads and f"the promise of {READS}",
@@ -157,7 +168,7 @@ class Stage:
     async def equal_logs(self) -> None:
         """Gives the followers a moment to get the last entry."""
         await self.within(
-            self.election_s, lambda: len({(self[node].end, self[node].reached) for node in self.nodes}) == 1
+            self.election_s, lambda: len({(self[node].end, self[node].reached) for node in self.members}) == 1
         )
 
     async def steps_down(self, leader: str) -> bool:
@@ -345,10 +356,19 @@ class Stage:
             key = self.requests.new_key()
             await self.responses(leader, [self.requests.read(leader, key) for _ in range(count)])
 
-    async def append(self, leader: str, count: int, *groups: Nodes, one_way: Sequence[tuple[str, str]] = ()) -> Poll:
+    async def append(
+        self,
+        leader: str,
+        count: int,
+        *groups: Nodes,
+        one_way: Sequence[tuple[str, str]] = (),
+        first: Callable[[], object] | None = None,
+    ) -> Poll:
         """Connects only these groups, and lets a leader without a majority append entries. Returns its longest log.
 
-        A leader may step down before the partition is verified. So writes begin as soon as one goes unanswered."""
+        A leader may step down before the partition is verified. So writes begin as soon as one goes unanswered.
+        `first` is called before them. It must not mistake a slow write for the partition, so that wait is longer."""
+        patience_s = self.election_s / 5 if first else min(2 * self._write_s, self.election_s / 5)
         await self.connect_clients(leader, count)
         key = self.requests.new_key()
         began_ns, term, cut = self.now(), self[leader].term, self.begin_cut(groups, one_way)
@@ -356,7 +376,9 @@ class Stage:
         writes, was_cut = list[Request](), None
         while self[leader].role == "leader" and all(each.is_ok for each in writes[:1]):
             was_cut, writes = cut.result, [self.requests.write(leader, key)]
-            if not await self.within(0 if was_cut else min(2 * self._write_s, self.election_s / 5), writes[0].done):
+            if not await self.within(0 if was_cut else patience_s, writes[0].done):
+                if first:
+                    first()
                 # One key is quicker to read back, but a server that locks it appends only the first write.
                 keys = [self.requests.new_key() if self.attempt else key for _ in range(count - 1)]
                 writes += [self.requests.write(leader, each) for each in keys]

@@ -33,11 +33,12 @@ async def start_server(node: Node, command: Sequence[str], *, environment: Mappi
     It waits up to ten seconds for the client port to open. If a server is already running, that pid is returned. A
     `--server` executable comes first on PATH. Raises ServerEnded if the server exits immediately, or ControlError.
     """
-    node.command[:] = [*(f"{name}={value}" for name, value in (environment or {}).items()), *command]
+    environment = {**(environment or {}), **node.join_environment}
+    node.command[:] = [*(f"{name}={value}" for name, value in environment.items()), *command]
     layout = node.layout
     if layout.clock_skew == "vdso":
         command = layout.clock_command("launch", *command)
-    environment = {**_faketime(layout), **(environment or {}), **output_environment(layout)}
+    environment = {**_faketime(layout), **environment, **output_environment(layout)}
     variables = [f"{name}={value}" for name, value in environment.items()]
     start = [f"{layout.tools}/node-start", layout.state, log_path(node), str(layout.client_port), *variables, *command]
     line = f'cd {shlex.quote(layout.code)} && PATH="$PWD/{PROGRAMS}:$PATH" sh {shlex.join(start)}'

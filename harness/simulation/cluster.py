@@ -294,6 +294,9 @@ def _status(node: Any, clocks: Any) -> Status:
         last_term=raft.term_at(raft.last_index),
         hash=node.replica.applied_hash,
         snapshot_index=raft.first_index - 1,
+        voters=sorted(raft.configuration.voters),
+        learners=sorted(raft.configuration.learners),
+        outgoing=sorted(raft.configuration.outgoing),
         wall=int(clocks.wall * NS),
         mono=int(clocks.monotonic * NS),
     )

@@ -14,6 +14,7 @@ from typing import Any, Final, Literal, NamedTuple, Protocol, runtime_checkable
 
 from raftstorm.checkers.crash_points import LINUX_ANY_BYTE
 from raftstorm.checkers.fault_outcomes import Done, Obstacle
+from raftstorm.checkers.member_changes import ChangeKind
 from raftstorm.harness.on_nodes.link_impairment import Impairment
 from raftstorm.harness.plugins.node.trigger_steps import Step
 from raftstorm.harness.world import Future
@@ -273,6 +274,32 @@ class Membership(Protocol):
 
     async def verify_healed(self) -> Evidence:
         """Verifies that every node is a member."""
+
+
+@runtime_checkable
+class RequestsChanges(Protocol):
+    """An optional part of `Membership`, with which a scenario takes each step of a change itself."""
+
+    @property
+    def change_kinds(self) -> Collection[ChangeKind]: ...
+
+    async def request(self, via: str, kind: ChangeKind, name: str, *, timeout_s: float) -> None:
+        """Sends one change to the node `via`, once, and returns when it is committed. Raises Definite or Indefinite."""
+
+    async def readmit(self, name: str) -> Evidence:
+        """Makes a node a voter, whatever has been requested for it."""
+
+
+@runtime_checkable
+class EmptiesNodes(Protocol):
+    """An optional part of `Membership`."""
+
+    @property
+    def rejoins_empty(self) -> bool:
+        """True if a removed node can return only after `empty`."""
+
+    async def empty(self, name: str) -> None:
+        """Stops a removed node, deletes its data, and lets it join at its next start. Raises ControlError."""
 
 
 class Replacements(Protocol):

@@ -6,7 +6,7 @@ Such a poll reads the status, a range of the log, and the status again. checkers
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from hashlib import blake2b
 from itertools import product
 from typing import Any, Final, NamedTuple
@@ -17,7 +17,7 @@ from raftstorm.checkers.checker import Recording
 from raftstorm.checkers.events import Event
 from raftstorm.checkers.history import History
 from raftstorm.checkers.traces.polled_invariants import PolledInvariants
-from raftstorm.checkers.traces.records import Entry, Poll, RaftPoll
+from raftstorm.checkers.traces.records import Entry, Members, Poll, RaftPoll
 from raftstorm.checkers.verdict import Anomaly
 from raftstorm.harness.errors import PluginError
 from raftstorm.harness.plugins.node import Node
@@ -75,6 +75,8 @@ class RaftPoller:
             indexes = last.commit or 0, last.applied or 0, last.last_index, last.last_term
             if self.observer and indexes != (own.commit, own.applied, own.last_index, own.last_term):
                 return True
+            if last.members != _members(own):
+                return True
             hashed = (poll.applied for (_, name), poll in self._latest.items() if name == group and poll.hash)
             if own.applied != last.applied and own.applied in hashed:
                 return True
@@ -123,7 +125,10 @@ class RaftPoller:
         for group, one in by_group(first).items():
             other = later.get(group)
             if other is not None and (one.term, _vote(one)) == (other.term, _vote(other)):
+                last = self._latest.get((node, group))
                 poll = polls[group] = self._latest[node, group] = _agreed(one, other, logs.get(group, LogRange()))
+                if last and last.members != poll.members:  # a commit counts only after two polls with its voters
+                    self.hasten(node)
                 self._committed[node, group] = max(
                     poll.commit or poll.applied or 0, self._committed.get((node, group), 0)
                 )
@@ -179,6 +184,7 @@ def _agreed(one: Status, other: Status, log: LogRange) -> RaftPoll:
         applied=None if "applied" in omitted else max(0, min(one.applied, other.applied)),
         snapshot_index=log.covered if other.snapshot_index is None else other.snapshot_index,
         entries=[*log.entries],
+        members=_members(one) if _members(one) == _members(other) else None,
     )
     if one.hash is not None and (one.applied, one.hash) == (other.applied, other.hash):
         poll.hash = _digest(one.hash)
@@ -187,6 +193,16 @@ def _agreed(one: Status, other: Status, log: LogRange) -> RaftPoll:
         if (one.last_index, one.last_term) == (other.last_index, other.last_term):
             poll.last_term = one.last_term
     return poll
+
+
+def _members(status: Status) -> Members | None:
+    if status.voters is None:
+        return None
+    lists = {"voters": status.voters, "outgoing": status.outgoing or (), "learners": status.learners or ()}
+    for name, names in lists.items():
+        if isinstance(names, str) or not isinstance(names, Collection) or not all(type(it) is str for it in names):
+            raise UnusableResult(f"The `{name}` of a Status must be a list of node names, not {names!r:.60}.")
+    return Members(**{name: tuple(sorted(names)) for name, names in lists.items()})
 
 
 def _digest(value: Any) -> str:

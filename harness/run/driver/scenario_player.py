@@ -25,7 +25,7 @@ from raftstorm.harness import plugins
 from raftstorm.harness.errors import CannotRun, PluginError
 from raftstorm.harness.plugins.client import NULL, READ_MODES, Completion, Invocation
 from raftstorm.harness.plugins.fault import FaultKind
-from raftstorm.harness.plugins.node.capabilities import SeesRetransmissions
+from raftstorm.harness.plugins.node.capabilities import RequestsChanges, SeesRetransmissions
 from raftstorm.harness.plugins.system import Definite, Indefinite, ReportsLog, TransfersLeadership, traits
 from raftstorm.harness.run.config.scenario_options import scenario_workload, scenario_workloads
 from raftstorm.harness.run.config.stated_promises import withdrawals
@@ -35,6 +35,7 @@ from raftstorm.harness.run.driver.scenario_violations import Finding, judge
 from raftstorm.harness.run.shared_scenarios import Learnt, ListState
 from raftstorm.harness.scenarios import SCENARIOS
 from raftstorm.harness.scenarios.faults import Faults, NotHealed, NotRestarted
+from raftstorm.harness.scenarios.member_requests import MemberRequests
 from raftstorm.harness.scenarios.observer import NotReached, Observer, Suspicious, TimedOut, Unsupported, campaigns
 from raftstorm.harness.scenarios.occasions import Records, require_occasion
 from raftstorm.harness.scenarios.progress import Stalled, read_back, serve, settle
@@ -118,6 +119,9 @@ class ScenarioPlayer:
             None if FAILOVER in self._withdrawn else recovery_terms(plan, recovery_s).failover_s,
             plan.experiment.seed if len(plan.experiment.scenario) > 1 else None,
         )
+        stage, membership, processes = self._stage, parts.capabilities.membership, parts.capabilities.processes
+        if isinstance(membership, RequestsChanges) and processes is not None:
+            stage.member_requests = MemberRequests(membership, processes, stage.faults, stage.requests, parts.recorder)
         parts.recorder.subscribe(self._observe)
 
     def may_have_lost_state(self) -> bool:

@@ -10,7 +10,7 @@ from random import Random
 from types import FrameType
 from typing import Any, Final, cast
 
-from raftstorm.checkers.raft_invariants import CONVENTIONS, FEATURES
+from raftstorm.checkers.raft_invariants import CONVENTIONS, FEATURES, POLLS
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.simulation import interface
 from raftstorm.harness.simulation.bundled import message_codec
@@ -61,7 +61,7 @@ class BundledImplementation:
 
     def __init__(self, *, modified: bool = False) -> None:
         self.timing = Timing(progress=PROGRESS_TIMEOUTS, transfer=Timing().transfer if modified else 1.0)
-        self.features = frozenset(FEATURES)
+        self.features = frozenset(FEATURES) - {POLLS}
         if not getattr(import_module("raftstorm.node_image"), "FOLLOWS_CONVENTIONS", True):
             self.features -= {CONVENTIONS}
         self._instrumented: dict[type[Raft], type[Raft]] = {}

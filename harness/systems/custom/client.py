@@ -83,7 +83,7 @@ class Client:
     rejoins_empty: bool = False
     """True if a removed node can only return as a new member. Its `data_directory` is emptied before `add_member`."""
     join_environment: Mapping[str, str] = {}
-    """The variables that a compose service needs in order to rejoin empty, instead of forming a new cluster."""
+    """The variables that a server needs in order to rejoin empty, instead of forming a new cluster."""
 
     # These have their defaults in `Traits` or in the system that wraps a client, and are declared only for editors.
     durable: bool

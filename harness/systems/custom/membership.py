@@ -11,10 +11,14 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Sequence
 from contextlib import closing
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from itertools import cycle
 from typing import Any, Final
 
+import msgspec
+
+from raftstorm.checkers.events import EventType
+from raftstorm.checkers.member_changes import REQUESTS, Change, ChangeKind
 from raftstorm.harness.errors import BadInput, PluginError
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.node.capabilities import Evidence
@@ -39,6 +43,8 @@ def changes_members(client: type[Any], *, compose: bool) -> bool:
         return False
     if not hasattr(client, "members"):
         raise BadInput(f"{client.__name__} has add_member() and remove_member(), so it also needs members().")
+    if hasattr(client, "add_learner") != hasattr(client, "promote_learner"):
+        raise BadInput(f"{client.__name__} needs both add_learner() and promote_learner(), or neither.")
     if client.join_environment and not client.rejoins_empty:
         raise BadInput(f"{client.__name__}.join_environment applies only with rejoins_empty = True.")
     if compose and client.rejoins_empty and not getattr(client, "data_directory", None):
@@ -50,10 +56,13 @@ def changes_members(client: type[Any], *, compose: bool) -> bool:
 class _Removal:
     fault: str
     node: Node
-    requested: bool = False
-    """True once a request to remove the node may have taken effect."""
     removed: bool = False
     emptied: bool = False
+    requests: list[Change] = field(default_factory=list)
+
+    def with_requests(self, evidence: Evidence) -> Evidence:
+        evidence.details[REQUESTS] = msgspec.to_builtins(self.requests)
+        return evidence
 
 
 class ClientMembership:
@@ -70,6 +79,8 @@ class ClientMembership:
         self._processes = ShellProcesses(world, nodes, system)
         self._removal: _Removal | None = None
         self._last_error = ""
+        self.change_kinds = [kind for kind in ChangeKind if hasattr(errors.client, kind)]
+        self.rejoins_empty: bool = errors.client.rejoins_empty
 
     async def remove(self, fault: str, names: Collection[str]) -> Evidence:
         name, *others = names
@@ -81,17 +92,24 @@ class ClientMembership:
         # Otherwise a `members` that spells names differently would confirm every removal.
         if not (listed := await self._reach(removal, None, member=True)).effective:
             return Evidence.refused(str(listed.reason))
-        evidence = await self._reach(removal, "remove_member", member=False)
+        evidence = await self._reach(removal, ChangeKind.REMOVE, member=False)
         removal.removed = evidence.effective
-        return evidence
+        return removal.with_requests(evidence)
 
     async def restore(self, fault: str) -> Evidence:
         if (removal := self._removal) is None or removal.fault != fault:
             return Evidence(effective=True)
-        evidence = await self._rejoin(removal) if removal.requested else Evidence(effective=True)
+        is_untouched = all(each.is_refused for each in removal.requests)
+        evidence = Evidence(effective=True) if is_untouched else await self._rejoin(removal)
         if evidence.effective:
             self._removal = None
-        return evidence
+        return removal.with_requests(evidence)
+
+    async def request(self, via: str, kind: ChangeKind, name: str, *, timeout_s: float) -> None:
+        await self._call(via, kind.value, self._nodes[name], timeout_s=timeout_s)
+
+    async def readmit(self, name: str) -> Evidence:
+        return await self._rejoin(_Removal("", self._nodes[name]))
 
     async def transfer(self, to: str) -> Evidence:
         return Evidence.refused("a client cannot transfer the leadership")
@@ -104,26 +122,28 @@ class ClientMembership:
     async def _rejoin(self, removal: _Removal) -> Evidence:
         """Performs the remaining steps. It is called again after a failure."""
         if not removal.removed:
-            if not (evidence := await self._reach(removal, "remove_member", member=False)).effective:
+            if not (evidence := await self._reach(removal, ChangeKind.REMOVE, member=False)).effective:
                 return evidence
             removal.removed = True
-        if self._errors.client.rejoins_empty and not removal.emptied:
-            await self._empty(removal.node)
+        if self.rejoins_empty and not removal.emptied:
+            await self.empty(removal.node.name)
             removal.emptied = True
-        if not (added := await self._reach(removal, "add_member", member=True)).effective:
+        if not (added := await self._reach(removal, ChangeKind.ADD, member=True)).effective:
             return added
         started = await self._processes.restart([removal.node.name])
         return Evidence(effective=started.effective, details=added.details | started.details, reason=started.reason)
 
-    async def _empty(self, node: Node) -> None:
+    async def empty(self, name: str) -> None:
+        node = self._nodes[name]
         async with node.starting:  # a kill that ends now must not start the server on half-deleted data
             await kill_server(node)
             if node.server is None:
                 await remove_data(node)
+                node.join_environment.update(self._errors.client.join_environment)
             else:
                 await node.server.reset(self._errors.client.join_environment)
 
-    async def _reach(self, removal: _Removal, method: str | None, *, member: bool) -> Evidence:
+    async def _reach(self, removal: _Removal, method: ChangeKind | None, *, member: bool) -> Evidence:
         """Calls `method` on one node after another, until the nodes agree on whether the target is a member."""
         target, deadline_ns = removal.node.name, self._world.now() + STEP_TIMEOUT_S * 1e9
         others = [name for name in self._nodes if name != target]
@@ -144,15 +164,14 @@ class ClientMembership:
                 method = None if await self._request(removal, via, method) else method
             await self._world.sleep(POLL_INTERVAL_S)
 
-    async def _request(self, removal: _Removal, via: str, method: str) -> bool:
+    async def _request(self, removal: _Removal, via: str, kind: ChangeKind) -> bool:
         """Returns whether the change was acknowledged."""
+        removal.requests.append(change := Change(kind, removal.node.name, via, EventType.OK))
         try:
-            await self._call(via, method, removal.node)
+            await self.request(via, kind, change.node, timeout_s=PROBE_TIMEOUT_S)
         except (Definite, Indefinite) as error:
-            removal.requested |= isinstance(error, Indefinite)
-            return False
-        removal.requested = True
-        return True
+            change.outcome = EventType.FAIL if isinstance(error, Definite) else EventType.INFO
+        return change.is_ok
 
     async def _members(self, via: str) -> list[str] | None:
         try:
@@ -167,12 +186,10 @@ class ClientMembership:
             raise PluginError(f"{BadResult(self._errors.client.members, members, 'a list of node names')}.")
         return sorted(map(str, members))
 
-    async def _call(self, via: str, method: str, *arguments: Any) -> Any:
+    async def _call(self, via: str, method: str, *arguments: Any, timeout_s: float = PROBE_TIMEOUT_S) -> Any:
         """Raises Definite or Indefinite, or PluginError for a programming error."""
         try:
-            with closing(
-                ClientSession(self._errors, self._nodes[via], timeout_s=PROBE_TIMEOUT_S, session="")
-            ) as session:
+            with closing(ClientSession(self._errors, self._nodes[via], timeout_s=timeout_s, session="")) as session:
                 return await session.call(method, *arguments)
         except (Definite, Indefinite) as error:
             if arguments or not self._last_error:  # a refused change explains more than an unreachable node

@@ -36,6 +36,8 @@ class ServiceSystem(ClientSystem):
 
     def check(self, options: Mapping[str, Any]) -> None:
         super().check(options)
+        if self.client.join_environment:
+            raise BadInput(f"{type(self).__name__} cannot pass join_environment to a service that the host starts.")
         if self.log_file and self.log_command:
             raise BadInput(f"{type(self).__name__} must not set both log_file and log_command.")
         for names in ("start_command", "stop_command", "pid_file or pid_command", "data_directory"):

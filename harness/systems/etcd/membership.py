@@ -20,6 +20,7 @@ from collections.abc import Collection, Mapping, Sequence
 from contextlib import closing, suppress
 from typing import Any, Final, NamedTuple, Protocol
 
+from raftstorm.checkers.member_changes import ChangeKind
 from raftstorm.harness.errors import ServerEnded
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.node.capabilities import IN_FORCE, Evidence, Processes
@@ -70,6 +71,8 @@ class EtcdMembership:
     The desired members are the nodes that no active fault has removed."""
 
     exits_on_removal: Final = True
+    rejoins_empty: Final = True
+    change_kinds: Final = tuple(ChangeKind)
 
     def __init__(self, world: World, nodes: Sequence[Node], system: MemberLifecycle) -> None:
         self._world = world
@@ -93,6 +96,26 @@ class EtcdMembership:
     async def restore(self, fault: str) -> Evidence:
         self._removed.pop(fault, None)
         return await self._reconcile() if self._desired_members() else Evidence(effective=True)
+
+    async def request(self, via: str, kind: ChangeKind, name: str, *, timeout_s: float) -> None:
+        urls = [peer_url(self._nodes[name])]
+        if kind in (ChangeKind.ADD, ChangeKind.ADD_LEARNER):
+            request = {"peerURLs": urls, "isLearner": kind is ChangeKind.ADD_LEARNER}
+            await self._request(via, ADD, request, timeout_s=timeout_s)
+            return
+        listed = wire.messages(await self._request(via, MEMBERS, {}), "members")
+        if not (ids := [wire.integer(entry, "ID") for entry in listed if entry.get("peerURLs") == urls]):
+            raise Definite(f"{name} is not a member")
+        await self._request(
+            via, REMOVE if kind is ChangeKind.REMOVE else PROMOTE, {"ID": str(ids[0])}, timeout_s=timeout_s
+        )
+
+    async def readmit(self, name: str) -> Evidence:
+        return await self._reconcile()
+
+    async def empty(self, name: str) -> None:
+        async with self._nodes[name].starting:
+            await self._system.renew(self._nodes[name], [*self._nodes.values()])
 
     async def transfer(self, to: str) -> Evidence:
         deadline_ns = self._world.now() + int(PROGRESS_TIMEOUT_S * 1e9)

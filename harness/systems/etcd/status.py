@@ -6,6 +6,7 @@ The status comes from /debug/vars, because Maintenance/Status makes a just-remov
 from __future__ import annotations
 
 import re
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from hashlib import sha256
 from typing import Final
@@ -29,25 +30,31 @@ HASH_KV_SINCE: Final = (3, 5, 10)
 RANGE: Final = "/v3/kv/range"
 
 
-async def query_status(requester: Requester, name: str) -> Status:
-    """Returns the status of the node called `name`. Raises Definite (no effect) or Indefinite (unknown outcome)."""
+async def query_status(requester: Requester, name: str, nodes: Mapping[str, str] | None = None) -> Status:
+    """Returns the status of the node called `name`. Raises Definite (no effect) or Indefinite (unknown outcome).
+
+    `nodes` has their names by peer URL, since a member has no name until it has started."""
     raft = wire.submessage(await requester.call(VARIABLES, None), RAFT)
     if raft.get("id") == "0":  # a node that is shutting down reports zeros
         return Status(id=name, role="follower")
+    members = await _members(requester)
+    is_learner = {_node_of(member, nodes or {}): bool(member.get("isLearner")) for member in members}
     return Status(
         id=name,
         term=wire.integer(raft, "term"),
         role=wire.text(raft, "raftState").removeprefix("State").lower(),
-        leader=(await _names(requester)).get(wire.text(raft, "lead")),
+        leader=_names(members).get(wire.text(raft, "lead")),
         commit=wire.integer(raft, "commit"),
         applied=wire.integer(raft, "applied"),
         vote=raft.get("vote"),
         last_index=mapping(mapping(raft.get("progress")).get(str(raft.get("id")))).get("match"),  # only a leader tells
+        voters=[node for node in is_learner if not is_learner[node]] or None,
+        learners=[node for node in is_learner if is_learner[node]] if members else None,
     )
 
 
 async def request_transfer(requester: Requester, to: str) -> None:
-    for member, name in (await _names(requester)).items():
+    for member, name in _names(await _members(requester)).items():
         if name == to:
             await requester.call(TRANSFER, {"targetID": str(int(member, 16))})
 
@@ -84,9 +91,18 @@ async def _hash_keys(requester: Requester) -> dict[str, int | str]:
     return {"revision": wire.revision(response), "hash": sha256(keys).hexdigest()[:16]}
 
 
-async def _names(requester: Requester) -> dict[str, str]:
-    """Returns member names by hexadecimal id. Learners report none. Raises Indefinite."""
+async def _members(requester: Requester) -> Sequence[wire.Message]:
+    """Learners report none. Raises Indefinite."""
     with suppress(Definite):
-        members = wire.messages(await requester.call(MEMBERS, {}), "members")
-        return {f"{wire.integer(member, 'ID'):x}": str(member["name"]) for member in members if "name" in member}
-    return {}
+        return wire.messages(await requester.call(MEMBERS, {}), "members")
+    return ()
+
+
+def _names(members: Sequence[wire.Message]) -> dict[str, str]:
+    """Returns member names by hexadecimal id."""
+    return {f"{wire.integer(member, 'ID'):x}": str(member["name"]) for member in members if "name" in member}
+
+
+def _node_of(member: wire.Message, nodes: Mapping[str, str]) -> str:
+    urls = [*map(str, member.get("peerURLs") or ())]
+    return next((nodes[url] for url in urls if url in nodes), str(member.get("name") or urls))

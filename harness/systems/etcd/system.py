@@ -66,6 +66,11 @@ class EtcdSystem(TunableSystem):
     pre_vote = parameter("default", choices=("true", "false"))
     backend_batch_limit = parameter(10_000, safe=(10, 1))
 
+    _names_by_url: Mapping[str, str] = {}
+
+    def use_nodes(self, nodes: Sequence[Node]) -> None:
+        self._names_by_url = {**self._names_by_url, **{peer_url(node): node.name for node in nodes}}
+
     @property
     def server_environment(self) -> Mapping[str, str]:
         flags = self._flags()
@@ -137,7 +142,7 @@ class EtcdSystem(TunableSystem):
         """Queries the status over a new connection, which also proves that the node accepts clients."""
         try:
             with closing(Requester(world, node, timeout_s=timeout_s)) as requester:
-                return await query_status(requester, node.name)
+                return await query_status(requester, node.name, self._names_by_url)
         except (Definite, Indefinite):
             return None
 

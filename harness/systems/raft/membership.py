@@ -6,6 +6,8 @@ from collections.abc import Collection, Mapping, Sequence
 from contextlib import closing
 from typing import Any, Final
 
+from raftstorm.checkers.member_changes import RESULTS, ChangeKind
+from raftstorm.checkers.traces.records import Standing
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.node.capabilities import Evidence
 from raftstorm.harness.plugins.system import Definite, Indefinite
@@ -24,6 +26,7 @@ class RaftMembership:
     The desired members are the nodes that no active fault has removed."""
 
     exits_on_removal: Final = False
+    change_kinds: Final = tuple(ChangeKind)
 
     def __init__(self, world: World, nodes: Sequence[Node]) -> None:
         self._world = world
@@ -39,6 +42,20 @@ class RaftMembership:
     async def restore(self, fault: str) -> Evidence:
         self._removed.pop(fault, None)
         return await self._reconcile() if self.desired_members() else Evidence(effective=True)
+
+    async def request(self, via: str, kind: ChangeKind, name: str, *, timeout_s: float) -> None:
+        """The protocol takes a whole configuration, so this edits the one that the node uses."""
+        node = next(node for node in self._nodes if node.name == via)
+        with closing(RaftSession(self._world, node, timeout_s=timeout_s, session="")) as client:
+            status, target = await client.status(), {}
+            for field, standing in (("voters", Standing.VOTER), ("learners", Standing.LEARNER)):
+                target[field] = [each for each in status.get(field, ()) if each != name]
+                if standing is RESULTS[kind][0]:
+                    target[field].append(name)
+            await client.request({"op": "reconfigure", **target})
+
+    async def readmit(self, name: str) -> Evidence:
+        return await self._reconcile()
 
     async def transfer(self, to: str) -> Evidence:
         deadline_ns = self._world.now() + int(CHANGE_TIMEOUT_S * 1e9)

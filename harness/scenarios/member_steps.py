@@ -1,0 +1,271 @@
+"""The verbs of scenarios that change the members.
+
+A removed node may exit, or campaign for ever and so depose each leader. It is therefore stopped once its removal is
+known, and counts as `absent` until it has been added again. Every attempt ends with all nodes as voters.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import suppress
+from functools import wraps
+from typing import Final
+
+from raftstorm.checkers.counterexample import join_and
+from raftstorm.checkers.member_changes import RESULTS, Change, ChangeKind
+from raftstorm.checkers.scenario_log import Stall
+from raftstorm.checkers.traces.configurations import STEADY_NS
+from raftstorm.checkers.traces.polled_invariants import RECOVERS
+from raftstorm.checkers.traces.records import Poll, Standing
+from raftstorm.harness.nemesis.catch_up import MAX_LIMITS
+from raftstorm.harness.scenarios.faults import KILL, MEMBERSHIP, NotHealed
+from raftstorm.harness.scenarios.member_requests import MemberRequests
+from raftstorm.harness.scenarios.observer import NotReached, Suspicious, TimedOut, Unsupported
+from raftstorm.harness.scenarios.progress import Stalled, settle
+from raftstorm.harness.scenarios.scenario import Scenario, Steps, Witness, scenario
+from raftstorm.harness.scenarios.stage import MEMBER_CHANGES, RETRY_S, Nodes, Stage
+
+MAX_FAILED_ELECTIONS: Final = 60
+"""Without pre-vote, a candidate that cannot win may stay ahead of the only one that can for a dozen terms or more."""
+AGREEMENT_S: Final = 5 * STEADY_NS / 1e9
+"""In this time, the checks during a scenario prove a disagreement."""
+REQUEST_ELECTIONS: Final = 4
+"""The timeout of a change. A leader that is cut off may never respond."""
+
+
+def member_scenario(*rules: str, needs: tuple[str, ...] = ()) -> Callable[[Steps], Scenario]:
+    def declare(steps: Steps) -> Scenario:
+        @wraps(steps)
+        async def play_and_restore(stage: Stage) -> Witness:
+            if not await stage.within(stage.election_s, lambda: _all_vote(stage)):
+                raise Unsupported("needs voters that lists the names of all nodes")
+            try:
+                witness = await steps(stage)
+            except NotReached:
+                with suppress(NotReached):
+                    await stage.look()
+                await _restore(stage)
+                raise
+            await _restore(stage)
+            await agree(stage)
+            return witness
+
+        return scenario(*rules, needs=("voters", MEMBER_CHANGES, MEMBERSHIP, KILL, *needs))(play_and_restore)
+
+    return declare
+
+
+def _all_vote(stage: Stage) -> bool:
+    return any(stage[node].role == "leader" and {*(stage[node].voters or ())} == {*stage.nodes} for node in stage.nodes)
+
+
+def requests_of(stage: Stage) -> MemberRequests:
+    assert stage.member_requests is not None
+    return stage.member_requests
+
+
+def shows(poll: Poll, node: str, standing: Standing) -> bool:
+    """Returns True if a poll has a configuration that is not joint, and in which the node has this standing."""
+    return poll.members is not None and not poll.members.outgoing and poll.members.standing(node) is standing
+
+
+# Changes
+
+
+def send(stage: Stage, via: str, kind: ChangeKind, node: str) -> Change:
+    timeout_s = max(1.0, REQUEST_ELECTIONS * stage.election_s) * (1 + stage.attempt)
+    change = requests_of(stage).send(via, kind, node, timeout_s)
+    stage.say(f"ask {via} to {'remove' if kind is ChangeKind.REMOVE else 'make'} {_goal(change)}")
+    return change
+
+
+def _goal(change: Change) -> str:
+    return change.node if change.kind is ChangeKind.REMOVE else f"{change.node} {RESULTS[change.kind][0]}"
+
+
+async def outcomes(stage: Stage, *changes: Change) -> None:
+    await stage.wait(lambda: all(each.is_done for each in changes), "a change got no response", 4 * stage.recovery_s)
+
+
+async def change(stage: Stage, kind: ChangeKind, node: str, *among: str, tries: int = 0) -> str:
+    """Asks the leader until it has committed a change, and returns it. `tries` limits the unknown outcomes."""
+    began_ns, goal, unknown = stage.now(), RESULTS[kind][0], 0
+    while True:
+        await outcomes(stage, asked := send(stage, leader := await stage.elect(*among), kind, node))
+        if not asked.is_ok:  # a new leader may accept no change before it has committed an entry
+            leader = await stage.commit(*among)
+        await stage.observer.refresh(leader)
+        if await stage.within(stage.observer.limit_s * asked.is_ok, lambda: shows(stage[leader], node, goal)):  # noqa: B023
+            stage.say(f"{leader} uses {stage[leader].members}")
+            return leader
+        unknown += not asked.is_refused
+        if asked.is_ok or stage.now() > began_ns + stage.recovery_s * 1e9 or 0 < tries <= unknown:
+            why = asked.error or "it acknowledged the request"
+            raise NotReached(f"{leader} did not make {node} {goal} ({why})", is_final=0 < tries <= unknown)
+        await stage.sleep(4 * RETRY_S)
+
+
+async def cut_and_send(
+    stage: Stage, leader: str, writes: int, groups: list[Nodes], kind: ChangeKind, *nodes: str
+) -> Poll:
+    """Connects only these groups, and sends changes and writes to a leader before it notices. Returns its last poll."""
+    sent, began_ns = list[Change](), stage.now()
+    await requests_of(stage).allow_removal(*nodes)
+    with suppress(NotReached):  # a change may let it commit
+        await stage.append(
+            leader, writes, *groups, first=lambda: sent or sent.extend(send(stage, leader, kind, it) for it in nodes)
+        )
+    if all(each.is_refused for each in sent):
+        raise NotReached(f"{leader} accepted no change once it was cut off")
+    return max(stage.since(began_ns, leader)[::-1], key=lambda poll: poll.end)
+
+
+async def stop_removed(stage: Stage, node: str) -> None:
+    stage.observer.absent.add(node)
+    if node not in (members := requests_of(stage)).stopped:
+        await members.stop(node)
+        stage.observer.stopped.add(node)
+        stage.say(f"stop {node}{', and delete its data' if members.rejoins_empty else ''}")
+
+
+async def start(stage: Stage, node: str) -> bool:
+    """Returns True if the node then reports its status. One that is no member may exit instead."""
+    if node in stage.observer.stopped:
+        stage.say(f"start {node}")
+    await requests_of(stage).start(node)
+    stage.observer.stopped.discard(node)
+    with suppress(TimedOut):
+        is_member = any(node in (stage[each].members or ()) for each in stage.members)
+        await stage.observer.refresh(node, seconds=stage.recovery_s if is_member else max(2, 4 * stage.election_s))
+        return True
+    return False
+
+
+async def remove(stage: Stage, node: str, *among: str) -> None:
+    await requests_of(stage).allow_removal(node)
+    stage.observer.absent.add(node)
+    await change(stage, ChangeKind.REMOVE, node, *among)
+    await stop_removed(stage, node)
+
+
+async def add(stage: Stage, node: str, kind: ChangeKind = ChangeKind.ADD) -> None:
+    """Some systems add only a node that runs, and others start only one that has been added."""
+    if not requests_of(stage).rejoins_empty:
+        await start(stage, node)
+    try:
+        await change(stage, kind, node, tries=1)
+    except NotReached:
+        await start(stage, node)
+        await change(stage, kind, node)
+    await rejoin(stage, node)
+
+
+async def rejoin(stage: Stage, node: str) -> None:
+    """Starts a node that has been added. It may ask any member for the configuration, so all must have that."""
+    await stage.within(stage.observer.limit_s, lambda: all(node in (stage[it].members or ()) for it in stage.members))
+    if not await start(stage, node):
+        raise NotReached(f"{node} had been added, but did not respond")
+    stage.observer.absent.discard(node)
+    await settle(stage)
+
+
+async def with_learner(stage: Stage) -> tuple[str, list[str], str]:
+    """Makes one follower a learner that has caught up. Returns the leader, the other voters, and the learner."""
+    await remove(stage, learner := stage.others(await stage.commit())[0])
+    await add(stage, learner, ChangeKind.ADD_LEARNER)
+    leader = await stage.elect()
+    await stage.equal_logs()
+    if not shows(stage[leader], learner, Standing.LEARNER):
+        raise Unsupported(f"needs a learner that stays one, but {leader} promoted {learner} by itself")
+    return leader, stage.others(leader, learner), learner
+
+
+# What must follow
+
+
+async def serve_among(stage: Stage, nodes: Nodes, rule: str, why: str) -> str:
+    """Requires a write of whichever of these nodes claims to lead, in any term, and returns that node."""
+    began_ns = rose_ns = stage.now()
+    first = highest = max(stage[node].term for node in nodes)
+    key, limit_ns = stage.requests.new_key(), stage.recovery_s * 1e9
+    while stage.now() < began_ns + limit_ns or (
+        stage.now() < rose_ns + limit_ns and highest < first + MAX_FAILED_ELECTIONS
+    ):
+        for leader in [node for node in nodes if stage[node].role == "leader"]:
+            if await stage.responses(leader, [stage.requests.write(leader, key)]):
+                stage.progress.add(rule)
+                stage.say(f"{leader} commits a write in term {stage[leader].term}")
+                return leader
+        if stage.now() > began_ns + MAX_LIMITS * limit_ns:
+            raise NotReached(f"{join_and(sorted(nodes))} were still holding elections", is_final=True)
+        await stage.sleep(2 * RETRY_S)
+        if (term := max(stage[node].term for node in nodes)) > highest:
+            highest, rose_ns = term, stage.now()
+    text = f"{why}, but {join_and(sorted(nodes))} acknowledged no write for {(stage.now() - began_ns) / 1e9:.0f} s"
+    text += f", from term {first} to term {highest}" if highest > first else ""
+    raise Stalled(Stall(rule, nodes[0], began_ns, stage.now(), text))
+
+
+async def _find_members(stage: Stage) -> str:
+    """Heals all faults, and stops the nodes that a change with an unknown outcome has removed. Returns the leader."""
+    members, began_ns = requests_of(stage), stage.now()
+    await outcomes(stage, *members.changes)
+    await stage.heal()
+    await stage.wait_for_tcp()
+    doubtful = [node for node in members.removable if node not in members.stopped]
+    if not any(each.kind is ChangeKind.REMOVE and each.node in doubtful for each in members.changes):
+        return await stage.elect()
+    running = [node for node in stage.nodes if node not in members.stopped]
+    while True:
+        leader = await serve_among(stage, running, RECOVERS, "all faults had ended")
+        with suppress(TimedOut):  # it may have removed itself
+            await stage.observer.refresh(leader, seconds=1)
+            if shows(stage[leader], leader, Standing.VOTER) and not stage[leader].uncommitted:
+                break
+        if stage.now() > began_ns + 2 * stage.recovery_s * 1e9:
+            raise NotReached(f"{leader} did not complete the change, and used {stage[leader].members}")
+    for node in [each for each in doubtful if shows(stage[leader], each, Standing.OUT)]:
+        await stop_removed(stage, node)
+    return leader
+
+
+async def agree(stage: Stage) -> list[Poll]:
+    """Heals all faults, and returns a poll of each member once all have a later write and the same configuration."""
+    await _find_members(stage)
+    await stage.observer.refresh()
+    await settle(stage)
+
+    def is_agreed() -> bool:
+        used = {stage[node].members for node in stage.members} - {None}
+        expected = {*stage.members}
+        return len(used) == 1 and all(not it.outgoing and {*it.voters, *it.learners} == expected for it in used if it)
+
+    if not await stage.within(AGREEMENT_S, is_agreed):
+        used = join_and([f"{node} used {stage[node].members}" for node in stage.members if stage[node].members])
+        raise Suspicious(f"after the changes {used}, which looks wrong, but the polls prove no violation")
+    stage.say(f"all members use {stage[await stage.elect()].members}")
+    return [stage[node] for node in stage.members]
+
+
+async def _restore(stage: Stage) -> None:
+    """Makes every node a voter again. Raises NotHealed if that fails."""
+    for remaining in reversed(range(3)):
+        try:
+            leader = await _find_members(stage)
+            for node in [*requests_of(stage).removable]:
+                if shows(stage[leader], node, Standing.OUT):
+                    await add(stage, node)
+                elif node in stage.observer.absent:
+                    await rejoin(stage, node)
+                if shows(stage[leader := await stage.elect()], node, Standing.LEARNER):
+                    leader = await change(stage, _promotion(stage), node)
+            await stage.wait(lambda: _all_vote(stage), "no leader had all nodes as voters")
+            await requests_of(stage).finish()
+            return
+        except NotReached as reason:
+            if not remaining:
+                raise NotHealed(f"the members could not be restored: {reason}") from None
+
+
+def _promotion(stage: Stage) -> ChangeKind:
+    return ChangeKind.PROMOTE if ChangeKind.PROMOTE in requests_of(stage).membership.change_kinds else ChangeKind.ADD

@@ -1,0 +1,313 @@
+"""Changes of the members (Raft paper, section 6; Ongaro's dissertation, chapter 4).
+
+A library may change one voter at a time or use joint configurations, and may let a change take effect when it is
+appended or when it is applied. No step assumes one of these. Where one rules a situation out, it is not reached.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from raftstorm.checkers.counterexample import join_and
+from raftstorm.checkers.member_changes import ChangeKind
+from raftstorm.checkers.traces.polled_invariants import AGREES, ELECTS, KEEPS_CHANGES
+from raftstorm.checkers.traces.records import Poll, Standing
+from raftstorm.harness.scenarios import member_steps as steps
+from raftstorm.harness.scenarios.faults import PACKETS, PAUSE
+from raftstorm.harness.scenarios.member_occasions import BRINGS_MEMBERS, CATCHES_UP, ONLY_VOTERS, OVERLAPS, VOTERS_ELECT
+from raftstorm.harness.scenarios.member_steps import member_scenario, requests_of, shows
+from raftstorm.harness.scenarios.observer import NotReached, campaigns
+from raftstorm.harness.scenarios.progress import settle
+from raftstorm.harness.scenarios.scenario import Witness
+from raftstorm.harness.scenarios.stage import CRASHES, FIVE_NODES, LEARNERS, SNAPSHOT_WRITES, SNAPSHOTS, Stage
+
+REMOVE: Final = ChangeKind.REMOVE
+
+
+def _latest(stage: Stage) -> list[Poll]:
+    return [stage[node] for node in stage.nodes if node not in stage.observer.stopped]
+
+
+# Configurations that are lost, restored and replaced
+
+
+@member_scenario(AGREES, needs=("last_index", CRASHES))
+async def change_is_overwritten(stage: Stage) -> Witness:
+    """A leader is cut off with a removal, and may take a snapshot. The entry is replaced, and then it restarts."""
+    rest = stage.others(old := await stage.commit())
+    before = stage[old]
+    stale = await steps.cut_and_send(stage, old, SNAPSHOT_WRITES[0], [rest], REMOVE, rest[0])
+    await stage.commit(*rest)
+    await stage.within(2 * stage.election_s, lambda: stage[old].snapshot_index != before.snapshot_index)
+    await steps.agree(stage)
+    if rest[0] in stage.observer.absent:
+        raise NotReached(f"the removal of {rest[0]} was committed after all")
+    await stage.undo(await stage.crash(old))
+    text = f"{old} was cut off with a request to remove {rest[0]}, lost its last entries, and restarted"
+    return Witness(old, text, [stale, *await steps.agree(stage)])
+
+
+@member_scenario(KEEPS_CHANGES, needs=(CRASHES,))
+async def change_survives_restart(stage: Stage) -> Witness:
+    """All members crash just after a removal."""
+    await steps.remove(stage, removed := stage.others(await stage.commit())[0])
+    before = stage[leader := await stage.elect()]
+    await stage.undo(await stage.crash(*stage.members))
+    text = f"all members crashed after the removal of {removed}, and came back without it"
+    return Witness(leader, text, [before, *await steps.agree(stage)])
+
+
+@member_scenario(BRINGS_MEMBERS, needs=(SNAPSHOTS, CRASHES))
+async def change_arrives_in_snapshot(stage: Stage) -> Witness:
+    """A node misses a change, gets a snapshot that covers it, and restarts. With three nodes, it is a learner."""
+    if len(stage.nodes) == 3:
+        stage.needs(LEARNERS)
+        _, _, behind = await steps.with_learner(stage)
+        await stage.connect(rest := stage.others(behind))
+        await steps.change(stage, ChangeKind.PROMOTE, behind, *rest, tries=1)
+    else:
+        behind, removed, *_ = stage.others(await stage.commit())
+        await stage.connect(stage.others(behind))
+        await steps.remove(stage, removed, *(rest := stage.others(behind, removed)))
+    changed = stage[await stage.commit(*rest)]
+    before, index = stage[behind], await stage.compact(rest, changed.end)
+    await stage.heal()
+    await stage.installed(behind, index)
+    await steps.agree(stage)
+    await stage.undo(await stage.crash(behind))
+    text = f"{behind} missed a change to {changed.members}, got a snapshot that covers it, and restarted"
+    return Witness(behind, text, [before, changed, *await steps.agree(stage)])
+
+
+# Changes that must wait
+
+
+@member_scenario(OVERLAPS, needs=("last_index",))
+async def two_changes_at_once(stage: Stage) -> Witness:
+    """A leader that is cut off is asked to remove all other nodes, which would make it a majority by itself."""
+    rest = stage.others(old := await stage.commit())
+    stale = await steps.cut_and_send(stage, old, 2, [rest], REMOVE, *rest)
+    await stage.commit(*rest)
+    await steps.outcomes(stage, *requests_of(stage).changes)
+    await stage.look()
+    text = f"{old} was cut off and asked to remove {join_and(sorted(rest))} at once, and committed nothing"
+    return Witness(old, text, [stale, *_latest(stage)])
+
+
+@member_scenario(OVERLAPS, needs=(FIVE_NODES, "last_index", "last_term", PACKETS))
+async def change_before_first_commit(stage: Stage) -> Witness:
+    """Two leaders each remove another of four voters, the second before it has committed an entry of its term.
+
+    Then the two configurations have disjoint majorities. This is the dissertation's erratum of 2015."""
+    while len(stage.members) > 4:
+        await steps.remove(stage, stage.others(await stage.commit())[0])
+    *pair, shared = stage.others(old := await stage.commit())
+    await stage.connect([old, *pair])  # so that the node which votes for both cannot win
+    if await stage.commit(old, *pair) != old:
+        raise NotReached(f"{old} lost its leadership")
+    await steps.cut_and_send(stage, old, 2, [], REMOVE, pair[0])
+    await requests_of(stage).allow_removal(old)
+    await stage.connect(pair)
+    delay = await stage.delay(pair, [shared], share=0.25)
+    await stage.connect([*pair, shared])
+    first = stage[new := await stage.elect(*pair)]
+    cut, asked = stage.begin_cut([pair]), steps.send(stage, new, REMOVE, old)
+    await stage.replace_cut(cut, [pair])
+    await stage.responses(new, [stage.requests.write(new, stage.requests.new_key())])
+    await stage.undo(delay)
+    await steps.outcomes(stage, asked)
+    await stage.look()
+    if (stage[shared].last_term or 0) >= first.term:
+        raise NotReached(f"{shared} got an entry of {new} before it could be cut off")
+    polls = _latest(stage)
+    await stage.connect(pair, [old, shared])
+    if stage[new].reached > max(first.end, stage[shared].reached):  # the harm needs another election
+        await stage.within(stage.observer.limit_s, lambda: stage[old].role == "leader" and not stage[old].uncommitted)
+        await stage.look()
+    text = f"{new} was asked to remove {old} before its first commit, and committed nothing with half of the voters"
+    return Witness(new, text, [first, *polls])
+
+
+# Nodes that must not count
+
+
+async def _write_while_cutting(stage: Stage, leader: str, group: list[str]) -> None:
+    """Only a write between the cut and the leader's step-down reaches just this group."""
+    cut, key = stage.begin_cut([group]), stage.requests.new_key()
+    while cut and not cut.result:
+        stage.requests.write(leader, key)
+        await stage.sleep(stage.election_s / 12)
+    await stage.replace_cut(cut, [group])
+    await stage.within(stage.election_s, stage.requests.write(leader, key).done)
+
+
+@member_scenario(ONLY_VOTERS, needs=(LEARNERS, "last_index"))
+async def learner_gets_entry(stage: Stage) -> Witness:
+    """A leader would have a majority for an entry if the learner's copy counted."""
+    leader, voters, learner = await steps.with_learner(stage)
+    before = stage[leader]
+    await _write_while_cutting(stage, leader, [leader, learner, *voters[: stage.quorum - 2]])
+    await stage.look()
+    text = f"{leader} did not commit an entry that half of its voters and the learner {learner} had"
+    return Witness(leader, text, [before, *_latest(stage)])
+
+
+@member_scenario(ONLY_VOTERS, needs=("last_index", PACKETS))
+async def leader_stores_own_removal(stage: Stage) -> Witness:
+    """A leader would have a majority for its own removal if its own copy counted (dissertation, 4.2.2)."""
+    near, _ = stage.halves(leader := await stage.commit())
+    await requests_of(stage).allow_removal(leader)
+    delay = await stage.delay(near, [leader])
+    await stage.connect([leader, *near])
+    began_ns = stage.now()
+    await steps.outcomes(stage, steps.send(stage, leader, REMOVE, leader))
+    await stage.undo(delay)
+    leaving = [poll for poll in stage.since(began_ns, leader) if poll.members and leader not in poll.members.voters]
+    if not leaving or not leaving[0].uncommitted:
+        raise NotReached(f"{leader} did not use a configuration without itself before it was committed", is_final=True)
+    await stage.look()
+    text = f"{leader} did not commit its own removal, which half of the remaining voters had"
+    return Witness(leader, text, [leaving[0], *_latest(stage)])
+
+
+@member_scenario(VOTERS_ELECT, needs=(LEARNERS, PAUSE))
+async def learner_is_asked_to_vote(stage: Stage) -> Witness:
+    """A candidate would have a majority if the learner's vote counted. The other voters stay in an older term."""
+    leader, voters, learner = await steps.with_learner(stage)
+    half, term = voters[: stage.quorum - 1], stage[leader].term
+    await stage.connect()
+    pause = await stage.pause(*stage.others(learner, *half))
+    await stage.within(8 * stage.election_s, lambda: stage.has_pre_vote or all(stage[n].term > term + 3 for n in half))
+    await stage.connect([learner, *half])
+    await stage.observer.refresh()
+    before, began_ns = _latest(stage), stage.now()
+    await stage.within(4 * stage.election_s, lambda: stage.observer.leader(half))
+    await stage.undo(pause)
+    await stage.look()
+    polls = [*before, *stage.since(began_ns, learner, *half)]
+    node = next((poll.node for poll in polls if poll.node in half and campaigns(poll)), half[0])
+    return Witness(node, f"{node} campaigned among half of the voters and the learner {learner}, and lost", polls)
+
+
+# Majorities that must serve
+
+
+async def _elect_among(stage: Stage, group: list[str], why: str) -> list[Poll]:
+    before = [stage[node] for node in group]
+    await stage.connect(group)
+    leader = await steps.serve_among(stage, group, ELECTS, f"{why}, and a majority of the voters was connected")
+    await stage.observer.refresh(leader)
+    await stage.observer.refresh(*group)
+    return [*before, *(stage[node] for node in group)]
+
+
+@member_scenario(ELECTS, needs=(LEARNERS,))
+async def promoted_node_votes(stage: Stage) -> Witness:
+    """The leader is lost, and the deciding voter has not heard of its own promotion (dissertation, 4.1)."""
+    _, _, learner = await steps.with_learner(stage)
+    await stage.connect(rest := stage.others(learner))
+    await steps.change(stage, ChangeKind.PROMOTE, learner, *rest, tries=1)
+    voters = stage.others(leader := await stage.commit(*rest), learner)[: stage.quorum - 1]
+    await _know_of_promotion(stage, voters, learner, stage[leader].reached)
+    if stage[learner].reached >= stage[leader].reached or shows(stage[learner], learner, Standing.VOTER):
+        raise NotReached(f"{learner} heard of its promotion")
+    polls = await _elect_among(stage, [*voters, learner], f"the promotion of {learner} was committed without it")
+    return Witness(learner, f"{learner} had not heard of its promotion, and an election needed its vote", polls)
+
+
+@member_scenario(ELECTS, needs=(LEARNERS,))
+async def promoted_node_campaigns(stage: Stage) -> Witness:
+    """The leader is lost, and only a promoted node can win, which the deciding voter takes for a learner."""
+    leader, (unaware, *voters), learner = await steps.with_learner(stage)
+    await steps.cut_and_send(stage, leader, 1, [stage.others(unaware)], ChangeKind.PROMOTE, learner)
+    await steps.outcomes(stage, asked := requests_of(stage).changes[-1])
+    if not asked.is_ok:
+        text = f"{leader} did not promote {learner} without {unaware} ({asked.error})"
+        raise NotReached(text, is_final=not voters and shows(stage[leader], learner, Standing.LEARNER))
+    if voters:
+        await stage.commit(leader)
+        await _know_of_promotion(stage, [learner, *voters], learner, stage[leader].reached)
+        await _write_while_cutting(stage, leader, [leader, learner])
+    await _know_of_promotion(stage, [learner], learner, 0)
+    if not shows(stage[unaware], learner, Standing.LEARNER):
+        raise NotReached(f"{unaware} heard of the promotion")
+    group = [learner, unaware, *voters][: stage.quorum]
+    polls = await _elect_among(stage, group, f"the promotion of {learner} was committed without {unaware}")
+    if stage.observer.leader(group) != learner:
+        raise NotReached(f"{learner} was not the only node that could win")
+    return Witness(
+        unaware, f"{unaware} took {learner} for a learner, and that won an election that needed its vote", polls
+    )
+
+
+async def _know_of_promotion(stage: Stage, nodes: list[str], promoted: str, index: int) -> None:
+    def is_known() -> bool:
+        return all(shows(stage[node], promoted, Standing.VOTER) and stage[node].reached >= index for node in nodes)
+
+    await stage.wait(is_known, f"{join_and(nodes)} did not learn of the promotion")
+
+
+@member_scenario(ELECTS)
+async def leader_removes_itself(stage: Stage) -> Witness:
+    """The removed leader stays connected. It may go on serving for a while, but must not just block the others."""
+    rest = stage.others(old := await stage.commit())
+    before = _latest(stage)
+    await requests_of(stage).allow_removal(old)
+    await steps.outcomes(stage, asked := steps.send(stage, old, REMOVE, old))
+    if asked.is_refused:
+        raise NotReached(f"{old} refused to remove itself ({asked.error})")
+    stage.observer.absent.add(old)
+    await stage.see(rest, lambda poll: shows(poll, old, Standing.OUT), f"{old} did not remove itself")
+    await steps.serve_among(stage, [old, *rest], ELECTS, f"the leader {old} had removed itself, and there was no fault")
+    await steps.stop_removed(stage, old)
+    text = f"the leader {old} removed itself and stayed connected, and the cluster went on serving"
+    return Witness(rest[0], text, [*before, *await steps.agree(stage)])
+
+
+# Nodes that join
+
+
+@member_scenario(CATCHES_UP)
+async def removed_node_returns(stage: Stage) -> Witness:
+    """A node is removed and added again within one term, so the leader may remember how far it had got."""
+    node = stage.others(leader := await stage.commit(count=3))[0]
+    await stage.equal_logs()
+    before, term = stage[node], stage[leader].term
+    await steps.remove(stage, node)
+    without = stage[await stage.commit()]
+    await steps.add(stage, node)
+    if stage[leader].term != term:
+        raise NotReached(f"the term changed before {node} was back")
+    text = f"{node} was removed, and added again in the same term"
+    return Witness(node, text, [before, without, *await steps.agree(stage)])
+
+
+@member_scenario(CATCHES_UP)
+async def node_starts_before_it_is_added(stage: Stage) -> Witness:
+    """A node that is no member runs for some elections, in which it may campaign or form a cluster of its own."""
+    await steps.remove(stage, node := stage.others(await stage.commit())[0])
+    without = stage[await stage.commit()]
+    if not await steps.start(stage, node):
+        await steps.stop_removed(stage, node)
+        raise NotReached(f"{node} reports no status before it is added", is_final=True)
+    await stage.sleep(3 * stage.election_s)
+    waiting = stage[node]
+    await steps.add(stage, node)
+    return Witness(
+        node, f"{node} ran as a non-member, and was then added", [waiting, without, *await steps.agree(stage)]
+    )
+
+
+@member_scenario(CATCHES_UP)
+async def node_is_added_while_down(stage: Stage) -> Witness:
+    """A node starts only when the leader that has added it has been replaced."""
+    before = stage[node := stage.others(await stage.commit())[0]]
+    await steps.remove(stage, node)
+    without = stage[await stage.commit()]
+    leader = await steps.change(stage, ChangeKind.ADD, node, tries=1)
+    await settle(stage)
+    await stage.undo(await stage.kill(leader))
+    await steps.serve_among(stage, stage.members, ELECTS, f"{node} had been added, and all other voters were running")
+    await steps.rejoin(stage, node)
+    text = f"{node} was added while it was down, and started after an election"
+    return Witness(node, text, [before, without, *await steps.agree(stage)])
