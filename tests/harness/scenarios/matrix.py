@@ -18,7 +18,9 @@ from raftstorm.checkers.scenario_log import Ending
 from raftstorm.harness.run.driver.scenario_player import ScenarioPlayer, ScenarioViolated
 from raftstorm.harness.scenarios import SCENARIOS
 from tests.command import command_output
-from tests.harness.scenarios import varied_textbook
+from tests.harness.scenarios import member_textbook, varied_textbook
+from tests.harness.scenarios.member_matrix import MEMBER_CLAIMS, MEMBER_REQUIRED, member_options, member_variations
+from tests.harness.scenarios.member_raft import WAYS
 from tests.harness.scenarios.virtual_textbook import use_textbook_backend, with_failing_disks
 from tests.virtual_time import use_virtual_time
 
@@ -77,8 +79,9 @@ CLAIMS = {
     "partial-partition-lasts": ["lead-without-quorum"],
     "snapshot-receiver-restarts": ["resume-mid-snapshot"],
     "snapshot-sender-is-lost": ["wait-for-old-sender"],
+    **MEMBER_CLAIMS,
 }
-"""The others need slow disks or changes of members, and are tested on the bundled node."""
+"""The others need slow disks or a membership fault, and are tested on the bundled node."""
 REQUIRED = {
     "read-before-own-commit": ["heartbeat-reads"],
     "late-response-confirms-read": ["heartbeat-reads"],
@@ -88,6 +91,7 @@ REQUIRED = {
     "lead-without-quorum": ["pre-vote", "sticky", "step-down", "promises-failover"],
     **{f"crash-at-each-{name}-step": ["several-files"] for name in ("install", "compaction", "truncation")},
     **{f"{role}-cannot-store": ["disks"] for role in ("leader", "follower", "voter")},
+    **MEMBER_REQUIRED,
 }
 """The variations without which a scenario cannot be played, or a mistake cannot be made."""
 CHOICES = {
@@ -111,13 +115,16 @@ def sample(scenario, seed):
     variations = [name for name, share in CHOICES.items() if rng.random() < share] + [*map(rng.choice, ALTERNATIVES)]
     left_out = [name for name in (*OPTIONAL, rng.choice(("commit", "applied"))) if rng.random() < 0.25]
     variations += ["retransmits"] * (seed % 2)
-    nodes = 5 if scenario == "late-acknowledgement" or rng.random() < 0.3 else 3
+    nodes = 5 if scenario in ("late-acknowledgement", "change-before-first-commit") or rng.random() < 0.3 else 3
     variations += [name for name in ("forwards", "one-connection") if rng.random() < 0.25]
+    variations += member_variations(rng) if scenario in MEMBER_CLAIMS else []
     return nodes, variations, left_out
 
 
 def options(nodes, variations, left_out, mistake):
     variations = [*variations, *(name for each in mistake.split("+") for name in REQUIRED.get(each, ()))]
+    variations, member_settings = member_options(variations)
+    system = member_textbook if {*variations} & {*WAYS} else varied_textbook
     parameters = {
         "variations": "+".join(variations) or "none",
         "left_out": "+".join(left_out) or "nothing",
@@ -125,7 +132,7 @@ def options(nodes, variations, left_out, mistake):
     }
     settings = [f"--param={name}={value}" for name, value in parameters.items()]
     settings += ["--failover-timeout=5"] * ("promises-failover" in variations)
-    return ["--system", varied_textbook.__file__, "--cluster=local", f"--nodes={nodes}", *settings]
+    return ["--system", system.__file__, "--cluster=local", f"--nodes={nodes}", *settings, *member_settings]
 
 
 def play(scenario, seed, mistake="none", combination=None):
@@ -138,7 +145,8 @@ def play(scenario, seed, mistake="none", combination=None):
     played, (nodes, variations, left_out) = [], combination or sample(scenario, seed)
     arguments = options(nodes, variations := [*variations, *REQUIRED.get(scenario, ())], left_out, mistake)
     disks = with_failing_disks() if "disks" in variations else contextlib.nullcontext()
-    with mock.patch.object(ScenarioPlayer, "play", play_and_end), disks, contextlib.suppress(_Played):
+    members = member_textbook.with_member_changes() if scenario in MEMBER_CLAIMS else contextlib.nullcontext()
+    with mock.patch.object(ScenarioPlayer, "play", play_and_end), disks, members, contextlib.suppress(_Played):
         raise AssertionError(command_output("run", *arguments, f"--scenario={scenario}", f"--seed={seed}", "--runs=1"))
     return played[0]
 
