@@ -66,14 +66,13 @@ async def follower_commit_bound(stage: Stage) -> Witness:
     old, leader = await stage.diverge(stale=3, committed=4)
     leader = await stage.reelect(leader, old.node)
     await stage.undo(await stage.kill(old.node))
-    await stage.look()
     restarted, committed = stage[old.node], stage[leader]
+    pauses = [await stage.pause(old.node)] if stage.attempt and PAUSE in stage.faults.kinds else []
     await stage.delay(stage.nodes, [old.node])
     await stage.connect(stage.nodes)
-    if stage.attempt:
-        hold = await stage.hold([old.node], [await stage.follow(old.node)])
-        await stage.sleep(8 * stage.election_s)
-        await stage.undo(hold)
+    if pauses:  # it wakes up to many appends, and rejects them all at once
+        await stage.sleep(4 * stage.election_s)
+        await stage.undo(*pauses)
     await stage.see([old.node], lambda poll: poll.reached > restarted.reached, f"{old.node} accepted no append")
     await stage.look()
     polls = [restarted, *stage.since(restarted.polled + 1, old.node)]
