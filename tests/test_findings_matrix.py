@@ -17,9 +17,9 @@ CELLS = {cell["name"]: cell for cell in tomllib.loads(MATRIX.read_text("utf-8"))
 FINDINGS = [name for name in CELLS if not name.endswith(".control")]
 
 
-def table_rows() -> list[list[str]]:
+def table_rows(position: int) -> list[list[str]]:
     page = (ROOT / "docs/internals/findings.md").read_text("utf-8")
-    table = re.search(r"(^\|.*\n)+", page, re.MULTILINE)[0]
+    table = re.findall(r"(?:^\|.*\n)+", page, re.MULTILINE)[position]
     return [[column.strip() for column in line.strip("|").split("|")] for line in table.splitlines()[2:]]
 
 
@@ -62,15 +62,16 @@ def test_finding_has_a_control_that_differs_and_must_pass(name: str) -> None:
 
 
 def test_table_lists_each_finding_with_the_version_that_it_requires() -> None:
-    rows = [row for row in table_rows() if row[-1] != "No cell"]
+    rows = table_rows(0)
     assert sorted(row[-1] for row in rows) == sorted(f"`--cell {name}`" for name in FINDINGS)
     for _, version, *_, command in rows:
         assert version in CELLS[command.strip("`").split()[1]]["requires"].values(), command
 
 
-def test_the_counts_are_those_of_the_table() -> None:
-    page, known = (ROOT / "docs/internals/findings.md").read_text("utf-8"), [row[-2] for row in table_rows()]
+def test_the_counts_are_those_of_the_tables() -> None:
+    page = (ROOT / "docs/internals/findings.md").read_text("utf-8")
+    known = [row[-2] for row in table_rows(0)] + [row[-1] for row in table_rows(1)]
     new, by_design = sum("No report found" in each for each in known), known.count("By design")
     others = len(known) - new - by_design - known.count("Not searched")
-    for text in (f"has {len(known)} findings", f"{new} are new", f"{others} were known", f"{by_design} are by design"):
+    for text in (f"have {len(known)} findings", f"{new} are new", f"{others} were known", f"{by_design} are by design"):
         assert text in page

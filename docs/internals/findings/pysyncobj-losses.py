@@ -1,4 +1,4 @@
-"""Shows two losses in PySyncObj 0.3.17 without raftstorm, each beside a control. The nodes share one process."""
+"""Shows three losses in PySyncObj 0.3.17 without raftstorm, each beside a control. The nodes share one process."""
 
 import tempfile
 import time
@@ -26,7 +26,8 @@ class Replica(SyncObj):
     def __init__(self, link, directory):
         files = {"journalFile": f"{directory}/{link.name}.log", "fullDumpFile": f"{directory}/{link.name}.dump"}
         peers = [Node(name) for name in NAMES if name != link.name]
-        super().__init__(Node(link.name), peers, SyncObjConf(autoTick=False, useFork=False, **files), transport=link)
+        conf = SyncObjConf(autoTick=False, useFork=False, dynamicMembershipChange=True, **files)
+        super().__init__(Node(link.name), peers, conf, transport=link)
         self.items = []
         for peer in peers:
             link._onNodeConnected(peer)
@@ -99,8 +100,19 @@ def kill_after_dump(cluster, is_control):
     return f"acknowledged up to {acknowledged}, restarted with {cluster.nodes[follower]._SyncObj__raftLog[-1][1]}"
 
 
+def two_removals(cluster, is_control):
+    """In the control, the isolated leader removes only one of its followers."""
+    cluster.isolated, errors = cluster.commit_some(), []
+    leader, followers = cluster.nodes[cluster.isolated], NAMES.replace(cluster.isolated, "")
+    for follower in followers[: 1 if is_control else 2]:
+        leader.removeNodeFromCluster(Node(follower))
+    leader.add("lost", callback=lambda result, error: errors.append(error))
+    successor = cluster.nodes[cluster.commit_some()]
+    return f"acknowledged: {errors == [0]}, kept by the majority's leader: {'lost' in successor.items}"
+
+
 if __name__ == "__main__":
-    for case in (isolated_leader, kill_after_dump):
+    for case in (isolated_leader, kill_after_dump, two_removals):
         for is_control in (False, True):
             with tempfile.TemporaryDirectory() as directory:
                 print(f"{case.__name__}{' (control)' * is_control}: {case(Cluster(directory), is_control)}")
