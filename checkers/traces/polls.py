@@ -108,6 +108,8 @@ class _Replica:
         last = self.trace[-1] if self.trace else poll
         period = last.sent, time_ns
         is_new = self.has_left_group or self.faults.had(self.node, _MAY_EMPTY, *period)
+        if is_new and poll.voters == (self.node,):  # it leads a cluster of its own until it is added
+            return
         had_crash = self.crashes.had(self.node, CRASHES, *period)
         has_exited = self.faults.has_exited(self.node, *period)
         was_away = self.has_missed_poll or time_ns - last.sent > MAX_GAP_NS

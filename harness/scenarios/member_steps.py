@@ -165,6 +165,9 @@ async def rejoin(stage: Stage, node: str) -> None:
     await stage.within(stage.observer.limit_s, lambda: all(node in (stage[it].members or ()) for it in stage.members))
     if not await start(stage, node):
         raise NotReached(f"{node} had been added, but did not respond")
+    goal = max(stage[each].reached for each in stage.members)
+    if not await stage.within(4 * stage.election_s, lambda: stage[node].reached >= goal):
+        await start(stage, node)  # it may have exited at the entry of its removal
     stage.observer.absent.discard(node)
     await settle(stage)
 
@@ -233,7 +236,10 @@ async def agree(stage: Stage) -> list[Poll]:
     """Heals all faults, and returns a poll of each member once all have a later write and the same configuration."""
     await _find_members(stage)
     await stage.observer.refresh()
+    committed = max(poll.reached for poll in stage.observer.polls if poll.node in stage.members)
     await settle(stage)
+    if any(stage[node].reached <= committed for node in stage.members):  # a status may be late
+        await settle(stage)
 
     def is_agreed() -> bool:
         used = {stage[node].members for node in stage.members} - {None}

@@ -160,6 +160,7 @@ async def leader_stores_own_removal(stage: Stage) -> Witness:
     delay = await stage.delay(near, [leader])
     await stage.connect([leader, *near])
     began_ns = stage.now()
+    stage.observer.absent.add(leader)
     await steps.outcomes(stage, steps.send(stage, leader, REMOVE, leader))
     await stage.undo(delay)
     leaving = [poll for poll in stage.since(began_ns, leader) if poll.members and leader not in poll.members.voters]
@@ -223,7 +224,7 @@ async def promoted_node_campaigns(stage: Stage) -> Witness:
     await steps.outcomes(stage, asked := requests_of(stage).changes[-1])
     if not asked.is_ok:
         text = f"{leader} did not promote {learner} without {unaware} ({asked.error})"
-        raise NotReached(text, is_final=not voters and shows(stage[leader], learner, Standing.LEARNER))
+        raise NotReached(text, is_final=not voters and not shows(stage[leader], learner, Standing.VOTER))
     if voters:
         await stage.commit(leader)
         await _know_of_promotion(stage, [learner, *voters], learner, stage[leader].reached)
@@ -284,7 +285,7 @@ async def removed_node_returns(stage: Stage) -> Witness:
 
 @member_scenario(CATCHES_UP)
 async def node_starts_before_it_is_added(stage: Stage) -> Witness:
-    """A node that is no member runs for some elections, in which it may campaign or form a cluster of its own."""
+    """A node that is no member runs for some elections, in which it may campaign, or lead a cluster of its own."""
     await steps.remove(stage, node := stage.others(await stage.commit())[0])
     without = stage[await stage.commit()]
     if not await steps.start(stage, node):

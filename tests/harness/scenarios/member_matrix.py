@@ -15,14 +15,14 @@ MEMBER_CLAIMS = {
     "promoted-node-votes": ["learner-abstains"],
     "promoted-node-campaigns": ["refuse-strangers"],
     "removed-node-returns": ["keep-removed-match"],
-    "node-starts-before-it-is-added": ["joiner-leads-alone"],
+    "node-starts-before-it-is-added": ["joiner-gives-up"],
     "node-is-added-while-down": ["skip-silent-members"],
 }
 MEMBER_REQUIRED = {
     **dict.fromkeys(
         ("truncation-keeps-members", "overlapping-changes", "early-change", "count-removed-leader"), ("on-append",)
     ),
-    **dict.fromkeys(("keep-removed-match", "joiner-leads-alone"), ("rejoins-empty",)),
+    **dict.fromkeys(("keep-removed-match", "joiner-gives-up", "skip-silent-members"), ("rejoins-empty",)),
 }
 """The variations without which a mistake cannot be made, or does no harm."""
 

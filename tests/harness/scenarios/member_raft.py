@@ -21,7 +21,7 @@ MISTAKES = {
     "learner-abstains": "A node that takes itself for a learner does not vote",
     "refuse-strangers": "A voter ignores a candidate that it does not know as a voter",
     "keep-removed-match": "A leader remembers the match index of a removed node, and never backs up below it",
-    "joiner-leads-alone": "An empty node that hears no leader forms a cluster of its own (as in NATS 8b006f5ba)",
+    "joiner-gives-up": "An empty node whose election timer fires before it is added is stuck (as in NATS 8b006f5ba)",
     "skip-silent-members": "A new leader gives up on a member that does not respond at first (as in NATS 91600e5f0)",
 }
 RESULTS = {"add_member": "voters", "promote_learner": "voters", "add_learner": "learners", "remove_member": None}
@@ -35,7 +35,7 @@ class MemberRaft(LibraryRaft):
     def __init__(self, config, records, write, send, now, rng):
         self.exit, self.first = config["exit"], _configuration(() if config["joins"] else config["members"])
         self.pinned = self.first if records and "restart-forgets-members" in config["bug"] else None
-        self.responses, self.elected_s, self.was_member = [], 0, False
+        self.responses, self.elected_s, self.was_member, self.started_s = [], 0, False, now()
         super().__init__(config, records, write, send, now, rng)
 
     # Configurations
@@ -77,12 +77,8 @@ class MemberRaft(LibraryRaft):
 
     def tick(self):
         if self.role != "leader" and not self._is_voter(self.name) and not self._may_be_needed():
-            if "joiner-leads-alone" in self.bug and not self.last and self.now() > self.deadline:
-                self.first = _configuration([self.name])
-            elif self.members["voters"] or "joiner-leads-alone" not in self.bug:
-                self.reset_timer()
-        if "pre-vote" in self.has and self.members["voters"] == [self.name] and self.role == "pre-candidate":
-            self._campaign()
+            self.is_stuck |= "joiner-gives-up" in self.bug and not self.last and self.now() > self.started_s + 1
+            self.reset_timer()
         if self.role == "candidate":
             self.count_votes()
         super().tick()
