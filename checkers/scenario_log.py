@@ -8,6 +8,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
+from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.raft_invariants import invariant_title
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 
@@ -83,6 +84,8 @@ class Play(msgspec.Struct, omit_defaults=True):
     is_complete: bool = False
     """Its last attempt played all steps, whether or not they tested its rules."""
     needs_five_nodes: bool = False
+    member_needs: list[str] = []
+    """What the client lacks for changes of the members. All such scenarios share one line, `member_advice`."""
     is_unsupported: bool = False
     """It was not reached because the set-up lacks something that it needs, so playing it again would not help."""
 
@@ -204,12 +207,20 @@ def five_node_advice(plays: Sequence[Play]) -> str:
     return f"Only five nodes can test {quote_rules(rules)}: {how}." if rules else ""
 
 
+def member_advice(plays: Sequence[Play]) -> str:
+    lacking = [play for play in plays if play.member_needs]
+    needs = "; ".join(dict.fromkeys(need for play in lacking for need in play.member_needs))
+    count = plural(len(lacking), "more scenario")
+    return f"{count} would test changes of the members, if the client had: {needs}." if lacking else ""
+
+
 def quote_rules(rules: Iterable[str]) -> str:
     return " and ".join(f'"{invariant_title(rule)}"' for rule in rules)
 
 
 def tally(plays: Sequence[Play]) -> str:
     """Returns a text such as "19 passed; 1 violated (figure-8)"."""
+    plays = [play for play in plays if not play.member_needs] or plays
     names = {outcome: [play.name for play in plays if play.outcome is outcome] for outcome in Ending}
     listed = (Ending.VIOLATED, Ending.NOT_REACHED)
     return "; ".join(

@@ -190,7 +190,7 @@ def _simulate_and_check(
         return _unknown_if_not_stored(verdict), interrupted
     verdict = _check(folder, progress, display)
     for play in decode_verdict(verdict).scenarios if plan.experiment.scenario and progress.notices is None else ():
-        if play.begin:
+        if play.begin and not play.member_needs:
             display.echo(play.line())
     return verdict, interrupted
 

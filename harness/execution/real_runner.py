@@ -298,7 +298,8 @@ class Runner:
     def _show_outcome(self, play: Play) -> None:
         self._progress.note("")
         self._progress.on_play(play)
-        self._echo_detail(plain(play.line(), 1000))
+        if not play.member_needs:
+            self._echo_detail(plain(play.line(), 1000))
 
     def _echo_detail(self, text: str) -> None:
         if self._progress.notices is None:

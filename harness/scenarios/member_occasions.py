@@ -77,7 +77,9 @@ def _ignored_copy(records: Records) -> None:
     holders = {poll.node for poll in polls if poll.end >= index}
     is_one_short = records.node in holders and len(holders & {*voters}) == len(voters) // 2
     records.require(is_one_short, "had an entry that half of its voters and one non-voter had")
-    records.suspect(any(poll.reached >= index for poll in polls), f"committed entry {index} without a majority of its voters")
+    records.suspect(
+        any(poll.reached >= index for poll in polls), f"committed entry {index} without a majority of its voters"
+    )
 
 
 def _ignored_vote(records: Records) -> None:

@@ -27,8 +27,9 @@ class NotReached(Exception):
 class Unsupported(NotReached):
     """The set-up lacks something that the scenario needs."""
 
-    def __init__(self, text: str) -> None:
+    def __init__(self, text: str, missing: Sequence[str] = ()) -> None:
         super().__init__(text, is_final=True)
+        self.missing = missing
 
 
 class Suspicious(NotReached):

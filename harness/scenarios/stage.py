@@ -36,6 +36,7 @@ READS: Final = "linearizable reads"
 FRESH_READS: Final = "linearizable or sequential reads"
 REAL_NODES: Final = "real nodes"
 MEMBER_CHANGES, LEARNERS = "add_member() and remove_member()", "add_learner() and promote_learner()"
+MEMBER_NEEDS: Final = ("voters", MEMBER_CHANGES, LEARNERS)
 LONE_START: Final = "a server that reports its status after a restart without a majority"
 """What a scenario may need, besides fields and kinds of fault."""
 
@@ -140,7 +141,7 @@ class Stage:
         }
         missing = (lacking[name] if name in lacking else not self.reports(name) and name for name in names)
         if texts := [text for text in missing if isinstance(text, str) and text]:
-            raise Unsupported(f"needs {join_and(texts)}")
+            raise Unsupported(f"needs {join_and(texts)}", texts)
 
     def say(self, text: str) -> None:
         running = self.observer.latest.keys() - self.observer.stopped

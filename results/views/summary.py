@@ -17,7 +17,7 @@ from msgspec.structs import replace
 from raftstorm.checkers.coverage.gaps import list_names
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.promises import FAILOVER, REPLICATION, Outcome, PromiseRecord
-from raftstorm.checkers.scenario_log import five_node_advice, tally
+from raftstorm.checkers.scenario_log import five_node_advice, member_advice, tally
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.results.analysis.read_consistency import Mode, modes
 from raftstorm.results.analysis.sent_requests import forms_by_use, forms_of
@@ -112,7 +112,8 @@ def summary_fields(verdict: StoredVerdict, run: RunInfo) -> list[Field]:
 def _leading_fields(verdict: StoredVerdict, run: RunInfo, *, verbose: bool) -> list[Field]:
     fields = [Field(label, text) for label, text in guarantees(verdict).items()]
     if verdict.scenarios:
-        texts = tally(verdict.scenarios), five_node_advice(verdict.scenarios)
+        advice = f"{five_node_advice(verdict.scenarios)} {member_advice(verdict.scenarios)}".strip()
+        texts = tally(verdict.scenarios), advice
         fields.append(Field("Scenarios", plain(". ".join(filter(None, texts)), 2000)))
     fields += [*_findings(verdict, verbose=verbose), *_remarks(verdict, verbose=verbose)]
     build = f"{tested_build(run)}.".lstrip(".")

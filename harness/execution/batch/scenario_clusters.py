@@ -132,7 +132,7 @@ class ScenarioClusters:
         """Prints what the workers have played, and takes the verdicts of those that have ended."""
         ended = [name for name, future in self._workers.items() if future.done()]
         with self._list.edit() as state:
-            plays, state.unprinted = state.unprinted, []
+            plays, state.unprinted = [play for play in state.unprinted if not play.member_needs], []
         for play in plays if self._series.notices is None else ():
             echo(plain(play.line(), 1000))
         for name in ended:

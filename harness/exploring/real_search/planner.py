@@ -26,6 +26,7 @@ from raftstorm.harness.exploring.real_search.connections import connection_rows
 from raftstorm.harness.exploring.real_search.episodes import LAST_STAGE, Row, applicable_rows
 from raftstorm.harness.exploring.real_search.items import list_moments
 from raftstorm.harness.exploring.real_search.log_events import LOG
+from raftstorm.harness.exploring.real_search.member_changes import member_rows
 from raftstorm.harness.exploring.real_search.run_context import RunContext, single_fault
 from raftstorm.harness.exploring.real_search.schedule import Episode
 from raftstorm.harness.exploring.real_search.space import effects_of_kind
@@ -67,7 +68,7 @@ def _list_entries(context: RunContext, runs: Sequence[Observed], changed_paramet
     """Returns all entries that suit a run, in the order that breaks ties within a family."""
     plain_rows = survey_rows(context) if context.space.roles else []  # with one role, compositions.py repeats them
     futile = _futile_names(runs)
-    rows = applicable_rows(context, [*connection_rows(context), *plain_rows])
+    rows = applicable_rows(context, [*connection_rows(context), *member_rows(context), *plain_rows])
     # A trigger that has not fired may yet do so.
     rows = [row for row in rows if row.name not in futile or any(each.actions for each in row.episode(context).faults)]
     context.rng.shuffle(rows)

@@ -41,7 +41,7 @@ from raftstorm.harness.scenarios.occasions import Records, require_occasion
 from raftstorm.harness.scenarios.progress import Stalled, read_back, serve, settle
 from raftstorm.harness.scenarios.requests import Requests
 from raftstorm.harness.scenarios.scenario import Witness
-from raftstorm.harness.scenarios.stage import FIVE_NODES, SNAPSHOTS, Stage
+from raftstorm.harness.scenarios.stage import FIVE_NODES, MEMBER_NEEDS, SNAPSHOTS, Stage
 from raftstorm.results.storage.masking import mask
 from raftstorm.workloads.guarantees import SEQUENTIAL, is_strong
 
@@ -228,6 +228,7 @@ class ScenarioPlayer:
                 stage.say("play it again, since a race may have hidden a mistake")
             except NotReached as reason:
                 play.text, play.is_unsupported = str(reason), isinstance(reason, Unsupported)
+                play.member_needs = [each for each in getattr(reason, "missing", ()) if each in MEMBER_NEEDS]
                 suspicion = play.text if isinstance(reason, Suspicious) else suspicion
                 await self._clean_up()
                 if reason.is_final or (isinstance(reason, TimedOut) and self._is_patient):
