@@ -6,7 +6,7 @@ from raftstorm.checkers.raft_invariants import INVARIANTS
 from raftstorm.checkers.scenario_log import Ending
 from raftstorm.checkers.traces.polled_invariants import PROGRESS_RULES, SCENARIO_RULES
 from raftstorm.harness.scenarios import SCENARIOS
-from raftstorm.harness.scenarios.stage import LONE_START, READS
+from raftstorm.harness.scenarios.stage import FRESH_READS, LONE_START, READS, REAL_NODES
 from tests.harness.scenarios.simulated import play
 from tests.paths import manual_page
 from tests.sampling import sizes
@@ -34,28 +34,43 @@ EXPOSES = {
     "crash-during-snapshot": ("skip-after-snapshot", "Replica state agreement"),
     "crash-around-snapshot": ("skip-after-snapshot", "Replica state agreement"),
     "deposed-during-sync": ("lose-what-replaces-a-write", "Log matching"),
+    "minority-commits-nothing": ("answer-on-append", "had been acknowledged"),
+    "lagging-follower-is-read": ("ignore-client-index", "after it had already seen log index"),
+    "restarted-follower-is-read": ("ignore-client-index", "after it had already seen log index"),
+    "follower-is-read-during-snapshot": ("ignore-client-index", "after it had already seen log index"),
+    "transfer-to-stalled-node": ("never-give-up-transfer", "Leadership transfer timeout"),
     "snapshot-loses-leader": ("never-send-snapshot", "Follower catch-up"),
     "transfer-loses-leader": ("never-give-up-transfer", "Leadership transfer timeout"),
     "removal-loses-leader": ("deny-what-may-come", "certainly failed"),
 }
 
 
-COSTLY = (
-    "transfer-loses-leader",
-    "follower-commit-bound",
-    "newer-term-during-sync",
-    "two-candidates",
-    "crash-during-snapshot",
+QUICK = (
+    "healthy-cluster-commits",
+    "minority-commits-nothing",
+    "short-log-campaigns",
+    "figure-8",
+    "new-leader-reads",
+    "deposed-leader-is-asked",
+    "short-stale-log",
+    "crash-after-vote",
+    "crash-during-append",
+    "crash-around-snapshot",
+    "lagging-follower-is-read",
+    "transfer-during-writes",
+    "leader-cannot-store",
 )
+"""One or two of each family are in the default tests."""
 NEVER_PASS = {
     "late-response-to-read": "stepped down before",
     "follower-commit-bound": "never backed up so far",
     "short-stale-log-gets-snapshot": "needs delete()",
+    **{name: "needs real nodes" for name, each in SCENARIOS.items() if REAL_NODES in each.needs},
 }
 """Such a scenario may expose a bug of this node all the same."""
 
 
-@pytest.mark.parametrize("scenario", [pytest.param(x, marks=[pytest.mark.heavy] * (x in COSTLY)) for x in SCENARIOS])
+@pytest.mark.parametrize("scenario", [pytest.param(x, marks=[pytest.mark.heavy] * (x not in QUICK)) for x in SCENARIOS])
 def test_it_is_reached_on_the_correct_node_and_exposes_a_bug(scenario):
     nodes = 5 if scenario == "late-acknowledgement" else 3
     [correct] = play(scenario, nodes=nodes)
@@ -76,7 +91,7 @@ def test_the_correct_node_passes_one_after_another(nodes, seeds):
     assert sum(each.outcome is Ending.PASSED for each in plays) > 0.85 * (len(plays) - seeds * len(NEVER_PASS))
 
 
-SHORT_NAMES = {LONE_START: "lone start", READS: "reads"}
+SHORT_NAMES = {LONE_START: "lone start", READS: "reads", FRESH_READS: "follower reads"}
 
 
 def test_the_manual_has_every_scenario_and_rule():
