@@ -85,6 +85,7 @@ nav:
       - reference/transactions.md
       - reference/invariants.md
       - reference/scenarios.md
+      - reference/member-scenarios.md
       - reference/assertions.md
       - reference/causes.md
       - reference/sql.md

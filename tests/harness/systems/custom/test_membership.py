@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from raftstorm.client import Client, Node, NotLeader
+from raftstorm.client import Client, Node, NotLeader, start_server
 from raftstorm.harness.errors import BadInput, PluginError
 from raftstorm.harness.plugins.node import CommandResult
 from raftstorm.harness.plugins.session import unsupported_capabilities
@@ -117,3 +117,24 @@ def test_mistakes_in_the_client_are_explained(cluster):
     del cluster.members
     with pytest.raises(BadInput, match=r"also needs members\(\)"):
         cluster.as_system()
+
+
+def test_join_environment_reaches_a_server_without_a_compose_file(cluster):
+    async def run(command, **options):
+        commands.append(command)
+        return CommandResult(0, "7", "")
+
+    async def execute():
+        node = Node("n1", "127.0.0.1", 0, "", SimpleNamespace(run=run))
+        await start_server(node, ["server"], environment={"STATE": "new"})
+        await cluster.as_system().membership(RealWorld(0), [node]).empty("n1")
+        await start_server(node, ["server"], environment={"STATE": "new"})
+
+    commands = []
+    cluster.rejoins_empty, cluster.data_directory, cluster.join_environment = True, "/data", {"STATE": "existing"}
+    asyncio.run(execute())
+    assert ("STATE=new" in commands[0], "STATE=existing" in commands[-1], "STATE=new" in commands[-1]) == (
+        True,
+        True,
+        False,
+    )

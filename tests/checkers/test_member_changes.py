@@ -1,0 +1,119 @@
+"""The rules about configurations and their majorities, on polls that are written out."""
+
+import pytest
+
+from raftstorm.checkers.checker import Budget, Recording
+from raftstorm.checkers.events import NEMESIS, Event, EventType
+from raftstorm.checkers.history import History
+from raftstorm.checkers.scenario_log import Ending, Play, ScenarioLog
+from raftstorm.checkers.traces.polled_invariants import PolledInvariants
+
+TICK_NS = 400_000_000
+
+
+def change(kind, node, outcome="ok"):
+    value = {"kind": kind, "node": node, "via": "a"}
+    return [("invoke", value, None), (outcome, value, {"requests": [value | {"outcome": outcome}]})]
+
+
+def poll(role, index, voters, *, end=None, term=2, learners="", outgoing=""):
+    members = {"voters": [*voters], "learners": [*learners], "outgoing": [*outgoing]}
+    return {"role": role, "term": term, "commit": index, "last_index": end or index, "members": members}
+
+
+def check(changes, **traces):
+    """All changes come before the first poll."""
+    events = [
+        Event(index=at, time=at + 1, process=NEMESIS, type=EventType(kind), f="member-change", value=value, evidence=it)
+        for at, (kind, value, it) in enumerate(changes)
+    ]
+    lines = [
+        {"node": node, "sent": at * TICK_NS, "time": at * TICK_NS + 1, "raft": {"": each}}
+        for node, trace in traces.items()
+        for at, each in enumerate(trace, 1)
+    ]
+    recording = Recording(History(events), statuses=sorted(lines, key=lambda line: line["time"]))
+    return PolledInvariants(scenarios=ScenarioLog([Play("any", Ending.PASSED)])).check(recording, Budget())
+
+
+def broken(changes, **traces):
+    return [anomaly.details["rule"] for anomaly in check(changes, **traces).anomalies]
+
+
+def steady(role, voters, *, later=6, polls=5, **more):
+    return [poll(role, 5, voters), *[poll(role, later, voters, **more)] * polls]
+
+
+REMOVED = change("remove_member", "c")
+
+
+@pytest.mark.parametrize(
+    ("changes", "follower", "rules"),
+    [
+        (REMOVED, steady("follower", "ab"), []),
+        (REMOVED, steady("follower", "abc"), ["members-agree"]),
+        (REMOVED, steady("follower", "abc", later=5), []),  # it has applied no later entry
+        (REMOVED, steady("follower", "abc", polls=2), []),  # it may publish the change late
+        (REMOVED, steady("follower", "abc", end=7), []),  # it may have a newer change
+        (REMOVED[:1], steady("follower", "abc"), []),  # the change is in progress
+    ],
+)
+def test_members_agree_after_a_later_entry(changes, follower, rules):
+    assert broken(changes, a=steady("leader", "ab"), b=follower) == rules
+
+
+def test_a_removed_node_need_not_agree():
+    assert broken(REMOVED, a=steady("leader", "ab"), c=steady("follower", "abc")) == []
+
+
+@pytest.mark.parametrize(
+    ("changes", "rules"),
+    [
+        (REMOVED, ["changes-are-kept"]),
+        (REMOVED + change("add_member", "c", "fail"), ["changes-are-kept"]),
+        (REMOVED + change("add_member", "c"), []),
+        (REMOVED + change("add_member", "c", "info"), []),
+        (change("add_member", "c", "info") + REMOVED, []),
+        (change("remove_member", "c", "info"), []),
+    ],
+)
+def test_the_configuration_follows_from_the_changes(changes, rules):
+    assert broken(changes, a=steady("leader", "abc"), b=steady("follower", "abc")) == rules
+
+
+@pytest.mark.parametrize(
+    ("members", "rules"),
+    [
+        ({"voters": "abc"}, []),
+        ({"voters": "ab", "learners": "c"}, ["committed-by-a-quorum"]),
+        ({"voters": "ac", "outgoing": "ab"}, ["committed-by-a-quorum"]),
+        ({"voters": "bc"}, ["committed-by-a-quorum"]),
+        ({"voters": "ac"}, []),
+    ],
+)
+def test_a_commit_needs_a_majority_of_the_own_voters_of_the_leader(members, rules):
+    def trace(role, *indexes):
+        return [poll(role, index, **members) for index in indexes]
+
+    traces = {"a": trace("leader", 5, 5, 6, 6), "b": trace("follower", 5, 5, 5, 5), "c": trace("follower", 5, 5, 6, 6)}
+    assert broken(change("add_member", "c", "info"), **traces) == rules
+
+
+def test_a_commit_beside_a_change_may_be_of_either_configuration():
+    leader = [poll("leader", 5, "abc"), poll("leader", 5, "ab"), *[poll("leader", 6, "ab")] * 2]
+    assert broken(REMOVED, a=leader, b=[poll("follower", 5, "abc")] * 4) == []
+
+
+@pytest.mark.parametrize(("before", "rules"), [("ab", ["elected-by-a-quorum"]), ("abc", [])])
+def test_an_election_needs_a_majority_of_the_voters_with_which_it_began(before, rules):
+    winner = [poll("candidate", 5, before, term=3), *[poll("leader", 5, "ab", term=3)] * 2]
+    assert (
+        broken(REMOVED, a=winner, b=[poll("follower", 5, "ab")] * 3, c=[poll("follower", 5, "ab", term=3)] * 3) == rules
+    )
+
+
+def test_only_a_run_with_a_change_lists_the_rules():
+    bare = [{"role": role, "term": 2, "commit": 5} for role in ("leader", "follower")]
+    without, with_change = (check(changes, a=bare[:1], b=bare[1:]).details for changes in ([], REMOVED))
+    assert "members-agree" not in without["unchecked"]
+    assert (with_change["unchecked"]["members-agree"], "voters" in with_change["missing"]) == ("needs voters", True)

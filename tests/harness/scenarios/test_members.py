@@ -1,0 +1,74 @@
+"""The scenarios that change the members, and the rules about members in ordinary runs, on the virtual server."""
+
+import json
+
+import pytest
+
+from raftstorm.checkers.scenario_log import Ending
+from raftstorm.harness.run.driver.scenario_player import ScenarioPlayer
+from tests.command import command_output
+from tests.harness.scenarios.matrix import options, play
+from tests.harness.scenarios.member_matrix import MEMBER_CLAIMS
+from tests.harness.scenarios.member_raft import WAYS, MemberRaft
+from tests.harness.scenarios.member_textbook import with_member_changes
+from tests.sampling import slow_after
+
+pytestmark = pytest.mark.usefixtures("textbook")
+NOT_REACHED = {("leader-stores-own-removal", "on-apply")}
+
+
+@pytest.mark.parametrize("scenario", slow_after(2, [*MEMBER_CLAIMS]))
+def test_a_scenario_exposes_its_mistake(scenario):
+    nodes = 5 if scenario == "change-before-first-commit" else 3
+    played = play(scenario, 1, MEMBER_CLAIMS[scenario][0], (nodes, ["on-append", "eager"], []))
+    assert played.outcome is Ending.VIOLATED, played.text
+
+
+@pytest.mark.heavy
+@pytest.mark.parametrize("case", slow_after(3, [(name, way) for name in MEMBER_CLAIMS for way in WAYS]), ids=str)
+def test_each_way_to_change_members_passes(case):
+    played = play(case[0], 1, "none", (5, [case[1], "rejoins-empty", "exits-on-removal", "first-entry"], []))
+    assert played.outcome is (Ending.NOT_REACHED if case in NOT_REACHED else Ending.PASSED), played.text
+
+
+def run(*arguments, mistake="none", variations=("joint",)):
+    with with_member_changes():
+        return command_output("run", *options(3, variations, [], mistake), "--seed=1", "--runs=1", *arguments)
+
+
+@pytest.mark.heavy
+def test_an_ordinary_run_checks_the_members():
+    arguments = "--nemesis=membership", "--time-limit=15", "--rate=10", "--workload=register", "--json"
+    verdict = json.loads(run(*arguments, variations=("joint", "rejoins-empty"))[1])
+    [polls] = [each for each in verdict["checkers"] if each["checker"] == "raft-polls"]
+    assert verdict["verdict"] == "valid"
+    assert {"members-agree", "changes-are-kept"} <= polls["details"]["invariants"].keys()
+
+
+@pytest.mark.heavy
+@pytest.mark.parametrize("step", slow_after(1, ["stop n", "start n", "ask n"]))
+def test_a_run_that_ends_in_a_scenario_restores_the_members(step, monkeypatch):
+    def narrate(player, each, narrate=ScenarioPlayer._narrate):
+        narrate(player, each)
+        if each.text.startswith(step):
+            player._is_stopped = lambda: True
+
+    monkeypatch.setattr(ScenarioPlayer, "_narrate", narrate)
+    code, output, _ = run("--scenario=learner-gets-entry", "--json", variations=("on-append", "rejoins-empty"))
+    verdict = json.loads(output)
+    assert [each["outcome"] for each in verdict["scenarios"]] == ["not played"]
+    assert (code, [each["checker"] for each in verdict["checkers"] if each["verdict"] != "valid"]) == (2, ["scenarios"])
+
+
+def test_a_client_without_the_methods_gets_one_line():
+    names = ",".join(["healthy-cluster-commits", *MEMBER_CLAIMS])
+    _, output, errors = command_output("run", *options(3, [], [], "none"), f"--scenario={names}", "--no-final-restart")
+    text = " ".join((output + errors).split())
+    assert "14 more scenarios would test changes of the members, if the client had: voters; add_member()" in text
+    assert [name for name in MEMBER_CLAIMS if name in text] == []
+
+
+def test_voters_must_be_names(monkeypatch):
+    monkeypatch.setattr(MemberRaft, "status", lambda raft: {"role": raft.role, "term": raft.term, "voters": [1, 2]})
+    code, _, errors = run("--scenario=removed-node-returns")
+    assert (code, "The `voters` of a Status must be a list of node names, not [1, 2]." in errors) == (2, True), errors
