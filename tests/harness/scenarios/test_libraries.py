@@ -1,0 +1,85 @@
+"""The basics, partial partitions and crashes at each step, on the varied textbook server in virtual time."""
+
+import json
+import re
+
+import pytest
+
+from raftstorm.checkers.scenario_log import Ending
+from raftstorm.harness.scenarios import SCENARIOS
+from tests.command import command_output
+from tests.harness.scenarios.library_raft import LibraryRaft
+from tests.harness.scenarios.matrix import options, play
+
+pytestmark = [pytest.mark.usefixtures("textbook"), pytest.mark.heavy]
+STICKY = ["pre-vote", "sticky"]
+
+
+def run(scenarios, mistake="none", variations=(), *arguments):
+    arguments = (*options(3, variations, [], mistake), f"--scenario={scenarios}", "--runs=1", *arguments)
+    return json.loads(command_output("run", "--seed=1", *arguments, "--json")[1])
+
+
+@pytest.mark.parametrize(
+    ("mistake", "basic"), [("ignore-acks", "healthy-cluster-commits"), ("needs-every-vote", "each-majority-commits")]
+)
+def test_a_failed_basic_scenario_is_named_and_the_rest_are_skipped(mistake, basic):
+    verdict = run("all", mistake)
+    violated, *rest = (each for each in verdict["scenarios"] if each["outcome"] != "passed")
+    assert (verdict["verdict"], violated["name"], violated["outcome"]) == ("invalid", basic, "violated")
+    assert {each["text"] for each in rest} == {f"it was skipped, because {basic} did not pass"}
+    assert (len(verdict["scenarios"]), len(verdict.get("runs", [verdict]))) == (len(SCENARIOS), 1)
+
+
+def test_another_rule_that_breaks_in_a_basic_scenario_skips_nothing(monkeypatch):
+    def status(raft, status=LibraryRaft.status):
+        return status(raft) | {"hash": raft.name}
+
+    monkeypatch.setattr(LibraryRaft, "status", status)
+    basic, other = run("healthy-cluster-commits,minority-commits-nothing", "none", (), "--jobs=1")["scenarios"]
+    assert (basic["broken"], "skipped" in other["text"]) == ("same-log-same-state", False)
+
+
+def test_a_system_may_move_its_leader_to_a_preferred_node(monkeypatch):
+    def tick(raft, tick=LibraryRaft.tick):
+        if raft.role == "leader" and raft.name != "n3":
+            raft.request({"op": "transfer", "to": "n3"}, id)
+        tick(raft)
+
+    monkeypatch.setattr(LibraryRaft, "tick", tick)
+    assert play("leader-stays", 1, "none", (3, ["first-entry"], [])).outcome is Ending.PASSED
+
+
+def test_elections_on_an_overloaded_machine_are_no_violation(monkeypatch):
+    async def measure(world, delay):
+        delay.max_s = 2
+
+    monkeypatch.setattr("raftstorm.harness.execution.real_runner.measure_delay", measure)
+    [played] = run("leader-stays", "no-heartbeats")["scenarios"]
+    assert (played["outcome"], played["text"].endswith("the machine was overloaded")) == ("not reached", True)
+
+
+def test_a_stall_during_a_partial_partition_is_a_violation_only_if_failover_is_promised():
+    note, promised = (
+        play("partial-partition-lasts", 1, "none", (3, STICKY + each, [])) for each in ([], ["promises-failover"])
+    )
+    assert (note.outcome, note.is_unsupported, promised.outcome) == (Ending.NOT_REACHED, True, Ending.VIOLATED)
+    assert all("could only send to" in each.text for each in (note, promised))
+
+
+def test_a_list_plays_a_few_steps_that_the_seed_chooses_and_a_scenario_alone_plays_all():
+    def played(scenarios, seed):
+        each = run(scenarios, "none", ["several-files", "step-down", "pre-vote"], f"--seed={seed}")["scenarios"][-1]
+        calls = {int(call) for step in each["steps"] for call in re.findall(r"at disk call (\d+)", step["text"])}
+        return calls, *map(int, re.search(r"at (\d+) of the (\d+) disk calls", each["text"]).groups())
+
+    name = "crash-at-each-truncation-step"
+    calls, count, total = played(name, 1)
+    assert (calls, count, total > 3) == ({*range(1, total + 1)}, total, True)
+    first, second = (played(f"healthy-cluster-commits,{name}", seed) for seed in (1, 2))
+    assert (first[1:], second[1:], first[0] != second[0]) == ((3, total), (3, total), True)
+
+
+def test_a_follower_that_only_refuses_forwarded_writes_is_no_witness():
+    [played] = run("forwarded-write-loses-leader")["scenarios"]
+    assert played["text"] == "needs followers that forward writes"
