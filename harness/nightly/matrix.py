@@ -17,6 +17,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
+from raftstorm.harness import plugins
 from raftstorm.harness.backends.selection import is_simulator
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.execution.dispatch import prepare_plan
@@ -27,7 +28,7 @@ from raftstorm.harness.plugins.system import traits
 from raftstorm.harness.run.config.experiment import BOOKKEEPING_OPTIONS, OPTIONS, Experiment
 from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.run.config.plugin_selection import OWN_PLUGINS
-from raftstorm.harness.run.config.scenario_options import resolve_scenarios
+from raftstorm.harness.run.config.scenario_options import resolve_scenarios, scenarios_of
 from raftstorm.harness.run.provenance import repository_root
 from raftstorm.harness.schedules import Script
 from raftstorm.results.nightly.journal_entry import ShortSchedule
@@ -126,7 +127,8 @@ def search_cell(name: str, table: Mapping[str, Any], folder: Path, seconds: floa
         raise BadInput("a cell with 'explore' chooses its own faults, so it cannot have a 'schedule'")
     cell = _create_cell(name, {"runs": 1, **_without(table, "scenario")}, folder, canary=False)
     if "scenario" in table:  # it must not narrow the faults of the search's other runs
-        names = resolve_scenarios(_parse_names("scenario", table["scenario"])) or ("none",)
+        known = scenarios_of(plugins.load("system", cell.experiment.system), cell.experiment.system)
+        names = resolve_scenarios(_parse_names("scenario", table["scenario"]), known) or ("none",)
         cell = replace(cell, experiment=msgspec.structs.replace(cell.experiment, scenario=names))
     if cell.experiment.simulated:
         raise BadInput("'explore' searches real nodes; to search in the simulator, give the cell more 'runs'")

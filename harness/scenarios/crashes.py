@@ -60,12 +60,7 @@ async def crash_after_vote(stage: Stage) -> Witness:
     await stage.connect()
     pause = await stop_before(stage, rival := absent[0], before.term, away[0])
     await stage.connect(*star(rival, voters))
-    began_ns = stage.now()
-    crash.lifecycle.give_up()  # waiting until the restart is verified would give the voters the time to campaign
-    await stage.wait(
-        lambda: all(stage[node].sent > began_ns for node in voters), "no voter restarted", stage.recovery_s
-    )
-    after = stage[voter]
+    after = await stage.restart(crash)
     await stage.undo(pause, crash)
     await stage.see([rival], lambda poll: poll.term >= before.term, f"{rival} began no election")
     await stage.glance()

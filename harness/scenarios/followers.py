@@ -39,7 +39,7 @@ async def _keep_reading(
     while not (reads and until()) and stage.now() < deadline_ns:
         for write in (next(turns) for _ in stage.requests.fresh_modes):
             if write not in latest or latest[write].done():
-                latest[write] = stage.requests.read(node, str(write.invocation.key), after=write)
+                latest[write] = stage.requests.read(node, write.key, after=write)
                 reads.append(latest[write])
         await stage.sleep(READ_INTERVAL_S)
     return reads
@@ -78,9 +78,8 @@ async def restarted_follower_is_read(stage: Stage) -> Witness:
     """A follower gets reads as soon as it runs again, and while it catches up."""
     down = await stage.kill(node := stage.others(leader := await stage.elect())[0])
     await stage.connect(stage.others(node))
-    writes, began_ns = await _write(stage, leader, ROUNDS), stage.now()
-    down.lifecycle.give_up()  # by the time that the restart is verified, the node may be a candidate
-    await stage.wait(lambda: stage[node].sent > began_ns, f"{node} did not restart", stage.recovery_s)
+    writes = await _write(stage, leader, ROUNDS)
+    await stage.restart(down)
     until_ns = stage.now() + stage.election_s * 1e9 / 2
     reads = await _keep_reading(stage, node, writes[: len(writes) // 2], lambda: stage.now() > until_ns)
     await stage.undo(down)
@@ -124,11 +123,11 @@ async def forwarded_write_loses_leader(stage: Stage) -> Witness:
         await stage.sleep(READ_INTERVAL_S)
     await stage.replace_cut(cut, [rest, stage.others(node)])
     pause = await stage.pause(node)
-    checks = {each: requests.read(leader, str(each.invocation.key)) for each in writes if not each.done()}
+    checks = {each: requests.read(leader, each.key) for each in writes if not each.done()}
     await stage.responses(leader, [*checks.values()])
     applied = [write for write, read in checks.items() if read.is_ok and read.completion and read.completion.value]
     # A second execution shows only in a value that has been overwritten meanwhile.
-    overwritten = await stage.responses(leader, [requests.write(leader, str(each.invocation.key)) for each in applied])
+    overwritten = await stage.responses(leader, [requests.write(leader, each.key) for each in applied])
     await stage.connect(rest)
     if not overwritten or all(each.done() for each in applied):
         raise NotReached(f"no write took effect while {node} was still waiting for its response")

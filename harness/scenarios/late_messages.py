@@ -131,10 +131,7 @@ async def late_rejection(stage: Stage) -> Witness:
 
 async def _restart_before_responses(stage: Stage, old: Poll, pause: Fault, what: str) -> Witness:
     """Restarts a node whose requests wait for paused nodes, and wakes those up before it can begin an election."""
-    down, began_ns = await stage.kill(old.node), stage.now()
-    down.lifecycle.give_up()
-    await stage.wait(lambda: stage[old.node].sent > began_ns, f"{old.node} did not restart", stage.recovery_s)
-    back = stage[old.node]
+    back = await stage.restart(down := await stage.kill(old.node))
     await stage.undo(pause, down)
     await stage.look()
     if back.term != old.term or campaigns(back) or stage[pause.stops[0]].term < old.term:

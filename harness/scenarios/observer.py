@@ -36,6 +36,10 @@ class Suspicious(NotReached):
     """The node under test seems to have broken its rule, but the polls cannot prove it. No later attempt may pass."""
 
 
+class Stopped(Exception):
+    """The main phase has ended."""
+
+
 class TimedOut(NotReached):
     def __init__(self, text: str, seconds: float) -> None:
         super().__init__(f"{text} within {seconds:.3g} s")

@@ -106,7 +106,7 @@ async def _succeed(stage: Stage, leader: str, rule: str, send: Callable[[str, st
     while keys:
         await stage.responses(leader, requests := [send(leader, key) for key in keys[:CONCURRENT_REQUESTS]])
         failed = [each for each in requests if not each.is_ok]
-        keys = [*(str(each.invocation.key) for each in failed), *keys[CONCURRENT_REQUESTS:]]
+        keys = [*(each.key for each in failed), *keys[CONCURRENT_REQUESTS:]]
         if len(failed) < len(requests):
             began_ns = stage.now()
             continue

@@ -31,6 +31,10 @@ class Request:
     invocation: Invocation
     completion: Completion | None = None
 
+    @property
+    def key(self) -> str:
+        return str(self.invocation.key)
+
     def done(self) -> bool:
         return self.completion is not None
 

@@ -17,7 +17,7 @@ class Witness(NamedTuple):
     node: str
     """The node under test. It must lead and serve afterwards."""
     text: str
-    polls: Sequence[Poll]
+    polls: Sequence[Poll] = ()
     requests: Sequence[Request] = ()
     may_be_luck: bool = False
     """True if a race that no record shows could have hidden a mistake. It then takes a second witness to pass."""

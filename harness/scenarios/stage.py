@@ -300,7 +300,22 @@ class Stage:
             self.starts_alone &= not is_alone
             raise
         for fault in (each for each in faults if each.stops):
-            self.say(f"{join_and(fault.stops)} {'runs' if len(fault.stops) == 1 else 'run'} again")
+            names, verb = join_and(fault.stops), "runs" if len(fault.stops) == 1 else "run"
+            self.say(f"repair the disk of {names}" if fault.kind == DISK else f"{names} {verb} again")
+
+    async def restart(self, down: Fault) -> Poll:
+        """Begins to undo a crash of a node without a majority, and returns its first poll.
+
+        By the time that `undo` has verified a restart, the node may be a candidate."""
+        began_ns = self.now()
+        down.lifecycle.give_up()
+        if not await self.within(
+            max(self.observer.limit_s, self.recovery_s / 3),
+            lambda: all(self[node].sent > began_ns for node in down.stops),
+        ):
+            self.starts_alone = False
+            self.needs(LONE_START)
+        return self[down.stops[0]]
 
     async def heal(self) -> None:
         if self.faults.active:

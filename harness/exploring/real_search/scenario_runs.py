@@ -88,7 +88,8 @@ def plan_scenario_run(
 
     plan = space.plan
     if turn:  # alone, such a scenario plays the steps that the first pass has left out
-        names = names[:1] if SCENARIOS[names[0]].has_steps else [x for x in names if not SCENARIOS[x].has_steps]
+        long = [each.name for each in SCENARIOS.values() if each.has_steps]
+        names = names[:1] if names[0] in long else [name for name in names if name not in long]
     choices: dict[str, Any] = {"final-restart": False, **({"nodes": SIZES[turn % 2]} if space.resizable else {})}
     choices = {name: value for name, value in choices.items() if name not in space.options} | {
         "scenario": names[:PER_RUN],

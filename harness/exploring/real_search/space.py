@@ -35,7 +35,7 @@ from raftstorm.harness.plugins.topology import AssignsRoles
 from raftstorm.harness.run.config.experiment import OPTIONS
 from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.run.config.plugin_selection import ALL, NONE, resolve_workloads
-from raftstorm.harness.run.config.scenario_options import resolve_scenarios, why_no_scenarios
+from raftstorm.harness.run.config.scenario_options import resolve_scenarios, scenarios_of, why_no_scenarios
 from raftstorm.harness.run.config.stated_promises import volatile_roles, withdrawals
 from raftstorm.harness.run.config.validation import BACKEND_OPTIONS
 from raftstorm.results.analysis.expected_patterns import split_pattern
@@ -234,7 +234,9 @@ def read_space(options: Mapping[str, Any]) -> tuple[SearchSpace, str]:
 
 def _scenarios(plan: Plan, requested: Sequence[str] | None) -> tuple[str, ...]:
     default = [ALL if traits(plan.system).implements_raft else NONE]
-    names = resolve_scenarios(default if requested is None else requested)
+    names = resolve_scenarios(
+        default if requested is None else requested, scenarios_of(plan.system, plan.experiment.system)
+    )
     need = "a search without --upgrade-to" if plan.experiment.upgrade_to else why_no_scenarios(plan, plan.kinds)
     if names and need and requested:
         raise BadInput(f"Scenarios need {need}.")

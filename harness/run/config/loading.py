@@ -55,6 +55,7 @@ from raftstorm.harness.run.config.scenario_options import (
     resolve_scenarios,
     safe_settings,
     scenario_faults,
+    scenarios_of,
 )
 from raftstorm.harness.run.config.server_binary import read_program
 from raftstorm.harness.run.config.stated_promises import check_promises
@@ -223,7 +224,7 @@ def _resolve(experiment: Experiment, backend: Backend) -> Plan:
         # If the backend had to guess which services are nodes, they are filled in only once the cluster is up.
         services=experiment.services if backend.has_guesses else tuple(backend.selection()),
         workload=resolve_workloads(experiment.workload, backend.system),
-        scenario=resolve_scenarios(experiment.scenario),
+        scenario=resolve_scenarios(experiment.scenario, scenarios_of(backend.system, experiment.system)),
     )
     script = read_schedule(experiment, read_topology(backend))
     limitations = find_limitations(experiment, backend)

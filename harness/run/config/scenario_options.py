@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Collection, Mapping, Sequence
 from typing import Final
 
@@ -14,6 +15,7 @@ from raftstorm.harness.plugins.backend import Backend
 from raftstorm.harness.plugins.declarations import setting_text
 from raftstorm.harness.plugins.fault import FaultKind, kind_names
 from raftstorm.harness.plugins.system import ReportsLog, System, traits
+from raftstorm.harness.plugins.system_loader import is_location, module_name
 from raftstorm.harness.plugins.workload import Workload
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.config.plan import Plan
@@ -21,17 +23,27 @@ from raftstorm.harness.run.config.plugin_selection import ALL, NONE, USUAL, reso
 from raftstorm.harness.run.config.stated_promises import withdrawals
 from raftstorm.harness.scenarios import SCENARIOS
 from raftstorm.harness.scenarios.faults import DISK, KILL, KINDS, PARTITION, POWER
+from raftstorm.harness.scenarios.scenario import Scenario
 from raftstorm.workloads.follower_reads import FollowerReadsWorkload
 
 SIZES: Final = (3, 5, 7)
 
 
-def resolve_scenarios(requested: Sequence[str]) -> tuple[str, ...]:
+def scenarios_of(system: System, location: str) -> Mapping[str, Scenario]:
+    """Adds those of the system's own files after the basic ones. They win, so that a new name of ours breaks none."""
+    names = [each.__module__ for each in reversed((traits(system).client or type(system)).__mro__)]
+    modules = (sys.modules.get(name) for name in (*names, module_name(location) if is_location(location) else ""))
+    values = (value for module in modules if module for value in vars(module).values())
+    own = {value.name: value for value in values if isinstance(value, Scenario)}
+    return {name: each for name, each in SCENARIOS.items() if each.is_basic} | own | {**SCENARIOS, **own}
+
+
+def resolve_scenarios(requested: Sequence[str], known: Collection[str] = SCENARIOS) -> tuple[str, ...]:
     """Returns names in the order in which they are played. Raises BadInput."""
     for name in requested:
-        if name not in (ALL, NONE, *SCENARIOS):
-            raise plugins.unknown("scenario", name, [ALL, *SCENARIOS])
-    return tuple(name for name in SCENARIOS if name in requested or ALL in requested)
+        if name not in (ALL, NONE, *known):
+            raise plugins.unknown("scenario", name, [ALL, *known])
+    return tuple(name for name in known if name in requested or ALL in requested)
 
 
 def with_split_parts(names: Collection[str], kinds: Collection[str] = KINDS) -> list[str]:

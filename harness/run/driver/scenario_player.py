@@ -27,16 +27,23 @@ from raftstorm.harness.plugins.client import NULL, READ_MODES, Completion, Invoc
 from raftstorm.harness.plugins.fault import FaultKind
 from raftstorm.harness.plugins.node.capabilities import RequestsChanges, SeesRetransmissions
 from raftstorm.harness.plugins.system import Definite, Indefinite, ReportsLog, TransfersLeadership, traits
-from raftstorm.harness.run.config.scenario_options import scenario_workload, scenario_workloads
+from raftstorm.harness.run.config.scenario_options import scenario_workload, scenario_workloads, scenarios_of
 from raftstorm.harness.run.config.stated_promises import withdrawals
 from raftstorm.harness.run.driver.parts import Parts
 from raftstorm.harness.run.driver.recovery_wait import recovery_terms
 from raftstorm.harness.run.driver.scenario_violations import Finding, judge
 from raftstorm.harness.run.shared_scenarios import Learnt, ListState
-from raftstorm.harness.scenarios import SCENARIOS
 from raftstorm.harness.scenarios.faults import Faults, NotHealed, NotRestarted
 from raftstorm.harness.scenarios.member_requests import MemberRequests
-from raftstorm.harness.scenarios.observer import NotReached, Observer, Suspicious, TimedOut, Unsupported, campaigns
+from raftstorm.harness.scenarios.observer import (
+    NotReached,
+    Observer,
+    Stopped,
+    Suspicious,
+    TimedOut,
+    Unsupported,
+    campaigns,
+)
 from raftstorm.harness.scenarios.occasions import Records, require_occasion
 from raftstorm.harness.scenarios.progress import Stalled, read_back, serve, settle
 from raftstorm.harness.scenarios.requests import Requests
@@ -59,10 +66,6 @@ class ScenarioViolated(CannotRun):
         self.anomaly = anomaly
 
 
-class _Stopped(Exception):
-    """The main phase has ended."""
-
-
 class ScenarioPlayer:
     def __init__(
         self, parts: Parts, kinds: Mapping[str, FaultKind], recovery_s: float, is_stopped: Callable[[], bool]
@@ -72,7 +75,7 @@ class ScenarioPlayer:
         assert parts.monitor.raft is not None
         self._parts, self._world, self._poller, self._is_stopped = parts, world, parts.monitor.raft, is_stopped
         self._nodes = {node.name: node for node in parts.client_nodes}
-        self._withdrawn = withdrawals(plan)
+        self._withdrawn, self._scenarios = withdrawals(plan), scenarios_of(plan.system, plan.experiment.system)
         self.log = ScenarioLog([Play(name, Ending.NOT_PLAYED) for name in plan.experiment.scenario])
         self.on_step: Callable[[Play, Step], object] = lambda play, step: None
         self.on_end: Callable[[Play], object] = lambda play: None
@@ -143,7 +146,7 @@ class ScenarioPlayer:
                     await self._play_one(play)
             while self._stage.requests.pending:
                 await self._world.sleep(0.05)
-        except (_Stopped, NotHealed, Stalled):
+        except (Stopped, NotHealed, Stalled):
             return False
         except ScenarioViolated:
             self._skip_dependents(plays)
@@ -156,7 +159,7 @@ class ScenarioPlayer:
     def _skip_dependents(self, plays: Sequence[Play]) -> None:
         """Each would take minutes on a fresh cluster, and not be reached."""
         basic, shared = self._play, self._parts.plan.shared_list
-        if SCENARIOS[basic.name].is_basic and basic.broken in basic.rules:
+        if self._scenarios[basic.name].is_basic and basic.broken in basic.rules:
             for play in (each for each in plays if each.outcome is Ending.NOT_PLAYED):
                 if shared is None or shared.take(play.name):
                     play.outcome, play.text = Ending.NOT_REACHED, f"it was skipped, because {basic.name} did not pass"
@@ -167,7 +170,7 @@ class ScenarioPlayer:
         for records in (self._events, self._observer.polls, stage.requests.keys, stage.progress):
             records.clear()
         stage.rng = self._world.random(f"scenario-{play.name}")
-        play.rules = [*filter(PolledInvariants(self._withdrawn).promises, SCENARIOS[play.name].rules)]
+        play.rules = [*filter(PolledInvariants(self._withdrawn).promises, self._scenarios[play.name].rules)]
         self._note(f"scenario {play.name}")
         self._exchange_lessons()
         try:
@@ -178,7 +181,7 @@ class ScenarioPlayer:
                 str(error),
             )
             raise
-        except _Stopped:
+        except Stopped:
             play.outcome, play.text = (
                 (Ending.VIOLATED, "a server crashed") if self.has_crashed() else (play.outcome, "")
             )
@@ -210,7 +213,7 @@ class ScenarioPlayer:
             self._end_at(self._tolerated[0])
         if witness:
             play.rules = [rule for rule in play.rules if rule in (witness.rules or play.rules)]
-            play.text = f"{quote_rules(play.rules)}: {witness.text}"
+            play.text = f"{quote_rules(play.rules)}: {witness.text}" if play.rules else witness.text
             play.witness = [(poll.node, poll.polled) for poll in witness.polls]
 
     async def _find_witness(self, play: Play) -> Witness | None:
@@ -244,9 +247,9 @@ class ScenarioPlayer:
         return None
 
     async def _attempt(self, play: Play) -> Witness:
-        stage, scenario = self._stage, SCENARIOS[play.name]
+        stage, scenario = self._stage, self._scenarios[play.name]
         await self._require_one_group()
-        if not play.rules:
+        if scenario.rules and not play.rules:
             raise Unsupported(f"needs the promise of {quote_rules(scenario.rules)}")
         play.needs_five_nodes = FIVE_NODES in scenario.needs and len(stage.nodes) < 5
         stage.needs(*scenario.needs)
@@ -344,7 +347,7 @@ class ScenarioPlayer:
         if self._stage.requests.error is not None:
             raise self._stage.requests.error
         if self._is_stopped():
-            raise _Stopped
+            raise Stopped
         if self._world.now() >= self._next_check_ns:
             self._check(with_history=False)
 

@@ -28,6 +28,7 @@ from raftstorm.harness.plugins.fault import IN_ROLE, ClusterView, FaultKind, NoT
 from raftstorm.harness.plugins.generator.base import NS
 from raftstorm.harness.plugins.topology import Topology
 from raftstorm.harness.run.config.plan import Plan
+from raftstorm.harness.run.config.scenario_options import scenarios_of
 from raftstorm.harness.run.driver.scenario_player import ScenarioPlayer, ScenarioViolated
 from raftstorm.harness.run.driver.status_monitor import Monitor
 from raftstorm.harness.run.steering import parser
@@ -42,7 +43,6 @@ from raftstorm.harness.run.steering.event_text import (
 from raftstorm.harness.run.steering.help_text import HELP_COMMANDS, SIMULATOR_VERBS, help_text, simulator_only
 from raftstorm.harness.run.steering.phrasing import Phrasing
 from raftstorm.harness.run.steering.random_faults import default_kinds, endless_schedule
-from raftstorm.harness.scenarios import SCENARIOS
 from raftstorm.harness.world import Future, Task, World
 from raftstorm.results.model.fault_intervals import load_text
 from raftstorm.results.storage.masking import mask
@@ -136,6 +136,7 @@ class Controller:
         self.scenario_player: Callable[[], ScenarioPlayer] | None = None
         self._playing, self._played_until_ns = "", 0
         self._is_fit_for_scenarios = True
+        self._scenario_names = [*scenarios_of(plan.system, plan.experiment.system)] if plan else []
 
     # Commands.
 
@@ -297,9 +298,9 @@ class Controller:
         if self.scenario_player is None:
             raise BadInput("`scenario` needs real nodes. In the simulator, use `raftstorm run --scenario NAME`.")
         if not rest:
-            return {"text": f"scenarios: {', '.join(SCENARIOS)}"}
-        if (name := " ".join(rest)) not in SCENARIOS:
-            raise plugins.unknown("scenario", name, [*SCENARIOS])
+            return {"text": f"scenarios: {', '.join(self._scenario_names)}"}
+        if (name := " ".join(rest)) not in self._scenario_names:
+            raise plugins.unknown("scenario", name, self._scenario_names)
         if not self._is_fit_for_scenarios:
             raise BadInput("An earlier scenario has left this cluster in an unknown state, so start a new run.")
         player = self.scenario_player()
@@ -462,7 +463,7 @@ class Controller:
                 *(self._topology.sidecars if self._topology else ()),
             ],
             "load": self._initial_load,
-            "scenarios": [*SCENARIOS],
+            "scenarios": self._scenario_names,
         }
 
     async def _help(self, rest: Sequence[str]) -> dict[str, Any]:
