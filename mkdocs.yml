@@ -45,6 +45,7 @@ nav:
   - guides/databases.md
   - guides/test-your-system.md
   - For Raft libraries:
+      - guides/raft.md
       - guides/exploring.md
       - guides/raft-libraries.md
   - Guides:

@@ -72,7 +72,10 @@ class UserStage:
 
     def delay(self, senders: Iterable[str], receivers: Iterable[str], share: float = 0.2) -> Awaitable[Fault]:
         """Delays the messages between these nodes by this share of `election_s`."""
-        return self._awaited(self._stage.delay, self._names(senders), self._names(receivers), share)
+        senders, receivers = self._names(senders), self._names(receivers)
+        if all(sender == receiver for sender in senders for receiver in receivers):
+            raise ValueError("there is no link from these senders to these receivers")
+        return self._awaited(self._stage.delay, senders, receivers, share)
 
     def pause(self, *nodes: str) -> Awaitable[Fault]:
         """Messages wait for a paused node."""

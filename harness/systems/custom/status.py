@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any, Final
@@ -22,6 +23,8 @@ PROBE_TIMEOUT_S: Final = 5.0
 UNASSIGNED: Final = "unassigned"
 """The role of a node that belongs to no replication group."""
 LEADER_ROLES: Final = ("leader", "master", "primary")
+_ENUM_PREFIX: Final = re.compile(r"^(\w+(\.|::)|(raft_?)?state_?)(?=(leader|follower|(pre_?)?candidate|learner)$)")
+"""Libraries print their roles as "StateLeader" or "Role.LEADER"."""
 
 
 class StatusPoller:
@@ -122,7 +125,7 @@ class StatusPoller:
         if not isinstance(status, Status):
             expected = 'a role such as "leader", a Status, a dict of either by group, or None'
             raise BadResult(self._errors.client.status, result, expected)
-        name, role = self._node.name, status.role.lower()
+        name, role = self._node.name, _ENUM_PREFIX.sub("", status.role.lower())
         if role in LEADER_ROLES:
             return msgspec.structs.replace(status, id=name, role="leader", leader=name)
         return msgspec.structs.replace(status, id=name, role=role)

@@ -83,3 +83,12 @@ def test_a_list_plays_a_few_steps_that_the_seed_chooses_and_a_scenario_alone_pla
 def test_a_follower_that_only_refuses_forwarded_writes_is_no_witness():
     [played] = run("forwarded-write-loses-leader")["scenarios"]
     assert played["text"] == "needs followers that forward writes"
+
+
+@pytest.mark.parametrize("form", ["State{}", "ServerState::{}", "Role.{}"])
+def test_a_role_may_have_the_name_of_a_constant(form, monkeypatch):
+    def status(raft, status=LibraryRaft.status):
+        return status(raft) | {"role": form.format(raft.role.capitalize())}
+
+    monkeypatch.setattr(LibraryRaft, "status", status)
+    assert play("short-log-campaigns", 1, "none", (3, [], [])).outcome is Ending.PASSED

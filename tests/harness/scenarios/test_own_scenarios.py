@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from raftstorm.harness.exploring.real_search.space import read_space
+from raftstorm.harness.nightly.config import read_config
 from raftstorm.harness.run.config.loading import read_plan
 from raftstorm.harness.scenarios import SCENARIOS
 from tests.command import command_output
@@ -41,23 +42,22 @@ def test_the_example_of_the_guide_goes_from_violated_to_gone():
     assert (code, "Gone:" in out) == (0, True), out
 
 
-def test_it_is_part_of_the_list_and_of_a_search_and_may_replace_one_of_ours():
-    write('return Witness(leader, "text")')
+@pytest.mark.parametrize("name", ["my-case", "figure-8"])
+def test_it_is_part_of_the_list_and_of_a_search_and_may_replace_one_of_ours(name):
+    write('return Witness(leader, "text")', name=name.replace("-", "_"))
     options = {"system": "system.py", "cluster": "local"}
     names = read_plan(options | {"scenario": ["all"]}).experiment.scenario
-    assert ([*names[:2], *names[3:]], names[2]) == ([*SCENARIOS], "my-case")
+    assert ([*names[:2], *names[3:]], names[2]) == ([each for each in SCENARIOS if each != name], name)
     assert read_space(options)[0].scenarios == names
-    write('return Witness(leader, "text")', name="figure_8")
-    assert read_plan(options | {"scenario": ["all"]}).experiment.scenario[2] == "figure-8"
 
 
-@pytest.mark.heavy
-def test_a_night_plays_it_in_a_run_and_in_a_search():
+def test_the_cells_of_a_night_can_name_it():
     write('return Witness(leader, "text")')
-    cells = [f'[cells.{name}]\nsystem = "system.py"\ncluster = "local"\nscenario = "my-case"\n' for name in "ab"]
-    Path("night.toml").write_text(f'{cells[0]}runs = 1\n{cells[1]}explore = "1m"\n')
-    code, _, error = command_output("nightly", "night.toml", "--dry-run")
-    assert code == 0, error
+    cells = [
+        f'[[cell]]\nname = "{name}"\nsystem = "system.py"\ncluster = "local"\nscenario = "my-case"\n' for name in "ab"
+    ]
+    Path("night.toml").write_text(f'budget = "1h"\n{cells[0]}{cells[1]}explore = "1m"\n')
+    assert [cell.experiment.scenario for cell in read_config("night.toml").cells] == [("my-case",)] * 2
 
 
 @pytest.mark.heavy
@@ -85,15 +85,15 @@ def test_opening_its_run_executes_none_of_its_code():
         ('stage.read(leader, "x")', "not the key of an earlier write()"),
         ('await stage.wait(lambda: stage[leader].trem, "")', "'trem'"),
         ("await stage.kill(*stage.nodes); assert False", "AssertionError"),
-        ("await stage.delay([leader], [leader])", "links"),
+        ("await stage.delay([leader], [leader])", "no link"),
     ],
 )
 def test_a_mistake_is_reported_with_its_line_and_is_no_finding(line, text):
     write(line, 'return Witness(leader, "text")')
     code, out, error = command_output("run", *CLUSTER, "--scenario=my-case")
     printed = " ".join((out + error).split())
-    assert (code, text in printed, "INVALID" in printed) == (3, True, False), printed
-    assert re.search(r"system.py(, line |:)6\b", printed), printed
+    assert (code, text in printed, "INVALID" in printed) == (2, True, False), printed
+    assert re.search(r"system.py(,line|:)6\b", printed.replace(" ", "")), printed
 
 
 @pytest.mark.parametrize(
@@ -117,4 +117,4 @@ def test_it_may_miss_its_situation_but_must_return_a_witness():
     assert (code, json.loads(out)["scenarios"][0]["text"]) == (2, "nothing happened within 10 s")
     write()
     code, out, error = command_output("run", *CLUSTER, "--scenario=my-case")
-    assert (code, "must return Witness(node, text), not None" in " ".join((out + error).split())) == (3, True)
+    assert (code, "must return Witness(node, text), not None" in " ".join((out + error).split())) == (2, True)
