@@ -105,30 +105,36 @@ async def crash_at_each_compaction_step(stage: Stage) -> Witness:
     """The entries between two snapshots predict the next one."""
 
     async def compact(stage: Stage, arm: Arm) -> tuple[Fault, bool]:
-        nonlocal period
-        node = stage.others(await stage.elect())[0]
-        with writing(stage, interval_s=WRITE_INTERVAL_S):
-            index = await _next_snapshot(stage, node)
-            if not period:
-                period, index = (later := await _next_snapshot(stage, node)) - index, later
-            await stage.see([node], lambda poll: poll.reached >= index + 0.75 * period, f"{node} fell behind")
-        crash = await arm(node)
-        with writing(stage, interval_s=WRITE_INTERVAL_S):
-            await _next_snapshot(stage, node, crash)
+        node = stage.others(leader := await stage.elect())[0]
+        await stage.observer.refresh(leader)
+        if await _snapshot_of(stage, node) + lead < stage[leader].end:
+            await _next_snapshot(stage, node)
+        await stage.commit(count=max(1, await _snapshot_of(stage, node) + lead - stage[leader].end))
+        await stage.equal_logs()
+        await _next_snapshot(stage, node, crash := await arm(node))
         return crash, crash.result is None
 
-    period = 0
+    first = await _next_snapshot(stage, node := await stage.elect())
+    period = await _next_snapshot(stage, node) - first
+    lead = stage[node].reached - first - period // 4  # it includes the entries that the log keeps behind a snapshot
     return await _crash_at_each_step(stage, compact, "stored a few entries and compacted its log")
 
 
-async def _next_snapshot(stage: Stage, node: str, crash: Fault | None = None) -> int:
-    """Waits until a node takes a snapshot or loses power. Returns its commit index."""
+async def _snapshot_of(stage: Stage, node: str) -> int:
     assert stage.snapshot_index is not None
-    index, deadline_ns = 0, stage.now() + max(stage.observer.limit_s, stage.recovery_s) * 1e9
+    index = 0
     while (later := await stage.snapshot_index(node, index)) > index:
         index = later
-    while not (crash and crash.result) and await stage.snapshot_index(node, index) <= index:
-        if stage.now() > deadline_ns:
-            raise NotReached(f"{node} took no snapshot after entry {index}", is_final=True)
-        await stage.sleep(0.02)
-    return stage[node].reached
+    return index
+
+
+async def _next_snapshot(stage: Stage, node: str, crash: Fault | None = None) -> int:
+    """Writes until a node takes a snapshot or loses power. Returns the index of its snapshot."""
+    assert stage.snapshot_index is not None
+    index, deadline_ns = await _snapshot_of(stage, node), stage.now() + stage.recovery_s * 1e9
+    with writing(stage, interval_s=WRITE_INTERVAL_S):
+        while not (crash and crash.result) and await stage.snapshot_index(node, index) <= index:
+            if stage.now() > deadline_ns:
+                raise NotReached(f"{node} took no snapshot after entry {index}", is_final=True)
+            await stage.sleep(WRITE_INTERVAL_S / 2)
+    return await _snapshot_of(stage, node)

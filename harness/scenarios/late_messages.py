@@ -17,10 +17,11 @@ from raftstorm.harness.scenarios.chunks import add_keys
 from raftstorm.harness.scenarios.faults import KILL, PACKETS, PAUSE, Fault
 from raftstorm.harness.scenarios.observer import NotReached, Suspicious, campaigns
 from raftstorm.harness.scenarios.scenario import Witness, situation
-from raftstorm.harness.scenarios.stage import CONCURRENT_REQUESTS, LONE_START, REAL_NODES, SNAPSHOTS, Stage
+from raftstorm.harness.scenarios.stage import LONE_START, REAL_NODES, SNAPSHOTS, Stage
 
 MIN_BYTES: Final = (300, 140)
 """More than a heartbeat has. The second is for servers that send one entry at a time."""
+BURST: Final = 6
 KEEPS_RUNNING: Final = "nodes-keep-running"
 
 
@@ -73,9 +74,9 @@ async def _release_to_deciding_copy(stage: Stage, hold: Fault, leader: Poll, nod
 
 async def _overtaken_append(stage: Stage) -> tuple[Fault, Poll, str]:
     node = stage.others(leader := await stage.elect())[0]
-    await stage.connect_clients(leader, CONCURRENT_REQUESTS)
+    await stage.connect_clients(leader, BURST)
     hold, term = await _hold(stage, leader, node), stage[leader].term
-    await stage.commit(count=CONCURRENT_REQUESTS)
+    await stage.commit(count=BURST)
     if (committed := stage[await stage.commit()]).term != term:
         raise NotReached(f"{leader} lost its leadership while one connection was held", is_final=bool(stage.attempt))
     await _overtake(stage, committed, node)
@@ -85,7 +86,11 @@ async def _overtaken_append(stage: Stage) -> tuple[Fault, Poll, str]:
 @situation("only-conflicts-are-cut", needs=(PACKETS, REAL_NODES))
 async def late_append(stage: Stage) -> Witness:
     """A follower gets an append after later ones of the same term (figure 2, AppendEntries, step 3)."""
-    return await _release_to_deciding_copy(stage, *await _overtaken_append(stage), "after later entries")
+    index = stage[await stage.commit()].end
+    witness = await _release_to_deciding_copy(stage, *await _overtaken_append(stage), "after later entries")
+    if (witness.polls[-1].snapshot_index or 0) > index:
+        raise NotReached(f"a snapshot of {witness.node} covered the entries that were held")
+    return witness._replace(may_be_luck=witness.may_be_luck or not stage.shows_snapshots)
 
 
 @situation("only-conflicts-are-cut", needs=(PACKETS, SNAPSHOTS, REAL_NODES))
@@ -105,8 +110,8 @@ async def late_snapshot(stage: Stage) -> Witness:
     hold, leader = await _hold(stage, name := await stage.elect(*rest), node), stage[name]
     await stage.undo(down)
     await _overtake(stage, leader, node)
-    await stage.installed(node, index)
-    return await _release_to_deciding_copy(stage, hold, leader, node, "after a snapshot and later entries")
+    await stage.compact(stage.nodes, (await stage.installed(node, index)).end)  # its log then lacks the old one's end
+    return await _release_to_deciding_copy(stage, hold, leader, node, "after two snapshots and later entries")
 
 
 @situation("matches-are-true", needs=(PACKETS, KILL, REAL_NODES))

@@ -27,7 +27,11 @@ def write(*lines, decorator="@scenario()", name="my_case"):
 
 
 def write_example():
-    [example] = [each for each in manual_page("raft.md").read_text().split("```") if "@scenario" in each]
+    [example] = [
+        each
+        for each in manual_page("raft.md").read_text().split("```")
+        if each.startswith("python") and "@scenario" in each
+    ]
     Path("system.py").write_text(HEAD + example.removeprefix("python"))
     return re.search(r"async def (\w+)", example)[1].replace("_", "-")
 

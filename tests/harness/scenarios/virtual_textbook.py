@@ -49,7 +49,7 @@ class Links:
 
     def send(self, link, text):
         impairments, receiver = self._on(link), self.servers.get(link[1])
-        if None not in impairments and receiver and receiver.machine.pid and self._holds(link, text):
+        if None not in impairments and receiver and receiver.machine.pid == receiver.pid and self._holds(link, text):
             return
         if self.retransmits or None not in impairments:
             delay_s = LATENCY_S + sum(each.delay_s for each in impairments if each)
