@@ -34,7 +34,7 @@ async def _keep_reading(
     stage: Stage, node: str, writes: Sequence[Request], until: Callable[[], object]
 ) -> list[Request]:
     """Lets the clients of these writes take turns to read them at a node."""
-    reads, latest, turns = [], dict[Request, Request](), cycle(writes)
+    reads, latest, turns = list[Request](), dict[Request, Request](), cycle(writes)
     deadline_ns = stage.now() + stage.recovery_s * 1e9
     while not (reads and until()) and stage.now() < deadline_ns:
         for write in (next(turns) for _ in stage.requests.fresh_modes):

@@ -61,7 +61,7 @@ class UserStage:
 
     def read(self, node: str, key: str) -> Request:
         """Sends a node a read of the key of an earlier write, and does not wait."""
-        request = self._stage.requests.read(*self._names([node]), self._key(key))
+        request = self._stage.requests.read(self._names([node])[0], self._key(key))
         self._stage.say(f"send {node} a read of {key}")
         return request
 
@@ -123,17 +123,18 @@ class UserStage:
 
     def _awaited(self, verb: Callable[..., Coroutine[Any, Any, T]], *arguments: Any, **named: Any) -> Awaitable[T]:
         self._check_awaited()
-        caller = inspect.stack(0)[2]
-        self._begun.append((coroutine := verb(*arguments, **named), f"{caller.filename}, line {caller.lineno}"))
+        own, caller = inspect.stack(0)[1:3]
+        step = f"stage.{own.function}() (at {caller.filename}:{caller.lineno})"
+        self._begun.append((coroutine := verb(*arguments, **named), step))
         return coroutine
 
     def _check_awaited(self) -> None:
         """A step that was silently left out could let the scenario pass."""
         while self._begun:
-            coroutine, place = self._begun.pop()
+            coroutine, step = self._begun.pop()
             if inspect.getcoroutinestate(coroutine) == inspect.CORO_CREATED:
                 coroutine.close()
-                raise PluginError(f"A scenario lacks `await` before stage.{coroutine.__name__}() ({place}).")
+                raise PluginError(f"A scenario lacks `await` before {step}.")
 
 
 def user_scenario(
@@ -156,7 +157,7 @@ def user_scenario(
                 raise PluginError(f"The scenario {name} raised {plugins.describe(error)}.") from error
             own._check_awaited()
             if not (isinstance(witness, Witness) and witness.node in stage.nodes and isinstance(witness.text, str)):
-                place = f"{code.co_filename}, line {code.co_firstlineno}"
+                place = f"at {code.co_filename}:{code.co_firstlineno}"
                 raise PluginError(
                     f"The scenario {name} must return Witness(node, text), not {witness!r:.60} ({place})."
                 )
