@@ -51,8 +51,9 @@ def _kept_change(records: Records) -> None:
 def _adopted_snapshot(records: Records) -> None:
     before, members = records.own[0], _agreed(records)
     records.restart()
-    has_missed = any(poll.members == members and poll.reached > before.end for poll in records.others[:1])
-    records.require(has_missed and before.members != members, "had missed the change")
+    changed = records.others[0]
+    has_missed = before.members != members if before.members else before.end < changed.reached
+    records.require(has_missed and changed.members == members, "had missed the change")
 
 
 def _committed_nothing(records: Records) -> None:

@@ -16,7 +16,7 @@ from raftstorm.checkers.member_changes import RESULTS, Change, ChangeKind
 from raftstorm.checkers.scenario_log import Stall
 from raftstorm.checkers.traces.configurations import STEADY_NS
 from raftstorm.checkers.traces.polled_invariants import RECOVERS
-from raftstorm.checkers.traces.records import Poll, Standing
+from raftstorm.checkers.traces.records import LAG_NS, Poll, Standing
 from raftstorm.harness.nemesis.catch_up import MAX_LIMITS
 from raftstorm.harness.scenarios.faults import KILL, MEMBERSHIP, NotHealed
 from raftstorm.harness.scenarios.member_requests import MemberRequests
@@ -238,8 +238,7 @@ async def agree(stage: Stage) -> list[Poll]:
     await stage.observer.refresh()
     committed = max(poll.reached for poll in stage.observer.polls if poll.node in stage.members)
     await settle(stage)
-    if any(stage[node].reached <= committed for node in stage.members):  # a status may be late
-        await settle(stage)
+    await stage.within(LAG_NS / 1e9, lambda: all(stage[node].reached > committed for node in stage.members))
 
     def is_agreed() -> bool:
         used = {stage[node].members for node in stage.members} - {None}

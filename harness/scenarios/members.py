@@ -210,7 +210,7 @@ async def promoted_node_votes(stage: Stage) -> Witness:
     await steps.change(stage, ChangeKind.PROMOTE, learner, *rest, tries=1)
     voters = stage.others(leader := await stage.commit(*rest), learner)[: stage.quorum - 1]
     await _know_of_promotion(stage, voters, learner, stage[leader].reached)
-    if stage[learner].reached >= stage[leader].reached or shows(stage[learner], learner, Standing.VOTER):
+    if shows(stage[learner], learner, Standing.VOTER):
         raise NotReached(f"{learner} heard of its promotion")
     polls = await _elect_among(stage, [*voters, learner], f"the promotion of {learner} was committed without it")
     return Witness(learner, f"{learner} had not heard of its promotion, and an election needed its vote", polls)
@@ -280,7 +280,8 @@ async def removed_node_returns(stage: Stage) -> Witness:
     if stage[leader].term != term:
         raise NotReached(f"the term changed before {node} was back")
     text = f"{node} was removed, and added again in the same term"
-    return Witness(node, text, [before, without, *await steps.agree(stage)])
+    has_compacted = (stage[leader].snapshot_index or 0) > before.end  # a snapshot repairs what the leader remembers
+    return Witness(node, text, [before, without, *await steps.agree(stage)], may_be_luck=has_compacted)
 
 
 @member_scenario(CATCHES_UP)

@@ -37,6 +37,7 @@ class MemberRaft(LibraryRaft):
         self.pinned = self.first if records and "restart-forgets-members" in config["bug"] else None
         self.responses, self.elected_s, self.was_member, self.started_s = [], 0, False, now()
         super().__init__(config, records, write, send, now, rng)
+        self.shown = [self.members]
 
     # Configurations
 
@@ -82,6 +83,7 @@ class MemberRaft(LibraryRaft):
         if self.role == "candidate":
             self.count_votes()
         super().tick()
+        self.shown = [self.shown[-1], self.members]
         self._finish_change()
 
     def _may_be_needed(self):
@@ -118,16 +120,13 @@ class MemberRaft(LibraryRaft):
     # Replication
 
     def replicate(self, peer):
+        if "keep-removed-match" in self.bug:
+            self.next[peer] = max(self.next[peer], self.match[peer] + 1)
         is_silent = self.responded_s[peer] <= self.elected_s + 0.01 < self.now() - 0.1 and self.term > 1
         if is_silent and "skip-silent-members" in self.bug and self.elected_s:
             return
         if self._is(peer) or (self._changes(self.applied) and peer in self.data.get(KEY, self.first)["voters"]):
             super().replicate(peer)
-
-    def on_appended(self, peer, is_current, message):
-        super().on_appended(peer, is_current, message)
-        if self.role == "leader" and "keep-removed-match" in self.bug:
-            self.next[peer] = max(self.next[peer], self.match[peer] + 1)
 
     def advance_commit(self):
         extra = self.members["learners"] if "count-learner-copies" in self.bug else []
@@ -177,7 +176,7 @@ class MemberRaft(LibraryRaft):
         self.was_member |= is_committed and not is_out and self.term_at(self.applied) == self.term > 0
 
     def status(self):
-        return super().status() | self.members
+        return super().status() | (self.shown[0] if "late-status" in self.has else self.members)
 
     def request(self, request, respond):
         if request["op"] in RESULTS and self.role == "leader":
