@@ -386,6 +386,12 @@ INVARIANTS: Final[Mapping[str, Invariant]] = {
         "Ongaro's dissertation, 4.1",
         POLLS,
     ),
+    "majorities-overlap-across-terms": _invariant(
+        "Overlap of majorities across terms",
+        "no change takes effect while a former leader's uncommitted change could have a disjoint majority",
+        "Ongaro's dissertation, erratum to 4.1",
+        POLLS,
+    ),
     "only-voters-elect": _invariant(
         "Election by voters only",
         "the votes of learners and removed nodes do not count",

@@ -14,6 +14,7 @@ if TYPE_CHECKING:
 
 BRINGS_MEMBERS: Final = "snapshots-bring-their-members"
 OVERLAPS: Final = "majorities-overlap"
+OVERLAPS_LATER: Final = "majorities-overlap-across-terms"
 ONLY_VOTERS: Final = "only-voters-count"
 VOTERS_ELECT: Final = "only-voters-elect"
 CATCHES_UP: Final = "added-nodes-catch-up"
@@ -56,13 +57,22 @@ def _adopted_snapshot(records: Records) -> None:
     records.require(has_missed and changed.members == members, "had missed the change")
 
 
+def _held_second_change(records: Records) -> None:
+    first = records.own[0]
+    is_replaced = any(poll.role == "leader" and poll.term > first.term for poll in records.others)
+    records.require(first.uncommitted and is_replaced, "appended entries while the others went on without it")
+    _committed_nothing(records)
+
+
+def _held_early_change(records: Records) -> None:
+    first = records.own[0]
+    has_rival = any(poll.uncommitted and (poll.last_term or 0) < first.term for poll in records.others)
+    records.require(first.role == "leader" and has_rival, "led while a former leader had an uncommitted entry")
+    _committed_nothing(records)
+
+
 def _committed_nothing(records: Records) -> None:
     first, last = records.own[0], records.own[-1]
-    is_cut_off = any(
-        poll.term >= first.term > (poll.last_term or 0) or poll.term > first.term for poll in records.others
-    )
-    has_led = first.role == "leader" or first.uncommitted
-    records.require(has_led and is_cut_off, "was asked for a change as a leader without a majority")
     known = max(poll.reached for poll in records.polls if poll.polled <= first.polled and poll.node != records.node)
     records.suspect(last.reached > max(known, first.reached), "committed an entry without a majority")
 
@@ -110,7 +120,8 @@ MEMBER_OCCASIONS: Final[Mapping[str, Callable[[Records], None]]] = {
     AGREES: _dropped_change,
     KEEPS_CHANGES: _kept_change,
     BRINGS_MEMBERS: _adopted_snapshot,
-    OVERLAPS: _committed_nothing,
+    OVERLAPS: _held_second_change,
+    OVERLAPS_LATER: _held_early_change,
     ONLY_VOTERS: _ignored_copy,
     VOTERS_ELECT: _ignored_vote,
     ELECTS: _elected_after_change,

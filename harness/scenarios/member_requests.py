@@ -80,7 +80,7 @@ class MemberRequests:
     requests: Requests
     sink: EventSink
     changes: list[Change] = field(default_factory=list)
-    """Those of the current attempt."""
+    """Those since the configuration was last known to be committed."""
     removable: dict[str, Fault] = field(default_factory=dict)
     stopped: dict[str, Fault] = field(default_factory=dict)
 
@@ -136,5 +136,6 @@ class MemberRequests:
 
     async def finish(self) -> None:
         """Call it once all nodes are voters again."""
-        faults, self.removable, self.changes = self.removable, {}, []
+        faults, self.removable = self.removable, {}
+        self.changes.clear()
         await self.faults.undo(*faults.values())

@@ -37,6 +37,7 @@ def member_scenario(*rules: str, needs: tuple[str, ...] = ()) -> Callable[[Steps
     def declare(steps: Steps) -> Scenario:
         @wraps(steps)
         async def play_and_restore(stage: Stage) -> Witness:
+            await stage.elect()
             if not await stage.within(stage.election_s, lambda: _all_vote(stage)):
                 raise Unsupported("needs voters that lists the names of all nodes")
             try:
@@ -56,7 +57,8 @@ def member_scenario(*rules: str, needs: tuple[str, ...] = ()) -> Callable[[Steps
 
 
 def _all_vote(stage: Stage) -> bool:
-    return any(stage[node].role == "leader" and {*(stage[node].voters or ())} == {*stage.nodes} for node in stage.nodes)
+    leader = stage.observer.leader(stage.nodes)
+    return leader is not None and all(shows(stage[leader], node, Standing.VOTER) for node in stage.nodes)
 
 
 def requests_of(stage: Stage) -> MemberRequests:
@@ -210,26 +212,36 @@ async def serve_among(stage: Stage, nodes: Nodes, rule: str, why: str) -> str:
 
 
 async def _find_members(stage: Stage) -> str:
-    """Heals all faults, and stops the nodes that a change with an unknown outcome has removed. Returns the leader."""
-    members, began_ns = requests_of(stage), stage.now()
+    """Heals all faults, and stops the nodes that a change has removed. Returns the leader."""
+    members = requests_of(stage)
     await outcomes(stage, *members.changes)
     await stage.heal()
     await stage.wait_for_tcp()
-    doubtful = [node for node in members.removable if node not in members.stopped]
-    if not any(each.kind is ChangeKind.REMOVE and each.node in doubtful for each in members.changes):
-        return await stage.elect()
+    leader = await _resolve(stage) if members.changes else await stage.elect()
+    members.changes.clear()
+    for node in [each for each in members.removable if shows(stage[leader], each, Standing.OUT)]:
+        await stop_removed(stage, node)
+    return leader
+
+
+async def _resolve(stage: Stage) -> str:
+    """Returns a leader whose configuration is committed. A removed node may be in a later term.
+
+    Some libraries stay in a joint configuration after a failover, until the change is requested again."""
+    members, began_ns = requests_of(stage), stage.now()
     running = [node for node in stage.nodes if node not in members.stopped]
-    while True:
+    while stage.now() < began_ns + 2 * stage.recovery_s * 1e9:
         leader = await serve_among(stage, running, RECOVERS, "all faults had ended")
         with suppress(TimedOut):  # it may have removed itself
             await stage.observer.refresh(leader, seconds=1)
-            if shows(stage[leader], leader, Standing.VOTER) and not stage[leader].uncommitted:
-                break
-        if stage.now() > began_ns + 2 * stage.recovery_s * 1e9:
-            raise NotReached(f"{leader} did not complete the change, and used {stage[leader].members}")
-    for node in [each for each in doubtful if shows(stage[leader], each, Standing.OUT)]:
-        await stop_removed(stage, node)
-    return leader
+            if shows(poll := stage[leader], leader, Standing.VOTER) and not poll.uncommitted:
+                return leader
+            if poll.members and poll.members.outgoing and stage.now() > began_ns + 2 * stage.election_s * 1e9:
+                differing = {*poll.members.voters} ^ {*poll.members.outgoing}
+                if last := next((each for each in members.changes[::-1] if each.node in differing), None):
+                    await outcomes(stage, send(stage, leader, last.kind, last.node))
+        await stage.sleep(2 * RETRY_S)
+    raise NotReached("no leader completed the change")
 
 
 async def agree(stage: Stage) -> list[Poll]:

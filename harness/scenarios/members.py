@@ -14,7 +14,14 @@ from raftstorm.checkers.traces.polled_invariants import AGREES, ELECTS, KEEPS_CH
 from raftstorm.checkers.traces.records import Poll, Standing
 from raftstorm.harness.scenarios import member_steps as steps
 from raftstorm.harness.scenarios.faults import PACKETS, PAUSE
-from raftstorm.harness.scenarios.member_occasions import BRINGS_MEMBERS, CATCHES_UP, ONLY_VOTERS, OVERLAPS, VOTERS_ELECT
+from raftstorm.harness.scenarios.member_occasions import (
+    BRINGS_MEMBERS,
+    CATCHES_UP,
+    ONLY_VOTERS,
+    OVERLAPS,
+    OVERLAPS_LATER,
+    VOTERS_ELECT,
+)
 from raftstorm.harness.scenarios.member_steps import member_scenario, requests_of, shows
 from raftstorm.harness.scenarios.observer import NotReached, campaigns
 from raftstorm.harness.scenarios.progress import settle
@@ -94,7 +101,7 @@ async def two_changes_at_once(stage: Stage) -> Witness:
     return Witness(old, text, [stale, *_latest(stage)])
 
 
-@member_scenario(OVERLAPS, needs=(FIVE_NODES, "last_index", "last_term", PACKETS))
+@member_scenario(OVERLAPS_LATER, needs=(FIVE_NODES, "last_index", "last_term", PACKETS))
 async def change_before_first_commit(stage: Stage) -> Witness:
     """Two leaders each remove another of four voters, the second before it has committed an entry of its term.
 

@@ -28,7 +28,10 @@ MEMBER_REQUIRED = {
 
 
 def member_variations(rng):
-    return [rng.choice(WAYS), *(name for name in ("rejoins-empty", "exits-on-removal") if rng.random() < 0.4)]
+    return [
+        rng.choice(WAYS),
+        *(name for name in ("rejoins-empty", "exits-on-removal", "joint-needs-retry") if rng.random() < 0.4),
+    ]
 
 
 def member_options(variations):

@@ -1,7 +1,8 @@
 """The varied server with the three lawful ways to change members, and with mistakes in them.
 
 A configuration is a write to one key, so snapshots carry it. It takes effect when it is appended, or with `on-apply`
-when it is applied. With `joint`, voters change through a joint configuration.
+when it is applied. With `joint`, voters change through a joint configuration, which with `joint-needs-retry` a
+new leader leaves only if it is asked again.
 """
 
 from tests.harness.scenarios.library_raft import LibraryRaft
@@ -149,6 +150,8 @@ class MemberRaft(LibraryRaft):
         is_open = self._changes(self.applied) or self.members["outgoing"]
         if self.term_at(self.commit) != self.term and "early-change" not in self.bug:
             return respond({"error": "not-ready"})
+        if self.members["outgoing"] and "joint-needs-retry" in self.has and not self._changes(self.applied):
+            return self.responses.append((self.term, respond))
         if is_open and "overlapping-changes" not in self.bug:
             return respond({"error": "change-under-way"})
         lists = {name: {*self.members[name]} - {node} for name in ("voters", "learners")}
@@ -160,7 +163,8 @@ class MemberRaft(LibraryRaft):
     def _finish_change(self):
         is_committed = not self._changes(self.applied)
         if self.role == "leader" and is_committed and self.members["outgoing"]:
-            self._append(self.members | {"outgoing": []})
+            if "joint-needs-retry" not in self.has or any(term == self.term for term, _ in self.responses):
+                self._append(self.members | {"outgoing": []})
         elif self.role == "leader" and is_committed:
             while self.responses:
                 term, respond = self.responses.pop()
