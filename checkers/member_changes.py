@@ -13,7 +13,6 @@ import msgspec
 
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.fault_effects import Effect, effects_of
-from raftstorm.checkers.traces.records import Standing
 
 MEMBER_CHANGE: Final = "member-change"
 """The `f` of such an event. Its value has the `kind`, the `node`, and the node `via` which it was requested."""
@@ -21,6 +20,12 @@ REQUESTS: Final = "requests"
 """The evidence key of a list of `Change`s."""
 BY_REQUEST: Final = "by_request"
 """The detail of a membership fault that changes nothing until it is healed. It lets its target be removed."""
+
+
+class Standing(StrEnum):
+    VOTER = "a voter"
+    LEARNER = "a learner"
+    OUT = "a non-member"
 
 
 class ChangeKind(StrEnum):

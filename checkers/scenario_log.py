@@ -8,7 +8,6 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.raft_invariants import invariant_title
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 
@@ -210,7 +209,7 @@ def five_node_advice(plays: Sequence[Play]) -> str:
 def member_advice(plays: Sequence[Play]) -> str:
     lacking = [play for play in plays if play.member_needs]
     needs = "; ".join(dict.fromkeys(need for play in lacking for need in play.member_needs))
-    count = plural(len(lacking), "more scenario")
+    count = f"{len(lacking)} more scenario{'s' * (len(lacking) > 1)}"
     return f"{count} would test changes of the members, if the client had: {needs}." if lacking else ""
 
 

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from enum import StrEnum
 from typing import Any, Final, NamedTuple, TypeVar
 
 import msgspec
+
+from raftstorm.checkers.member_changes import Standing
 
 START: Final = "start"
 """The event of a process's first line."""
@@ -24,12 +25,6 @@ class Entry(NamedTuple):
     term: int
     value: str | None
     """A digest of the content, if that is known."""
-
-
-class Standing(StrEnum):
-    VOTER = "a voter"
-    LEARNER = "a learner"
-    OUT = "a non-member"
 
 
 class Members(msgspec.Struct, frozen=True, gc=False):
@@ -83,7 +78,7 @@ class RaftPoll(State, kw_only=True):
 
     @property
     def voters(self) -> tuple[str, ...] | None:
-        return self.members and self.members.voters
+        return None if self.members is None else self.members.voters
 
 
 class Poll(RaftPoll, kw_only=True):

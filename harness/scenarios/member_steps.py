@@ -12,11 +12,11 @@ from functools import wraps
 from typing import Final
 
 from raftstorm.checkers.counterexample import join_and
-from raftstorm.checkers.member_changes import RESULTS, Change, ChangeKind
+from raftstorm.checkers.member_changes import RESULTS, Change, ChangeKind, Standing
 from raftstorm.checkers.scenario_log import Stall
 from raftstorm.checkers.traces.configurations import STEADY_NS
 from raftstorm.checkers.traces.polled_invariants import RECOVERS
-from raftstorm.checkers.traces.records import LAG_NS, Poll, Standing
+from raftstorm.checkers.traces.records import LAG_NS, Poll
 from raftstorm.harness.nemesis.catch_up import MAX_LIMITS
 from raftstorm.harness.scenarios.faults import KILL, MEMBERSHIP, NotHealed
 from raftstorm.harness.scenarios.member_requests import MemberRequests
@@ -113,10 +113,12 @@ async def cut_and_send(
     """Connects only these groups, and sends changes and writes to a leader before it notices. Returns its last poll."""
     sent, began_ns = list[Change](), stage.now()
     await requests_of(stage).allow_removal(*nodes)
+
+    def send_once() -> None:
+        sent[:] = sent or [send(stage, leader, kind, node) for node in nodes]
+
     with suppress(NotReached):  # a change may let it commit
-        await stage.append(
-            leader, writes, *groups, first=lambda: sent or sent.extend(send(stage, leader, kind, it) for it in nodes)
-        )
+        await stage.append(leader, writes, *groups, first=send_once)
     if all(each.is_refused for each in sent):
         raise NotReached(f"{leader} accepted no change once it was cut off")
     return max(stage.since(began_ns, leader)[::-1], key=lambda poll: poll.end)
