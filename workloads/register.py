@@ -42,6 +42,8 @@ class RegisterWorkload:
     prefix: str = PREFIX
     opt_in: bool = False
     numbered_update: ClassVar[str] = "write"
+    large_value: ClassVar[int] = cold_registers.LARGE
+    """A deletable register that is written this number or a higher one holds a text of that size."""
 
     @property
     def deletable_prefix(self) -> str:

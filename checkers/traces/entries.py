@@ -133,7 +133,9 @@ def logs_behind_snapshots(traces: Polls) -> Iterator[Anomaly]:
         covered, sound, first = 0, None, None
         for poll in trace:
             covered = min(poll.reached, max(covered, poll.snapshot_index or 0))
-            term = max((term for term, index in first_of_term.items() if index <= covered), default=0)
+            # A term that the node has not reached yet can only have filled these indexes after a loss of data.
+            terms = (term for term, index in first_of_term.items() if index <= covered and term <= poll.term)
+            term = max(terms, default=0)
             if poll.last_term is None or not 0 < poll.last_term < term:
                 sound, first = poll, None
                 continue

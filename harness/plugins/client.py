@@ -65,6 +65,7 @@ NULL: Final = object()
 """The value of a response or completion whose result is null. With None, the history repeats the argument."""
 READ_MODES: Final = ("linearizable", "lease", "sequential", "stale", "eventual")
 """From the strongest guarantee to the weakest."""
+STRONG_MODES, SEQUENTIAL = READ_MODES[:2], READ_MODES[2]
 
 
 def keys_of(f: str, key: str | None, value: Any) -> Sequence[str]:

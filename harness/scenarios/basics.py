@@ -107,11 +107,11 @@ async def _lasting_leader(stage: Stage, term_s: float, load: str) -> list[Poll]:
 
 @situation(MAJORITY)
 async def partial_partition_lasts(stage: Stage) -> Witness:
-    """A majority is connected, and the old leader has a link to one of its nodes: in both directions, or in one."""
+    """A bare majority is connected, and the old leader has a link to one of its nodes: in both directions, or in one."""
     notes, polls, limit_s = [], [], stage.failover_s or stage.observer.limit_s
     for sends, receives in ((True, True), (True, False), (False, True)):
         await settle(stage)
-        bridge, *_ = rest = stage.others(old := await stage.elect())
+        bridge, *_ = rest = stage.others(old := await stage.elect())[: stage.quorum]
         polls.append(stage[old])
         await stage.connect(rest, one_way=[*[(old, bridge)] * sends, *[(bridge, old)] * receives])
         if (since_ns := await _stalled_since(stage, limit_s)) is not None:

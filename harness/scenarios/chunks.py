@@ -34,7 +34,7 @@ async def slow_down_snapshots(stage: Stage, node: str) -> bool:
     return bool(large)
 
 
-async def _interrupt_snapshot(stage: Stage) -> tuple[Poll, int, str]:
+async def _interrupt_snapshot(stage: Stage, *, at_sender: bool = False) -> tuple[Poll, int, str]:
     """Returns the receiver's poll, an index that only the snapshot can bring it, and how far the transfer is."""
     await add_keys(stage, stage.nodes)
     rest = stage.others(node := stage.others(await stage.elect())[0])
@@ -49,6 +49,7 @@ async def _interrupt_snapshot(stage: Stage) -> tuple[Poll, int, str]:
             whole_s = ((await stage.installed(node, index)).polled - began_ns) / 1e9
     # A leader may take long to reconnect. But its last chunk takes a round trip, and large values take a second.
     part_s = whole_s - (0.5 if is_large else 0.7 * stage.delay_s(DELAY_SHARE)) * (1 + stage.attempt / 2)
+    part_s -= at_sender * stage.delay_s(DELAY_SHARE)  # what it has sent by then still arrives
     if part_s <= 0:
         raise NotReached(f"a snapshot took only {whole_s:.2f} s on a slow link", is_final=True)
     await stage.sleep(part_s)
@@ -70,13 +71,13 @@ async def snapshot_receiver_restarts(stage: Stage) -> Witness:
 @situation("who-is-behind-gets-a-snapshot", needs=(PACKETS, KILL, SNAPSHOTS))
 async def snapshot_sender_is_lost(stage: Stage) -> Witness:
     """A leader is killed between two chunks, and the next one sends the rest or begins again."""
-    waiting, index, when = await _interrupt_snapshot(stage)
+    waiting, index, when = await _interrupt_snapshot(stage, at_sender=True)
     down = await stage.kill(sender := await stage.follow(waiting.node))
-    if stage[waiting.node].reached >= index:
-        raise NotReached(f"{waiting.node} had its snapshot before the leader could be stopped")
     await stage.elect(*stage.others(sender))
     await stage.undo(down)
     await settle(stage)
     installed = await stage.installed(waiting.node, index)
+    if any(poll.reached >= index and poll.term == waiting.term for poll in stage.since(waiting.polled, waiting.node)):
+        raise NotReached(f"{sender} had sent the whole snapshot before it was killed")
     text = f"the leader {sender} was killed {when}, and {waiting.node} got one in a later term"
     return Witness(waiting.node, text, [waiting, installed], may_be_luck=True)

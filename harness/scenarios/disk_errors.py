@@ -77,7 +77,7 @@ async def voter_cannot_store(stage: Stage) -> Witness:
         await stage.equal_logs()
         await stage.connect([leader, voter, *near])
         await stage.see(far, campaigns, f"{far[0]} began no election")  # it then usually asks before the voter does
-        disk, began_ns = await _fail(stage, voter, failure), stage.now()
+        disk, began_ns, term = await _fail(stage, voter, failure), stage.now(), stage[leader].term
         await stage.connect([voter, *far])
         polls = stage.observer.since
         winner = await stage.within(
@@ -85,6 +85,8 @@ async def voter_cannot_store(stage: Stage) -> Witness:
         )
         if winner:
             await _show_loss(stage, disk, [leader, *near], f"{winner[0].node} was elected")
+        if any(poll.role == "follower" and poll.term > term for poll in polls(began_ns, *far)) and len(far) == 1:
+            raise NotReached(f"{voter} campaigned before it was asked for its vote")
         return voter
 
     return await _each_failure(stage, elect, "no candidate was elected that needed the vote of a node")

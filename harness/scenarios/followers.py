@@ -7,13 +7,13 @@ from itertools import cycle
 from typing import Final
 
 from raftstorm.checkers.traces.records import Poll
+from raftstorm.harness.plugins.client import SEQUENTIAL
 from raftstorm.harness.scenarios.chunks import slow_down_snapshots
 from raftstorm.harness.scenarios.faults import DISK, KILL, PACKETS, PAUSE
 from raftstorm.harness.scenarios.observer import NotReached, Unsupported
 from raftstorm.harness.scenarios.requests import Request
 from raftstorm.harness.scenarios.scenario import Witness, situation
 from raftstorm.harness.scenarios.stage import FRESH_READS, LONE_START, READS, SNAPSHOTS, Stage
-from raftstorm.workloads.guarantees import SEQUENTIAL
 
 FRESH, MONOTONIC = RULES = "reads-see-what-is-committed", "clients-never-go-back"
 ONCE, DEFINITE = "commands-execute-once", "failures-are-definite"

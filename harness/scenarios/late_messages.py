@@ -45,31 +45,32 @@ async def _release(stage: Stage, hold: Fault, node: str) -> tuple[Poll, Poll]:
     before = stage[node]
     hold.lifecycle.give_up()
     await stage.glance()
-    after = stage[node]
+    return before, stage[node]
+
+
+async def _confirm_release(stage: Stage, hold: Fault, leader: Poll, after: Poll) -> None:
     await stage.undo(hold)
     if not affected_traffic(hold.ending and hold.ending.evidence):
-        raise NotReached(f"no message to {node} was large enough to be held")
-    if after.term != before.term:
-        raise NotReached(f"{node} may have left term {before.term} before the held connection was released")
-    return before, after
+        raise NotReached(f"no message to {after.node} was large enough to be held")
+    if after.term != leader.term:
+        raise NotReached(f"term {leader.term} may have been over before the held connection was released")
 
 
 async def _release_to_deciding_copy(stage: Stage, hold: Fault, leader: Poll, node: str, what: str) -> Witness:
     """The leader cannot repair the node's log, and the next majority has no other copy of the last commit."""
     near, far = stage.halves(leader.node, node)
     await stage.connect([leader.node, *near])
-    goal = stage[await stage.commit(leader.node, *near, count=2, together=False)]
+    await stage.commit(leader.node, *near, count=2, together=False)
     await stage.connect(one_way=product([leader.node], near))
     before, after = await _release(stage, hold, node)
-    is_race = stage[node].term != leader.term
     await stage.connect([node, *far])
     await stage.commit(node, *far)
     if after.end < before.end:
         raise Suspicious(f"the log of {node} shrank to entry {after.end}, but the polls prove no violation")
-    if goal.term != leader.term or before.term != leader.term:
-        raise NotReached(f"term {leader.term} was over before the held connection was released")
+    await stage.connect(stage.nodes)  # the end of a hold is slow to verify on a link that is cut
+    await _confirm_release(stage, hold, leader, after)
     text = f"a held connection from {leader.node} to {node} was released {what}, and {node} kept its log"
-    return Witness(node, text, [leader, before, after], may_be_luck=is_race)
+    return Witness(node, text, [leader, before, after], may_be_luck=True)  # no record dates the release
 
 
 async def _overtaken_append(stage: Stage) -> tuple[Fault, Poll, str]:
@@ -90,7 +91,7 @@ async def late_append(stage: Stage) -> Witness:
     witness = await _release_to_deciding_copy(stage, *await _overtaken_append(stage), "after later entries")
     if (witness.polls[-1].snapshot_index or 0) > index:
         raise NotReached(f"a snapshot of {witness.node} covered the entries that were held")
-    return witness._replace(may_be_luck=witness.may_be_luck or not stage.shows_snapshots)
+    return witness
 
 
 @situation("only-conflicts-are-cut", needs=(PACKETS, SNAPSHOTS, REAL_NODES))
@@ -125,8 +126,7 @@ async def late_rejection(stage: Stage) -> Witness:
     await _overtake(stage, leader, node)
     await _overtake(stage, stage[await stage.commit(count=2, together=False)], node)
     before, after = await _release(stage, hold, name)
-    if after.term != leader.term:
-        raise NotReached(f"term {leader.term} was over before the held connection was released")
+    await _confirm_release(stage, hold, leader, after)
     return Witness(
         name,
         f"the first connection on which {node} sent to {name} was released after {node} had caught up",

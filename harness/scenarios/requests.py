@@ -18,7 +18,6 @@ from raftstorm.harness.errors import PluginError
 from raftstorm.harness.plugins.client import Client, ClientFactory, Completion, Invocation
 from raftstorm.harness.world import Task, World
 from raftstorm.harness.world.sync import cancel_all
-from raftstorm.workloads.cold_registers import LARGE
 
 FIRST_KEY: Final = 500_000
 FIRST_PROCESS: Final = 100_000
@@ -80,11 +79,11 @@ class Requests:
     def write_large_values(self, node: str) -> list[Request]:
         """Writes the same keys each time, so that the state stays small enough for the later scenarios."""
         size = min(self.max_value_bytes, LARGE_BYTES)
-        if size > 2 * LARGE and not self._large_keys:
+        if size and size > 2 * self.workload.large_value and not self._large_keys:
             self._large_keys = [self.new_key(deletable=True) for _ in range(LARGE_VALUES)]
         self.keys += [key for key in self._large_keys if key not in self.keys]
         return [
-            self._send(node, f="write", key=key, value=size - next(self._values) % LARGE) for key in self._large_keys
+            self._send(node, f="write", key=key, value=size - next(self._values) % 1000) for key in self._large_keys
         ]
 
     def delete(self, node: str, key: str) -> Request:

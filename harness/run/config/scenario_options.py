@@ -12,6 +12,7 @@ from raftstorm.checkers.promises import DURABILITY, RAFT_INVARIANTS
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.plugins.backend import Backend
+from raftstorm.harness.plugins.client import SEQUENTIAL
 from raftstorm.harness.plugins.declarations import setting_text
 from raftstorm.harness.plugins.fault import FaultKind, kind_names
 from raftstorm.harness.plugins.system import ReportsLog, System, traits
@@ -24,7 +25,6 @@ from raftstorm.harness.run.config.stated_promises import withdrawals
 from raftstorm.harness.scenarios import SCENARIOS
 from raftstorm.harness.scenarios.faults import DISK, KILL, KINDS, PARTITION, POWER
 from raftstorm.harness.scenarios.scenario import Scenario
-from raftstorm.workloads.follower_reads import FollowerReadsWorkload
 
 SIZES: Final = (3, 5, 7)
 
@@ -86,8 +86,8 @@ def scenario_workload(plan: Plan) -> Workload:
 def scenario_workloads(plan: Plan) -> list[Workload]:
     """Adds follower-reads if the run has it, and if the clients of the first workload can serve its registers."""
     first = scenario_workload(plan)
-    has_registers = hasattr(first, "deletable_prefix")
-    return [first, *(each for each in plan.workloads if has_registers and isinstance(each, FollowerReadsWorkload))]
+    others = (each for each in plan.workloads if getattr(each, "reads", "") == SEQUENTIAL and hasattr(each, "prefix"))
+    return [first, *others] if hasattr(first, "deletable_prefix") else [first]
 
 
 def why_no_scenarios(plan: Plan, kinds: Collection[str]) -> str:

@@ -23,7 +23,7 @@ from raftstorm.checkers.traces.records import Poll
 from raftstorm.checkers.verdict import Anomaly
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import CannotRun, PluginError
-from raftstorm.harness.plugins.client import NULL, READ_MODES, Completion, Invocation
+from raftstorm.harness.plugins.client import NULL, READ_MODES, SEQUENTIAL, STRONG_MODES, Completion, Invocation
 from raftstorm.harness.plugins.fault import FaultKind
 from raftstorm.harness.plugins.node.capabilities import RequestsChanges, SeesRetransmissions
 from raftstorm.harness.plugins.system import Definite, Indefinite, ReportsLog, TransfersLeadership, traits
@@ -50,7 +50,6 @@ from raftstorm.harness.scenarios.requests import Requests
 from raftstorm.harness.scenarios.scenario import Witness
 from raftstorm.harness.scenarios.stage import FIVE_NODES, MEMBER_NEEDS, SNAPSHOTS, Stage
 from raftstorm.results.storage.masking import mask
-from raftstorm.workloads.guarantees import SEQUENTIAL, is_strong
 
 ATTEMPTS: Final = 3
 CHECK_INTERVAL_NS: Final = 2_000_000_000
@@ -95,8 +94,8 @@ class ScenarioPlayer:
         self._checkers = {each.name: (each.owns, each.checkers(options)) for each in promised}
         mode = options.read_mode or READ_MODES[0]
         modes = {getattr(each, "prefix", ""): options.read_mode or getattr(each, "reads", mode) for each in promised}
-        fresh_modes = {prefix: each for prefix, each in modes.items() if is_strong(each) or each == SEQUENTIAL}
-        large_bytes = traits(system).max_value_bytes * hasattr(workload, "deletable_prefix")
+        fresh_modes = {prefix: each for prefix, each in modes.items() if each in (*STRONG_MODES, SEQUENTIAL)}
+        large_bytes = traits(system).max_value_bytes * hasattr(workload, "large_value")
         can_delete = traits(system).deletes_keys and hasattr(workload, "deletable_prefix") and mode == READ_MODES[0]
         factory = workload.client(system, parts.client_nodes, options)
         self._observer = Observer(world, [*self._nodes], self._poller.hasten, self._on_wait, recovery_s)
@@ -114,7 +113,7 @@ class ScenarioPlayer:
             lambda node, index: self._poller.keeps_entry(self._nodes[node], index),
             lambda: self._poller.log_error,
             self._transfer if isinstance(system, TransfersLeadership) else None,
-            workload in promised and is_strong(mode),
+            workload in promised and mode in STRONG_MODES,
             world.random("scenarios"),
             parts.monitor.unawaited,
             network.is_backing_off if isinstance(network, SeesRetransmissions) else None,
