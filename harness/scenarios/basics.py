@@ -107,7 +107,7 @@ async def _lasting_leader(stage: Stage, term_s: float, load: str) -> list[Poll]:
 
 @situation(MAJORITY)
 async def partial_partition_lasts(stage: Stage) -> Witness:
-    """A bare majority is connected, and the old leader has a link to one of its nodes: in both directions, or in one."""
+    """A bare majority is connected, and the old leader has a link to one of its nodes, in one or both directions."""
     notes, polls, limit_s = [], [], stage.failover_s or stage.observer.limit_s
     for sends, receives in ((True, True), (True, False), (False, True)):
         await settle(stage)
