@@ -105,7 +105,7 @@ def elected(polls: Polls) -> list[Poll]:
 
 def rules_out_vote(leader: Poll, poll: Poll) -> bool:
     """Returns whether a later poll shows that its node did not vote for this leader."""
-    has_other_vote = None not in (poll.vote, leader.vote) and poll.vote != leader.vote
+    has_other_vote = None not in (poll.vote, leader.vote) and poll.vote not in (leader.vote, leader.node)
     return poll.term < leader.term or (poll.term == leader.term and has_other_vote)
 
 

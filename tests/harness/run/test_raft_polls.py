@@ -280,6 +280,8 @@ QUORUM_CASES = {
         "elected-by-a-quorum"),
     "the members have changed": (
         [LEADS, poll(1.5, "n2", 2), ABSENT], fault(0.1, 0.2, "n2", "changes-membership"), None),
+    "the leader's own vote went to another node": (
+        [poll(1, "n1", 3, "leader", vote="n3"), poll(1.5, "n2", 3, vote="n1"), poll(1.5, "n3", 3, vote="n3")], (), None),
     "each node has its own ids": ([LEADS, poll(1.5, "n2", 3, vote="10.0.0.1"), ABSENT], (), None),
     "the voter lost the term": (
         [HAS, LEADS, ABSENT, *RESTART[0], poll(2.5, "n2", 2)], RESTART[1], "votes-are-durable-first"),
@@ -317,6 +319,16 @@ def test_a_majority_is_missing_only_if_later_polls_rule_out_too_many_known_voter
 
     assert violated("n1", "n2", "n3") == ([rule] if rule else [])
     assert violated("n1") == []
+
+
+@pytest.mark.parametrize(("term", "is_named"), [(5, True), (4, False)])
+def test_a_snapshot_has_no_entries_of_a_term_that_its_node_has_not_reached(term, is_named):
+    polls = [poll(1, "n1", term, applied=3, last_index=30, last_term=2)]
+    polls += [poll(at, "n1", term, applied=20, snapshot_index=20, last_index=30, last_term=2) for at in range(2, 7)]
+    polls += [poll(9, "n2", 5, applied=10, entries=[[10, 5, None]])]
+    checker = PolledInvariants(scenarios=ScenarioLog([Play("any", Ending.PASSED)]))
+    rules = [each.details["rule"] for each in checker.violations(Recording(History([]), statuses=polls))]
+    assert ("snapshots-replace-other-logs" in rules) == is_named
 
 
 @pytest.mark.parametrize(("fields", "rules"), [({}, []), ({"applied": 0}, [CATCH_UP]), ({"commit": 5}, [CATCH_UP])])
