@@ -119,8 +119,6 @@ class Node:
     """When faults have ended the server since the harness last started it."""
     environment: dict[str, str] = field(default_factory=dict, compare=False, repr=False)
     """The variables that a compose file gives the server."""
-    join_environment: dict[str, str] = field(default_factory=dict, compare=False, repr=False)
-    """The client's `join_environment`, once the node has been emptied. `start_server` adds it to the server's."""
     configuration: str = field(default="", compare=False, repr=False)
     """The text of the files that a compose file mounts for the server, followed by its variables and its command."""
     proxy: bool = field(default=False, compare=False, repr=False)
@@ -129,6 +127,8 @@ class Node:
     """Maps published ports to the containers' own addresses, if this machine can reach those. All nodes share it."""
     mounts: Mapping[str, bool] = field(default_factory=dict, compare=False, repr=False)
     """The mount points of a compose service, each with whether its files survive a restart. A tmpfs's do not."""
+    join_environment: dict[str, str] = field(default_factory=dict, compare=False, repr=False)
+    """The client's `join_environment`, once the node has been emptied. `start_server` adds it to the server's."""
 
     def seen_by(self, process: int) -> Node:
         """Returns the node as a workload's process reaches it."""

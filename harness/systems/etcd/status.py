@@ -104,5 +104,5 @@ def _names(members: Sequence[wire.Message]) -> dict[str, str]:
 
 
 def _node_of(member: wire.Message, nodes: Mapping[str, str]) -> str:
-    urls = [*map(str, member.get("peerURLs") or ())]
-    return next((nodes[url] for url in urls if url in nodes), str(member.get("name") or urls))
+    known = (nodes[url] for url in member.get("peerURLs") or () if url in nodes)
+    return next(known, str(member.get("name") or f"{wire.integer(member, 'ID'):x}"))

@@ -90,7 +90,7 @@ def raft_status(state: str, leader: str) -> dict[str, Any]:
     return {"cmdline": ["etcd"], "raft.status": raft}
 
 
-MEMBERS = {"members": [{"ID": "11", "name": "n1"}, {"ID": "22", "name": "n2"}, {"ID": "33"}]}
+MEMBERS = {"members": [{"ID": "11", "name": "n1"}, {"ID": "22", "name": "n2"}, {"ID": "33", "isLearner": True}]}
 
 
 @pytest.mark.parametrize(
@@ -114,8 +114,9 @@ def test_status(responses: list[Any], status: tuple[str, str | None] | None) -> 
         return await SYSTEM.status(world, node(), timeout_s=1.0)
 
     seen = world.run(main())
+    members = {"voters": ["n1", "n2"], "learners": ["21"]} if responses[-1] is MEMBERS else {}
     assert seen == (
-        None if status is None else Status(id="n1", term=4, role=status[0], leader=status[1], commit=9, applied=8)
+        status and Status(id="n1", term=4, role=status[0], leader=status[1], commit=9, applied=8, **members)
     )
 
 
