@@ -25,6 +25,7 @@ from raftstorm.harness.scenarios.progress import Stalled, settle
 from raftstorm.harness.scenarios.scenario import Scenario, Steps, Witness, scenario
 from raftstorm.harness.scenarios.stage import MEMBER_CHANGES, RETRY_S, Nodes, Stage
 
+COMMON_NEEDS: Final = ("voters", MEMBER_CHANGES, MEMBERSHIP, KILL)
 MAX_FAILED_ELECTIONS: Final = 60
 """Without pre-vote, a candidate that cannot win may stay ahead of the only one that can for a dozen terms or more."""
 AGREEMENT_S: Final = 5 * STEADY_NS / 1e9
@@ -51,7 +52,7 @@ def member_scenario(*rules: str, needs: tuple[str, ...] = ()) -> Callable[[Steps
             await agree(stage)
             return witness
 
-        return scenario(*rules, needs=("voters", MEMBER_CHANGES, MEMBERSHIP, KILL, *needs))(play_and_restore)
+        return scenario(*rules, needs=(*COMMON_NEEDS, *needs))(play_and_restore)
 
     return declare
 

@@ -4,9 +4,10 @@ import pytest
 
 from raftstorm.checkers.raft_invariants import INVARIANTS
 from raftstorm.checkers.scenario_log import Ending
-from raftstorm.checkers.traces.polled_invariants import PROGRESS_RULES, SCENARIO_RULES
+from raftstorm.checkers.traces.polled_invariants import MEMBER_RULES, PROGRESS_RULES, SCENARIO_RULES
 from raftstorm.harness.scenarios import SCENARIOS
-from raftstorm.harness.scenarios.stage import FRESH_READS, LONE_START, READS, REAL_NODES
+from raftstorm.harness.scenarios.member_steps import COMMON_NEEDS
+from raftstorm.harness.scenarios.stage import FIVE_NODES, FRESH_READS, LEARNERS, LONE_START, READS, REAL_NODES
 from tests.harness.scenarios.simulated import play
 from tests.paths import manual_page
 from tests.sampling import sizes
@@ -59,12 +60,14 @@ QUICK = (
     "lagging-follower-is-read",
     "transfer-during-writes",
     "leader-cannot-store",
+    "promoted-node-votes",
 )
 """One or two of each family are in the default tests."""
 NEVER_PASS = {
     "late-response-to-read": "stepped down before",
     "follower-commit-bound": "never backed up so far",
     "short-stale-log-gets-snapshot": "needs delete()",
+    "node-is-added-while-down": "did not make",
     **{name: "needs real nodes" for name, each in SCENARIOS.items() if REAL_NODES in each.needs},
 }
 """Such a scenario may expose a bug of this node all the same."""
@@ -72,7 +75,7 @@ NEVER_PASS = {
 
 @pytest.mark.parametrize("scenario", [pytest.param(x, marks=[pytest.mark.heavy] * (x not in QUICK)) for x in SCENARIOS])
 def test_it_is_reached_on_the_correct_node_and_exposes_a_bug(scenario):
-    nodes = 5 if scenario == "late-acknowledgement" else 3
+    nodes = 5 if FIVE_NODES in SCENARIOS[scenario].needs or scenario == "promoted-node-campaigns" else 3
     [correct] = play(scenario, nodes=nodes)
     assert NEVER_PASS[scenario] in correct.text if scenario in NEVER_PASS else correct.witness, correct.text
     if scenario in EXPOSES:
@@ -91,13 +94,15 @@ def test_the_correct_node_passes_one_after_another(nodes, seeds):
     assert sum(each.outcome is Ending.PASSED for each in plays) > 0.85 * (len(plays) - seeds * len(NEVER_PASS))
 
 
-SHORT_NAMES = {LONE_START: "lone start", READS: "reads", FRESH_READS: "follower reads"}
+SHORT_NAMES = {LONE_START: "lone start", READS: "reads", FRESH_READS: "follower reads", LEARNERS: "learners"}
 
 
 def test_the_manual_has_every_scenario_and_rule():
-    manual = manual_page("scenarios.md").read_text()
+    manual = manual_page("scenarios.md").read_text() + manual_page("member-scenarios.md").read_text()
     for scenario in SCENARIOS.values():
         [row] = [line for line in manual.splitlines() if line.startswith(f"| `{scenario.name}` |")]
         assert f"| {'; '.join(INVARIANTS[rule].title for rule in scenario.rules)} |" in row
-        assert [need for need in scenario.needs if SHORT_NAMES.get(need, need) not in row] == [], scenario.name
-    assert all(f"| {INVARIANTS[rule].title} | `{rule}` |" in manual for rule in (*SCENARIO_RULES, *PROGRESS_RULES))
+        own_needs = scenario.needs[len(COMMON_NEEDS) :] if "voters" in scenario.needs else scenario.needs
+        assert [need for need in own_needs if SHORT_NAMES.get(need, need) not in row] == [], scenario.name
+    rules = *SCENARIO_RULES, *PROGRESS_RULES, *MEMBER_RULES
+    assert all(f"| {INVARIANTS[rule].title} | `{rule}` |" in manual for rule in rules)
