@@ -411,6 +411,12 @@ INVARIANTS: Final[Mapping[str, Invariant]] = {
         "Ongaro's dissertation, 4.1",
         POLLS,
     ),
+    "partial-partitions-are-survived": _invariant(
+        "Availability in a partial partition",
+        "a connected majority makes progress although its former leader still reaches one of its nodes",
+        "failover_timeout_s",
+        POLLS,
+    ),
     "a-majority-is-enough": _invariant(
         "Availability with a majority",
         "a cluster makes progress while a majority of its nodes run and can communicate",

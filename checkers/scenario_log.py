@@ -82,6 +82,8 @@ class Play(msgspec.Struct, omit_defaults=True):
     """The invariants that were violated meanwhile, but are expected or have been listed under another scenario."""
     is_complete: bool = False
     """Its last attempt played all steps, whether or not they tested its rules."""
+    is_users: bool = False
+    """It is from the user's files, so nothing has checked that its rules could have failed."""
     needs_five_nodes: bool = False
     member_needs: list[str] = []
     """What the client lacks for changes of the members. All such scenarios share one line, `member_advice`."""

@@ -176,8 +176,18 @@ SERVES: Final = "requests-are-served"
 ABANDONS_TRANSFER: Final = "transfers-are-given-up"
 MAJORITY: Final = "a-majority-is-enough"
 LEADER_STAYS: Final = "leaders-stay"
+PARTIAL_PARTITION: Final = "partial-partitions-are-survived"
 ELECTS: Final = "new-majorities-elect"
-PROGRESS_RULES: Final = (ELECTS, RECOVERS, CATCH_UP, SERVES, ABANDONS_TRANSFER, MAJORITY, LEADER_STAYS)
+PROGRESS_RULES: Final = (
+    ELECTS,
+    RECOVERS,
+    CATCH_UP,
+    SERVES,
+    ABANDONS_TRANSFER,
+    MAJORITY,
+    LEADER_STAYS,
+    PARTIAL_PARTITION,
+)
 """A scenario waits for these, and records a `Stall` at the recovery limit."""
 _OF_TERMS: Final = ("terms-are-kept", "votes-are-kept", "terms-only-grow", "one-vote-a-term", "one-leader-a-term")
 _NEED_ONE_LEADER: Final = (
@@ -249,7 +259,7 @@ class PolledInvariants:
     def _shown_by_scenarios(self) -> Iterator[str]:
         """A leader that serves after a transfer shows nothing unless its scenario has proved that transfers arrive."""
         for play in self._plays:
-            passed = play.rules if play.outcome is Ending.PASSED else ()
+            passed = play.rules if play.outcome is Ending.PASSED and not play.is_users else ()
             yield from dict.fromkeys([*(rule for rule in play.progress if rule != ABANDONS_TRANSFER), *passed])
 
     def _stalls(self, traces: Polls) -> Iterator[tuple[str, Anomaly]]:

@@ -8,12 +8,12 @@ from typing import Final
 
 from raftstorm.checkers.counterexample import join_and
 from raftstorm.checkers.scenario_log import Stall
-from raftstorm.checkers.traces.polled_invariants import CATCH_UP, LEADER_STAYS, MAJORITY, SERVES
+from raftstorm.checkers.traces.polled_invariants import CATCH_UP, LEADER_STAYS, MAJORITY, PARTIAL_PARTITION, SERVES
 from raftstorm.checkers.traces.records import Poll
 from raftstorm.harness.scenarios.observer import NotReached, Suspicious, Unsupported, campaigns
-from raftstorm.harness.scenarios.progress import Stalled, commit_in_time, settle, writing
+from raftstorm.harness.scenarios.progress import Stalled, commit_in_time, settle, wake_up, writing
 from raftstorm.harness.scenarios.scenario import Witness, situation
-from raftstorm.harness.scenarios.stage import Stage
+from raftstorm.harness.scenarios.stage import Nodes, Stage
 
 MIN_TERM_S: Final = 3.0
 MIN_LEADERS: Final = 5
@@ -105,7 +105,7 @@ async def _lasting_leader(stage: Stage, term_s: float, load: str) -> list[Poll]:
     raise Stalled(Stall(LEADER_STAYS, first[max(first)].node, began_ns, stage.now(), text))
 
 
-@situation(MAJORITY)
+@situation(PARTIAL_PARTITION)
 async def partial_partition_lasts(stage: Stage) -> Witness:
     """A bare majority is connected, and the old leader has a link to one of its nodes, in one or both directions."""
     notes, polls, limit_s = [], [], stage.failover_s or stage.observer.limit_s
@@ -114,25 +114,29 @@ async def partial_partition_lasts(stage: Stage) -> Witness:
         bridge, *_ = rest = stage.others(old := await stage.elect())[: stage.quorum]
         polls.append(stage[old])
         await stage.connect(rest, one_way=[*[(old, bridge)] * sends, *[(bridge, old)] * receives])
-        if (since_ns := await _stalled_since(stage, limit_s)) is not None:
+        if (since_ns := await _stalled_since(stage, rest, limit_s)) is not None:
             link = "exchange messages with" if sends == receives else "send to" if sends else "receive from"
             text = f"no write was acknowledged for {limit_s:g} s while {join_and(sorted(rest))} were connected"
             notes.append(f"{text}, and the leader {old} could only {link} {bridge}")
             if stage.failover_s:
-                raise Stalled(Stall(MAJORITY, old, since_ns, stage.now(), notes[0]))
+                raise Stalled(Stall(PARTIAL_PARTITION, old, since_ns, stage.now(), notes[0]))
     if notes:
         raise Unsupported(f"{'; '.join(notes)}. The paper's Raft allows that: set failover_timeout_s to rule it out")
     text = "writes went on while a leader had a link to only one node, in both directions and in each alone"
     return Witness(polls[-1].node, text, polls)
 
 
-async def _stalled_since(stage: Stage, limit_s: float) -> int | None:
+async def _stalled_since(stage: Stage, majority: Nodes, limit_s: float) -> int | None:
     """Writes until the nodes that are cut off have campaigned several times."""
     began_ns = since_ns = stage.now()
+    key, acknowledged = stage.requests.new_key(), 0
     with writing(stage) as writes:
         while since_ns < began_ns + 4 * stage.election_s * 1e9:
-            acknowledged = sum(each.is_ok for each in writes)
-            if not await stage.within(limit_s, lambda: sum(each.is_ok for each in writes) > acknowledged):  # noqa: B023
+            await stage.sleep(stage.election_s / 2)
+            if (count := sum(each.is_ok for each in writes)) > acknowledged:
+                since_ns, acknowledged = stage.now(), count
+            elif stage.now() > since_ns + limit_s * 1e9:
                 return since_ns
-            since_ns = stage.now()
+            elif not stage.observer.leader(majority):
+                wake_up(stage, majority, key)
     return None

@@ -8,6 +8,8 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from typing import Final, NoReturn
 
+from raftstorm.checkers.events import EventType
+from raftstorm.checkers.traces.records import Poll
 from raftstorm.harness.plugins.node.capabilities import DiskFailure
 from raftstorm.harness.scenarios.crashes import restart_alone
 from raftstorm.harness.scenarios.faults import DISK, Fault
@@ -53,8 +55,9 @@ async def _write_needing(stage: Stage, failure: DiskFailure, *, is_leader: bool)
     await stage.within(3 * stage.election_s, write.done)
     if write.is_ok:
         await _show_loss(stage, disk, far, f"{leader} acknowledged a write")
-    if before.role != "leader":
-        raise NotReached(f"{leader} stepped down before it got a write")
+    is_refused = write.completion and write.completion.type is EventType.FAIL and not is_leader
+    if before.role != "leader" or is_refused:
+        raise NotReached(f"{leader} may not have accepted the write")
     return node
 
 
@@ -72,21 +75,28 @@ async def follower_cannot_store(stage: Stage) -> Witness:
 
 @situation("votes-are-durable-first", needs=(DISK, CRASHES))
 async def voter_cannot_store(stage: Stage) -> Witness:
+    """The voter would exit at a campaign of its own. So it has an older log, which fails a pre-vote, or else a leader."""
+
     async def elect(failure: DiskFailure) -> str:
         (voter, *near), far = stage.halves(leader := await stage.elect())
         await stage.equal_logs()
-        await stage.connect([leader, voter, *near])
-        await stage.see(far, campaigns, f"{far[0]} began no election")  # it then usually asks before the voter does
+        led = [leader, *far] if stage.has_pre_vote else [leader, voter, *near]
+        await stage.connect(led)
+        await (stage.commit(*led) if stage.has_pre_vote else stage.see(far, campaigns, f"{far[0]} began no election"))
         disk, began_ns, term = await _fail(stage, voter, failure), stage.now(), stage[leader].term
+
+        def polls(role: str) -> list[Poll]:
+            return [each for each in stage.since(began_ns, voter, *far) if each.term > term and role in each.role]
+
+        if not stage.has_pre_vote:  # it may ignore candidates while it has a leader
+            await stage.connect(led, [voter, *far])
+            await stage.within(2 * stage.election_s, lambda: polls("leader"))
         await stage.connect([voter, *far])
-        polls = stage.observer.since
-        winner = await stage.within(
-            4 * stage.election_s, lambda: [poll for poll in polls(began_ns, voter, *far) if poll.role == "leader"]
-        )
-        if winner:
+        if winner := await stage.within(4 * stage.election_s, lambda: polls("leader")):
             await _show_loss(stage, disk, [leader, *near], f"{winner[0].node} was elected")
-        if any(poll.role == "follower" and poll.term > term for poll in polls(began_ns, *far)) and len(far) == 1:
-            raise NotReached(f"{voter} campaigned before it was asked for its vote")
+        if all(each.node == voter for each in polls("candidate")):
+            raise NotReached(f"no candidate asked {voter} for its vote")
         return voter
 
-    return await _each_failure(stage, elect, "no candidate was elected that needed the vote of a node")
+    witness = await _each_failure(stage, elect, "no candidate was elected that needed the vote of a node")
+    return witness._replace(may_be_luck=not stage.has_pre_vote)

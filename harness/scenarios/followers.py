@@ -50,8 +50,12 @@ async def _witness(stage: Stage, behind: Sequence[Poll], reads: Sequence[Request
     if not behind:
         raise NotReached(f"no poll showed a read at a follower {when}")
     await stage.within(stage.observer.limit_s, lambda: all(each.done() for each in reads))
+    if any(each.completion and each.completion.served_by for each in reads):
+        reads = [each for each in reads if each.completion and each.is_ok and not each.completion.served_by]
+        if not reads:
+            raise Unsupported("needs a client that does not send a follower's reads to another node")
     modes = sorted({str(each.invocation.read) for each in reads})
-    text = f"{behind[0].node} got {' and '.join(modes)} reads of acknowledged writes {when}"
+    text = f"{behind[0].node} was sent {' and '.join(modes)} reads of acknowledged writes {when}"
     text += f", and served {sum(each.is_ok for each in reads)} of {len(reads)}, none with an old value"
     rules = [*dict.fromkeys(MONOTONIC if mode == SEQUENTIAL else FRESH for mode in modes)]
     return Witness(behind[0].node, text, [behind[0], behind[-1]], reads, rules=rules)

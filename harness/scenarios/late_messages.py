@@ -15,21 +15,35 @@ from raftstorm.checkers.traces.records import Poll
 from raftstorm.harness.scenarios.campaigns import open_ballot
 from raftstorm.harness.scenarios.chunks import add_keys
 from raftstorm.harness.scenarios.faults import KILL, PACKETS, PAUSE, Fault
-from raftstorm.harness.scenarios.observer import NotReached, Suspicious, campaigns
+from raftstorm.harness.scenarios.observer import NotReached, Suspicious, Unsupported, campaigns
+from raftstorm.harness.scenarios.progress import settle
 from raftstorm.harness.scenarios.scenario import Witness, situation
 from raftstorm.harness.scenarios.stage import LONE_START, REAL_NODES, SNAPSHOTS, Stage
 
-MIN_BYTES: Final = (300, 140)
-"""More than a heartbeat has. The second is for servers that send one entry at a time."""
+SIZES: Final = (140, 200, 300, 450, 700, 1000)
+SNAPSHOT_BYTES: Final = 300
 BURST: Final = 6
 KEEPS_RUNNING: Final = "nodes-keep-running"
 
 
-async def _hold(stage: Stage, sender: str, receiver: str, *, is_large: bool = True) -> Fault:
-    size = {"min_bytes": MIN_BYTES[bool(stage.attempt)]} if is_large else {}
-    text = f"hold the next connection on which {sender} sends {receiver} "
-    text += f"{size['min_bytes']} bytes at once" if size else "anything"
-    return await stage.inject(text, PACKETS, links=[(sender, receiver)], connection=1, **size)
+async def _hold(stage: Stage, sender: str, receiver: str, size: int = 0) -> Fault:
+    text = f"hold the next connection on which {sender} sends {receiver} {f'{size} bytes at once' if size else 'data'}"
+    return await stage.inject(text, PACKETS, links=[(sender, receiver)], connection=1, min_bytes=size or 1)
+
+
+async def _above_heartbeat(stage: Stage) -> int:
+    """Returns the smallest size at which a hold catches nothing from an idle leader."""
+    for size in () if stage.above_heartbeat else SIZES:
+        await settle(stage)
+        hold = await _hold(stage, leader := await stage.elect(), stage.others(leader)[0], size)
+        await stage.sleep(stage.election_s)
+        await stage.undo(hold)
+        if affected_traffic(hold.ending and hold.ending.evidence) == 0:
+            stage.above_heartbeat = size
+            break
+    if not stage.above_heartbeat:
+        raise Unsupported(f"needs heartbeats of less than {SIZES[-1]} bytes")
+    return stage.above_heartbeat
 
 
 async def _overtake(stage: Stage, leader: Poll, node: str) -> None:
@@ -74,9 +88,9 @@ async def _release_to_deciding_copy(stage: Stage, hold: Fault, leader: Poll, nod
 
 
 async def _overtaken_append(stage: Stage) -> tuple[Fault, Poll, str]:
-    node = stage.others(leader := await stage.elect())[0]
+    size, node = await _above_heartbeat(stage), stage.others(leader := await stage.elect())[0]
     await stage.connect_clients(leader, BURST)
-    hold, term = await _hold(stage, leader, node), stage[leader].term
+    hold, term = await _hold(stage, leader, node, size), stage[leader].term
     await stage.commit(count=BURST)
     if (committed := stage[await stage.commit()]).term != term:
         raise NotReached(f"{leader} lost its leadership while one connection was held", is_final=bool(stage.attempt))
@@ -87,6 +101,7 @@ async def _overtaken_append(stage: Stage) -> tuple[Fault, Poll, str]:
 @situation("only-conflicts-are-cut", needs=(PACKETS, REAL_NODES))
 async def late_append(stage: Stage) -> Witness:
     """A follower gets an append after later ones of the same term (figure 2, AppendEntries, step 3)."""
+    await _above_heartbeat(stage)
     index = stage[await stage.commit()].end
     witness = await _release_to_deciding_copy(stage, *await _overtaken_append(stage), "after later entries")
     if (witness.polls[-1].snapshot_index or 0) > index:
@@ -105,10 +120,11 @@ async def late_append_below_snapshot(stage: Stage) -> Witness:
 @situation("logs-outlive-snapshots", needs=(PACKETS, KILL, SNAPSHOTS, REAL_NODES))
 async def late_snapshot(stage: Stage) -> Witness:
     """A follower gets a snapshot again, after it has installed one and gone on (figure 13, step 6)."""
+    size = max(SNAPSHOT_BYTES, await _above_heartbeat(stage))
     down = await stage.kill(node := stage.others(await stage.elect())[0])
     await add_keys(stage, rest := stage.others(node))
     index = await stage.compact(rest, stage[await stage.elect(*rest)].end)
-    hold, leader = await _hold(stage, name := await stage.elect(*rest), node), stage[name]
+    hold, leader = await _hold(stage, name := await stage.elect(*rest), node, size), stage[name]
     await stage.undo(down)
     await _overtake(stage, leader, node)
     await stage.compact(stage.nodes, (await stage.installed(node, index)).end)  # its log then lacks the old one's end
@@ -121,7 +137,7 @@ async def late_rejection(stage: Stage) -> Witness:
     down = await stage.kill(node := stage.others(await stage.elect())[0])
     name = await stage.reelect(await stage.commit(*stage.others(node), count=3), node)
     await stage.connect(stage.nodes)
-    hold, leader = await _hold(stage, node, name, is_large=False), stage[name]
+    hold, leader = await _hold(stage, node, name), stage[name]
     await stage.undo(down)
     await _overtake(stage, leader, node)
     await _overtake(stage, stage[await stage.commit(count=2, together=False)], node)

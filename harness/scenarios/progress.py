@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from functools import partial
+from typing import Final
 
 from raftstorm.checkers.counterexample import join_and
 from raftstorm.checkers.scenario_log import Stall
@@ -17,6 +18,8 @@ from raftstorm.harness.nemesis.catch_up import Lag, wait_caught_up
 from raftstorm.harness.scenarios.observer import WAIT_INTERVAL_S, NotReached
 from raftstorm.harness.scenarios.requests import Request
 from raftstorm.harness.scenarios.stage import CONCURRENT_REQUESTS, RETRY_S, Nodes, Stage
+
+WAKE_UP_S: Final = 2.0
 
 
 class Stalled(Exception):
@@ -53,7 +56,9 @@ async def commit_in_time(stage: Stage, key: str, rule: str = RECOVERS, among: No
     began_ns = stage.now()
     while stage.now() < began_ns + stage.recovery_s * 1e9:
         with suppress(NotReached):
-            return await stage.commit(*among, key=key)
+            if await stage.within(WAKE_UP_S, lambda: stage.observer.leader(among or stage.nodes)):
+                return await stage.commit(*among, key=key)
+            wake_up(stage, among or stage.members, key)
     leader = stage.observer.leader(among or stage.nodes)
     when = f"while {join_and(among)} were connected to each other" if among else "without a fault"
     who = leader or ("none of them" if among else "no node")
@@ -61,6 +66,13 @@ async def commit_in_time(stage: Stage, key: str, rule: str = RECOVERS, among: No
     if (failed := stage.requests.last_failed.get(leader or "")) and (failed.invocation.time or 0) >= began_ns:
         text += f" (its last error: {_error_of(failed)})"
     raise Stalled(Stall(rule, leader or (among or stage.nodes)[0], began_ns, stage.now(), text))
+
+
+def wake_up(stage: Stage, nodes: Nodes, key: str) -> None:
+    """Some systems stop their timers while they are idle, and elect a leader only once a request arrives."""
+    waiting = {each.invocation.node for each in stage.requests.pending if each.key == key}
+    for node in (each for each in nodes if each not in waiting):
+        stage.requests.write(node, key)
 
 
 @contextmanager

@@ -41,6 +41,7 @@ class Scenario(NamedTuple):
     """Its steps raise NotReached unless its rules could have failed, so occasions.py is not asked."""
     is_basic: bool = False
     """The later scenarios are skipped if it breaks its own rule. It comes before the measurement of elections."""
+    is_users: bool = False
     has_steps: bool = False
     """It repeats its situation for many steps of a procedure, and plays all of them only if it is played alone."""
 

@@ -76,6 +76,8 @@ class Stage:
     attempt: int = 0
     election_s: float = 0.0
     """How long the cluster takes to replace a leader."""
+    above_heartbeat: int = 0
+    """A number of bytes that an idle leader does not send at once."""
     has_pre_vote: bool = False
     has_step_down: bool = True
     """False if a leader has kept its role for long without a majority."""

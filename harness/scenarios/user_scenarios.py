@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence
+from traceback import walk_tb
 from typing import Any, Final, TypeVar
 
 from raftstorm.checkers.raft_invariants import INVARIANTS, invariant_id
@@ -18,9 +19,11 @@ from raftstorm.harness.scenarios.observer import NotReached, Stopped
 from raftstorm.harness.scenarios.requests import Request
 from raftstorm.harness.scenarios.scenario import Scenario, Witness
 from raftstorm.harness.scenarios.stage import FIVE_NODES, SNAPSHOTS, Stage
+from raftstorm.harness.world import Cancelled
 
 T = TypeVar("T")
 FIELDS: Final = ("vote", "commit", "applied", "last_index", "last_term", "snapshot_index")
+LIMIT_S: Final = 600
 NEEDS: Final = (*FIELDS, *KINDS, SNAPSHOTS, FIVE_NODES)
 
 
@@ -68,13 +71,15 @@ class UserStage:
     def connect(self, *groups: Iterable[str], one_way: Iterable[tuple[str, str]] = ()) -> Awaitable[None]:
         """Leaves only the links within these groups, and those from the first to the second node of each pair."""
         links = [(sender, receiver) for sender, receiver in map(self._names, one_way)]
-        return self._awaited(self._stage.connect, *map(self._names, groups), one_way=links)
+        return self._awaited(self._stage.connect, *filter(None, map(self._names, groups)), one_way=links)
 
     def delay(self, senders: Iterable[str], receivers: Iterable[str], share: float = 0.2) -> Awaitable[Fault]:
         """Delays the messages between these nodes by this share of `election_s`."""
         senders, receivers = self._names(senders), self._names(receivers)
         if all(sender == receiver for sender in senders for receiver in receivers):
             raise ValueError("there is no link from these senders to these receivers")
+        if not self._stage.delay_s(share) > 0:
+            raise ValueError(f"share must be above 0, not {share!r}")
         return self._awaited(self._stage.delay, senders, receivers, share)
 
     def pause(self, *nodes: str) -> Awaitable[Fault]:
@@ -97,7 +102,14 @@ class UserStage:
 
     def wait(self, condition: Callable[[], T | None], otherwise: str) -> Awaitable[T]:
         """Returns the first true value of `condition()`. `otherwise` describes what has not happened."""
-        return self._awaited(self._stage.wait, condition, otherwise)
+
+        def checked() -> T | None:
+            if inspect.iscoroutine(result := condition()):
+                result.close()
+                raise TypeError("the condition of wait() must not be async")
+            return result
+
+        return self._awaited(self._stage.wait, checked, otherwise)
 
     def sleep(self, seconds: float) -> Awaitable[None]:
         return self._awaited(self._stage.sleep, seconds)
@@ -109,6 +121,8 @@ class UserStage:
         names = [*nodes]
         if unknown := [each for each in names if each not in self.nodes]:
             raise ValueError(f"{unknown[0]!r} is not one of the nodes {', '.join(self.nodes)}")
+        if len({*names}) < len(names):
+            raise ValueError(f"a node is named twice in {names}")
         return names
 
     def _running(self, nodes: Sequence[str]) -> list[str]:
@@ -150,10 +164,16 @@ def user_scenario(
     def declare(function: Callable[[UserStage], Awaitable[Witness]]) -> Scenario:
         async def steps(stage: Stage) -> Witness:
             try:
-                witness = await function(own := UserStage(stage))
-            except (NotReached, NotHealed, Stopped, CannotRun):
+                async with stage.observer.world.timeout(LIMIT_S):
+                    witness = await function(own := UserStage(stage))
+            except (NotReached, NotHealed, Stopped, CannotRun, Cancelled, KeyboardInterrupt, GeneratorExit):
                 raise
-            except Exception as error:
+            except BaseException as error:  # also sys.exit() and pytest.fail()
+                if isinstance(error, TimeoutError) and isinstance(error.__context__, Cancelled):
+                    line = next(at for frame, at in walk_tb(error.__context__.__traceback__) if frame.f_code is code)
+                    raise PluginError(
+                        f"The scenario {name} did not end within {LIMIT_S} s (at {code.co_filename}:{line})."
+                    ) from error
                 raise PluginError(f"The scenario {name} raised {plugins.describe(error)}.") from error
             own._check_awaited()
             if not (isinstance(witness, Witness) and witness.node in stage.nodes and isinstance(witness.text, str)):
@@ -166,6 +186,6 @@ def user_scenario(
         name, code = function.__name__.replace("_", "-"), function.__code__
         if not inspect.iscoroutinefunction(function) or name in ("all", "none"):
             raise TypeError("a scenario is an `async def`, and has another name than all or none")
-        return Scenario(name, (*map(invariant_id, rules),), (*needs,), steps, checks_witness=True)
+        return Scenario(name, (*map(invariant_id, rules),), (*needs,), steps, checks_witness=True, is_users=True)
 
     return declare

@@ -147,7 +147,7 @@ class RealStrategy:
             avoided=frozenset(avoided_by(finished, self._reductions, self._space)),
             overhead_s=self._overhead_s(),
             time_left_s=self._time_left_s,
-            passed_scenarios=frozenset(play.name for play in plays if play.outcome is Ending.PASSED),
+            passed_scenarios=frozenset(x.name for x in plays if x.outcome is Ending.PASSED and not x.is_users),
         )
 
     def _discovered_services(self) -> Sequence[str]:

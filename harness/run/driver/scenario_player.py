@@ -170,6 +170,7 @@ class ScenarioPlayer:
             records.clear()
         stage.rng = self._world.random(f"scenario-{play.name}")
         play.rules = [*filter(PolledInvariants(self._withdrawn).promises, self._scenarios[play.name].rules)]
+        play.is_users = self._scenarios[play.name].is_users
         self._note(f"scenario {play.name}")
         self._exchange_lessons()
         try:

@@ -281,7 +281,8 @@ QUORUM_CASES = {
     "the members have changed": (
         [LEADS, poll(1.5, "n2", 2), ABSENT], fault(0.1, 0.2, "n2", "changes-membership"), None),
     "the leader's own vote went to another node": (
-        [poll(1, "n1", 3, "leader", vote="n3"), poll(1.5, "n2", 3, vote="n1"), poll(1.5, "n3", 3, vote="n3")], (), None),
+        [poll(1, "n1", 3, "leader", vote="n3"), poll(1.5, "n2", 3, vote="n1"), poll(1.5, "n3", 3, vote="n3")], (),
+        None),
     "each node has its own ids": ([LEADS, poll(1.5, "n2", 3, vote="10.0.0.1"), ABSENT], (), None),
     "the voter lost the term": (
         [HAS, LEADS, ABSENT, *RESTART[0], poll(2.5, "n2", 2)], RESTART[1], "votes-are-durable-first"),

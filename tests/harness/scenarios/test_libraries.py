@@ -2,6 +2,7 @@
 
 import json
 import re
+from math import inf
 
 import pytest
 
@@ -92,3 +93,27 @@ def test_a_role_may_have_the_name_of_a_constant(form, monkeypatch):
 
     monkeypatch.setattr(LibraryRaft, "status", status)
     assert play("short-log-campaigns", 1, "none", (3, [], [])).outcome is Ending.PASSED
+
+
+def test_an_idle_follower_may_stop_its_timer_until_a_request_arrives(monkeypatch):
+    def on_append(raft, peer, is_current, message, on_append=LibraryRaft.on_append):
+        on_append(raft, peer, is_current, message)
+        raft.deadline = inf if is_current and not message["entries"] else raft.deadline
+
+    def request(raft, sent, respond, request=LibraryRaft.request):
+        if sent["op"] == "write" and raft.deadline == inf:
+            raft.reset_timer()
+        request(raft, sent, respond)
+
+    monkeypatch.setattr(LibraryRaft, "on_append", on_append)
+    monkeypatch.setattr(LibraryRaft, "request", request)
+    assert play("each-majority-commits", 1, "none", (3, [], [])).outcome is Ending.PASSED
+
+
+def test_a_large_heartbeat_is_not_mistaken_for_a_late_append(monkeypatch):
+    def send(raft, peer, kind, send=LibraryRaft.send, **fields):
+        send(raft, peer, kind, headers="x" * 250, **fields)
+
+    monkeypatch.setattr(LibraryRaft, "send", send)
+    monkeypatch.setattr("tests.harness.scenarios.virtual_textbook.FAULT_S", 0.06)
+    assert play("late-append", 1, "cut-at-every-append", (3, ["no-snapshots"], [])).outcome is Ending.VIOLATED

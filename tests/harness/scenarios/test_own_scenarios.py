@@ -90,9 +90,14 @@ def test_opening_its_run_executes_none_of_its_code():
         ('await stage.wait(lambda: stage[leader].trem, "")', "'trem'"),
         ("await stage.kill(*stage.nodes); assert False", "AssertionError"),
         ("await stage.delay([leader], [leader])", "no link"),
+        ("await stage.kill(leader, leader)", "named twice"),
+        ('await stage.wait(lambda: __import__("asyncio").sleep(0), "")', "must not be async"),
+        ("raise SystemExit(1)", "SystemExit"),
+        ('await __import__("asyncio").sleep(100)', "did not end within 20 s"),
     ],
 )
-def test_a_mistake_is_reported_with_its_line_and_is_no_finding(line, text):
+def test_a_mistake_is_reported_with_its_line_and_is_no_finding(line, text, monkeypatch):
+    monkeypatch.setattr("raftstorm.harness.scenarios.user_scenarios.LIMIT_S", 20)
     write(line, 'return Witness(leader, "text")')
     code, out, error = command_output("run", *CLUSTER, "--scenario=my-case")
     printed = " ".join((out + error).split())
@@ -122,3 +127,12 @@ def test_it_may_miss_its_situation_but_must_return_a_witness():
     write()
     code, out, error = command_output("run", *CLUSTER, "--scenario=my-case")
     assert (code, "must return Witness(node, text), not None" in " ".join((out + error).split())) == (2, True)
+
+
+@pytest.mark.heavy
+def test_its_pass_holds_no_rule():
+    write('return Witness(leader, "text")', decorator='@scenario("own-term-is-counted")')
+    verdict = json.loads(command_output("run", *CLUSTER, "--scenario=my-case", "--json")[1])
+    [promise] = [each for each in verdict["promises"] if each["name"] == "raft-invariants"]
+    assert (verdict["scenarios"][0]["outcome"], promise["outcome"]) == ("passed", "held")
+    assert "own-term-is-counted" not in promise["witness"]["invariants"]
