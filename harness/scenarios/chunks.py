@@ -26,19 +26,18 @@ async def add_keys(stage: Stage, among: Nodes) -> None:
     stage.say(f"write {KEYS} new keys")
 
 
-async def slow_down_snapshots(stage: Stage, node: str) -> bool:
-    """Delays what a node gets. Returns True if the state also has large values, which take a second to arrive."""
+async def slow_down_snapshots(stage: Stage, node: str) -> None:
+    """Large values take TCP several round trips. A limit on the bandwidth would also keep the heartbeats waiting."""
     leader = await stage.elect(*(rest := stage.others(node)))
-    await stage.responses(leader, large := stage.requests.write_large_values(leader))
-    await stage.delay(rest, [node], DELAY_SHARE, bytes_per_s=sum(each.invocation.value for each in large))
-    return bool(large)
+    await stage.responses(leader, stage.requests.write_large_values(leader))
+    await stage.delay(rest, [node], DELAY_SHARE)
 
 
 async def _interrupt_snapshot(stage: Stage, *, at_sender: bool = False) -> tuple[Poll, int, str]:
     """Returns the receiver's poll, an index that only the snapshot can bring it, and how far the transfer is."""
     await add_keys(stage, stage.nodes)
     rest = stage.others(node := stage.others(await stage.elect())[0])
-    is_large = await slow_down_snapshots(stage, node)
+    await slow_down_snapshots(stage, node)
     for is_timed in (True, False):
         down = await stage.kill(node)
         index = await stage.compact(rest, stage[await stage.elect(*rest)].end)
@@ -47,8 +46,8 @@ async def _interrupt_snapshot(stage: Stage, *, at_sender: bool = False) -> tuple
         began_ns = stage.now()
         if is_timed:
             whole_s = ((await stage.installed(node, index)).polled - began_ns) / 1e9
-    # A leader may take long to reconnect. But its last chunk takes a round trip, and large values take a second.
-    part_s = whole_s - (0.5 if is_large else 0.7 * stage.delay_s(DELAY_SHARE)) * (1 + stage.attempt / 2)
+    # A leader may take long to reconnect. But its last chunk takes a round trip.
+    part_s = whole_s - 0.7 * stage.delay_s(DELAY_SHARE) * (1 + stage.attempt / 2)
     part_s -= at_sender * stage.delay_s(DELAY_SHARE)  # what it has sent by then still arrives
     if part_s <= 0:
         raise NotReached(f"a snapshot took only {whole_s:.2f} s on a slow link", is_final=True)

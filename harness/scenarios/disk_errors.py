@@ -75,7 +75,7 @@ async def follower_cannot_store(stage: Stage) -> Witness:
 
 @situation("votes-are-durable-first", needs=(DISK, CRASHES))
 async def voter_cannot_store(stage: Stage) -> Witness:
-    """The voter would exit at a campaign of its own. So it has an older log, which fails a pre-vote, or else a leader."""
+    """The voter would exit at a campaign of its own. So it gets an older log with pre-vote, or else a leader."""
 
     async def elect(failure: DiskFailure) -> str:
         (voter, *near), far = stage.halves(leader := await stage.elect())

@@ -271,16 +271,14 @@ class Stage:
         """Each attempt shortens a delay, since a server may give up on its peers' responses sooner."""
         return round(share * self.election_s / (1 + self.attempt / 2), 3)
 
-    async def delay(self, senders: Nodes, receivers: Nodes, share: float = 0.2, bytes_per_s: int = 0) -> Fault:
+    async def delay(self, senders: Nodes, receivers: Nodes, share: float = 0.2) -> Fault:
         """Delays messages by this share of an election: long enough for a poll to see each, and too short for one."""
         seconds = self.delay_s(share)
         links = [link for link in product(senders, receivers) if link[0] != link[1]]
         text = f"delay the messages from {join_and([f'{one} to {to}' for one, to in links])} by {seconds * 1000:.0f} ms"
         if self._cut is not None and self._open.isdisjoint(links):  # a fault can be verified only on an open link
             links += sorted(self._open)[:1]
-        limit = {"bytes_per_s": bytes_per_s} if bytes_per_s else {}
-        text += f", and let only {bytes_per_s} bytes per second pass" * bool(limit)
-        return await self.inject(text, PACKETS, links=links, delay_s=seconds, **limit)
+        return await self.inject(text, PACKETS, links=links, delay_s=seconds)
 
     async def hold(self, senders: Nodes, receivers: Nodes) -> Fault:
         """Holds messages back until the fault is undone."""
