@@ -20,7 +20,7 @@ from raftstorm.checkers.traces.records import LAG_NS, Poll
 from raftstorm.harness.nemesis.catch_up import MAX_LIMITS
 from raftstorm.harness.scenarios.faults import KILL, MEMBERSHIP, NotHealed
 from raftstorm.harness.scenarios.member_requests import MemberRequests
-from raftstorm.harness.scenarios.observer import NotReached, Suspicious, TimedOut, Unsupported
+from raftstorm.harness.scenarios.observer import WAIT_INTERVAL_S, NotReached, Suspicious, TimedOut, Unsupported
 from raftstorm.harness.scenarios.progress import Stalled, settle
 from raftstorm.harness.scenarios.scenario import Scenario, Steps, Witness, scenario
 from raftstorm.harness.scenarios.stage import MEMBER_CHANGES, RETRY_S, Nodes, Stage
@@ -30,6 +30,8 @@ MAX_FAILED_ELECTIONS: Final = 60
 """Without pre-vote, a candidate that cannot win may stay ahead of the only one that can for a dozen terms or more."""
 AGREEMENT_S: Final = 5 * STEADY_NS / 1e9
 """In this time, the checks during a scenario prove a disagreement."""
+ARRIVAL_NS: Final = 25_000_000
+"""A change gets this long to reach its node over a new connection, and to be handled."""
 REQUEST_ELECTIONS: Final = 4
 """The timeout of a change. A leader that is cut off may never respond."""
 
@@ -111,17 +113,29 @@ async def change(stage: Stage, kind: ChangeKind, node: str, *among: str, tries: 
 async def cut_and_send(
     stage: Stage, leader: str, writes: int, groups: list[Nodes], kind: ChangeKind, *nodes: str
 ) -> Poll:
-    """Connects only these groups, and sends changes and writes to a leader before it notices. Returns its last poll."""
-    sent, began_ns = list[Change](), stage.now()
+    """Connects only these groups, and sends changes and writes to a leader before it notices. Returns its longest log.
+
+    One of several changes may rightly be refused, so the node must be seen to lead after they have all arrived."""
+    sent, began_ns, sent_ns = list[Change](), stage.now(), 0
     await requests_of(stage).allow_removal(*nodes)
 
+    async def poll_closely() -> None:
+        while stage[leader].role == "leader" and stage.now() < sent_ns + stage.election_s * 1e9:
+            stage.observer.hasten(leader)
+            await stage.observer.world.sleep(WAIT_INTERVAL_S)
+
     def send_once() -> None:
-        sent[:] = sent or [send(stage, leader, kind, node) for node in nodes]
+        nonlocal sent_ns
+        if not sent:
+            sent[:], sent_ns = [send(stage, leader, kind, node) for node in nodes], stage.now()
+            stage.observer.world.spawn(poll_closely(), name="polls")
 
     with suppress(NotReached):  # a change may let it commit
         await stage.append(leader, writes, *groups, first=send_once)
-    if all(each.is_refused for each in sent):
-        raise NotReached(f"{leader} accepted no change once it was cut off")
+    await outcomes(stage, *sent)
+    has_led = any(poll.role == "leader" and poll.sent > sent_ns + ARRIVAL_NS for poll in stage.since(sent_ns, leader))
+    if all(each.is_refused for each in sent) or (len(sent) > 1 and not has_led):
+        raise NotReached(f"{leader} refused the change, or stepped down too soon after it was cut off")
     return max(stage.since(began_ns, leader)[::-1], key=lambda poll: poll.end)
 
 

@@ -95,7 +95,6 @@ async def two_changes_at_once(stage: Stage) -> Witness:
     rest = stage.others(old := await stage.commit())
     stale = await steps.cut_and_send(stage, old, 2, [rest], REMOVE, *rest)
     await stage.commit(*rest)
-    await steps.outcomes(stage, *requests_of(stage).changes)
     await stage.look()
     text = f"{old} was cut off and asked to remove {join_and(sorted(rest))} at once, and committed nothing"
     return Witness(old, text, [stale, *_latest(stage)])
@@ -228,8 +227,7 @@ async def promoted_node_campaigns(stage: Stage) -> Witness:
     """The leader is lost, and only a promoted node can win, which the deciding voter takes for a learner."""
     leader, (unaware, *voters), learner = await steps.with_learner(stage)
     await steps.cut_and_send(stage, leader, 1, [stage.others(unaware)], ChangeKind.PROMOTE, learner)
-    await steps.outcomes(stage, asked := requests_of(stage).changes[-1])
-    if not asked.is_ok:
+    if not (asked := requests_of(stage).changes[-1]).is_ok:
         text = f"{leader} did not promote {learner} without {unaware} ({asked.error})"
         raise NotReached(text, is_final=not voters and not shows(stage[leader], learner, Standing.VOTER))
     if voters:

@@ -383,8 +383,8 @@ class Stage:
         """Connects only these groups, and lets a leader without a majority append entries. Returns its longest log.
 
         A leader may step down before the partition is verified. So writes begin as soon as one goes unanswered.
-        `first` is called before them. It must not mistake a slow write for the partition, so that wait is longer."""
-        patience_s = self.election_s / 5 if first else min(2 * self._write_s, self.election_s / 5)
+        `first` is called before them. That wait is then fixed, since one fast write must not make it too short."""
+        patience_s = self.election_s / 10 if first else min(2 * self._write_s, self.election_s / 5)
         await self.connect_clients(leader, count)
         key = self.requests.new_key()
         began_ns, term, cut = self.now(), self[leader].term, self.begin_cut(groups, one_way)
