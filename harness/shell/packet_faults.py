@@ -154,7 +154,9 @@ class _LinkMeter:
         """Measures healed links. Returns the statistics, and an error for each link that is still impaired."""
         measured = await self._ping_unimpaired(links)
         abnormal = [link for link, stats in measured.items() if not self._is_normal(link, stats)]
-        cut = await self.partitioned(abnormal)  # a partition is another fault's doing
+        # A partition is another fault's doing, even if it drops only the responses to the pings.
+        found = await self.partitioned({*abnormal, *(Link(to, source) for source, to in abnormal)})
+        cut = {*found, *(Link(to, source) for source, to in found)}
         return measured, [f"{link.label} is still impaired: {measured[link]}" for link in abnormal if link not in cut]
 
     def _is_normal(self, link: Link, measured: PingStats) -> bool:

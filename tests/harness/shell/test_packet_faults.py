@@ -349,3 +349,15 @@ def test_evidence_counts_the_traffic_that_is_not_probes(capability: str) -> None
 def test_a_ping_that_was_timed_slightly_too_fast_shows_the_delay(fastest_ms, is_shown) -> None:
     delay = Impairment(delay_s=0.05)
     assert (missing_effect({"shown": True, "round_trip_ms": [fastest_ms]}, delay, delay) is None) is is_shown
+
+
+def test_healing_is_verified_although_a_partition_drops_the_responses_to_its_pings() -> None:
+    site = Site()
+    capability_set = capabilities(site.world, site.nodes, site)
+
+    async def work() -> None:
+        verified(await capability_set.packets.impair("f1", [FORWARD], IMPAIRMENTS["clogged"]))
+        await capability_set.network.cut("f2", [REVERSE])
+        assert not verified(await capability_set.packets.heal("f1"))["links"]["n1->n2"]["answered"]
+
+    site.world.run(work())
