@@ -223,6 +223,8 @@ async def serve_among(stage: Stage, nodes: Nodes, rule: str, why: str) -> str:
         await stage.sleep(2 * RETRY_S)
         if (term := max(stage[node].term for node in nodes)) > highest:
             highest, rose_ns = term, stage.now()
+    if 2 * sum(stage[node].polled > began_ns for node in nodes) <= len(stage.nodes):
+        raise NotReached(f"too few of {join_and(sorted(nodes))} responded")  # one that could not join may be needed
     text = f"{why}, but {join_and(sorted(nodes))} acknowledged no write for {(stage.now() - began_ns) / 1e9:.0f} s"
     text += f", from term {first} to term {highest}" if highest > first else ""
     raise Stalled(Stall(rule, nodes[0], began_ns, stage.now(), text))
