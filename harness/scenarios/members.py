@@ -40,7 +40,9 @@ def _latest(stage: Stage) -> list[Poll]:
 
 @member_scenario(AGREES, needs=("last_index", CRASHES))
 async def change_is_overwritten(stage: Stage) -> Witness:
-    """A leader is cut off with a removal, and may take a snapshot. The entry is replaced, and then it restarts."""
+    """A leader is cut off with a removal, and may take a snapshot. The entry is replaced, and then it restarts.
+
+    If the new leader sends a snapshot instead of entries, nothing is truncated, which may hide a mistake."""
     rest = stage.others(old := await stage.commit())
     before = stage[old]
     stale = await steps.cut_and_send(stage, old, SNAPSHOT_WRITES[0], [rest], REMOVE, rest[0])
@@ -49,9 +51,10 @@ async def change_is_overwritten(stage: Stage) -> Witness:
     await steps.agree(stage)
     if rest[0] in stage.observer.absent:
         raise NotReached(f"the removal of {rest[0]} was committed after all")
+    may_have_installed = any((stage[node].snapshot_index or 0) >= stale.reached for node in rest)
     await stage.undo(await stage.crash(old))
     text = f"{old} was cut off with a request to remove {rest[0]}, lost its last entries, and restarted"
-    return Witness(old, text, [stale, *await steps.agree(stage)])
+    return Witness(old, text, [stale, *await steps.agree(stage)], may_be_luck=may_have_installed)
 
 
 @member_scenario(KEEPS_CHANGES, needs=(CRASHES,))
