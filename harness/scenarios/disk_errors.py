@@ -41,9 +41,9 @@ async def _each_failure(stage: Stage, play: Callable[[DiskFailure], Awaitable[st
         node = await play(failure)
         await settle(stage)
         polls.append(stage[node])
-    return Witness(
-        node, f"{text} whose writes failed, nor one whose syncs failed. Each came back after the repair", polls
-    )
+    text += ", whether its writes or its syncs failed"
+    text += ". It caught up after the repair, which restarts a server that has exited"
+    return Witness(node, text, polls)
 
 
 async def _write_needing(stage: Stage, failure: DiskFailure, *, is_leader: bool) -> str:
@@ -63,13 +63,13 @@ async def _write_needing(stage: Stage, failure: DiskFailure, *, is_leader: bool)
 
 @situation("leaders-count-what-is-durable", needs=(DISK, CRASHES, READS))
 async def leader_cannot_store(stage: Stage) -> Witness:
-    text = "no write was acknowledged that needed the copy of a leader"
+    text = "no write was acknowledged without the leader's own copy"
     return await _each_failure(stage, lambda failure: _write_needing(stage, failure, is_leader=True), text)
 
 
 @situation("entries-are-durable-first", needs=(DISK, CRASHES, READS))
 async def follower_cannot_store(stage: Stage) -> Witness:
-    text = "no write was acknowledged that needed the copy of a follower"
+    text = "no write was acknowledged without the copy of a follower that it needed"
     return await _each_failure(stage, lambda failure: _write_needing(stage, failure, is_leader=False), text)
 
 
@@ -98,5 +98,5 @@ async def voter_cannot_store(stage: Stage) -> Witness:
             raise NotReached(f"no candidate asked {voter} for its vote")
         return voter
 
-    witness = await _each_failure(stage, elect, "no candidate was elected that needed the vote of a node")
+    witness = await _each_failure(stage, elect, "no candidate won without the stored vote of a node that it needed")
     return witness._replace(may_be_luck=not stage.has_pre_vote)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from raftstorm.checkers.events import EventType
 from raftstorm.checkers.traces.polled_invariants import ABANDONS_TRANSFER
 from raftstorm.checkers.traces.records import Poll
 from raftstorm.harness.scenarios.faults import KILL, PACKETS, PAUSE
@@ -42,7 +43,9 @@ async def transfer_during_writes(stage: Stage) -> Witness:
             polls = await _hand_over(stage, old, target, errors)
     if not was_pending:
         raise NotReached("no write was pending when the transfer began")
-    return Witness(target, f"{old} handed over to {target} during {len(writes)} writes", [before, *polls], writes)
+    failed = sum(bool(each.completion and each.completion.type is EventType.FAIL) for each in writes)
+    text = f"{old} handed over to {target} during {len(writes)} writes, and no refused one ({failed}) took effect"
+    return Witness(target, text, [before, *polls], writes)
 
 
 @situation("reads-see-what-is-committed", needs=(TRANSFER, PACKETS, READS))

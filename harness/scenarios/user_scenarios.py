@@ -112,6 +112,7 @@ class UserStage:
         return self._awaited(self._stage.wait, checked, otherwise)
 
     def sleep(self, seconds: float) -> Awaitable[None]:
+        self._stage.say(f"wait {seconds:.3g} s")
         return self._awaited(self._stage.sleep, seconds)
 
     def _names(self, nodes: Iterable[str]) -> list[str]:

@@ -254,14 +254,16 @@ class ScenarioPlayer:
         play.needs_five_nodes = FIVE_NODES in scenario.needs and len(stage.nodes) < 5
         stage.needs(*scenario.needs)
         if not (stage.election_s or scenario.is_basic):
+            stage.say("before the scenario, time an election and see which nodes campaign")
             await self._measure_elections()
-            self._first_step = len(play.steps)
+            del play.steps[self._first_step :]
         step_s = max(MIN_STEP_S, ELECTIONS_PER_STEP * stage.election_s)
         self._observer.limit_s = max(step_s, stage.recovery_s) if self._is_patient else step_s
         if SNAPSHOTS in scenario.needs:
             await stage.await_snapshots()
         first_poll, first_crash = len(self._observer.polls), len(stage.faults.crashes)
         witness = await scenario.steps(stage)
+        stage.say(f"the situation is over: all nodes must now catch up, and {witness.node} must lead and serve")
         polls, crashes = self._observer.polls[first_poll:], stage.faults.crashes[first_crash:]
         records = Records(witness, polls, crashes, stage.quorum, stage.starts_alone)
         for remaining in reversed(range(ATTEMPTS)):  # this may show harm even if the witness is not enough to pass
