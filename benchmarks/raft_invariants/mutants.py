@@ -142,11 +142,10 @@ def _play(source: str, options: list[str], result: int) -> NoReturn:
     patches.setattr(ScenarioPlayer, "_play_one", play_one)
     options = ["--system", virtual_textbook.__file__, "--cluster=local", "--runs=1", "--jobs=1", "--json", *options]
     code, out, error = command_output("run", *options)
+    if code == 3:
+        end("did not start", error.strip().splitlines()[-1])
     if code:
-        end(
-            "violated" if code == 1 else "no verdict",
-            error.strip().splitlines()[-1] if code > 2 else f"exit code {code}",
-        )
+        end("violated" if code == 1 else "no verdict", f"exit code {code}")
     end("survived", f"{sum(each['outcome'] == Ending.PASSED for each in json.loads(out)['scenarios'])} passed")
 
 
@@ -181,7 +180,7 @@ def main() -> None:
         outcome, text = play(source, options)
         if outcome == "survived":
             outcome, text = play(source, [*options, *RARE_SNAPSHOTS * (given.scenario == "all")])
-        if outcome != "violated" and number:
+        if outcome in ("survived", "no verdict") and number:
             label = next((label for label, own in reasons.items() if str(number) in own), "unexplained")
             outcome, text = f"{outcome} ({label})", reasons.get(label, {}).get(str(number), text)
         counts[outcome] += bool(number)

@@ -70,6 +70,7 @@ SCENARIOS: Final[Mapping[str, Scenario]] = {
         crashes.newer_term_during_sync,
         interruptions.snapshot_loses_leader,
         interruptions.transfer_loses_leader,
+        crashes.crash_after_election,
         followers.lagging_follower_is_read,
         followers.restarted_follower_is_read,
         followers.forwarded_write_loses_leader,

@@ -13,7 +13,7 @@ from raftstorm.harness.scenarios.campaigns import open_ballot, star, stop_before
 from raftstorm.harness.scenarios.faults import DISK, PACKETS, PAUSE, POWER, Fault
 from raftstorm.harness.scenarios.observer import NotReached
 from raftstorm.harness.scenarios.progress import settle
-from raftstorm.harness.scenarios.scenario import Witness, scenario
+from raftstorm.harness.scenarios.scenario import Witness, scenario, situation
 from raftstorm.harness.scenarios.stage import CRASHES, LONE_START, READS, SNAPSHOTS, Stage
 
 MAX_SYNC_S: Final = 2.0
@@ -68,6 +68,18 @@ async def crash_after_vote(stage: Stage) -> Witness:
     await stage.look()
     text += f" in that term, where it did not elect {rival}"
     return Witness(voter, text, [before, after, asking], may_be_luck=True)  # a refusal leaves no trace
+
+
+@situation("terms-are-kept", needs=(CRASHES, LONE_START))
+async def crash_after_election(stage: Stage) -> Witness:
+    """A new leader crashes before it gets a write, which might store its term."""
+    await stage.connect(rest := stage.others(await stage.elect()))
+    before = stage[await stage.elect(*rest)]
+    after = await restart_alone(stage, await stage.crash(before.node))
+    if after.term != before.term:
+        raise NotReached(f"{before.node} led term {before.term}, and was in term {after.term} at its next poll")
+    text = f"{before.node} won term {before.term}, {_crashed(stage)} before any write, and came back in that term"
+    return Witness(before.node, text, [before, after])
 
 
 @scenario("terms-are-kept", needs=(POWER,))

@@ -12,6 +12,7 @@ MISTAKES = {
     "needs-every-vote": "A candidate waits for all votes",
     "needs-every-copy": "A leader waits for all copies",
     "entries-keep-timer": "A follower that is busy with entries misses the heartbeats (as in SOFAJRaft 969)",
+    "candidate-stores-nothing": "A node stores only the terms that it has learnt from others (SOFAJRaft 1245)",
     "follower-reads-locally": "A follower reads its state without asking anyone",
     "follower-reads-before-apply": "A follower gets a read index, but does not wait for it (RATIS-2547)",
     "read-locally-after-restart": "A follower reads its state until it has heard from a leader",
@@ -45,7 +46,7 @@ class LibraryRaft(VariedRaft):
     def __init__(self, config, records, write, send, now, rng):
         if unfinished := self._unfinished(records, config["bug"]):
             raise ValueError(f"the files of a {unfinished} do not fit together")
-        self._disk = write
+        self._disk, self._stored = write, records[-1][:2] if records else [0, None]
         super().__init__(config, [record[:5] for record in records], self._write, send, now, rng)
         self.leader, self.is_stuck, self.has_restarted = None, False, bool(records)
         self.forwarded, self.sent_on, self.applying, self.sender, self.busy_s = {}, 0, [], None, 0
@@ -60,6 +61,9 @@ class LibraryRaft(VariedRaft):
         return step if f"unfinished-{step}" in bug else None
 
     def _write(self, record, sync):
+        if "candidate-stores-nothing" in self.bug and self.vote == self.name:
+            record = [*self._stored, *record[2:]]
+        self._stored = record[:2]
         try:
             self._disk(record, sync)
         except OSError:

@@ -46,6 +46,7 @@ CLAIMS = {
     "short-stale-log-gets-snapshot": ["merge-snapshot"],
     "long-stale-log-gets-snapshot": ["keep-log-after-snapshot"],
     "crash-after-vote": ["forget-term", "forget-vote"],
+    "crash-after-election": ["candidate-stores-nothing"],
     "crash-during-vote": ["rewrite-term"],
     "crash-after-acknowledgement": ["never-sync"],
     "crash-after-commit": ["never-sync"],
