@@ -115,17 +115,24 @@ async def change_before_first_commit(stage: Stage) -> Witness:
     if await stage.commit(old, *pair) != old:
         raise NotReached(f"{old} lost its leadership")
     await steps.cut_and_send(stage, old, 2, [], REMOVE, pair[0])
+    if not all(shows(stage[node], pair[0], Standing.VOTER) for node in pair):
+        raise NotReached(f"the removal of {pair[0]} left {old} before it was cut off")
     await requests_of(stage).allow_removal(old)
     await stage.connect(pair)
     delay = await stage.delay(pair, [shared], share=0.25)
     await stage.connect([*pair, shared])
     first = stage[new := await stage.elect(*pair)]
     cut, asked = stage.begin_cut([pair]), steps.send(stage, new, REMOVE, old)
+    await stage.sleep(steps.ARRIVAL_NS / 1e9)
+    await stage.observer.refresh(new)
+    has_led = stage[new].role == "leader"
     await stage.replace_cut(cut, [pair])
     await stage.responses(new, [stage.requests.write(new, stage.requests.new_key())])
     await stage.undo(delay)
     await steps.outcomes(stage, asked)
     await stage.look()
+    if asked.is_refused and not has_led:
+        raise NotReached(f"{new} may have stepped down before the request arrived")
     if (stage[shared].last_term or 0) >= first.term:
         raise NotReached(f"{shared} got an entry of {new} before it could be cut off")
     polls = _latest(stage)
