@@ -7,11 +7,12 @@ applied an entry that was committed after the last one, and it has kept its conf
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections.abc import Iterator, Sequence
-from itertools import groupby, product
+from itertools import groupby, islice, product
 from typing import Final
 
-from raftstorm.checkers.traces.records import Poll, Polls, cited, records
+from raftstorm.checkers.traces.records import Poll, Polls, cited
 from raftstorm.checkers.verdict import Anomaly
 
 STEADY_NS: Final = 1_000_000_000
@@ -26,16 +27,27 @@ def _is_steady(polls: Stretch) -> bool:
     return len(polls) >= STEADY_POLLS and polls[-1].sent - polls[0].polled >= STEADY_NS
 
 
+def _applied(poll: Poll) -> int:
+    """A change that takes effect when it is applied may do so long after its commit."""
+    return poll.reached if poll.applied is None else poll.applied
+
+
+def _committed_by(polls: Polls, time_ns: int, settled: int) -> int:
+    """Returns the highest commit among the nodes' first polls from this time on, until the next change."""
+    later = (islice(trace, bisect_left(trace, time_ns, key=lambda poll: poll.sent), None) for trace in polls.values())
+    return max(next((poll.reached for poll in each if poll.settled == settled), 0) for each in later)
+
+
 def _stretches(polls: Polls) -> list[Stretch]:
-    first = {(node, poll.settled): poll for node, poll in reversed([*records(polls)]) if poll.settled}
-    committed: dict[int, int] = {}
-    for poll in first.values():
-        committed[poll.settled] = max(poll.reached, committed.get(poll.settled, 0))
+    """A system may also append a change by itself. Without `last_index`, only a later entry shows that it is kept."""
     found: list[Stretch] = []
     for trace in polls.values():
-        for (settled, members, *_), own in groupby(trace, lambda it: (it.settled, it.members, it.pid, it.role)):
+        for (settled, members), group in groupby(trace, lambda poll: (poll.settled, poll.members)):
             if settled and members:
-                found.append([poll for poll in own if poll.reached > committed[settled]])
+                same = [*group]
+                committed = _committed_by(polls, same[0].sent if same[0].last_index is None else settled, settled)
+                for _, own in groupby(same, lambda poll: (poll.pid, poll.role)):
+                    found.append([poll for poll in own if _applied(poll) > committed])
     return [*filter(_is_steady, found)]
 
 
@@ -48,7 +60,7 @@ def _comparisons(polls: Polls) -> Iterator[tuple[Poll, Poll]]:
         leader, node = leading[0], other[0].node
         if leader.settled == other[0].settled and node != leader.node and node in (leader.members or ()):
             index = max(min(poll.end for poll in each) for each in (leading, other))
-            one, two = ([poll for poll in each if poll.reached >= index] for each in (leading, other))
+            one, two = ([poll for poll in each if _applied(poll) >= index] for each in (leading, other))
             if _is_steady(one) and _is_steady(two):
                 yield one[-1], two[-1]
 
@@ -60,7 +72,7 @@ def count_comparisons(polls: Polls) -> int:
 def different_configurations(polls: Polls) -> Iterator[Anomaly]:
     for leader, other in _comparisons(polls):
         if leader.members != other.members:
-            index = min(leader.reached, other.reached)
+            index = min(_applied(leader), _applied(other))
             yield Anomaly(
                 kind="different-configurations",
                 text=f"{other.node} used {other.members}, and the leader {leader.node} used {leader.members}, although "
@@ -71,7 +83,13 @@ def different_configurations(polls: Polls) -> Iterator[Anomaly]:
 
 def _leaders_after_changes(polls: Polls) -> list[Poll]:
     latest = (each[-1] for each in _stretches(polls))
-    return [poll for poll in latest if poll.role == "leader" and poll.possible and poll.members]
+    return [poll for poll in latest if poll.role == "leader" and poll.possible and _names_nodes(poll, polls)]
+
+
+def _names_nodes(poll: Poll, polls: Polls) -> bool:
+    """A member that is listed under an id, as one that has not started yet may be, could be any missing node."""
+    listed = {*poll.members.voters, *poll.members.learners} if poll.members else set()
+    return listed <= {*polls, *poll.possible} or listed >= {*poll.possible}
 
 
 def count_kept_changes(polls: Polls) -> int:

@@ -17,7 +17,7 @@ from __future__ import annotations
 from bisect import bisect_right
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from itertools import accumulate
+from itertools import accumulate, pairwise
 from math import inf
 from typing import Any, Final
 
@@ -201,7 +201,9 @@ def poll_traces(recording: Recording, until_ns: float = inf, scenarios: Scenario
         _forget_foreign_names(polls)
         _mark_settled(polls, changes, faults, is_sharded=len(traces) > 1)
         if scenarios is not None:
-            _mark_quorums(polls, scenarios, faults, changes[0].begin if changes else inf)
+            _mark_quorums(
+                polls, scenarios, faults, min(changes[0].begin if changes else inf, _first_seen_change(polls))
+            )
     return traces
 
 
@@ -226,6 +228,13 @@ def _mark_settled(polls: Polls, changes: Sequence[Period], faults: _Faults, *, i
         if begun and (period := changes[begun - 1]).is_settled and period.begin < poll.sent:
             is_impaired = faults.had(node, frozenset({Effect.IMPAIRS_DISK}), poll.sent, poll.polled)
             poll.settled, poll.possible = 0 if is_impaired else period.begin, period.possible
+
+
+def _first_seen_change(polls: Polls) -> float:
+    """A system may remove dead members by itself, and a restarted node may replay old configurations."""
+    reporting = ([poll for poll in trace if poll.voters] for trace in polls.values())
+    pairs = (pair for trace in reporting for pair in pairwise(trace))
+    return min((old.polled for old, new in pairs if old.members != new.members), default=inf)
 
 
 def _mark_quorums(polls: Polls, scenarios: ScenarioLog, faults: _Faults, first_change_ns: float) -> None:

@@ -33,7 +33,8 @@ def check(changes, **traces):
         for at, each in enumerate(trace, 1)
     ]
     recording = Recording(History(events), statuses=sorted(lines, key=lambda line: line["time"]))
-    return PolledInvariants(scenarios=ScenarioLog([Play("any", Ending.PASSED)])).check(recording, Budget())
+    scenarios = ScenarioLog([Play("any", Ending.PASSED)], dict.fromkeys(traces, 0))
+    return PolledInvariants(scenarios=scenarios).check(recording, Budget())
 
 
 def broken(changes, **traces):
@@ -117,3 +118,41 @@ def test_only_a_run_with_a_change_lists_the_rules():
     without, with_change = (check(changes, a=bare[:1], b=bare[1:]).details for changes in ([], REMOVED))
     assert "members-agree" not in without["unchecked"]
     assert (with_change["unchecked"]["members-agree"], "voters" in with_change["missing"]) == ("needs voters", True)
+
+
+def without(field, trace):
+    return [{name: value for name, value in each.items() if name != field} for each in trace]
+
+
+@pytest.mark.parametrize(("applied", "rules"), [(3, []), (6, ["members-agree"])])
+def test_a_follower_may_apply_a_change_long_after_its_commit(applied, rules):
+    slow = [each | {"applied": min(applied, each["commit"])} for each in steady("follower", "abc")]
+    assert broken(REMOVED, a=steady("leader", "ab"), b=slow) == rules
+
+
+def test_a_leader_may_apply_a_change_long_after_its_commit():
+    slow = [each | {"applied": 3} for each in steady("leader", "abc")]
+    assert broken(REMOVED, a=slow, b=steady("follower", "abc", polls=1)) == []
+
+
+@pytest.mark.parametrize(("later", "rules"), [(6, []), (9, ["members-agree"])])
+def test_without_last_index_a_node_may_be_cut_off_with_a_change_that_the_system_made(later, rules):
+    cut_off = [*steady("follower", "abd", polls=1), poll("follower", 6, "abcd"), *[poll("follower", later, "abcd")] * 5]
+    leader = [*steady("follower", "abd", polls=2), *(poll("leader", at, "abd", term=3) for at in (6, 9, 9, 9, 9))]
+    traces = {"a": without("last_index", leader), "b": without("last_index", cut_off)}
+    assert broken(change("add_member", "c", "info"), **traces) == rules
+
+
+@pytest.mark.parametrize(("voters", "rules"), [("abx", []), ("ab", ["changes-are-kept"])])
+def test_a_node_that_has_not_started_may_be_listed_under_an_id(voters, rules):
+    traces = {"a": steady("leader", voters), "b": steady("follower", voters)}
+    assert broken(change("add_member", "c"), **traces) == rules
+
+
+@pytest.mark.parametrize(("voters", "rules"), [("abc", []), ("abcde", ["committed-by-a-quorum"])])
+def test_a_system_may_remove_dead_members_during_any_scenario(voters, rules):
+    """The follower is the first to show the commit, and has not applied the removals yet."""
+    leader = [poll("leader", 5, "abcde"), poll("leader", 5, voters, end=8), *[poll("leader", 8, voters)] * 3]
+    follower = [poll("follower", 5, "abcde"), poll("follower", 8, "abcde"), *[poll("follower", 8, voters)] * 3]
+    behind = dict.fromkeys("cde", [poll("follower", 5, "abcde")] * 5)
+    assert broken([], a=leader, b=follower, **behind) == rules
