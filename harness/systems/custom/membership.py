@@ -43,8 +43,6 @@ def changes_members(client: type[Any], *, compose: bool) -> bool:
         return False
     if not hasattr(client, "members"):
         raise BadInput(f"{client.__name__} has add_member() and remove_member(), so it also needs members().")
-    if hasattr(client, "add_learner") != hasattr(client, "promote_learner"):
-        raise BadInput(f"{client.__name__} needs both add_learner() and promote_learner(), or neither.")
     if client.join_environment and not client.rejoins_empty:
         raise BadInput(f"{client.__name__}.join_environment applies only with rejoins_empty = True.")
     if compose and client.rejoins_empty and not getattr(client, "data_directory", None):

@@ -36,8 +36,6 @@ class ServiceSystem(ClientSystem):
 
     def check(self, options: Mapping[str, Any]) -> None:
         super().check(options)
-        if self.client.join_environment:
-            raise BadInput(f"{type(self).__name__} cannot pass join_environment to a service that the host starts.")
         if self.log_file and self.log_command:
             raise BadInput(f"{type(self).__name__} must not set both log_file and log_command.")
         for names in ("start_command", "stop_command", "pid_file or pid_command", "data_directory"):
@@ -54,10 +52,11 @@ class ServiceSystem(ClientSystem):
 
     async def start(self, node: Node) -> int:
         is_first = not node.command
-        node.command[:] = ["sh", "-c", self.start_command]
+        exports = (f"export {name}={shlex.quote(value)}; " for name, value in node.join_environment.items())
+        node.command[:] = ["sh", "-c", command := "".join([*exports, self.start_command])]
         if is_first and "systemd-run" not in self.start_command:  # a transient unit does not exist yet
             await run_checked(node, "use the service", service_command(node, "check_stop_command"))
-        launch = self._launch_command(node, f"exec {service_command(node, 'launch', self.start_command)}")
+        launch = self._launch_command(node, f"exec {service_command(node, 'launch', command)}")
         await run_checked(node, "start the service", launch)
         if is_first:
             await run_checked(node, "use the service", service_command(node, "take_over", str(node.layout.client_port)))

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from raftstorm.client import Client, Node, NotLeader, start_server
+from raftstorm.client import Client, Node, NotLeader, ServiceSystem, start_server
 from raftstorm.harness.errors import BadInput, PluginError
 from raftstorm.harness.plugins.node import CommandResult
 from raftstorm.harness.plugins.session import unsupported_capabilities
@@ -117,6 +117,25 @@ def test_mistakes_in_the_client_are_explained(cluster):
     del cluster.members
     with pytest.raises(BadInput, match=r"also needs members\(\)"):
         cluster.as_system()
+
+
+def test_a_client_may_have_a_helper_called_add_learner(cluster):
+    cluster.add_learner = lambda self, node: None
+    assert "membership" not in unsupported_capabilities(cluster.as_system())
+
+
+def test_join_environment_reaches_the_start_command_of_a_service(cluster):
+    class Installed(ServiceSystem):
+        start_command, stop_command, pid_file, data_directory = "serve", "stop", "/pid", "/data"
+
+    async def run(command, **options):
+        return CommandResult(0, "7", "")
+
+    cluster.rejoins_empty, cluster.join_environment = True, {"STATE": "existing"}
+    (system := Installed(cluster)).check({})
+    node = Node("n1", "127.0.0.1", 0, "", SimpleNamespace(run=run), join_environment=cluster.join_environment)
+    asyncio.run(system.start(node))
+    assert node.command[-1] == "export STATE=existing; serve"
 
 
 def test_join_environment_reaches_a_server_without_a_compose_file(cluster):
