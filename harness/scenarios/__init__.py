@@ -101,6 +101,7 @@ SCENARIOS: Final[Mapping[str, Scenario]] = {
         members.change_before_first_commit,
         members.learner_gets_entry,
         members.learner_is_asked_to_vote,
+        members.removed_node_keeps_running,
         members.leader_stores_own_removal,
         members.leader_removes_itself,
         members.promoted_node_votes,

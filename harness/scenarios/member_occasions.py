@@ -96,11 +96,10 @@ def _ignored_copy(records: Records) -> None:
 
 def _ignored_vote(records: Records) -> None:
     first, last = records.own[0], records.own[-1]
-    learners = first.members.learners if first.members else ()
+    voters = first.members.voters if first.members else ()
     has_campaigned = last.term > first.term or any(map(campaigns, records.own[1:]))
-    records.require(
-        has_campaigned and any(poll.node in learners for poll in records.others), "campaigned beside a learner"
-    )
+    has_outsider = voters and any(poll.node not in voters for poll in records.others)
+    records.require(has_campaigned and has_outsider, "campaigned beside a non-voter")
     has_won = any(poll.role == "leader" and poll.term >= first.term for poll in (*records.own, *records.others))
     records.suspect(has_won, "or its neighbour won an election without a majority of the voters")
 

@@ -83,6 +83,8 @@ class MemberRequests:
     """Those since the configuration was last known to be committed."""
     removable: dict[str, Fault] = field(default_factory=dict)
     stopped: dict[str, Fault] = field(default_factory=dict)
+    has_worked: bool = False
+    """True once a leader has used a change that was requested."""
 
     def __post_init__(self) -> None:
         self.faults.kinds[_KIND] = _Given()

@@ -32,6 +32,7 @@ AGREEMENT_S: Final = 5 * STEADY_NS / 1e9
 """In this time, the checks during a scenario prove a disagreement."""
 ARRIVAL_NS: Final = 25_000_000
 """A change gets this long to reach its node over a new connection, and to be handled."""
+REPEATS: Final = 2
 REQUEST_ELECTIONS: Final = 4
 """The timeout of a change. A leader that is cut off may never respond."""
 
@@ -45,6 +46,7 @@ def member_scenario(*rules: str, needs: tuple[str, ...] = ()) -> Callable[[Steps
                 raise Unsupported("needs voters that lists the names of all nodes")
             try:
                 witness = await steps(stage)
+                await _prove_requests(stage, witness.node)
             except NotReached:
                 with suppress(NotReached):
                     await stage.look()
@@ -57,6 +59,12 @@ def member_scenario(*rules: str, needs: tuple[str, ...] = ()) -> Callable[[Steps
         return scenario(*rules, needs=(*COMMON_NEEDS, *needs))(play_and_restore)
 
     return declare
+
+
+async def _prove_requests(stage: Stage, spared: str) -> None:
+    """That a change did no harm shows nothing if the client's requests have no effect at all."""
+    if not requests_of(stage).has_worked and len({poll.members for poll in stage.observer.polls} - {None}) == 1:
+        await remove(stage, stage.others(await _find_members(stage), spared)[0])
 
 
 def _all_vote(stage: Stage) -> bool:
@@ -102,6 +110,7 @@ async def change(stage: Stage, kind: ChangeKind, node: str, *among: str, tries: 
         await stage.observer.refresh(leader)
         if await stage.within(stage.observer.limit_s * asked.is_ok, lambda: shows(stage[leader], node, goal)):  # noqa: B023
             stage.say(f"{leader} uses {stage[leader].members}")
+            requests_of(stage).has_worked = True
             return leader
         unknown += not asked.is_refused
         if asked.is_ok or stage.now() > began_ns + stage.recovery_s * 1e9 or 0 < tries <= unknown:
@@ -115,7 +124,8 @@ async def cut_and_send(
 ) -> Poll:
     """Connects only these groups, and sends changes and writes to a leader before it notices. Returns its longest log.
 
-    One of several changes may rightly be refused, so the node must be seen to lead after they have all arrived."""
+    One of several changes may rightly be refused, so the node must be seen to lead after they have all arrived.
+    They are repeated, because a leader in a joint configuration may take each only one step further."""
     sent, began_ns, sent_ns = list[Change](), stage.now(), 0
     await requests_of(stage).allow_removal(*nodes)
 
@@ -124,11 +134,18 @@ async def cut_and_send(
             stage.observer.hasten(leader)
             await stage.observer.world.sleep(WAIT_INTERVAL_S)
 
+    async def repeat() -> None:
+        for node in nodes * REPEATS if len(nodes) > 1 else ():
+            await stage.observer.world.sleep(ARRIVAL_NS / 1e9)
+            if stage[leader].role == "leader":
+                send(stage, leader, kind, node)
+
     def send_once() -> None:
         nonlocal sent_ns
         if not sent:
             sent[:], sent_ns = [send(stage, leader, kind, node) for node in nodes], stage.now()
             stage.observer.world.spawn(poll_closely(), name="polls")
+            stage.observer.world.spawn(repeat(), name="changes")
 
     with suppress(NotReached):  # a change may let it commit
         await stage.append(leader, writes, *groups, first=send_once)
@@ -136,7 +153,7 @@ async def cut_and_send(
     has_led = any(poll.role == "leader" and poll.sent > sent_ns + ARRIVAL_NS for poll in stage.since(sent_ns, leader))
     if all(each.is_refused for each in sent) or (len(sent) > 1 and not has_led):
         raise NotReached(f"{leader} refused the change, or stepped down too soon after it was cut off")
-    return max(stage.since(began_ns, leader)[::-1], key=lambda poll: poll.end)
+    return max(stage.since(began_ns, leader)[::-1], key=lambda poll: (poll.end, -poll.term))
 
 
 async def stop_removed(stage: Stage, node: str) -> None:

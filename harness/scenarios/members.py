@@ -23,7 +23,7 @@ from raftstorm.harness.scenarios.member_occasions import (
     VOTERS_ELECT,
 )
 from raftstorm.harness.scenarios.member_steps import member_scenario, requests_of, shows
-from raftstorm.harness.scenarios.observer import NotReached, campaigns
+from raftstorm.harness.scenarios.observer import NotReached, TimedOut, campaigns
 from raftstorm.harness.scenarios.progress import settle
 from raftstorm.harness.scenarios.scenario import Witness
 from raftstorm.harness.scenarios.stage import CRASHES, FIVE_NODES, LEARNERS, SNAPSHOT_WRITES, SNAPSHOTS, Stage
@@ -191,19 +191,56 @@ async def leader_stores_own_removal(stage: Stage) -> Witness:
 async def learner_is_asked_to_vote(stage: Stage) -> Witness:
     """A candidate would have a majority if the learner's vote counted. The other voters stay in an older term."""
     leader, voters, learner = await steps.with_learner(stage)
-    half, term = voters[: stage.quorum - 1], stage[leader].term
+    return await _campaign_beside(stage, learner, "the learner", leader, voters[: stage.quorum - 1])
+
+
+@member_scenario(VOTERS_ELECT, needs=(PAUSE,))
+async def removed_node_keeps_running(stage: Stage) -> Witness:
+    """The same for a removed node's vote (NATS f618bca80), and for its copy if the leader still sends it entries."""
+
+    async def require_running() -> None:
+        try:
+            await stage.observer.refresh(removed, seconds=max(2, stage.election_s))
+        except TimedOut:
+            raise NotReached(f"{removed} reports no status after its removal", is_final=True) from None
+
+    await requests_of(stage).allow_removal(removed := stage.others(await stage.commit())[0])
+    stage.observer.absent.add(removed)
+    await steps.change(stage, REMOVE, removed)
+    leader = await stage.commit()
+    await stage.equal_logs()
+    await require_running()
+    if not all(shows(stage[node], removed, Standing.OUT) for node in stage.members):
+        raise NotReached(f"not all voters learnt of the removal of {removed}")
+    if stage[removed].end >= stage[leader].end:
+        await _write_while_cutting(stage, leader, [leader, removed, *stage.others(leader)[: stage.quorum - 2]])
+        await stage.look()
+        await stage.connect(stage.nodes)
+        leader = await stage.commit()
+        await stage.equal_logs()
+    half = stage.others(leader)[: stage.quorum - 1]
+    witness = await _campaign_beside(stage, removed, "the removed node", leader, half)
+    await require_running()
+    await steps.stop_removed(stage, removed)
+    return witness
+
+
+async def _campaign_beside(stage: Stage, outsider: str, called: str, leader: str, half: list[str]) -> Witness:
+    term = stage[leader].term
     await stage.connect()
-    pause = await stage.pause(*stage.others(learner, *half))
+    pause = await stage.pause(*stage.others(outsider, *half))
     await stage.within(8 * stage.election_s, lambda: stage.has_pre_vote or all(stage[n].term > term + 3 for n in half))
-    await stage.connect([learner, *half])
+    if any(stage[node].role == "leader" for node in half):
+        raise NotReached(f"{leader} lost its leadership")
+    await stage.connect([outsider, *half])
     await stage.observer.refresh()
     before, began_ns = _latest(stage), stage.now()
     await stage.within(4 * stage.election_s, lambda: stage.observer.leader(half))
     await stage.undo(pause)
     await stage.look()
-    polls = [*before, *stage.since(began_ns, learner, *half)]
+    polls = [*before, *stage.since(began_ns, outsider, *half)]
     node = next((poll.node for poll in polls if poll.node in half and campaigns(poll)), half[0])
-    return Witness(node, f"{node} campaigned among half of the voters and the learner {learner}, and lost", polls)
+    return Witness(node, f"{node} campaigned among half of the voters and {called} {outsider}, and lost", polls)
 
 
 # Majorities that must serve

@@ -10,6 +10,7 @@ MEMBER_CLAIMS = {
     "change-before-first-commit": ["early-change"],
     "learner-gets-entry": ["count-learner-copies"],
     "learner-is-asked-to-vote": ["count-learner-votes"],
+    "removed-node-keeps-running": ["count-removed-votes", "count-removed-copies"],
     "leader-stores-own-removal": ["count-removed-leader"],
     "leader-removes-itself": ["removed-leader-stays"],
     "promoted-node-votes": ["learner-abstains"],

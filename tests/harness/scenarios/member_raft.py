@@ -17,6 +17,8 @@ MISTAKES = {
     "early-change": "A change is accepted before the leader has committed an entry of its term",
     "count-learner-copies": "A learner's acknowledgement counts",
     "count-learner-votes": "A learner's vote counts",
+    "count-removed-votes": "A candidate asks a removed node too, and counts its vote (NATS f618bca80)",
+    "count-removed-copies": "A leader goes on sending entries to a removed node, and counts its copy",
     "count-removed-leader": "A leader that is no voter counts its own copy",
     "removed-leader-stays": "It refuses writes, and goes on sending heartbeats (etcd-io/raft 72d62a1)",
     "learner-abstains": "A node that takes itself for a learner does not vote",
@@ -92,7 +94,7 @@ class MemberRaft(LibraryRaft):
         return bool(self._changes(self.applied)) and self.name in self.data.get(KEY, self.first)["voters"]
 
     def send(self, peer, kind, **fields):
-        if kind not in ("request_vote", "pre_vote") or self._is(peer):
+        if kind not in ("request_vote", "pre_vote") or self._is(peer) or "count-removed-votes" in self.bug:
             super().send(peer, kind, **fields)
 
     def receive(self, message):
@@ -105,7 +107,11 @@ class MemberRaft(LibraryRaft):
         self._finish_change()
 
     def _has_votes(self):
-        return self._is_majority(self.votes, self.members["learners"] if "count-learner-votes" in self.bug else ())
+        extra = self.members["learners"] if "count-learner-votes" in self.bug else ()
+        return self._is_majority(self.votes, self._removed() if "count-removed-votes" in self.bug else extra)
+
+    def _removed(self):
+        return [peer for peer in self.peers if not self._is(peer)]
 
     def on_pre_voted(self, peer, is_current, message):
         if (self.role, self.term, True) == ("pre-candidate", message["asked"], message["granted"]):
@@ -126,12 +132,14 @@ class MemberRaft(LibraryRaft):
         is_silent = self.responded_s[peer] <= self.elected_s + 0.01 < self.now() - 0.1 and self.term > 1
         if is_silent and "skip-silent-members" in self.bug and self.elected_s:
             return
-        if self._is(peer) or (self._changes(self.applied) and peer in self.data.get(KEY, self.first)["voters"]):
+        is_leaving = self._changes(self.applied) and peer in self.data.get(KEY, self.first)["voters"]
+        if self._is(peer) or is_leaving or "count-removed-copies" in self.bug:
             super().replicate(peer)
 
     def advance_commit(self):
         extra = self.members["learners"] if "count-learner-copies" in self.bug else []
         extra = [self.name] if "count-removed-leader" in self.bug else extra
+        extra = self._removed() if "count-removed-copies" in self.bug else extra
         copies = {**self.match, self.name: self.last}
         for index in range(self.last, self.commit, -1):
             holders = [node for node, match in copies.items() if match >= index]

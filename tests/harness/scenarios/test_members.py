@@ -7,6 +7,7 @@ import pytest
 from raftstorm.checkers.scenario_log import Ending
 from raftstorm.harness.run.driver.scenario_player import ScenarioPlayer
 from tests.command import command_output
+from tests.harness.scenarios import simulated
 from tests.harness.scenarios.matrix import options, play
 from tests.harness.scenarios.member_matrix import MEMBER_CLAIMS
 from tests.harness.scenarios.member_raft import WAYS, MemberRaft
@@ -29,6 +30,21 @@ def test_a_scenario_exposes_its_mistake(scenario):
 def test_each_way_to_change_members_passes(case):
     played = play(case[0], 1, "none", (5, [case[1], "rejoins-empty", "exits-on-removal", "first-entry"], []))
     assert played.outcome is (Ending.NOT_REACHED if case in NOT_REACHED else Ending.PASSED), played.text
+
+
+@pytest.mark.heavy
+@pytest.mark.parametrize("scenario", slow_after(0, ["change-is-overwritten", "two-changes-at-once"]))
+def test_requests_without_any_effect_do_not_pass(scenario, monkeypatch):
+    monkeypatch.setattr(MemberRaft, "_change", lambda *arguments: None)
+    assert play(scenario, 1, "none", (3, ["on-append"], [])).outcome is Ending.NOT_REACHED
+
+
+@pytest.mark.heavy
+@pytest.mark.parametrize(
+    ("scenario", "bug"), [("two-changes-at-once",) * 2, ("removed-node-keeps-running", "count-removed")]
+)
+def test_a_scenario_exposes_a_bug_of_the_bundled_node(scenario, bug):
+    assert [each.outcome for each in simulated.play(scenario, bug=bug)] == [Ending.VIOLATED]
 
 
 def run(*arguments, mistake="none", variations=("joint",)):
@@ -64,7 +80,7 @@ def test_a_client_without_the_methods_gets_one_line():
     names = ",".join(["healthy-cluster-commits", *MEMBER_CLAIMS])
     _, output, errors = command_output("run", *options(3, [], [], "none"), f"--scenario={names}", "--no-final-restart")
     text = " ".join((output + errors).split())
-    assert "14 more scenarios would test changes of the members, if the client had: voters; add_member()" in text
+    assert "15 more scenarios would test changes of the members, if the client had: voters; add_member()" in text
     assert [name for name in MEMBER_CLAIMS if name in text] == []
 
 
