@@ -77,7 +77,8 @@ class ClientMembership:
         self._processes = ShellProcesses(world, nodes, system)
         self._removal: _Removal | None = None
         self._last_error = ""
-        self.change_kinds = [kind for kind in ChangeKind if hasattr(errors.client, kind)]
+        has_learners = all(hasattr(errors.client, kind) for kind in ChangeKind)
+        self.change_kinds = [*ChangeKind] if has_learners else [ChangeKind.REMOVE, ChangeKind.ADD]
         self.rejoins_empty: bool = errors.client.rejoins_empty
 
     async def remove(self, fault: str, names: Collection[str]) -> Evidence:

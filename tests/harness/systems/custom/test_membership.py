@@ -119,9 +119,10 @@ def test_mistakes_in_the_client_are_explained(cluster):
         cluster.as_system()
 
 
-def test_a_client_may_have_a_helper_called_add_learner(cluster):
-    cluster.add_learner = lambda self, node: None
-    assert "membership" not in unsupported_capabilities(cluster.as_system())
+@pytest.mark.parametrize("method", ["add_learner", "promote_learner"])
+def test_one_method_for_learners_is_not_used_without_the_other(cluster, method):
+    setattr(cluster, method, lambda self, node: None)
+    assert cluster.as_system().membership(RealWorld(0), []).change_kinds == ["remove_member", "add_member"]
 
 
 def test_join_environment_reaches_the_start_command_of_a_service(cluster):
