@@ -414,7 +414,7 @@ INVARIANTS: Final[Mapping[str, Invariant]] = {
     "partial-partitions-are-survived": _invariant(
         "Availability in a partial partition",
         "a connected majority makes progress although its former leader still reaches one of its nodes",
-        "failover_timeout_s",
+        "Raft paper, section 2, if failover_timeout_s promises it",
         POLLS,
     ),
     "a-majority-is-enough": _invariant(

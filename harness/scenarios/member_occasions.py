@@ -3,15 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from raftstorm.checkers.member_changes import Standing
 from raftstorm.checkers.traces.polled_invariants import AGREES, ELECTS, KEEPS_CHANGES
 from raftstorm.checkers.traces.records import Members, Poll
 from raftstorm.harness.scenarios.observer import FOLLOWERS_LOG, Unsupported, campaigns
-
-if TYPE_CHECKING:
-    from raftstorm.harness.scenarios.occasions import Records
+from raftstorm.harness.scenarios.scenario import Records
 
 BRINGS_MEMBERS: Final = "snapshots-bring-their-members"
 OVERLAPS: Final = "majorities-overlap"

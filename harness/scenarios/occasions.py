@@ -7,70 +7,15 @@ was in the dangerous state and reacted as the rule demands. It raises `NotReache
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Mapping
 from itertools import combinations, pairwise
 from typing import Final
 
 from raftstorm.checkers.traces.polled_invariants import ABANDONS_TRANSFER, RECOVERS
 from raftstorm.checkers.traces.records import Poll
-from raftstorm.harness.scenarios.faults import Crash
 from raftstorm.harness.scenarios.member_occasions import MEMBER_OCCASIONS
-from raftstorm.harness.scenarios.observer import FOLLOWERS_LOG, NotReached, Suspicious, Unsupported, campaigns
-from raftstorm.harness.scenarios.requests import Request
-from raftstorm.harness.scenarios.scenario import Witness
-from raftstorm.harness.scenarios.stage import LONE_START
-
-
-@dataclass
-class Records:
-    witness: Witness
-    polls: Sequence[Poll]
-    """All polls of the attempt, up to the end of its steps."""
-    crashes: Sequence[Crash]
-    quorum: int
-    starts_alone: bool
-
-    def __post_init__(self) -> None:
-        self.node = self.witness.node
-        cited = sorted({id(poll): poll for poll in self.witness.polls}.values(), key=lambda poll: poll.polled)
-        self.own = [poll for poll in cited if poll.node == self.node]
-        self.others = [poll for poll in cited if poll.node != self.node]
-
-    def require(self, is_shown: object, otherwise: str) -> None:
-        if not is_shown:
-            raise NotReached(f"the records do not show that {self.node} {otherwise}")
-
-    def suspect(self, seems_wrong: object, what: str) -> None:
-        if seems_wrong:
-            raise Suspicious(f"{self.node} {what}, which looks wrong, but the polls prove no violation")
-
-    def require_log_ends(self) -> None:
-        if any(poll.last_index is None for poll in self.own):
-            raise Unsupported(FOLLOWERS_LOG)
-
-    def after(self, poll: Poll) -> list[Poll]:
-        """Returns the later polls of the same node, whether they are cited or not."""
-        return [each for each in self.polls if each.node == poll.node and each.polled > poll.polled]
-
-    def has_won(self, candidate: Poll) -> bool:
-        return any((poll.role, poll.term) == ("leader", candidate.term) for poll in self.after(candidate))
-
-    def restart(self) -> tuple[Poll, Crash, Poll]:
-        """Returns the node's last crash, with the cited polls just before and after it."""
-        crash = next((each for each in self.crashes[::-1] if self.node in each.nodes), None)
-        self.require(crash and self.own[0].sent < crash.time < self.own[-1].sent, "crashed and came back")
-        assert crash is not None
-        before = [poll for poll in self.own if poll.sent < crash.time]
-        return before[-1], crash, self.own[len(before)]
-
-    def restart_alone(self) -> tuple[Poll, Crash, Poll]:
-        if not self.starts_alone:  # a leader may have sent it what it had lost
-            raise Unsupported(f"needs {LONE_START}")
-        return self.restart()
-
-    def requests(self, *, reads: bool) -> list[Request]:
-        return [each for each in self.witness.requests if (each.invocation.f == "read") == reads]
+from raftstorm.harness.scenarios.observer import Unsupported, campaigns
+from raftstorm.harness.scenarios.scenario import Records
 
 
 def require_occasion(rule: str, records: Records) -> None:

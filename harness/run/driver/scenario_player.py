@@ -44,10 +44,10 @@ from raftstorm.harness.scenarios.observer import (
     Unsupported,
     campaigns,
 )
-from raftstorm.harness.scenarios.occasions import Records, require_occasion
+from raftstorm.harness.scenarios.occasions import require_occasion
 from raftstorm.harness.scenarios.progress import Stalled, read_back, serve, settle
 from raftstorm.harness.scenarios.requests import Requests
-from raftstorm.harness.scenarios.scenario import Witness
+from raftstorm.harness.scenarios.scenario import Records, Witness
 from raftstorm.harness.scenarios.stage import FIVE_NODES, MEMBER_NEEDS, SNAPSHOTS, Stage
 from raftstorm.results.storage.masking import mask
 
