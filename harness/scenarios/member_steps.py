@@ -20,14 +20,21 @@ from raftstorm.checkers.traces.records import LAG_NS, Poll
 from raftstorm.harness.nemesis.catch_up import MAX_LIMITS
 from raftstorm.harness.scenarios.faults import KILL, MEMBERSHIP, NotHealed
 from raftstorm.harness.scenarios.member_requests import MemberRequests
-from raftstorm.harness.scenarios.observer import WAIT_INTERVAL_S, NotReached, Suspicious, TimedOut, Unsupported
+from raftstorm.harness.scenarios.observer import (
+    WAIT_INTERVAL_S,
+    NotReached,
+    Suspicious,
+    TimedOut,
+    Unsupported,
+    campaigns,
+)
 from raftstorm.harness.scenarios.progress import Stalled, settle
 from raftstorm.harness.scenarios.scenario import Scenario, Steps, Witness, scenario
 from raftstorm.harness.scenarios.stage import MEMBER_CHANGES, RETRY_S, Nodes, Stage
 
 COMMON_NEEDS: Final = ("voters", MEMBER_CHANGES, MEMBERSHIP, KILL)
-MAX_FAILED_ELECTIONS: Final = 60
-"""Without pre-vote, a candidate that cannot win may stay ahead of the only one that can for a dozen terms or more."""
+MAX_FAILED_ELECTIONS: Final = 20
+"""Without pre-vote, a candidate that cannot win may stay ahead of one that can for any time. Its terms do not count."""
 AGREEMENT_S: Final = 5 * STEADY_NS / 1e9
 """In this time, the checks during a scenario prove a disagreement."""
 ARRIVAL_NS: Final = 25_000_000
@@ -226,10 +233,8 @@ async def serve_among(stage: Stage, nodes: Nodes, rule: str, why: str) -> str:
     """Requires a write of whichever of these nodes claims to lead, in any term, and returns that node."""
     began_ns = rose_ns = stage.now()
     first = highest = max(stage[node].term for node in nodes)
-    key, limit_ns = stage.requests.new_key(), stage.recovery_s * 1e9
-    while stage.now() < began_ns + limit_ns or (
-        stage.now() < rose_ns + limit_ns and highest < first + MAX_FAILED_ELECTIONS
-    ):
+    key, limit_ns, failed = stage.requests.new_key(), stage.recovery_s * 1e9, 0
+    while stage.now() < began_ns + limit_ns or (stage.now() < rose_ns + limit_ns and failed < MAX_FAILED_ELECTIONS):
         for leader in [node for node in nodes if stage[node].role == "leader"]:
             if await stage.responses(leader, [stage.requests.write(leader, key)]):
                 stage.progress.add(rule)
@@ -240,6 +245,8 @@ async def serve_among(stage: Stage, nodes: Nodes, rule: str, why: str) -> str:
         await stage.sleep(2 * RETRY_S)
         if (term := max(stage[node].term for node in nodes)) > highest:
             highest, rose_ns = term, stage.now()
+            newest = max((stage[node] for node in nodes), key=lambda poll: (poll.log_end, poll.term))
+            failed += newest.term == term or not campaigns(newest)
     if 2 * sum(stage[node].polled > began_ns for node in nodes) <= len(stage.nodes):
         raise NotReached(f"too few of {join_and(sorted(nodes))} responded")  # one that could not join may be needed
     text = f"{why}, but {join_and(sorted(nodes))} acknowledged no write for {(stage.now() - began_ns) / 1e9:.0f} s"

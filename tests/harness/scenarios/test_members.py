@@ -12,6 +12,7 @@ from tests.harness.scenarios.matrix import options, play
 from tests.harness.scenarios.member_matrix import MEMBER_CLAIMS
 from tests.harness.scenarios.member_raft import WAYS, MemberRaft
 from tests.harness.scenarios.member_textbook import with_member_changes
+from tests.harness.scenarios.varied_raft import VariedRaft
 from tests.sampling import slow_after
 
 pytestmark = pytest.mark.usefixtures("textbook")
@@ -88,3 +89,25 @@ def test_voters_must_be_names(monkeypatch):
     monkeypatch.setattr(MemberRaft, "status", lambda raft: {"role": raft.role, "term": raft.term, "voters": [1, 2]})
     code, _, errors = run("--scenario=removed-node-returns")
     assert (code, "The `voters` of a Status must be a list of node names, not [1, 2]." in errors) == (2, True), errors
+
+
+@pytest.mark.heavy
+def test_a_candidate_that_cannot_win_may_stay_ahead_of_one_that_can(monkeypatch):
+    """As in etcd without pre-vote, it asks no learner, and ignores the requests of earlier terms."""
+
+    def receive(raft, message, receive=VariedRaft.receive):
+        if message["kind"] != "request_vote" or (message["term"] >= raft.term and raft._is_fit(message)):
+            receive(raft, message)
+
+    def tick(raft, tick=VariedRaft.tick):
+        raft.deadline -= 0.1 * (
+            raft.now() > raft.heard_s + 0.15
+            and raft.role != "leader"
+            and any(raft._is(each, "learners") for each in raft.peers)
+        )
+        tick(raft)
+
+    monkeypatch.setattr(VariedRaft, "receive", receive)
+    monkeypatch.setattr(VariedRaft, "tick", tick)
+    played = play("promoted-node-campaigns", 1, "none", (3, ["on-append"], []))
+    assert (played.outcome, played.text.endswith("still holding elections")) == (Ending.NOT_REACHED, True), played.text
