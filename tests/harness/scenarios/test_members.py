@@ -100,13 +100,12 @@ def test_a_candidate_that_cannot_win_may_stay_ahead_of_one_that_can(monkeypatch)
             receive(raft, message)
 
     def tick(raft, tick=VariedRaft.tick):
-        raft.deadline -= 0.1 * (
-            raft.now() > raft.heard_s + 0.15
-            and raft.role != "leader"
-            and any(raft._is(each, "learners") for each in raft.peers)
-        )
+        has_no_leader = raft.role != "leader" and raft.now() > raft.heard_s + 0.15
+        if has_no_leader and raft.term < 130 and any(raft._is(each, "learners") for each in raft.peers):
+            raft.deadline -= 0.1
         tick(raft)
 
+    monkeypatch.setattr("raftstorm.harness.scenarios.member_steps.MAX_LIMITS", 1.5)
     monkeypatch.setattr(VariedRaft, "receive", receive)
     monkeypatch.setattr(VariedRaft, "tick", tick)
     played = play("promoted-node-campaigns", 1, "none", (3, ["on-append"], []))
