@@ -91,9 +91,10 @@ async def _lasting_leader(stage: Stage, term_s: float, load: str) -> list[Poll]:
     began_ns, first, limit_s = stage.now(), dict[int, Poll](), max(stage.recovery_s, 4 * term_s)
 
     def lasting() -> list[Poll]:
-        leading = [stage[node] for node in stage.nodes if stage[node].role == "leader" and stage[node].sent > began_ns]
-        spans = [[first.setdefault(poll.term, poll), poll] for poll in leading]
-        return next((span for span in spans if span[1].sent - span[0].polled > term_s * 1e9), [])
+        leader = stage.observer.leader(stage.nodes)  # one that ignores candidates may outlast its term
+        if leader is None or (poll := stage[leader]).sent < began_ns:
+            return []
+        return [first[poll.term], poll] if poll.sent - first.setdefault(poll.term, poll).polled > term_s * 1e9 else []
 
     stage.say(f"wait until a leader has lasted {term_s:.3g} s {load}")
     if span := await stage.within(limit_s, lasting):

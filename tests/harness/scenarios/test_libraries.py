@@ -117,3 +117,7 @@ def test_a_large_heartbeat_is_not_mistaken_for_a_late_append(monkeypatch):
     monkeypatch.setattr(LibraryRaft, "send", send)
     monkeypatch.setattr("tests.harness.scenarios.virtual_textbook.FAULT_S", 0.06)
     assert play("late-append", 1, "cut-at-every-append", (3, ["no-snapshots"], [])).outcome is Ending.VIOLATED
+
+
+def test_a_leader_has_not_stayed_once_its_followers_have_left_its_term():
+    assert play("leader-stays", 51, "no-heartbeats", (3, ["sticky", "eager"], [])).outcome is not Ending.PASSED
