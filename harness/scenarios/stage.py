@@ -384,7 +384,7 @@ class Stage:
 
         A leader may step down before the partition is verified. So writes begin as soon as one goes unanswered.
         `first` is called before them. That wait is then fixed, since one fast write must not make it too short."""
-        patience_s = self.election_s / 10 if first else min(2 * self._write_s, self.election_s / 5)
+        timeout_s = self.election_s / 10 if first else min(2 * self._write_s, self.election_s / 5)
         await self.connect_clients(leader, count)
         key = self.requests.new_key()
         began_ns, term, cut = self.now(), self[leader].term, self.begin_cut(groups, one_way)
@@ -392,7 +392,7 @@ class Stage:
         writes, was_cut = list[Request](), None
         while self[leader].role == "leader" and all(each.is_ok for each in writes[:1]):
             was_cut, writes = cut.result, [self.requests.write(leader, key)]
-            if not await self.within(0 if was_cut else patience_s, writes[0].done):
+            if not await self.within(0 if was_cut else timeout_s, writes[0].done):
                 if first:
                     first()
                 # One key is quicker to read back, but a server that locks it appends only the first write.
