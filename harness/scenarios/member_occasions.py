@@ -83,13 +83,19 @@ def _ignored_copy(records: Records) -> None:
     if any(poll.last_index is None for poll in polls):
         raise Unsupported(FOLLOWERS_LOG)
     voters = members.voters if members else ()
-    index = max((poll.end for poll in polls if poll.node not in voters), default=0)
+    ends = sorted((poll.end for poll in polls if poll.node in voters), reverse=True)
+    records.require(ends and len(ends) == len(voters), "had voters that all reported their logs")
+    index = ends[len(voters) // 2] + 1  # the first entry that no majority has
     holders = {poll.node for poll in polls if poll.end >= index}
-    is_one_short = records.node in holders and len(holders & {*voters}) == len(voters) // 2
+    is_one_short = records.node in holders and len(holders & {*voters}) == len(voters) // 2 < len(holders)
     records.require(is_one_short, "had an entry that half of its voters and one non-voter had")
     records.suspect(
         any(poll.reached >= index for poll in polls), f"committed entry {index} without a majority of its voters"
     )
+    copied_ns = max(min(it.polled for it in records.polls if it.node == node and it.end >= index) for node in holders)
+    later = (poll for poll in records.after(records.own[0]) if copied_ns < poll.sent <= last.sent)
+    has_led = any(poll.role == "leader" for poll in later)
+    records.require(has_led, f"still led when entry {index} had been copied")
 
 
 def _ignored_vote(records: Records) -> None:

@@ -28,7 +28,7 @@ from raftstorm.harness.scenarios.observer import (
     Unsupported,
     campaigns,
 )
-from raftstorm.harness.scenarios.progress import Stalled, settle
+from raftstorm.harness.scenarios.progress import WAKE_UP_S, Stalled, settle, wake_up
 from raftstorm.harness.scenarios.scenario import Scenario, Steps, Witness, scenario
 from raftstorm.harness.scenarios.stage import MEMBER_CHANGES, RETRY_S, Nodes, Stage
 
@@ -240,6 +240,8 @@ async def serve_among(stage: Stage, nodes: Nodes, rule: str, why: str) -> str:
                 stage.progress.add(rule)
                 stage.say(f"{leader} commits a write in term {stage[leader].term}")
                 return leader
+        if stage.now() > began_ns + WAKE_UP_S * 1e9 and all(stage[node].role != "leader" for node in nodes):
+            wake_up(stage, nodes, key)
         if stage.now() > began_ns + MAX_LIMITS * limit_ns:
             raise NotReached(f"{join_and(sorted(nodes))} were still holding elections", is_final=True)
         await stage.sleep(2 * RETRY_S)

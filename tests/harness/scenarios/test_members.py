@@ -1,11 +1,14 @@
 """The scenarios that change the members, and the rules about members in ordinary runs, on the virtual server."""
 
 import json
+from math import inf
 
 import pytest
 
 from raftstorm.checkers.scenario_log import Ending
 from raftstorm.harness.run.driver.scenario_player import ScenarioPlayer
+from raftstorm.harness.scenarios.member_occasions import MEMBER_OCCASIONS, ONLY_VOTERS
+from raftstorm.harness.scenarios.occasions import OCCASIONS
 from tests.command import command_output
 from tests.harness.scenarios import simulated
 from tests.harness.scenarios.matrix import options, play
@@ -110,3 +113,40 @@ def test_a_candidate_that_cannot_win_may_stay_ahead_of_one_that_can(monkeypatch)
     monkeypatch.setattr(VariedRaft, "tick", tick)
     played = play("promoted-node-campaigns", 1, "none", (3, ["on-append"], []))
     assert (played.outcome, played.text.endswith("still holding elections")) == (Ending.NOT_REACHED, True), played.text
+
+
+@pytest.mark.heavy
+@pytest.mark.parametrize(("commits", "reason"), [(0, "still led when entry"), (1, "looks wrong")])
+def test_a_copy_that_a_leader_had_no_time_to_count_proves_nothing(commits, reason, monkeypatch):
+    """The polls show a leader that has committed too little, and a learner with more than that."""
+
+    def ignored_copy(records, ignored_copy=MEMBER_OCCASIONS[ONLY_VOTERS]):
+        first, last = records.own[0], records.own[-1]
+        for poll in records.after(first):
+            poll.role = "follower"
+        last.commit = last.applied = min(poll.end for poll in records.others) + commits
+        assert last.commit < last.end
+        ignored_copy(records)
+
+    monkeypatch.setitem(OCCASIONS, ONLY_VOTERS, ignored_copy)
+    played = play("learner-gets-entry", 1, "none", (3, ["on-append", "eager"], []))
+    assert (played.outcome, reason in played.text) == (Ending.NOT_REACHED, True), played.text
+
+
+@pytest.mark.heavy
+def test_idle_voters_may_elect_only_once_a_request_arrives(monkeypatch):
+    def on_append(raft, peer, is_current, message, on_append=MemberRaft.on_append):
+        on_append(raft, peer, is_current, message)
+        raft.deadline = inf if is_current and raft.members["learners"] == [] and raft.has_had_learner else raft.deadline
+        raft.has_had_learner |= bool(raft.members["learners"])
+
+    def request(raft, sent, respond, request=MemberRaft.request):
+        if sent["op"] == "write" and raft.deadline == inf:
+            raft.reset_timer()
+        request(raft, sent, respond)
+
+    monkeypatch.setattr(MemberRaft, "has_had_learner", False, raising=False)
+    monkeypatch.setattr(MemberRaft, "on_append", on_append)
+    monkeypatch.setattr(MemberRaft, "request", request)
+    played = play("promoted-node-votes", 1, "none", (3, ["on-append"], []))
+    assert played.stall is None, played.text
