@@ -31,8 +31,9 @@ def _since(trace: Sequence[Poll], time_ns: int) -> int:
 def mark_own_quorums(trace: Sequence[Poll], since_ns: float) -> None:
     """Sets `quorum` where a node's election or commit falls between polls with the same configuration.
 
-    A status may pair an old commit index with a new configuration, so commits count only beyond the second poll."""
-    led_term = None
+    A status may pair an old commit index with a new configuration, so commits count only beyond the second poll.
+    They also count only beyond a term's first poll, since an earlier leader may have had other voters."""
+    led_term, term_starts = None, {poll.term: poll for poll in trace[::-1]}
     for (members, _), group in groupby(trace, key=lambda poll: (poll.members, poll.member)):
         stretch = [*group]
         for at, poll in enumerate(stretch):
@@ -40,7 +41,9 @@ def mark_own_quorums(trace: Sequence[Poll], since_ns: float) -> None:
             led_term = poll.term if poll.role == "leader" else led_term
             if at and members and poll.polled >= since_ns and poll.term == led_term:
                 has_campaigned = stretch[0].term < poll.term or "candidate" in stretch[0].role
-                has_committed = poll.reached > (stretch[1].end if stretch[1].commit is None else stretch[1].reached)
+                starts = stretch[1], term_starts[poll.term]
+                poll.inherited = max(each.end if each.commit is None else each.reached for each in starts)
+                has_committed = poll.reached > poll.inherited
                 poll.quorum = len(members.voters) // 2 + 1 if (has_campaigned if is_elected else has_committed) else 0
 
 
@@ -211,7 +214,7 @@ def commit_claims(polls: Polls) -> Iterator[Poll]:
     """Yields each poll that is the first to treat some index as committed."""
     highest = 0
     for poll in sorted((poll for _, poll in records(polls)), key=lambda poll: poll.polled):
-        if poll.reached > highest and poll.quorum > 1:
+        if poll.reached > max(highest, poll.inherited) and poll.quorum > 1:
             yield poll
         if poll.quorum > 1 or (poll.role == "leader" and poll.members):
             highest = max(highest, poll.reached)

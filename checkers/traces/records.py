@@ -99,6 +99,8 @@ class Poll(RaftPoll, kw_only=True):
     """Its term and its vote must be on its disk."""
     quorum: int = 0
     """How many nodes a majority has at least, or 0 if it is unknown who stood behind what this poll newly shows."""
+    inherited: int = 0
+    """Entries up to here may have been committed by other voters than those of this poll."""
     joined: int = 0
     """When `member` last changed."""
     settled: int = 0

@@ -113,6 +113,13 @@ def test_an_election_needs_a_majority_of_the_voters_with_which_it_began(before, 
     )
 
 
+@pytest.mark.parametrize(("later", "rules"), [(6, []), (7, ["committed-by-a-quorum"])])
+def test_a_new_leader_may_inherit_a_commit_of_other_voters(later, rules):
+    before = [*[poll("follower", 5, "ab", end=7)] * 2, poll("follower", 6, "ab", end=7)]
+    leader = [*before, poll("candidate", 6, "ab", end=7, term=3), poll("leader", later, "ab", end=8, term=3)]
+    assert broken(REMOVED, a=leader, b=[poll("follower", 5, "abc", term=3)] * 8) == rules
+
+
 def test_only_a_run_with_a_change_lists_the_rules():
     bare = [{"role": role, "term": 2, "commit": 5} for role in ("leader", "follower")]
     without, with_change = (check(changes, a=bare[:1], b=bare[1:]).details for changes in ([], REMOVED))
