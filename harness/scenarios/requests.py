@@ -63,7 +63,7 @@ class Requests:
         self._keys, self._values, self._processes = count(FIRST_KEY), count(1), count(FIRST_PROCESS)
         self._idle: dict[str, list[tuple[int, Client]]] = {node: [] for node in self.nodes}
         self.pending: dict[Request, Task[None]] = {}
-        self._large_keys: list[str] = []
+        self.large_keys: list[str] = []
         self.last_failed: dict[str, Request] = {}
         """By node, the latest request that ended with an error."""
 
@@ -79,12 +79,10 @@ class Requests:
     def write_large_values(self, node: str) -> list[Request]:
         """Writes the same keys each time, so that the state stays small enough for the later scenarios."""
         size = min(self.max_value_bytes, LARGE_BYTES)
-        if size and size > 2 * self.workload.large_value and not self._large_keys:
-            self._large_keys = [self.new_key(deletable=True) for _ in range(LARGE_VALUES)]
-        self.keys += [key for key in self._large_keys if key not in self.keys]
-        return [
-            self._send(node, f="write", key=key, value=size - next(self._values) % 1000) for key in self._large_keys
-        ]
+        if size and size > 2 * self.workload.large_value and not self.large_keys:
+            self.large_keys = [self.new_key(deletable=True) for _ in range(LARGE_VALUES)]
+        self.keys += [key for key in self.large_keys if key not in self.keys]
+        return [self._send(node, f="write", key=key, value=size - next(self._values) % 1000) for key in self.large_keys]
 
     def delete(self, node: str, key: str) -> Request:
         return self._send(node, f=self.workload.numbered_update, key=key)

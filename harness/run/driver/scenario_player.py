@@ -166,7 +166,9 @@ class ScenarioPlayer:
 
     async def _play_one(self, play: Play) -> None:
         stage, self._play, play.begin = self._stage, play, self._world.now()
-        for records in (self._events, self._observer.polls, stage.requests.keys, stage.progress):
+        # Several scenarios write the large values, so a read may return one of an earlier scenario.
+        self._events = [event for event in self._events if event.key in stage.requests.large_keys]
+        for records in (self._observer.polls, stage.requests.keys, stage.progress):
             records.clear()
         stage.rng = self._world.random(f"scenario-{play.name}")
         play.rules = [*filter(PolledInvariants(self._withdrawn).promises, self._scenarios[play.name].rules)]
@@ -406,7 +408,8 @@ class ScenarioPlayer:
     def _observe(self, event: Event) -> None:
         if event.process == NEMESIS:
             self._stage.faults.observe(event)
-        if event.process == NEMESIS or event.key in self._stage.requests.keys:
+        requests = self._stage.requests
+        if event.process == NEMESIS or event.key in requests.keys or event.key in requests.large_keys:
             self._events.append(event)
 
     def _narrate(self, step: Step) -> None:

@@ -8,6 +8,7 @@ import pytest
 
 from raftstorm.checkers.scenario_log import Ending
 from raftstorm.harness.scenarios import SCENARIOS
+from raftstorm.harness.scenarios.requests import Requests
 from tests.command import command_output
 from tests.harness.scenarios.library_raft import LibraryRaft
 from tests.harness.scenarios.matrix import options, play
@@ -121,3 +122,17 @@ def test_a_large_heartbeat_is_not_mistaken_for_a_late_append(monkeypatch):
 
 def test_a_leader_has_not_stayed_once_its_followers_have_left_its_term():
     assert play("leader-stays", 51, "no-heartbeats", (3, ["sticky", "eager"], [])).outcome is not Ending.PASSED
+
+
+def test_a_read_may_return_the_large_value_of_an_earlier_scenario(monkeypatch):
+    def write_once(requests, node, write=Requests.write_large_values):
+        if not requests.large_keys:
+            requests.max_value_bytes = 100_000
+            return write(requests, node)
+        requests.keys += requests.large_keys  # as if the writes had failed
+        return []
+
+    monkeypatch.setattr(Requests, "write_large_values", write_once)
+    verdict = run("snapshot-receiver-restarts,snapshot-sender-is-lost", "none", (), "--no-final-restart")
+    assert [each["text"] for each in verdict["scenarios"] if "had written" in each["text"]] == []
+    assert verdict["verdict"] == "valid"
