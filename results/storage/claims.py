@@ -15,6 +15,7 @@ from itertools import pairwise
 import msgspec
 
 from raftstorm.checkers.cluster.fault_intervals import Moment
+from raftstorm.checkers.member_changes import MEMBER_CHANGE
 
 UNKNOWN = ""
 """The rule id of an unexplained anomaly."""
@@ -172,6 +173,7 @@ class Cause(msgspec.Struct, frozen=True, kw_only=True):
         """The most relevant events of the account, in order of time, but with the failure itself last."""
         operations = sum(event.operation is not None for event in self.account)  # a counterexample is shown whole
         relevant = (self.account or self.log_lines)[: max(MAX_EVENTS, operations + MAX_CONTEXT)]
+        relevant += tuple(event for event in self.account[len(relevant) :] if event.fact == MEMBER_CHANGE)
         return tuple(sorted(relevant, key=lambda event: (event.fact == FAILURE, event.moment_ns)))
 
 

@@ -5,14 +5,16 @@ Such a description is one event in the account of a cause, which is the list of 
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Final
 
 from msgspec.structs import replace
 
 from raftstorm.checkers.counterexample import join_and
 from raftstorm.checkers.coverage.fault_coverage import TRIGGERED_BY
+from raftstorm.checkers.events import EventType
 from raftstorm.checkers.fault_effects import CHILD, SILENT, Effect
+from raftstorm.checkers.member_changes import BY_REQUEST, MEMBER_CHANGE, ChangeKind
 from raftstorm.results.analysis.cause.damaged_files import DISK_ERRORS, display_path
 from raftstorm.results.analysis.cause.disruptions import (
     crash_effect,
@@ -40,6 +42,12 @@ _IMPAIRMENTS: Final = {
     "delay_s": "delayed",
     "bytes_per_s": "throttled",
     "clogged": "held",
+}
+_REQUESTS: Final[Mapping[str, str]] = {
+    ChangeKind.REMOVE: "remove {}",
+    ChangeKind.ADD: "add {}",
+    ChangeKind.ADD_LEARNER: "add {} as a learner",
+    ChangeKind.PROMOTE: "promote {}",
 }
 
 
@@ -92,6 +100,8 @@ def _effect(fault: Fault, node: str, evidence: Evidence) -> str:
     shape = str(fault.details.get("shape"))
     if Effect.IMPAIRS_DISK in fault.effects and shape in _DISK_EFFECTS:
         return _DISK_EFFECTS[shape].format(until=until)
+    if BY_REQUEST in fault.details:
+        return f"was subject to a scenario's changes of the members {until}"
     if fault.details.get(CHILD):
         return f"had a child process ({plain(fault.evidence_on(node).get('name'), 40)}) killed"
     if crash_effect(fault) is not None:
@@ -145,3 +155,20 @@ def trigger_event(fault: Fault, node: str, evidence: Evidence) -> str:
     if report.get("call"):
         return f" at a {plain(report['call'], 20)} call on {display_path(report.get('path'))}"
     return f' on logging "{plain(log_message(str(report["line"])), 80)}"' if report.get("line") else ""
+
+
+def requested_changes(end_ns: int, evidence: Evidence) -> list[Claim]:
+    """Returns the last changes of the members that were requested in a scenario which was still going on then."""
+    allowed_ns = [fault.from_ns for fault in evidence.during(end_ns, end_ns) if BY_REQUEST in fault.details]
+    claims: dict[tuple[str, str], Claim] = {}
+    for event in evidence.nemesis if allowed_ns else ():
+        if event.f == MEMBER_CHANGE and min(allowed_ns) <= event.time <= end_ns:
+            value = mapping(event.value)
+            what = _REQUESTS.get(str(value.get("kind")), "change {}").format(plain(value.get("node"), 60))
+            key = (via := plain(value.get("via"), 60)), what
+            if event.type is EventType.INVOKE:
+                claims[key] = Claim(text=f"was asked to {what}", fact=MEMBER_CHANGE, node=via, time=event.time)
+            elif key in claims and event.type is not EventType.INFO:
+                verb = "acknowledged" if event.type is EventType.OK else "refused"
+                claims[key] = replace(claims[key], text=f"{verb} a request to {what}", time=event.time)
+    return sorted(claims.values(), key=lambda claim: claim.moment_ns)[-MAX_LISTED:]

@@ -13,8 +13,9 @@ from typing import Final
 from msgspec.structs import replace
 
 from raftstorm.checkers.fault_effects import Effect
+from raftstorm.checkers.member_changes import BY_REQUEST
 from raftstorm.checkers.servers.stack_traces import FATAL_SEVERITY, severity
-from raftstorm.results.analysis.cause.account import describe_candidates, event_from_side
+from raftstorm.results.analysis.cause.account import describe_candidates, event_from_side, requested_changes
 from raftstorm.results.analysis.cause.damaged_files import lost_files
 from raftstorm.results.analysis.cause.disruptions import (
     NEAR_NS,
@@ -140,6 +141,7 @@ def with_account(cause: Cause, suspects: Suspects, related: Related, evidence: E
     """Gives a cause its account: the anomaly's own events, the likeliest fault, the tied events, and other faults."""
     cited = cited_faults(cause.claims, evidence)
     listed = [*related.faults, *(fault for fault in cited if fault not in related.faults)]
+    listed = [fault for fault in listed if BY_REQUEST not in fault.details]  # their requests say more
     faults = []
     for fault in sorted(listed, key=lambda fault: fault not in cited)[:MAX_EVENTS]:
         event = event_from_side(fault, related.nodes, evidence)
@@ -162,6 +164,7 @@ def with_account(cause: Cause, suspects: Suspects, related: Related, evidence: E
     for event in (*reversed(suspects.events), *context):
         distinct.setdefault((event.node, event.time, event.fault, event.operation, event.log_line), event)
     account = [*distinct.values()][: max(MAX_EVENTS, len(suspects.events) + MAX_CONTEXT)]
+    account += requested_changes(related.end_ns, evidence)
     if cause.is_known and any(event.operation is not None for event in suspects.events):
         first = cause.sentences[0]
         claims = (*first, *_second_sentence(cause, suspects, related, evidence), *cause.claims[len(first) :])
