@@ -173,7 +173,7 @@ async def leader_stores_own_removal(stage: Stage) -> Witness:
     """A leader would have a majority for its own removal if its own copy counted (dissertation, 4.2.2)."""
     near, _ = stage.halves(leader := await stage.commit())
     await requests_of(stage).allow_removal(leader)
-    delay = await stage.delay(near, [leader])
+    delay = await stage.delay(near, [leader], share=0.2 / 4**stage.attempt)  # an append may time out within a heartbeat
     await stage.connect([leader, *near])
     began_ns = stage.now()
     stage.observer.absent.add(leader)
@@ -311,6 +311,7 @@ async def leader_removes_itself(stage: Stage) -> Witness:
         raise NotReached(f"{old} refused to remove itself ({asked.error})")
     stage.observer.absent.add(old)
     await stage.see(rest, lambda poll: shows(poll, old, Standing.OUT), f"{old} did not remove itself")
+    await stage.within(3 * stage.election_s, lambda: stage.observer.leader(rest))  # it may serve only for a moment
     await steps.serve_among(stage, [old, *rest], ELECTS, f"the leader {old} had removed itself, and there was no fault")
     await steps.stop_removed(stage, old)
     text = f"the leader {old} removed itself and stayed connected, and the cluster went on serving"
@@ -358,10 +359,16 @@ async def node_is_added_while_down(stage: Stage) -> Witness:
     before = stage[node := stage.others(await stage.commit())[0]]
     await steps.remove(stage, node)
     without = stage[await stage.commit()]
-    leader = await steps.change(stage, ChangeKind.ADD, node, tries=1)
+    await steps.change(stage, ChangeKind.ADD, node, tries=1)
     await settle(stage)
-    await stage.undo(await stage.kill(leader))
-    await steps.serve_among(stage, stage.members, ELECTS, f"{node} had been added, and all other voters were running")
+    term = stage[leader := await stage.elect()].term
+    await stage.connect()  # after a quick restart instead, some servers go on leading their term
+    await stage.depose(leader, stage.members)
+    await stage.connect(stage.nodes)
+    why = f"{node} had been added, and all other voters were running"
+    if stage[await steps.serve_among(stage, stage.members, ELECTS, why)].term == term:
+        raise NotReached(f"{leader} still led term {term} after it was cut off")
+    await stage.sleep(stage.election_s)  # the new leader's first messages to the node must fail
     await steps.rejoin(stage, node)
     text = f"{node} was added while it was down, and started after an election"
     return Witness(node, text, [before, without, *await steps.agree(stage)])

@@ -1,6 +1,7 @@
 """The scenarios that change the members, and the rules about members in ordinary runs, on the virtual server."""
 
 import json
+import re
 from math import inf
 
 import pytest
@@ -11,6 +12,7 @@ from raftstorm.harness.scenarios.member_occasions import MEMBER_OCCASIONS, ONLY_
 from raftstorm.harness.scenarios.occasions import OCCASIONS
 from tests.command import command_output
 from tests.harness.scenarios import simulated
+from tests.harness.scenarios.library_raft import LibraryRaft
 from tests.harness.scenarios.matrix import options, play
 from tests.harness.scenarios.member_matrix import MEMBER_CLAIMS
 from tests.harness.scenarios.member_raft import WAYS, MemberRaft
@@ -150,3 +152,40 @@ def test_idle_voters_may_elect_only_once_a_request_arrives(monkeypatch):
     monkeypatch.setattr(MemberRaft, "request", request)
     played = play("promoted-node-votes", 1, "none", (3, ["on-append"], []))
     assert played.stall is None, played.text
+
+
+@pytest.mark.heavy
+def test_a_removed_leader_that_serves_only_for_a_moment_is_found(monkeypatch):
+    def request(raft, sent, respond, request=MemberRaft.request):
+        raft.was_voter_s = raft.now() if raft._is_voter(raft.name) else raft.was_voter_s
+        is_early = sent["op"] == "write" and raft.now() < raft.was_voter_s + 0.25
+        (LibraryRaft.request if is_early else request)(raft, sent, respond)
+
+    monkeypatch.setattr(MemberRaft, "was_voter_s", 0, raising=False)
+    monkeypatch.setattr(MemberRaft, "request", request)
+    assert play("leader-removes-itself", 1, "removed-leader-stays", (3, ["on-append"], [])).outcome is Ending.VIOLATED
+
+
+@pytest.mark.heavy
+def test_a_leader_that_resumes_its_term_after_a_restart_is_no_election(monkeypatch):
+    def tick(raft, tick=MemberRaft.tick):
+        if (raft.name, raft.term) in led and raft.role == "follower" and not raft.elected_s:
+            raft.votes = {raft.name, *raft.peers}
+            raft.count_votes()
+        led.update([(raft.name, raft.term)] * (raft.role == "leader"))
+        tick(raft)
+
+    led = set()
+    monkeypatch.setattr(MemberRaft, "tick", tick)
+    played = play("node-is-added-while-down", 1, "none", (3, ["on-append", "rejoins-empty"], []))
+    stopped, started = (next(it for it in played.steps if it.text.startswith(verb)) for verb in ("stop", "start"))
+    terms = [max(state.term for state in step.nodes.values() if state) for step in (stopped, started)]
+    assert (played.outcome, terms[0] < terms[1]) == (Ending.PASSED, True), played.text
+
+
+@pytest.mark.heavy
+def test_the_events_of_a_violation_have_the_requested_changes():
+    _, output, _ = run("--scenario=learner-gets-entry", mistake="count-learner-copies", variations=("on-append",))
+    events = " ".join(output.partition("\nEvents ")[2].split())
+    assert re.search(r"acknowledged a request to remove (n\d) .* a request to add \1 as a learner", events), output
+    assert "fault membership" not in events
