@@ -279,7 +279,8 @@ async def _resolve(stage: Stage) -> str:
         leader = await serve_among(stage, running, RECOVERS, "all faults had ended")
         with suppress(TimedOut):  # it may have removed itself
             await stage.observer.refresh(leader, seconds=1)
-            if shows(poll := stage[leader], leader, Standing.VOTER) and not poll.uncommitted:
+            poll = stage[leader]
+            if poll.members and leader in poll.members and not (poll.members.outgoing or poll.uncommitted):
                 return leader
             if poll.members and poll.members.outgoing and stage.now() > began_ns + 2 * stage.election_s * 1e9:
                 differing = {*poll.members.voters} ^ {*poll.members.outgoing}

@@ -6,6 +6,7 @@ appended or when it is applied. No step assumes one of these. Where one rules a 
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import Final
 
 from raftstorm.checkers.counterexample import join_and
@@ -23,7 +24,7 @@ from raftstorm.harness.scenarios.member_occasions import (
     VOTERS_ELECT,
 )
 from raftstorm.harness.scenarios.member_steps import member_scenario, requests_of, shows
-from raftstorm.harness.scenarios.observer import NotReached, TimedOut, campaigns
+from raftstorm.harness.scenarios.observer import NotReached, TimedOut, Unsupported, campaigns
 from raftstorm.harness.scenarios.progress import settle
 from raftstorm.harness.scenarios.scenario import Witness
 from raftstorm.harness.scenarios.stage import CRASHES, FIVE_NODES, LEARNERS, SNAPSHOT_WRITES, SNAPSHOTS, Stage
@@ -33,6 +34,12 @@ REMOVE: Final = ChangeKind.REMOVE
 
 def _latest(stage: Stage) -> list[Poll]:
     return [stage[node] for node in stage.nodes if node not in stage.observer.stopped]
+
+
+def _require_unchanged(stage: Stage, nodes: list[str]) -> None:
+    for poll in (stage[node] for node in nodes):
+        if poll.members and not all(shows(poll, node, Standing.VOTER) for node in nodes):
+            raise NotReached(f"{poll.node} got a removal before the leader was cut off")
 
 
 # Configurations that are lost, restored and replaced
@@ -46,6 +53,7 @@ async def change_is_overwritten(stage: Stage) -> Witness:
     rest = stage.others(old := await stage.commit())
     before = stage[old]
     stale = await steps.cut_and_send(stage, old, SNAPSHOT_WRITES[0], [rest], REMOVE, rest[0])
+    _require_unchanged(stage, rest)
     await stage.commit(*rest)
     await stage.within(2 * stage.election_s, lambda: stage[old].snapshot_index != before.snapshot_index)
     await steps.agree(stage)
@@ -59,12 +67,17 @@ async def change_is_overwritten(stage: Stage) -> Witness:
 
 @member_scenario(KEEPS_CHANGES, needs=(CRASHES,))
 async def change_survives_restart(stage: Stage) -> Witness:
-    """All members crash just after a removal."""
+    """All members crash just after a removal, and again once only their snapshots have it."""
     await steps.remove(stage, removed := stage.others(await stage.commit())[0])
     before = stage[leader := await stage.elect()]
     await stage.undo(await stage.crash(*stage.members))
-    text = f"all members crashed after the removal of {removed}, and came back without it"
-    return Witness(leader, text, [before, *await steps.agree(stage)])
+    polls, text = await steps.agree(stage), f"all members crashed after the removal of {removed}"
+    with suppress(Unsupported):
+        stage.needs(SNAPSHOTS)
+        await stage.compact(stage.members, before.end)
+        await stage.undo(await stage.crash(*stage.members))
+        polls, text = await steps.agree(stage), f"{text} and after a snapshot of it"
+    return Witness(leader, f"{text}, and came back without {removed}", [before, *polls])
 
 
 @member_scenario(BRINGS_MEMBERS, needs=(SNAPSHOTS, CRASHES))
@@ -97,6 +110,7 @@ async def two_changes_at_once(stage: Stage) -> Witness:
     """A leader that is cut off is asked to remove all other nodes, which would make it a majority by itself."""
     rest = stage.others(old := await stage.commit())
     stale = await steps.cut_and_send(stage, old, 2, [rest], REMOVE, *rest)
+    _require_unchanged(stage, rest)
     await stage.commit(*rest)
     await stage.look()
     text = f"{old} was cut off and asked to remove {join_and(sorted(rest))} at once, and committed nothing"
@@ -115,11 +129,10 @@ async def change_before_first_commit(stage: Stage) -> Witness:
     if await stage.commit(old, *pair) != old:
         raise NotReached(f"{old} lost its leadership")
     await steps.cut_and_send(stage, old, 2, [], REMOVE, pair[0])
-    if not all(shows(stage[node], pair[0], Standing.VOTER) for node in pair):
-        raise NotReached(f"the removal of {pair[0]} left {old} before it was cut off")
+    _require_unchanged(stage, pair)
     await requests_of(stage).allow_removal(old)
     await stage.connect(pair)
-    delay = await stage.delay(pair, [shared], share=0.25)
+    delay = await stage.delay(pair, [shared], share=0.25 / 2**stage.attempt)
     await stage.connect([*pair, shared])
     first = stage[new := await stage.elect(*pair)]
     cut, asked = stage.begin_cut([pair]), steps.send(stage, new, REMOVE, old)
@@ -288,9 +301,7 @@ async def promoted_node_campaigns(stage: Stage) -> Witness:
     polls = await _elect_among(stage, group, f"the promotion of {learner} was committed without {unaware}")
     if stage.observer.leader(group) != learner:
         raise NotReached(f"{learner} was not the only node that could win")
-    return Witness(
-        unaware, f"{unaware} took {learner} for a learner, and that won an election that needed its vote", polls
-    )
+    return Witness(unaware, f"{learner} won an election with the vote of {unaware}, which took it for a learner", polls)
 
 
 async def _know_of_promotion(stage: Stage, nodes: list[str], promoted: str, index: int) -> None:

@@ -12,6 +12,7 @@ WAYS = ("on-append", "on-apply", "joint")
 MISTAKES = {
     "truncation-keeps-members": "A configuration stays in force after its entry was replaced (ra 82e5ca2f)",
     "restart-forgets-members": "A restarted node uses the first configuration until it is sent another",
+    "restore-forgets-members": "A node that restarts from a snapshot uses the first configuration",
     "install-keeps-members": "An installed snapshot does not replace the configuration",
     "overlapping-changes": "A change is accepted before the last one is committed",
     "early-change": "A change is accepted before the leader has committed an entry of its term",
@@ -40,6 +41,8 @@ class MemberRaft(LibraryRaft):
         self.pinned = self.first if records and "restart-forgets-members" in config["bug"] else None
         self.responses, self.elected_s, self.was_member, self.started_s = [], 0, False, now()
         super().__init__(config, records, write, send, now, rng)
+        if "restore-forgets-members" in self.bug and self.base and not self._changes(self.base):
+            self.pinned = self.first
         self.shown = [self.members]
 
     # Configurations

@@ -10,6 +10,8 @@ from raftstorm.checkers.scenario_log import Ending
 from raftstorm.harness.run.driver.scenario_player import ScenarioPlayer
 from raftstorm.harness.scenarios.member_occasions import MEMBER_OCCASIONS, ONLY_VOTERS
 from raftstorm.harness.scenarios.occasions import OCCASIONS
+from raftstorm.harness.scenarios.requests import Requests
+from raftstorm.harness.scenarios.stage import Stage
 from tests.command import command_output
 from tests.harness.scenarios import simulated
 from tests.harness.scenarios.library_raft import LibraryRaft
@@ -189,3 +191,21 @@ def test_the_events_of_a_violation_have_the_requested_changes():
     events = " ".join(output.partition("\nEvents ")[2].split())
     assert re.search(r"acknowledged a request to remove (n\d) .* a request to add \1 as a learner", events), output
     assert "fault membership" not in events
+
+
+@pytest.mark.heavy
+def test_a_write_that_is_slow_before_a_cut_acts_does_not_release_the_changes(monkeypatch):
+    def begin_cut(stage, groups, one_way=(), begin_cut=Stage.begin_cut):
+        busy_until_ns[0] = stage.now() + 100_000_000
+        return begin_cut(stage, groups, one_way)
+
+    async def call(requests, *arguments, call=Requests._call):
+        await requests.world.sleep(max(0, busy_until_ns[0] - requests.world.now()) / 1e9)
+        await call(requests, *arguments)
+
+    busy_until_ns = [0]
+    monkeypatch.setattr("tests.harness.scenarios.virtual_textbook.FAULT_S", 0.4)
+    monkeypatch.setattr(Stage, "begin_cut", begin_cut)
+    monkeypatch.setattr(Requests, "_call", call)
+    played = play("two-changes-at-once", 1, "none", (3, ["on-append", "eager"], []))
+    assert played.outcome is Ending.PASSED, played.text
