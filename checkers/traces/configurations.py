@@ -77,7 +77,7 @@ def different_configurations(polls: Polls) -> Iterator[Anomaly]:
                 kind="different-configurations",
                 text=f"{other.node} used {other.members}, and the leader {leader.node} used {leader.members}, although "
                 f"both had reached entry {index}, which was committed after the last change (Raft paper, section 6)",
-                details={"node": other.node, "index": index, **cited(leader, other)},
+                details={"node": other.node, "index": index, "time": other.settled, **cited(leader, other)},
             )
 
 
@@ -104,5 +104,5 @@ def lost_changes(polls: Polls) -> Iterator[Anomaly]:
                     kind="lost-change",
                     text=f"an acknowledged change had made {node} {' or '.join(sorted(possible))}, but later the "
                     f"leader {leader.node} used {leader.members} in term {leader.term} (Raft paper, section 6)",
-                    details={"node": leader.node, "index": leader.reached, **cited(leader)},
+                    details={"node": leader.node, "index": leader.reached, "time": leader.settled, **cited(leader)},
                 )

@@ -94,8 +94,12 @@ async def change_arrives_in_snapshot(stage: Stage) -> Witness:
         await steps.remove(stage, removed, *(rest := stage.others(behind, removed)))
     changed = stage[await stage.commit(*rest)]
     before, index = stage[behind], await stage.compact(rest, changed.end)
+    await stage.drop_messages(await stage.elect(*rest))  # the leader may still be trying to send the entries
     await stage.heal()
     await stage.installed(behind, index)
+    early = (poll for poll in stage.since(before.polled, behind) if poll.members == changed.members)
+    if any(poll.snapshot_index is not None and poll.snapshot_index <= before.end for poll in early):
+        raise NotReached(f"{behind} got the change as an entry, before any snapshot")
     await steps.agree(stage)
     await stage.undo(await stage.crash(behind))
     text = f"{behind} missed a change to {changed.members}, got a snapshot that covers it, and restarted"

@@ -53,7 +53,8 @@ class Client:
     recovery_timeout_s: float | None = None
     """How long the cluster may take to work again after a fault, restarts included. A run waits out each outage."""
     failover_timeout_s: float | None = None
-    """If it is set, writes must resume within this time while any one node of a replicated role is away."""
+    """If it is set, writes must resume within this time while any one node of a replicated role is away.
+    With `implements_raft`, they must also do so in a scenario's partial partition."""
     implements_raft: bool = False
     """True if the nodes keep Raft's invariants. They are checked on `status()` and `log_entries(first, last)`."""
     not_promised: Sequence[str] = ()

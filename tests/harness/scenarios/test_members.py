@@ -209,3 +209,20 @@ def test_a_write_that_is_slow_before_a_cut_acts_does_not_release_the_changes(mon
     monkeypatch.setattr(Requests, "_call", call)
     played = play("two-changes-at-once", 1, "none", (3, ["on-append", "eager"], []))
     assert played.outcome is Ending.PASSED, played.text
+
+
+@pytest.mark.heavy
+def test_a_change_that_arrives_as_an_entry_does_not_test_the_snapshot(monkeypatch):
+    """The leader only seems to have compacted its log, and the node later takes a snapshot of its own."""
+
+    async def compacted(stage, among, beyond):
+        return beyond
+
+    async def installed(stage, node, index):
+        await stage.see([node], lambda poll: poll.reached >= index, "")
+        await stage.commit(count=40)
+
+    monkeypatch.setattr(Stage, "compact", compacted)
+    monkeypatch.setattr(Stage, "installed", installed)
+    played = play("change-arrives-in-snapshot", 1, "install-keeps-members", (3, ["on-append", "whole-batch"], []))
+    assert (played.outcome, "as an entry" in played.text) == (Ending.NOT_REACHED, True), played.text
