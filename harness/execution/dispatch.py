@@ -143,18 +143,21 @@ def execute(
         try:
             loop.run(_record_until_interrupted(runner, display))
             control.enter_phase("judging")
-            verdict = _check(folder, progress, display, runner.run)
-            if keep_data and isinstance(runner, Runner) and verdict["verdict"] == Verdict.INVALID:
-                from raftstorm.results.views.report.page import render  # slow to import
+            # The first signal lets the other clusters of a list stop in order, so it must not abort this one's check.
+            is_patient = plan.shared_list is not None and not runner.stopped
+            with interruptible(display.echo) if is_patient else abort_on_signal() as was_stopped:
+                verdict = _check(folder, progress, display, runner.run)
+                if keep_data and isinstance(runner, Runner) and verdict["verdict"] == Verdict.INVALID:
+                    from raftstorm.results.views.report.page import render  # slow to import
 
-                with abort_on_signal(), refresh_in_background(progress, display), suppress(StoreError):
-                    loop.run(runner.keep_data())
-                    render(folder.path)
+                    with refresh_in_background(progress, display), suppress(StoreError):
+                        loop.run(runner.keep_data())
+                        render(folder.path)
         finally:
             with interruptible(display.echo) as is_stopping:
                 loop.run(teardown.aclose())
         control.publish(_end_event(verdict, folder))
-    return verdict, runner.stopped or is_stopping()
+    return verdict, runner.stopped or is_stopping() or bool(was_stopped and was_stopped())
 
 
 def _runner_class(plan: Plan) -> type[Runner | VirtualSession]:
@@ -188,7 +191,8 @@ def _simulate_and_check(
         interrupted = error.simulated.interrupted is not None
         verdict = verdict_in_memory(error.simulated) | {"not_kept": encodable(str(error))}
         return _unknown_if_not_stored(verdict), interrupted
-    verdict = _check(folder, progress, display)
+    with abort_on_signal():
+        verdict = _check(folder, progress, display)
     for play in decode_verdict(verdict).scenarios if plan.experiment.scenario and progress.notices is None else ():
         if play.begin and not play.member_needs:
             display.echo(play.line())
@@ -250,7 +254,7 @@ def _check(
 
     progress.begin("checking")
     display.refresh()
-    with memory_advice(folder.path, display.echo), abort_on_signal(), refresh_in_background(progress, display):
+    with memory_advice(folder.path, display.echo), refresh_in_background(progress, display):
         return _unknown_if_not_stored(check_run(folder, run=run))
 
 

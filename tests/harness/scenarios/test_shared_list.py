@@ -1,6 +1,7 @@
 """Several clusters share a list of scenarios. In virtual time, a worker's cluster starts once the first has ended."""
 
 import json
+import signal
 import subprocess
 from concurrent.futures import Future
 from pathlib import Path
@@ -14,6 +15,7 @@ from raftstorm.harness.execution.batch import scenario_clusters
 from raftstorm.harness.execution.batch.local_executors import ProcessExecutor
 from raftstorm.harness.execution.batch.scenario_clusters import ScenarioClusters, why_one_cluster
 from raftstorm.harness.execution.batch.sequential_runs import WorkerRun
+from raftstorm.harness.run.checking import stored_run
 from raftstorm.harness.run.shared_scenarios import SharedList
 from raftstorm.harness.scenarios.stage import Stage
 from raftstorm.python_child import python_argv
@@ -97,6 +99,18 @@ def test_a_violation_on_a_further_cluster_is_the_verdict(workers):
     names = ["two-candidates", "figure-8", "short-stale-log"]
     code, out, _ = run(names, "--jobs=2", "--param=mistake=commit-old-terms")
     assert (code, "Scenarios of all 2 runs: 2 passed; 1 violated (figure-8)" in out) == (1, True), out
+
+
+@pytest.mark.heavy
+def test_one_interrupt_during_the_check_of_a_further_cluster_keeps_its_violation(workers, monkeypatch):
+    def check_run(folder, check_run=stored_run.check_run, **options):
+        if folder.name == workers[0][1].folder.name:
+            signal.raise_signal(signal.SIGINT)
+        return check_run(folder, **options)
+
+    monkeypatch.setattr(stored_run, "check_run", check_run)
+    code, out, _ = run(["two-candidates", "figure-8"], "--jobs=2", "--param=mistake=commit-old-terms")
+    assert (code, "1 violated (figure-8)" in out) == (1, True), out
 
 
 @pytest.mark.heavy
