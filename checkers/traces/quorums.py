@@ -32,7 +32,7 @@ def mark_own_quorums(trace: Sequence[Poll], since_ns: float) -> None:
     """Sets `quorum` where a node's election or commit falls between polls with the same configuration.
 
     A status may pair an old commit index with a new configuration, so commits count only beyond the second poll.
-    They also count only beyond a term's first poll, since an earlier leader may have had other voters."""
+    An older term's entry counts only beyond this term's first poll, since its leader may have had other voters."""
     led_term, term_starts = None, {poll.term: poll for poll in trace[::-1]}
     for (members, _), group in groupby(trace, key=lambda poll: (poll.members, poll.member)):
         stretch = [*group]
@@ -41,7 +41,8 @@ def mark_own_quorums(trace: Sequence[Poll], since_ns: float) -> None:
             led_term = poll.term if poll.role == "leader" else led_term
             if at and members and poll.polled >= since_ns and poll.term == led_term:
                 has_campaigned = stretch[0].term < poll.term or "candidate" in stretch[0].role
-                starts = stretch[1], term_starts[poll.term]
+                last_term = poll.last_term if poll.reached == poll.last_index else _term_of(poll.reached, poll)
+                starts = [stretch[1]] if last_term == poll.term else [stretch[1], term_starts[poll.term]]
                 poll.inherited = max(each.end if each.commit is None else each.reached for each in starts)
                 has_committed = poll.reached > poll.inherited
                 poll.quorum = len(members.voters) // 2 + 1 if (has_campaigned if is_elected else has_committed) else 0

@@ -85,7 +85,8 @@ def _ignored_copy(records: Records) -> None:
     voters = members.voters if members else ()
     ends = sorted((poll.end for poll in polls if poll.node in voters), reverse=True)
     records.require(ends and len(ends) == len(voters), "had voters that all reported their logs")
-    index = ends[len(voters) // 2] + 1  # the first entry that no majority has
+    # The first entry that no majority has. Earlier voters may have committed some that these lack.
+    index = max(ends[len(voters) // 2], records.own[0].reached) + 1
     holders = {poll.node for poll in polls if poll.end >= index}
     is_one_short = records.node in holders and len(holders & {*voters}) == len(voters) // 2 < len(holders)
     records.require(is_one_short, "had an entry that half of its voters and one non-voter had")

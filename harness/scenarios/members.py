@@ -190,7 +190,8 @@ async def leader_stores_own_removal(stage: Stage) -> Witness:
     """A leader would have a majority for its own removal if its own copy counted (dissertation, 4.2.2)."""
     near, _ = stage.halves(leader := await stage.commit())
     await requests_of(stage).allow_removal(leader)
-    delay = await stage.delay(near, [leader], share=0.2 / 4**stage.attempt)  # an append may time out within a heartbeat
+    share = 0.2 / 4**stage.attempt  # an append may time out within a heartbeat
+    delay = await stage.delay(near, [leader], share)
     await stage.connect([leader, *near])
     began_ns = stage.now()
     stage.observer.absent.add(leader)
@@ -199,6 +200,9 @@ async def leader_stores_own_removal(stage: Stage) -> Witness:
     leaving = [poll for poll in stage.since(began_ns, leader) if poll.members and leader not in poll.members.voters]
     if not leaving or not leaving[0].uncommitted:
         raise NotReached(f"{leader} did not use a configuration without itself before it was committed", is_final=True)
+    responded_ns = leaving[0].polled + stage.delay_s(share) * 1e9 + steps.ARRIVAL_NS
+    if not any(poll.role == "leader" and poll.sent > responded_ns for poll in leaving):
+        raise NotReached(f"{leader} stepped down before the delayed responses had arrived")
     await stage.look()
     text = f"{leader} did not commit its own removal, which half of the remaining voters had"
     return Witness(leader, text, [leaving[0], *_latest(stage)])

@@ -120,6 +120,12 @@ def test_a_new_leader_may_inherit_a_commit_of_other_voters(later, rules):
     assert broken(REMOVED, a=leader, b=[poll("follower", 5, "abc", term=3)] * 8) == rules
 
 
+def test_an_entry_of_its_own_term_is_not_inherited():
+    before, leading = [poll("follower", 5, "ab")] * 3, poll("leader", 6, "ab", term=3) | {"last_term": 3}
+    traces = {"a": [*before, *[leading] * 4], "b": [*before, *[poll("follower", 5, "ab", term=3)] * 5]}
+    assert broken(REMOVED, **traces) == ["committed-by-a-quorum"]
+
+
 def test_only_a_run_with_a_change_lists_the_rules():
     bare = [{"role": role, "term": 2, "commit": 5} for role in ("leader", "follower")]
     without, with_change = (check(changes, a=bare[:1], b=bare[1:]).details for changes in ([], REMOVED))

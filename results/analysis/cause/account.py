@@ -49,6 +49,7 @@ _REQUESTS: Final[Mapping[str, str]] = {
     ChangeKind.ADD_LEARNER: "add {} as a learner",
     ChangeKind.PROMOTE: "promote {}",
 }
+_OUTCOMES: Final = {EventType.INVOKE: "was sent a request to {}", EventType.OK: "acknowledged a request to {}"}
 
 
 def describe_candidates(related: Related, evidence: Evidence, prefix: str = "", remark: str = "") -> list[Claim]:
@@ -160,15 +161,13 @@ def trigger_event(fault: Fault, node: str, evidence: Evidence) -> str:
 def requested_changes(end_ns: int, evidence: Evidence) -> list[Claim]:
     """Returns the last changes of the members that were requested in a scenario which was still going on then."""
     allowed_ns = [fault.from_ns for fault in evidence.during(end_ns, end_ns) if BY_REQUEST in fault.details]
-    claims: dict[tuple[str, str], Claim] = {}
+    latest: dict[tuple[str, str], Claim] = {}
     for event in evidence.nemesis if allowed_ns else ():
-        if event.f == MEMBER_CHANGE and min(allowed_ns) <= event.time <= end_ns:
+        if event.f == MEMBER_CHANGE and min(allowed_ns) <= event.time <= end_ns and event.type in _OUTCOMES:
             value = mapping(event.value)
             what = _REQUESTS.get(str(value.get("kind")), "change {}").format(plain(value.get("node"), 60))
-            key = (via := plain(value.get("via"), 60)), what
-            if event.type is EventType.INVOKE:
-                claims[key] = Claim(text=f"was asked to {what}", fact=MEMBER_CHANGE, node=via, time=event.time)
-            elif key in claims and event.type is not EventType.INFO:
-                verb = "acknowledged" if event.type is EventType.OK else "refused"
-                claims[key] = replace(claims[key], text=f"{verb} a request to {what}", time=event.time)
-    return sorted(claims.values(), key=lambda claim: claim.moment_ns)[-MAX_LISTED:]
+            via = plain(value.get("via"), 60)
+            if event.type is EventType.OK or (via, what) not in latest:  # a repetition must not hide its outcome
+                text = _OUTCOMES[event.type].format(what)
+                latest[via, what] = Claim(text=text, fact=MEMBER_CHANGE, node=via, time=event.time)
+    return sorted(latest.values(), key=lambda claim: claim.moment_ns)[-MAX_LISTED:]

@@ -189,7 +189,9 @@ def test_a_leader_that_resumes_its_term_after_a_restart_is_no_election(monkeypat
 def test_the_events_of_a_violation_have_the_requested_changes():
     _, output, _ = run("--scenario=learner-gets-entry", mistake="count-learner-copies", variations=("on-append",))
     events = " ".join(output.partition("\nEvents ")[2].split())
-    assert re.search(r"acknowledged a request to remove (n\d) .* a request to add \1 as a learner", events), output
+    assert re.search(
+        r"acknowledged a request to remove (n\d) .* acknowledged a request to add \1 as a learner", events
+    ), output
     assert "fault membership" not in events
 
 
@@ -226,3 +228,37 @@ def test_a_change_that_arrives_as_an_entry_does_not_test_the_snapshot(monkeypatc
     monkeypatch.setattr(Stage, "installed", installed)
     played = play("change-arrives-in-snapshot", 1, "install-keeps-members", (3, ["on-append", "whole-batch"], []))
     assert (played.outcome, "as an entry" in played.text) == (Ending.NOT_REACHED, True), played.text
+
+
+@pytest.mark.heavy
+def test_a_leader_that_steps_down_before_a_delayed_response_does_not_pass(monkeypatch):
+    def append(raft, members, append=MemberRaft._append):
+        raft.changed_s = raft.now()
+        append(raft, members)
+
+    def receive(raft, message, receive=MemberRaft.receive):
+        status(raft)
+        receive(raft, message)
+
+    def status(raft, status=MemberRaft.status):
+        if raft.role == "leader" and not raft._is_voter(raft.name) and raft.now() > raft.changed_s + 0.07:
+            raft.role = "follower"
+            raft.reset_timer()
+        return status(raft)
+
+    for name, method in {"_append": append, "receive": receive, "status": status}.items():
+        monkeypatch.setattr(MemberRaft, name, method)
+    played = play("leader-stores-own-removal", 1, "count-removed-leader", (3, ["on-append", "eager"], []))
+    assert played.outcome is not Ending.PASSED, played.text
+
+
+@pytest.mark.heavy
+def test_the_former_voters_may_have_committed_an_entry_that_the_remaining_ones_lack(monkeypatch):
+    def ignored_copy(records, ignored_copy=MEMBER_OCCASIONS[ONLY_VOTERS]):
+        behind = min(records.others, key=lambda poll: poll.end)
+        behind.commit = behind.applied = behind.last_index = records.own[0].reached - 1
+        ignored_copy(records)
+
+    monkeypatch.setitem(OCCASIONS, ONLY_VOTERS, ignored_copy)
+    played = play("leader-stores-own-removal", 1, "none", (3, ["on-append", "eager"], []))
+    assert played.outcome is Ending.PASSED, played.text
