@@ -93,12 +93,14 @@ class Faults:
     async def inject(self, kind: str, **details: Any) -> Fault:
         return await self.confirm(self.begin(kind, **details))
 
+    def is_applied(self, cut: Fault) -> bool:
+        """Returns True once all rules of a cut are in place, which is before it is verified."""
+        return cut.result is not None or self._nemesis.has_applied_cut(cut.lifecycle.fault)
+
     async def replace_cut(self, old: Fault | None, new: Fault | None) -> None:
         """Ends the old cut once the new one is in place, so that no message passes in between. Both are verified."""
         if old and new:
-            await self._observer.wait(
-                lambda: new.result or self._nemesis.has_applied_cut(new.lifecycle.fault), UNVERIFIED, self._limit_s
-            )
+            await self._observer.wait(lambda: self.is_applied(new), UNVERIFIED, self._limit_s)
             if new.result is None:
                 old.lifecycle.give_up()
         if new:

@@ -136,7 +136,8 @@ async def change_before_first_commit(stage: Stage) -> Witness:
     _require_unchanged(stage, pair)
     await requests_of(stage).allow_removal(old)
     await stage.connect(pair)
-    delay = await stage.delay(pair, [shared], share=0.25 / 2**stage.attempt)
+    # The delay must outlast the start of a cut, but not a vote's timeout. So attempts try a longer and a shorter one.
+    delay = await stage.delay(pair, [shared], share=(0.25, 0.5, 0.3)[stage.attempt % 3])
     await stage.connect([*pair, shared])
     first = stage[new := await stage.elect(*pair)]
     cut, asked = stage.begin_cut([pair]), steps.send(stage, new, REMOVE, old)

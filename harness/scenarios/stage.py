@@ -383,21 +383,20 @@ class Stage:
         """Connects only these groups, and lets a leader without a majority append entries. Returns its longest log.
 
         A leader may step down before the partition is verified. So writes begin as soon as one goes unanswered.
-        `first` is called before them. It cannot be repeated, so the polls must then show that the write is stuck."""
+        `first` is called before them, and cannot be repeated. On a busy machine, a write is often slow before the cut
+        acts, and the last rule of the cut may come after the step-down. So the attempts take turns to wait for each."""
         timeout_s = self.election_s / 10 if first else min(2 * self._write_s, self.election_s / 5)
         await self.connect_clients(leader, count)
         key = self.requests.new_key()
         began_ns, term, cut = self.now(), self[leader].term, self.begin_cut(groups, one_way)
         assert cut is not None
-        writes, was_cut = list[Request](), None
-        cut_off = [node for node in self.nodes if node != leader and (leader, node) not in self._open]
+        writes, was_cut = list[Request](), False
+        if first and self.attempt % 2 == 0:
+            was_cut = bool(await self.within(self.recovery_s, lambda: self.faults.is_applied(cut)))
         while self[leader].role == "leader" and all(each.is_ok for each in writes[:1]):
-            was_cut, writes = cut.result, [self.requests.write(leader, key)]
+            was_cut, writes = was_cut or cut.result is not None, [self.requests.write(leader, key)]
             if not await self.within(0 if was_cut else timeout_s, writes[0].done):
                 if first:
-                    await self._wait_until_stuck(writes[0], leader, cut_off, cut)
-                    if writes[0].is_ok and not was_cut:
-                        continue
                     first()
                 # One key is quicker to read back, but a server that locks it appends only the first write.
                 keys = [self.requests.new_key() if self.attempt else key for _ in range(count - 1)]
@@ -412,26 +411,12 @@ class Stage:
         await self.within(self.election_s, lambda: self[leader].uncommitted >= count or self[leader].role != "leader")
         await self.observer.refresh()
         longest = max(self.since(began_ns, leader), key=lambda poll: (poll.end, poll.reached))
+        cut_off = [node for node in self.nodes if node != leader and (leader, node) not in self._open]
         is_copied = any(self[node].last_term == term and self[node].end >= longest.end for node in cut_off)
         if is_copied or not longest.uncommitted or longest.last_term not in (None, term):
             raise NotReached(f"{leader} appended no entry once it was cut off")
         self.say(f"{leader} appends up to entry {longest.end} in term {term}{'' if first else ', and cannot commit'}")
         return longest
-
-    async def _wait_until_stuck(self, write: Request, leader: str, cut_off: Nodes, cut: Fault) -> None:
-        """Beginning a cut takes CPU, so a write is often slow just before the cut acts."""
-
-        def is_stuck() -> bool:
-            appended = next((poll for poll in self.since(write.invocation.time, leader) if poll.uncommitted), None)
-            later = [self[node] for node in cut_off if node not in self.observer.stopped]
-            for poll in later:
-                self.observer.hasten(poll.node)
-            return appended is not None and all(
-                poll.sent > appended.polled and poll.end < appended.end for poll in later
-            )
-
-        if self[leader].last_index is not None:
-            await self.within(self.recovery_s, lambda: write.done() or cut.result or is_stuck())
 
     @contextmanager
     def transferring(self, leader: str, to: str) -> Iterator[list[str]]:

@@ -73,6 +73,9 @@ class Links:
         self.faults[fault] = set(links), impairment
         return await self.verify_healed()
 
+    def has_applied(self, fault):
+        return fault in self.faults
+
     async def heal(self, fault):
         self.faults.pop(fault, None)
         for link, text, receiver in (held := self.held.pop(fault, [])):
