@@ -22,6 +22,7 @@ from raftstorm.harness.scenarios.faults import KILL, MEMBERSHIP, NotHealed
 from raftstorm.harness.scenarios.member_requests import MemberRequests
 from raftstorm.harness.scenarios.observer import (
     WAIT_INTERVAL_S,
+    LostRace,
     NotReached,
     Suspicious,
     TimedOut,
@@ -159,7 +160,7 @@ async def cut_and_send(
     await outcomes(stage, *sent)
     has_led = any(poll.role == "leader" and poll.sent > sent_ns + ARRIVAL_NS for poll in stage.since(sent_ns, leader))
     if all(each.is_refused for each in sent) or (len(sent) > 1 and not has_led):
-        raise NotReached(f"{leader} refused the change, or stepped down too soon after it was cut off")
+        raise LostRace(f"{leader} refused the change, or stepped down too soon after it was cut off")
     return max(stage.since(began_ns, leader)[::-1], key=lambda poll: (poll.end, -poll.term))
 
 

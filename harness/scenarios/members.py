@@ -24,7 +24,7 @@ from raftstorm.harness.scenarios.member_occasions import (
     VOTERS_ELECT,
 )
 from raftstorm.harness.scenarios.member_steps import member_scenario, requests_of, shows
-from raftstorm.harness.scenarios.observer import NotReached, TimedOut, Unsupported, campaigns
+from raftstorm.harness.scenarios.observer import LostRace, NotReached, TimedOut, Unsupported, campaigns
 from raftstorm.harness.scenarios.progress import settle
 from raftstorm.harness.scenarios.scenario import Witness
 from raftstorm.harness.scenarios.stage import CRASHES, FIVE_NODES, LEARNERS, SNAPSHOT_WRITES, SNAPSHOTS, Stage
@@ -39,7 +39,7 @@ def _latest(stage: Stage) -> list[Poll]:
 def _require_unchanged(stage: Stage, nodes: list[str]) -> None:
     for poll in (stage[node] for node in nodes):
         if poll.members and not all(shows(poll, node, Standing.VOTER) for node in nodes):
-            raise NotReached(f"{poll.node} got a removal before the leader was cut off")
+            raise LostRace(f"{poll.node} got a removal before the leader was cut off")
 
 
 # Configurations that are lost, restored and replaced
@@ -152,7 +152,7 @@ async def change_before_first_commit(stage: Stage) -> Witness:
     if asked.is_refused and not has_led:
         raise NotReached(f"{new} may have stepped down before the request arrived")
     if (stage[shared].last_term or 0) >= first.term:
-        raise NotReached(f"{shared} got an entry of {new} before it could be cut off")
+        raise LostRace(f"{shared} got an entry of {new} before it could be cut off")
     polls = _latest(stage)
     await stage.connect(pair, [old, shared])
     if stage[new].reached > max(first.end, stage[shared].reached):  # the harm needs another election

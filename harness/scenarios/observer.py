@@ -36,6 +36,10 @@ class Suspicious(NotReached):
     """The node under test seems to have broken its rule, but the polls cannot prove it. No later attempt may pass."""
 
 
+class LostRace(NotReached):
+    """A cut came too early or too late for a message, as is common on a busy machine. It earns a further attempt."""
+
+
 class Stopped(Exception):
     """The main phase has ended."""
 

@@ -36,6 +36,7 @@ from raftstorm.harness.run.shared_scenarios import Learnt, ListState
 from raftstorm.harness.scenarios.faults import Faults, NotHealed, NotRestarted
 from raftstorm.harness.scenarios.member_requests import MemberRequests
 from raftstorm.harness.scenarios.observer import (
+    LostRace,
     NotReached,
     Observer,
     Stopped,
@@ -219,9 +220,9 @@ class ScenarioPlayer:
             play.witness = [(poll.node, poll.polled) for poll in witness.polls]
 
     async def _find_witness(self, play: Play) -> Witness | None:
-        stage, lucky, suspicion = self._stage, None, ""
+        stage, lucky, suspicion, attempts = self._stage, None, "", ATTEMPTS
         stage.attempt, self._is_patient = 0, False
-        while stage.attempt < ATTEMPTS + bool(lucky):
+        while stage.attempt < attempts + bool(lucky):
             self._first_step, play.is_complete = len(play.steps), False
             try:
                 witness = await self._attempt(play)
@@ -240,7 +241,8 @@ class ScenarioPlayer:
                     break
                 self._is_patient |= isinstance(reason, TimedOut)
                 stage.attempt += 1
-                if stage.attempt < ATTEMPTS + bool(lucky):
+                attempts = min(attempts + isinstance(reason, LostRace), 2 * ATTEMPTS)
+                if stage.attempt < attempts + bool(lucky):
                     stage.say(f"try again, because {reason}")
         if suspicion:
             play.text, play.is_unsupported = suspicion, False

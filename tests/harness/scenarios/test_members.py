@@ -8,7 +8,9 @@ import pytest
 
 from raftstorm.checkers.scenario_log import Ending
 from raftstorm.harness.run.driver.scenario_player import ScenarioPlayer
+from raftstorm.harness.scenarios import member_steps
 from raftstorm.harness.scenarios.member_occasions import MEMBER_OCCASIONS, ONLY_VOTERS
+from raftstorm.harness.scenarios.observer import LostRace
 from raftstorm.harness.scenarios.occasions import OCCASIONS
 from raftstorm.harness.scenarios.requests import Requests
 from raftstorm.harness.scenarios.stage import Stage
@@ -262,3 +264,15 @@ def test_the_former_voters_may_have_committed_an_entry_that_the_remaining_ones_l
     monkeypatch.setitem(OCCASIONS, ONLY_VOTERS, ignored_copy)
     played = play("leader-stores-own-removal", 1, "none", (3, ["on-append", "eager"], []))
     assert played.outcome is Ending.PASSED, played.text
+
+
+@pytest.mark.heavy
+@pytest.mark.parametrize(("lost", "outcome"), [(4, Ending.VIOLATED), (6, Ending.NOT_REACHED)])
+def test_a_lost_race_earns_a_further_attempt(lost, outcome, monkeypatch):
+    async def cut_and_send(stage, *arguments, cut_and_send=member_steps.cut_and_send):
+        if stage.attempt < lost:
+            raise LostRace("too late")
+        return await cut_and_send(stage, *arguments)
+
+    monkeypatch.setattr(member_steps, "cut_and_send", cut_and_send)
+    assert play("two-changes-at-once", 1, "overlapping-changes", (3, ["on-append"], [])).outcome is outcome
