@@ -119,11 +119,11 @@ def incomplete_leaders(traces: States) -> Iterator[Anomaly]:
     known: dict[int, tuple[int, str, State]] = {}
     leaders: dict[int, tuple[str, int, State]] = {}
     for node, record in records(traces):
-        term = record.term
+        term = record.known_term
         if term not in known or (record.commit or 0, node) > known[term][:2]:
             known[term] = record.commit or 0, node, record
         if record.role == "leader" and record.last_index is not None:
-            leaders.setdefault(term, (node, record.last_index, record))
+            leaders.setdefault(record.term, (node, record.last_index, record))
     committed, by, when = 0, "", 0
     for term in sorted(known):
         if term in leaders and leaders[term][1] < committed:

@@ -104,20 +104,20 @@ def replaced_commits(traces: Polls) -> Iterator[Anomaly]:
     of an earlier term may lack it, even if it is polled later."""
     known: dict[int, tuple[str, Poll, Entry]] = {}
     for node, record, entry in _committed(traces):
-        if entry.position not in known or record.term < known[entry.position][1].term:
+        if entry.position not in known or record.known_term < known[entry.position][1].known_term:
             known[entry.position] = node, record, entry
     reported: set[int] = set()
     for leader, record, entry in _entries(traces):
         if record.role != "leader" or entry.position not in known or record.term in reported:
             continue
         node, earlier, committed = known[entry.position]
-        if earlier.term < record.term and committed.term != entry.term:
+        if earlier.known_term < record.term and committed.term != entry.term:
             reported.add(record.term)
             yield Anomaly(
                 kind="incomplete-leader",
                 text=f"{leader} led term {record.term} with an entry of term {entry.term} at index "
-                f"{entry.position}, though {node} knew in term {earlier.term} that one of term {committed.term} was "
-                "committed there (leader completeness, Raft paper, figure 3)",
+                f"{entry.position}, though {node} knew in term {earlier.known_term} that one of term {committed.term} "
+                "was committed there (leader completeness, Raft paper, figure 3)",
                 details={"node": leader, "index": entry.position, **cited(earlier, record)},
             )
 

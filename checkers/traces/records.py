@@ -61,6 +61,11 @@ class State(msgspec.Struct, kw_only=True, omit_defaults=True):
     """It changes with each restart. In polls, it changes unless a restart is ruled out."""
     event: str | None = None
 
+    @property
+    def known_term(self) -> int:
+        """The term by which its commit index was committed."""
+        return self.term
+
 
 class RaftPoll(State, kw_only=True):
     """What status.jsonl stores of two responses with the same term, and of the entries that were read between them.
@@ -75,6 +80,11 @@ class RaftPoll(State, kw_only=True):
     """A snapshot covers the log at least up to here."""
     entries: list[Entry] = []
     members: Members | None = None
+
+    @property
+    def known_term(self) -> int:
+        """A leader that was elected again may send its new entries and commit index under its former term."""
+        return max(self.term, self.last_term or 0, *(entry.term for entry in self.entries[-1:]))
 
     @property
     def voters(self) -> tuple[str, ...] | None:

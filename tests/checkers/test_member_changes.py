@@ -169,3 +169,11 @@ def test_a_system_may_remove_dead_members_during_any_scenario(voters, rules):
     follower = [poll("follower", 5, "abcde"), poll("follower", 8, "abcde"), *[poll("follower", 8, voters)] * 3]
     behind = dict.fromkeys("cde", [poll("follower", 5, "abcde")] * 5)
     assert broken([], a=leader, b=follower, **behind) == rules
+
+
+@pytest.mark.parametrize(("last_term", "is_incomplete"), [(3, False), (2, True)])
+def test_a_follower_may_get_a_later_commit_under_an_earlier_term(last_term, is_incomplete):
+    """hashicorp/raft's replication of a former term can outlive its leader's next election."""
+    leader = [poll("leader", 5, "ab", term=3), poll("leader", 6, "ab", term=3)]
+    follower = [poll("follower", 5, "ab"), poll("follower", 6, "ab") | {"last_term": last_term}]
+    assert ("leaders-are-complete" in broken([], a=leader, b=follower)) is is_incomplete
