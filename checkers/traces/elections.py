@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections.abc import Iterator
-from itertools import pairwise
+from itertools import accumulate, pairwise
 
 from msgspec.structs import replace
 
@@ -114,16 +115,22 @@ def shortened_logs(traces: States) -> Iterator[Anomaly]:
 def incomplete_leaders(traces: States) -> Iterator[Anomaly]:
     """Finds leaders whose log lacks an entry that was known to be committed in an earlier term.
 
-    Only terms are compared, so the nodes' clocks need not agree.
+    The nodes' clocks need not agree. A follower's poll may not show in which term its commit index arose
+    (`known_term`), so it counts only against the leaders that were polled after it.
     """
     known: dict[int, tuple[int, str, State]] = {}
     leaders: dict[int, tuple[str, int, State]] = {}
     for node, record in records(traces):
-        term = record.known_term
-        if term not in known or (record.commit or 0, node) > known[term][:2]:
-            known[term] = record.commit or 0, node, record
         if record.role == "leader" and record.last_index is not None:
             leaders.setdefault(record.term, (node, record.last_index, record))
+    polled = sorted((poll.sent, term) for term, (_, _, poll) in leaders.items() if isinstance(poll, Poll))
+    highest = [0, *accumulate((term for _, term in polled), max)]
+    for node, record in records(traces):
+        term = record.known_term
+        if isinstance(record, Poll) and record.role != "leader" and record.commit and not record.last_term:
+            term = max(term, highest[bisect_left(polled, (record.polled, 0))])
+        if term not in known or (record.commit or 0, node) > known[term][:2]:
+            known[term] = record.commit or 0, node, record
     committed, by, when = 0, "", 0
     for term in sorted(known):
         if term in leaders and leaders[term][1] < committed:

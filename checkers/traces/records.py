@@ -84,6 +84,8 @@ class RaftPoll(State, kw_only=True):
     @property
     def known_term(self) -> int:
         """A leader that was elected again may send its new entries and commit index under its former term."""
+        if self.role == "leader":
+            return self.term
         return max(self.term, self.last_term or 0, *(entry.term for entry in self.entries[-1:]))
 
     @property

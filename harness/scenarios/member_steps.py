@@ -134,7 +134,7 @@ async def cut_and_send(
 
     One of several changes may rightly be refused, so the node must be seen to lead after they have all arrived.
     They are repeated, because a leader in a joint configuration may take each only one step further."""
-    sent, began_ns, sent_ns = list[Change](), stage.now(), 0
+    sent, began_ns, sent_ns, before, earlier_writes = list[Change](), stage.now(), 0, stage[leader], 0
     await requests_of(stage).allow_removal(*nodes)
 
     async def poll_closely() -> None:
@@ -149,8 +149,9 @@ async def cut_and_send(
                 send(stage, leader, kind, node)
 
     def send_once() -> None:
-        nonlocal sent_ns
+        nonlocal sent_ns, earlier_writes
         if not sent:
+            earlier_writes = stage.requests.writes_sent - 1  # the last one has gone unanswered
             sent[:], sent_ns = [send(stage, leader, kind, node) for node in nodes], stage.now()
             stage.observer.world.spawn(poll_closely(), name="polls")
             stage.observer.world.spawn(repeat(), name="changes")
@@ -159,9 +160,18 @@ async def cut_and_send(
         await stage.append(leader, writes, *groups, first=send_once)
     await outcomes(stage, *sent)
     has_led = any(poll.role == "leader" and poll.sent > sent_ns + ARRIVAL_NS for poll in stage.since(sent_ns, leader))
-    if all(each.is_refused for each in sent) or (len(sent) > 1 and not has_led):
-        raise LostRace(f"{leader} refused the change, or stepped down too soon after it was cut off")
-    return max(stage.since(began_ns, leader)[::-1], key=lambda poll: (poll.end, -poll.term))
+    await stage.observer.refresh(leader)
+    longest = max(stage.since(began_ns, leader)[::-1], key=lambda poll: (poll.end, -poll.term))
+    # A request with an unknown outcome may have arrived after the step-down.
+    has_arrived = (
+        any(each.is_ok for each in sent)
+        or stage[leader].role == "leader"
+        or longest.members != before.members
+        or longest.uncommitted > stage.requests.writes_sent - earlier_writes
+    )
+    if all(each.is_refused for each in sent) or not has_arrived or (len(sent) > 1 and not has_led):
+        raise LostRace(f"{leader} refused the change, or may have stepped down before it arrived")
+    return longest
 
 
 async def stop_removed(stage: Stage, node: str) -> None:

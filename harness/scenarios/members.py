@@ -50,7 +50,8 @@ async def change_is_overwritten(stage: Stage) -> Witness:
     """A leader is cut off with a removal, and may take a snapshot. The entry is replaced, and then it restarts.
 
     If the new leader sends a snapshot instead of entries, nothing is truncated, which may hide a mistake."""
-    rest = stage.others(old := await stage.commit())
+    count = stage.rng.randrange(1, SNAPSHOT_WRITES[0])  # or a repetition may meet the next snapshot at the same step
+    rest = stage.others(old := await stage.commit(count=count))
     before = stage[old]
     stale = await steps.cut_and_send(stage, old, SNAPSHOT_WRITES[0], [rest], REMOVE, rest[0])
     _require_unchanged(stage, rest)
@@ -149,8 +150,8 @@ async def change_before_first_commit(stage: Stage) -> Witness:
     await stage.undo(delay)
     await steps.outcomes(stage, asked)
     await stage.look()
-    if asked.is_refused and not has_led:
-        raise NotReached(f"{new} may have stepped down before the request arrived")
+    if not has_led and (asked.is_refused or stage[new].members == first.members):
+        raise LostRace(f"{new} may have stepped down before the request arrived")
     if (stage[shared].last_term or 0) >= first.term:
         raise LostRace(f"{shared} got an entry of {new} before it could be cut off")
     polls = _latest(stage)
@@ -201,7 +202,9 @@ async def leader_stores_own_removal(stage: Stage) -> Witness:
     leaving = [poll for poll in stage.since(began_ns, leader) if poll.members and leader not in poll.members.voters]
     if not leaving or not leaving[0].uncommitted:
         raise NotReached(f"{leader} did not use a configuration without itself before it was committed", is_final=True)
-    responded_ns = leaving[0].polled + stage.delay_s(share) * 1e9 + steps.ARRIVAL_NS
+    copies = [[poll.polled for poll in stage.since(began_ns, node) if poll.end >= leaving[0].end] for node in near]
+    copied_ns = max(min(each, default=stage.now()) for each in copies)
+    responded_ns = copied_ns + stage.delay_s(share) * 1e9 + steps.ARRIVAL_NS
     if not any(poll.role == "leader" and poll.sent > responded_ns for poll in leaving):
         raise NotReached(f"{leader} stepped down before the delayed responses had arrived")
     await stage.look()
@@ -305,7 +308,7 @@ async def promoted_node_campaigns(stage: Stage) -> Witness:
         await _write_while_cutting(stage, leader, [leader, learner])
     await _know_of_promotion(stage, [learner], learner, 0)
     if not shows(stage[unaware], learner, Standing.LEARNER):
-        raise NotReached(f"{unaware} heard of the promotion")
+        raise LostRace(f"{unaware} heard of the promotion")
     group = [learner, unaware, *voters][: stage.quorum]
     polls = await _elect_among(stage, group, f"the promotion of {learner} was committed without {unaware}")
     if stage.observer.leader(group) != learner:

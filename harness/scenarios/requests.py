@@ -58,6 +58,7 @@ class Requests:
     keys: list[str] = field(default_factory=list)
     """Those of the current scenario."""
     error: PluginError | None = None
+    writes_sent: int = 0
 
     def __post_init__(self) -> None:
         self._keys, self._values, self._processes = count(FIRST_KEY), count(1), count(FIRST_PROCESS)
@@ -74,6 +75,7 @@ class Requests:
         return self.keys[-1]
 
     def write(self, node: str, key: str) -> Request:
+        self.writes_sent += 1
         return self._send(node, f=self.workload.numbered_update, key=key, value=next(self._values))
 
     def write_large_values(self, node: str) -> list[Request]:

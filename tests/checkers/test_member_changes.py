@@ -177,3 +177,15 @@ def test_a_follower_may_get_a_later_commit_under_an_earlier_term(last_term, is_i
     leader = [poll("leader", 5, "ab", term=3), poll("leader", 6, "ab", term=3)]
     follower = [poll("follower", 5, "ab"), poll("follower", 6, "ab") | {"last_term": last_term}]
     assert ("leaders-are-complete" in broken([], a=leader, b=follower)) is is_incomplete
+
+
+@pytest.mark.parametrize(("earlier_polls", "is_incomplete"), [(0, False), (2, True)])
+def test_a_follower_without_last_term_counts_only_against_later_polls_of_a_leader(earlier_polls, is_incomplete):
+    leader = [*[poll("follower", 5, "ab")] * earlier_polls, poll("leader", 5, "ab", term=3)]
+    follower = [poll("follower", 5, "ab"), poll("follower", 6, "ab")]
+    assert ("leaders-are-complete" in broken([], a=leader, b=follower)) is is_incomplete
+
+
+def test_a_later_term_in_its_own_log_does_not_excuse_an_incomplete_leader():
+    leader = [poll("leader", 5, "ab", term=3) | {"last_term": 4}] * 2
+    assert "leaders-are-complete" in broken([], a=[poll("leader", 9, "ab")] * 2, b=leader)

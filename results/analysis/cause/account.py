@@ -161,13 +161,16 @@ def trigger_event(fault: Fault, node: str, evidence: Evidence) -> str:
 def requested_changes(end_ns: int, evidence: Evidence) -> list[Claim]:
     """Returns the last changes of the members that were requested in a scenario which was still going on then."""
     allowed_ns = [fault.from_ns for fault in evidence.during(end_ns, end_ns) if BY_REQUEST in fault.details]
-    latest: dict[tuple[str, str], Claim] = {}
+    claims: dict[tuple[str, str], list[Claim]] = {}
     for event in evidence.nemesis if allowed_ns else ():
-        if event.f == MEMBER_CHANGE and min(allowed_ns) <= event.time <= end_ns and event.type in _OUTCOMES:
+        if event.f == MEMBER_CHANGE and min(allowed_ns) <= event.time <= end_ns:
             value = mapping(event.value)
             what = _REQUESTS.get(str(value.get("kind")), "change {}").format(plain(value.get("node"), 60))
             via = plain(value.get("via"), 60)
-            if event.type is EventType.OK or (via, what) not in latest:  # a repetition must not hide its outcome
-                text = _OUTCOMES[event.type].format(what)
-                latest[via, what] = Claim(text=text, fact=MEMBER_CHANGE, node=via, time=event.time)
-    return sorted(latest.values(), key=lambda claim: claim.moment_ns)[-MAX_LISTED:]
+            same = claims.setdefault((via, what), [])  # its first is listed, so a repetition hides no outcome
+            if event.type in _OUTCOMES:
+                claim = Claim(text=_OUTCOMES[event.type].format(what), fact=MEMBER_CHANGE, node=via, time=event.time)
+                same.insert(0 if event.type is EventType.OK else len(same), claim)
+            elif event.type is EventType.FAIL:  # a refused request had no effect
+                del same[-1:]
+    return sorted((same[0] for same in claims.values() if same), key=lambda claim: claim.moment_ns)[-MAX_LISTED:]

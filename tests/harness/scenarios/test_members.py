@@ -1,12 +1,15 @@
 """The scenarios that change the members, and the rules about members in ordinary runs, on the virtual server."""
 
+import asyncio
 import json
 import re
 from math import inf
 
 import pytest
 
+from raftstorm.checkers.member_changes import ChangeKind
 from raftstorm.checkers.scenario_log import Ending
+from raftstorm.client import Indefinite, NotLeader
 from raftstorm.harness.run.driver.scenario_player import ScenarioPlayer
 from raftstorm.harness.scenarios import member_steps
 from raftstorm.harness.scenarios.member_occasions import MEMBER_OCCASIONS, ONLY_VOTERS
@@ -15,13 +18,14 @@ from raftstorm.harness.scenarios.occasions import OCCASIONS
 from raftstorm.harness.scenarios.requests import Requests
 from raftstorm.harness.scenarios.stage import Stage
 from tests.command import command_output
-from tests.harness.scenarios import simulated
+from tests.harness.scenarios import simulated, varied_raft
 from tests.harness.scenarios.library_raft import LibraryRaft
 from tests.harness.scenarios.matrix import options, play
 from tests.harness.scenarios.member_matrix import MEMBER_CLAIMS
 from tests.harness.scenarios.member_raft import WAYS, MemberRaft
 from tests.harness.scenarios.member_textbook import with_member_changes
 from tests.harness.scenarios.varied_raft import VariedRaft
+from tests.harness.scenarios.virtual_textbook import Textbook
 from tests.sampling import slow_after
 
 pytestmark = pytest.mark.usefixtures("textbook")
@@ -233,7 +237,10 @@ def test_a_change_that_arrives_as_an_entry_does_not_test_the_snapshot(monkeypatc
 
 
 @pytest.mark.heavy
-def test_a_leader_that_steps_down_before_a_delayed_response_does_not_pass(monkeypatch):
+@pytest.mark.parametrize(("election_factor", "copied_s", "steps_down_s"), [(1, 0, 0.07), (4, 0.2, 0.5)])
+def test_a_leader_that_steps_down_before_a_delayed_response_does_not_pass(
+    election_factor, copied_s, steps_down_s, monkeypatch
+):
     def append(raft, members, append=MemberRaft._append):
         raft.changed_s = raft.now()
         append(raft, members)
@@ -243,13 +250,22 @@ def test_a_leader_that_steps_down_before_a_delayed_response_does_not_pass(monkey
         receive(raft, message)
 
     def status(raft, status=MemberRaft.status):
-        if raft.role == "leader" and not raft._is_voter(raft.name) and raft.now() > raft.changed_s + 0.07:
+        if raft.role == "leader" and not raft._is_voter(raft.name) and raft.now() > raft.changed_s + steps_down_s:
             raft.role = "follower"
             raft.reset_timer()
         return status(raft)
 
-    for name, method in {"_append": append, "receive": receive, "status": status}.items():
-        monkeypatch.setattr(MemberRaft, name, method)
+    def replicate(raft, peer, replicate=MemberRaft.replicate):
+        if raft._is_voter(raft.name) or raft.now() >= raft.changed_s + copied_s:
+            replicate(raft, peer)
+
+    def reset_timer(raft, reset_timer=MemberRaft.reset_timer):
+        reset_timer(raft)
+        raft.deadline = raft.now() + election_factor * (raft.deadline - raft.now())
+
+    monkeypatch.setattr(MemberRaft, "_append", append)
+    for method in (receive, status, replicate, reset_timer):
+        monkeypatch.setattr(MemberRaft, method.__name__, method)
     played = play("leader-stores-own-removal", 1, "count-removed-leader", (3, ["on-append", "eager"], []))
     assert played.outcome is not Ending.PASSED, played.text
 
@@ -276,3 +292,35 @@ def test_a_lost_race_earns_a_further_attempt(lost, outcome, monkeypatch):
 
     monkeypatch.setattr(member_steps, "cut_and_send", cut_and_send)
     assert play("two-changes-at-once", 1, "overlapping-changes", (3, ["on-append"], [])).outcome is outcome
+
+
+@pytest.mark.heavy
+@pytest.mark.parametrize("scenario", ["change-is-overwritten", "two-changes-at-once"])
+def test_a_change_that_arrives_after_the_step_down_does_not_pass(scenario, monkeypatch):
+    async def call(client, op, call=Textbook.call, **fields):
+        if op != "remove_member":
+            return await call(client, op, **fields)
+        await asyncio.sleep(0.2)
+        try:
+            return await call(client, op, **fields)
+        except NotLeader:
+            raise Indefinite("HTTP 500") from None
+
+    monkeypatch.setattr(Textbook, "call", call)
+    monkeypatch.setattr(varied_raft, "QUORUM_S", 0.15)
+    played = play(scenario, 1, MEMBER_CLAIMS[scenario][0], (3, ["on-append", "eager", "step-down"], []))
+    assert (played.outcome, "before it arrived" in played.text) == (Ending.NOT_REACHED, True), played.text
+
+
+@pytest.mark.heavy
+def test_a_refused_change_is_not_among_the_events(monkeypatch):
+    async def remove(stage, node, remove=member_steps.remove):
+        follower = stage.others(await stage.elect(), node)[0]
+        await stage.member_requests.allow_removal(node)
+        await member_steps.outcomes(stage, refused := member_steps.send(stage, follower, ChangeKind.REMOVE, node))
+        assert refused.is_refused
+        await remove(stage, node)
+
+    monkeypatch.setattr(member_steps, "remove", remove)
+    _, output, _ = run("--scenario=learner-gets-entry", mistake="count-learner-copies", variations=("on-append",))
+    assert " ".join(output.partition("\nEvents ")[2].split()).count("a request to remove") == 1, output
