@@ -40,9 +40,11 @@ async def _each_failure(stage: Stage, play: Callable[[DiskFailure], Awaitable[st
     for failure in CALLS:
         node = await play(failure)
         await settle(stage)
+        await stage.undo(await stage.crash(node))  # it may have caught up only in memory
+        await settle(stage)
         polls.append(stage[node])
     text += ", whether its writes or its syncs failed"
-    text += ". It caught up after the repair, which restarts a server that has exited"
+    text += ". It caught up after the repair, which restarts a server that has exited, and again after a crash"
     return Witness(node, text, polls)
 
 

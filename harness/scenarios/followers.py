@@ -11,6 +11,7 @@ from raftstorm.harness.plugins.client import SEQUENTIAL
 from raftstorm.harness.scenarios.chunks import slow_down_snapshots
 from raftstorm.harness.scenarios.faults import DISK, KILL, PACKETS, PAUSE
 from raftstorm.harness.scenarios.observer import NotReached, Unsupported
+from raftstorm.harness.scenarios.progress import settle
 from raftstorm.harness.scenarios.requests import Request
 from raftstorm.harness.scenarios.scenario import Witness, situation
 from raftstorm.harness.scenarios.stage import FRESH_READS, LONE_START, READS, SNAPSHOTS, Stage
@@ -113,31 +114,53 @@ async def follower_is_read_during_snapshot(stage: Stage) -> Witness:
 
 @situation(ONCE, DEFINITE, needs=(PAUSE, READS))
 async def forwarded_write_loses_leader(stage: Stage) -> Witness:
-    """A follower has forwarded a write that took effect, and loses its leader before it gets the response."""
+    """A follower has forwarded a write that took effect, and loses its leader before it gets the response.
+
+    It may send the write again when it has a new leader, or after a timeout. So it gets one soon, and then late."""
+    soon = await _lose_responses(stage, alone_s=0)
+    await settle(stage)
+    if witness := await _lose_responses(stage, alone_s=3 * stage.election_s) or soon:
+        return witness
+    raise NotReached("no write took effect while a follower was still waiting for its response")
+
+
+async def _lose_responses(stage: Stage, alone_s: float) -> Witness | None:
     node, *_ = rest = stage.others(leader := await stage.elect())
-    requests, cut = stage.requests, None
+    requests = stage.requests
     writes = [requests.write(node, requests.new_key()) for _ in range(ROUNDS)]
     await stage.responses(leader, writes)
     if not any(each.is_ok and each.completion and not each.completion.served_by for each in writes):
         raise Unsupported("needs followers that forward writes")
-    before = stage[node]
-    while cut is None or cut.result is None:
-        cut = cut or stage.begin_cut([rest, stage.others(node)], [(node, leader)])
-        writes.append(requests.write(node, requests.new_key()))
+    # A client may need several requests to create a key, and then only the first would get through.
+    before, existing = stage[node], [each.key for each in writes if each.is_ok and stage.attempt % 2 == 0]
+    cut = stage.begin_cut([rest, stage.others(node)], [(node, leader)])
+    assert cut is not None
+    if existing:
+        await stage.within(stage.recovery_s, lambda: stage.faults.is_applied(cut))
+    while len(writes) == ROUNDS or cut.result is None:
+        writes.append(requests.write(node, existing.pop() if existing else requests.new_key()))
         await stage.sleep(READ_INTERVAL_S)
     await stage.replace_cut(cut, [rest, stage.others(node)])
     pause = await stage.pause(node)
     checks = {each: requests.read(leader, each.key) for each in writes if not each.done()}
     await stage.responses(leader, [*checks.values()])
-    applied = [write for write, read in checks.items() if read.is_ok and read.completion and read.completion.value]
+    applied = [write for write, read in checks.items() if _shows(read, write)]
     # A second execution shows only in a value that has been overwritten meanwhile.
     overwritten = await stage.responses(leader, [requests.write(leader, each.key) for each in applied])
-    await stage.connect(rest)
+    await stage.connect(stage.others(node) if alone_s else rest)
     if not overwritten or all(each.done() for each in applied):
-        raise NotReached(f"no write took effect while {node} was still waiting for its response")
+        return None
     await stage.undo(pause)
+    if alone_s:
+        await stage.within(alone_s, lambda: all(each.done() for each in applied))
+        await stage.connect(rest)
     await stage.commit(*rest)
     await stage.within(stage.election_s, lambda: all(each.done() for each in applied))
     text = f"{node} lost its leader {leader} before it had the responses to writes that had taken effect"
     rules = [ONCE, DEFINITE] if requests.workload.numbered_update == "write" else [DEFINITE]
     return Witness(node, text, [before, stage[node]], applied, rules=rules)
+
+
+def _shows(read: Request, write: Request) -> bool:
+    value = read.completion.value if read.completion and read.is_ok else None
+    return write.invocation.value in (value if isinstance(value, list) else [value])

@@ -50,8 +50,9 @@ async def change_is_overwritten(stage: Stage) -> Witness:
     """A leader is cut off with a removal, and may take a snapshot. The entry is replaced, and then it restarts.
 
     If the new leader sends a snapshot instead of entries, nothing is truncated, which may hide a mistake."""
-    count = stage.rng.randrange(1, SNAPSHOT_WRITES[0])  # or a repetition may meet the next snapshot at the same step
-    rest = stage.others(old := await stage.commit(count=count))
+    await stage.connect_clients(await stage.elect(), SNAPSHOT_WRITES[0])
+    # With a fixed number of writes, each repetition may meet the others' next snapshot at the same step.
+    rest = stage.others(old := await stage.commit(count=stage.rng.randrange(1, SNAPSHOT_WRITES[0] // 2)))
     before = stage[old]
     stale = await steps.cut_and_send(stage, old, SNAPSHOT_WRITES[0], [rest], REMOVE, rest[0])
     _require_unchanged(stage, rest)

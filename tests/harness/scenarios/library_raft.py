@@ -7,6 +7,7 @@ import json
 
 from tests.harness.scenarios.varied_raft import LEASE_S, VariedRaft
 
+FORWARD_S = 1.2
 MISTAKES = {
     "ignore-acks": "A leader counts no acknowledgement",
     "needs-every-vote": "A candidate waits for all votes",
@@ -18,6 +19,7 @@ MISTAKES = {
     "read-locally-after-restart": "A follower reads its state until it has heard from a leader",
     "read-locally-during-install": "It does so while it receives a snapshot (RATIS-2511, ra b5f0f65d)",
     "forward-again": "A follower forwards a pending write to the next leader too",
+    "forward-after-timeout": "It does so only with a write that has timed out meanwhile (Open vSwitch 4.0.0)",
     "deny-forwarded": "A follower that loses its leader reports its forwarded writes as failed",
     "deny-at-transfer": "A transfer reports the pending writes as failed (as in hashicorp/raft 581)",
     "transfer-before-catch-up": "The target of a transfer campaigns at once, and no voter compares logs (ra 636)",
@@ -37,6 +39,7 @@ MISTAKES = {
     "leader-ignores-disk-error": "A leader counts a copy that it could not store (canonical/raft 23ed201)",
     "follower-ignores-disk-error": "A follower acknowledges one (canonical/raft 857e17e)",
     "stuck-after-disk-error": "A node keeps running after an error, but handles no more messages",
+    "gap-after-disk-error": "A node goes on after an error, and leaves a gap in its file (Open vSwitch 4.0.0)",
     "ignore-failed-vote": "A node votes although it could not store that (SOFAJRaft 1243)",
     "lead-without-quorum": "A leader that hears nobody keeps a majority from electing another (openraft 2080)",
 }
@@ -47,7 +50,10 @@ class LibraryRaft(VariedRaft):
         if unfinished := self._unfinished(records, config["bug"]):
             raise ValueError(f"the files of a {unfinished} do not fit together")
         self._disk, self._stored = write, records[-1][:2] if records else [0, None]
-        super().__init__(config, [record[:5] for record in records], self._write, send, now, rng)
+        if any(record[5:] == ["gap"] for record in records):
+            raise ValueError("the log skips an entry")
+        self._network, self.is_failing = send, False
+        super().__init__(config, [record[:5] for record in records], self._write, self._send, now, rng)
         self.leader, self.is_stuck, self.has_restarted = None, False, bool(records)
         self.forwarded, self.sent_on, self.applying, self.sender, self.busy_s = {}, 0, [], None, 0
         if "lead-without-quorum" in self.bug:
@@ -65,12 +71,18 @@ class LibraryRaft(VariedRaft):
             record = [*self._stored, *record[2:]]
         self._stored = record[:2]
         try:
-            self._disk(record, sync)
+            self._disk([*record[:5], "gap"] if self.is_failing else record, sync or self.is_failing)
+            self.is_failing = False
         except OSError:
+            self.is_failing = "gap-after-disk-error" in self.bug
             self.is_stuck = "stuck-after-disk-error" in self.bug
             mistake = f"{self.role}-ignores-disk-error" if record[3] else "ignore-failed-vote"
-            if not self.is_stuck and mistake not in self.bug:
+            if not (self.is_stuck or self.is_failing) and mistake not in self.bug:
                 raise
+
+    def _send(self, *message, **fields):
+        if not self.is_failing:
+            self._network(*message, **fields)
 
     def _begin(self, step):
         if "several-files" in self.has:
@@ -230,6 +242,8 @@ class LibraryRaft(VariedRaft):
                 continue
             if request["op"] == "read" or "deny-forwarded" in self.bug:
                 self.forwarded.pop(number)[2]({"error": "not-leader"})
-            elif "forward-again" in self.bug and (self._known_leader() or self.role == "leader"):
+            elif self._known_leader() or self.role == "leader":
                 del self.forwarded[number]
-                self.request(request, respond)
+                has_timed_out = self.now() > float(number.split()[0]) + FORWARD_S
+                if "forward-again" in self.bug or ("forward-after-timeout" in self.bug and has_timed_out):
+                    self.request(request, respond)

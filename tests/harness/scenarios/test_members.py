@@ -324,3 +324,9 @@ def test_a_refused_change_is_not_among_the_events(monkeypatch):
     monkeypatch.setattr(member_steps, "remove", remove)
     _, output, _ = run("--scenario=learner-gets-entry", mistake="count-learner-copies", variations=("on-append",))
     assert " ".join(output.partition("\nEvents ")[2].split()).count("a request to remove") == 1, output
+
+
+@pytest.mark.heavy
+@pytest.mark.parametrize("seed", [700, 706])
+def test_the_next_snapshot_does_not_always_hide_a_truncation(seed):
+    assert play("change-is-overwritten", seed, "truncation-keeps-members").outcome is Ending.VIOLATED

@@ -152,7 +152,7 @@ class Server:
         if self.machine.disk.get("fails"):
             self.has_gap = True
             raise OSError("Input/output error")
-        if self.has_gap:
+        if self.has_gap and record[5:] != ["gap"]:
             return
         self._count_call()
         self.records.append(json.dumps(record))
