@@ -8,7 +8,7 @@ from typing import Final
 from raftstorm.checkers.counterexample import join_and
 from raftstorm.checkers.traces.records import Poll
 from raftstorm.harness.scenarios.faults import KILL, PACKETS, PAUSE
-from raftstorm.harness.scenarios.observer import FOLLOWERS_LOG, NotReached, Unsupported
+from raftstorm.harness.scenarios.observer import FOLLOWERS_LOG, LostRace, NotReached, Unsupported
 from raftstorm.harness.scenarios.requests import Request
 from raftstorm.harness.scenarios.scenario import Witness, scenario
 from raftstorm.harness.scenarios.stage import FIVE_NODES, LONE_START, READS, Stage
@@ -106,10 +106,13 @@ async def new_leader_reads(stage: Stage) -> Witness:
     def has_read() -> bool:
         stage.observer.hasten(new)
         acknowledged = [each.invocation.key for each in writes if each.is_ok]
-        if acknowledged and (not reads or reads[-1].invocation.time < stage.now() - READ_INTERVAL_NS):
+        if not reads or reads[-1].invocation.time < stage.now() - READ_INTERVAL_NS:
             reads.append(stage.requests.read(new, str(acknowledged[-1])))
         return any(each.is_ok for each in reads)
 
+    await stage.within(stage.observer.limit_s, lambda: any(it.is_ok for it in writes) or all(map(Request.done, writes)))
+    if not any(each.is_ok for each in writes):
+        raise LostRace(f"{old} acknowledged no write while its followers' messages were delayed")
     await stage.wait(has_read, f"{new} served no read")
     await stage.glance()
     committed = stage[old]
@@ -118,7 +121,8 @@ async def new_leader_reads(stage: Stage) -> Witness:
         raise NotReached(f"{new} knew of every commit before a read could have been confirmed")
     text = f"{new} got reads while it led term {behind[0].term} with the commit index {behind[-1].reached}"
     text += f", after {old} had committed entry {committed.reached}"
-    return Witness(new, text, [committed, behind[0], behind[-1]], [*writes, *reads])
+    # No poll shows whether a read was confirmed before the first commit, or only together with it.
+    return Witness(new, text, [committed, behind[0], behind[-1]], [*writes, *reads], may_be_luck=True)
 
 
 @scenario("committed-by-a-quorum", needs=(FIVE_NODES, "last_index", PACKETS, PAUSE))

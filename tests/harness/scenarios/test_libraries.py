@@ -9,6 +9,7 @@ import pytest
 from raftstorm.checkers.scenario_log import Ending
 from raftstorm.harness.scenarios import SCENARIOS
 from raftstorm.harness.scenarios.requests import Requests
+from raftstorm.harness.scenarios.stage import Stage
 from tests.command import command_output
 from tests.harness.scenarios.library_raft import LibraryRaft
 from tests.harness.scenarios.matrix import options, play
@@ -136,3 +137,12 @@ def test_a_read_may_return_the_large_value_of_an_earlier_scenario(monkeypatch):
     verdict = run("snapshot-receiver-restarts,snapshot-sender-is-lost", "none", (), "--no-final-restart")
     assert [each["text"] for each in verdict["scenarios"] if "had written" in each["text"]] == []
     assert verdict["verdict"] == "valid"
+
+
+def test_a_node_that_was_sent_no_read_is_not_said_to_have_served_none(monkeypatch):
+    async def delay(stage, senders, receivers, share):
+        await stage.kill(receivers[0])
+
+    monkeypatch.setattr(Stage, "delay", delay)
+    played = play("new-leader-reads", 1, "none", (3, ["first-entry"], []))
+    assert (played.outcome, "acknowledged no write" in played.text) == (Ending.NOT_REACHED, True), played.text
