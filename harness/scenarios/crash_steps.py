@@ -117,7 +117,8 @@ async def crash_at_each_compaction_step(stage: Stage) -> Witness:
     first = await _next_snapshot(stage, node := await stage.elect())
     period = await _next_snapshot(stage, node) - first
     lead = stage[node].reached - first - period // 4  # it includes the entries that the log keeps behind a snapshot
-    return await _crash_at_each_step(stage, compact, "stored a few entries and compacted its log")
+    witness = await _crash_at_each_step(stage, compact, "stored a few entries and compacted its log")
+    return witness._replace(may_be_luck=stage.seed is None)  # one entry more before the snapshot shifts every step
 
 
 async def _snapshot_of(stage: Stage, node: str) -> int:

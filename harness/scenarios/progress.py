@@ -14,12 +14,13 @@ from typing import Final
 from raftstorm.checkers.counterexample import join_and
 from raftstorm.checkers.scenario_log import Stall
 from raftstorm.checkers.traces.polled_invariants import CATCH_UP, RECOVERS, SERVES
-from raftstorm.harness.nemesis.catch_up import Lag, wait_caught_up
+from raftstorm.harness.nemesis.catch_up import MAX_LIMITS, Lag, wait_caught_up
 from raftstorm.harness.scenarios.observer import WAIT_INTERVAL_S, NotReached
 from raftstorm.harness.scenarios.requests import Request
 from raftstorm.harness.scenarios.stage import CONCURRENT_REQUESTS, RETRY_S, Nodes, Stage
 
 WAKE_UP_S: Final = 2.0
+HEARTBEATS_PER_ELECTION: Final = 5
 
 
 class Stalled(Exception):
@@ -33,7 +34,8 @@ async def settle(stage: Stage) -> None:
     await stage.heal()
     await stage.wait_for_tcp()
     key = stage.requests.new_key()
-    goal = stage[await commit_in_time(stage, key)].reached
+    leader = stage[await commit_in_time(stage, key)]
+    goal = leader.reached
 
     def lagging() -> list[Lag]:
         polls, term = [stage[node] for node in stage.members], max(stage[node].term for node in stage.members)
@@ -41,7 +43,10 @@ async def settle(stage: Stage) -> None:
         return [Lag(each.node, f"{each.node} was at entry {each.reached}", each.reached, goal, term) for each in short]
 
     pause, write = partial(stage.sleep, WAIT_INTERVAL_S), partial(commit_in_time, stage, key)
-    world, limit_s = stage.observer.world, stage.recovery_s
+    # A leader may back up by one entry with each heartbeat, and meanwhile its follower shows no progress.
+    first = max(leader.snapshot_index or 0, min(stage[node].reached for node in stage.members))
+    backing_up_s = round((goal - first) * stage.election_s / HEARTBEATS_PER_ELECTION)
+    world, limit_s = stage.observer.world, min(max(stage.recovery_s, backing_up_s), MAX_LIMITS * stage.recovery_s)
     if behind := await wait_caught_up(world, lagging, pause, limit_s, write=write, write_after_s=0):
         text = f"entry {goal} was committed after the last fault, but {behind}"
         if not behind.is_stalled:
