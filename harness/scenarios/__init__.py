@@ -96,6 +96,7 @@ SCENARIOS: Final[Mapping[str, Scenario]] = {
         chunks.snapshot_sender_is_lost,
         members.change_is_overwritten,  # last, because after a change only a leader's own report shows its voters
         members.change_survives_restart,
+        members.change_survives_compaction,
         members.change_arrives_in_snapshot,
         members.two_changes_at_once,
         members.change_before_first_commit,

@@ -104,7 +104,8 @@ async def late_append(stage: Stage) -> Witness:
     await _above_heartbeat(stage)
     index = stage[await stage.commit()].end
     witness = await _release_to_deciding_copy(stage, *await _overtaken_append(stage), "after later entries")
-    if (witness.polls[-1].snapshot_index or 0) > index:
+    covered = witness.polls[-1].snapshot_index
+    if await stage.has_compacted(witness.node, index + 1) if covered is None else covered > index:
         raise NotReached(f"a snapshot of {witness.node} covered the entries that were held")
     return witness
 

@@ -6,7 +6,6 @@ appended or when it is applied. No step assumes one of these. Where one rules a 
 
 from __future__ import annotations
 
-from contextlib import suppress
 from typing import Final
 
 from raftstorm.checkers.counterexample import join_and
@@ -24,7 +23,7 @@ from raftstorm.harness.scenarios.member_occasions import (
     VOTERS_ELECT,
 )
 from raftstorm.harness.scenarios.member_steps import member_scenario, requests_of, shows
-from raftstorm.harness.scenarios.observer import LostRace, NotReached, TimedOut, Unsupported, campaigns
+from raftstorm.harness.scenarios.observer import LostRace, NotReached, Suspicious, TimedOut, campaigns
 from raftstorm.harness.scenarios.progress import settle
 from raftstorm.harness.scenarios.scenario import Witness
 from raftstorm.harness.scenarios.stage import CRASHES, FIVE_NODES, LEARNERS, SNAPSHOT_WRITES, SNAPSHOTS, Stage
@@ -69,17 +68,25 @@ async def change_is_overwritten(stage: Stage) -> Witness:
 
 @member_scenario(KEEPS_CHANGES, needs=(CRASHES,))
 async def change_survives_restart(stage: Stage) -> Witness:
-    """All members crash just after a removal, and again once only their snapshots have it."""
+    """All members crash just after a removal."""
     await steps.remove(stage, removed := stage.others(await stage.commit())[0])
-    before = stage[leader := await stage.elect()]
+    return await _restart_without(stage, removed, stage[await stage.elect()], "the removal")
+
+
+@member_scenario(KEEPS_CHANGES, needs=(SNAPSHOTS, CRASHES))
+async def change_survives_compaction(stage: Stage) -> Witness:
+    """All members crash once only their snapshots have a removal."""
+    await stage.await_snapshots()
+    await steps.remove(stage, removed := stage.others(await stage.commit())[0])
+    before = stage[await stage.elect()]
+    await stage.compact(stage.members, before.end)
+    return await _restart_without(stage, removed, before, "a snapshot of the removal")
+
+
+async def _restart_without(stage: Stage, removed: str, before: Poll, after: str) -> Witness:
     await stage.undo(await stage.crash(*stage.members))
-    polls, text = await steps.agree(stage), f"all members crashed after the removal of {removed}"
-    with suppress(Unsupported):
-        stage.needs(SNAPSHOTS)
-        await stage.compact(stage.members, before.end)
-        await stage.undo(await stage.crash(*stage.members))
-        polls, text = await steps.agree(stage), f"{text} and after a snapshot of it"
-    return Witness(leader, f"{text}, and came back without {removed}", [before, *polls])
+    text = f"all members crashed after {after} of {removed}, and came back without it"
+    return Witness(before.node, text, [before, *await steps.agree(stage)])
 
 
 @member_scenario(BRINGS_MEMBERS, needs=(SNAPSHOTS, CRASHES))
@@ -174,7 +181,10 @@ async def _write_while_cutting(stage: Stage, leader: str, group: list[str]) -> N
         stage.requests.write(leader, key)
         await stage.sleep(stage.election_s / 12)
     await stage.replace_cut(cut, [group])
-    await stage.within(stage.election_s, stage.requests.write(leader, key).done)
+    await stage.within(stage.election_s, (last := stage.requests.write(leader, key)).done)
+    if last.is_ok:
+        text = f"{leader} acknowledged a write without a majority of its voters"
+        raise Suspicious(f"{text}, which looks wrong, but the polls prove no violation")
 
 
 @member_scenario(ONLY_VOTERS, needs=(LEARNERS, "last_index"))

@@ -95,6 +95,8 @@ REQUIRED = {
     **MEMBER_REQUIRED,
 }
 """The variations without which a scenario cannot be played, or a mistake cannot be made."""
+HARMLESS = {"entries-keep-timer": "pre-vote"}
+"""The variation with which a mistake does no harm. Here, an append overtakes each pre-vote, and the leader stays."""
 CHOICES = {
     **dict.fromkeys(("first-entry", "pre-vote", "sticky", "step-down", "heartbeat-reads", "eager"), 0.5),
     **dict.fromkeys(("no-snapshots", "late-status", "slow-crash", "no-log"), 0.3),
@@ -124,6 +126,7 @@ def sample(scenario, seed):
 
 def options(nodes, variations, left_out, mistake):
     variations = [*variations, *(name for each in mistake.split("+") for name in REQUIRED.get(each, ()))]
+    variations = [name for name in variations if name != HARMLESS.get(mistake)]
     variations, member_settings = member_options(variations)
     system = member_textbook if {*variations} & {*WAYS} else varied_textbook
     parameters = {

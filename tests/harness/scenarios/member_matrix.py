@@ -4,7 +4,8 @@ from tests.harness.scenarios.member_raft import WAYS
 
 MEMBER_CLAIMS = {
     "change-is-overwritten": ["truncation-keeps-members"],
-    "change-survives-restart": ["restart-forgets-members", "restore-forgets-members"],
+    "change-survives-restart": ["restart-forgets-members"],
+    "change-survives-compaction": ["restore-forgets-members"],
     "change-arrives-in-snapshot": ["install-keeps-members"],
     "two-changes-at-once": ["overlapping-changes"],
     "change-before-first-commit": ["early-change"],

@@ -66,6 +66,14 @@ def run(*arguments, mistake="none", variations=("joint",)):
         return command_output("run", *options(3, variations, [], mistake), "--seed=1", "--runs=1", *arguments)
 
 
+@pytest.mark.slow
+def test_a_leader_may_back_up_through_a_long_log_by_one_entry_at_a_time():
+    variations = ["joint", "no-snapshots", "back-up-by-entry", "rejoins-empty"]
+    scenarios = "change-survives-compaction,node-is-added-while-down"  # the first commits hundreds of entries
+    code, out, _ = run(f"--scenario={scenarios}", "--jobs=1", variations=variations)
+    assert (code, "1 passed" in out) == (0, True), out
+
+
 @pytest.mark.heavy
 def test_an_ordinary_run_checks_the_members():
     arguments = "--nemesis=membership", "--time-limit=15", "--rate=10", "--workload=register", "--json"
@@ -94,7 +102,7 @@ def test_a_client_without_the_methods_gets_one_line():
     names = ",".join(["healthy-cluster-commits", *MEMBER_CLAIMS])
     _, output, errors = command_output("run", *options(3, [], [], "none"), f"--scenario={names}", "--no-final-restart")
     text = " ".join((output + errors).split())
-    assert "15 more scenarios would test changes of the members, if the client had: voters; add_member()" in text
+    assert "16 more scenarios would test changes of the members, if the client had: voters; add_member()" in text
     assert [name for name in MEMBER_CLAIMS if name in text] == []
 
 
