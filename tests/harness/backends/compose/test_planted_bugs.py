@@ -51,7 +51,11 @@ def test_a_trigger_follows_a_container_through_its_restarts(tmp_path, node_image
 
 
 @pytest.mark.parametrize(
-    ("bug", "failure"), [("append-not-synced", "lost|stale"), ("replacement-not-synced", "node-failed")]
+    ("bug", "failure"),
+    [
+        ("append-not-synced", "lost|stale|node-failed: .*the file wal is corrupt"),  # unsynced data may leave a hole
+        ("replacement-not-synced", "node-failed"),
+    ],
 )
 def test_a_default_power_failure_finds_a_missing_sync_of_data(tmp_path, node_image, name, bug, failure):
     write_project(tmp_path, node_image, bug)
@@ -60,7 +64,7 @@ def test_a_default_power_failure_finds_a_missing_sync_of_data(tmp_path, node_ima
     options = ["--schedule=power.toml", "--time-limit=40", "--rate=50", f"--name={name}", "--json"]
     code, out, err = run(tmp_path, "run", "raftstorm.toml", *options)
     assert code == 1, out + err
-    assert any(re.match(failure, each["kind"]) for each in json.loads(out)["anomalies"]), out
+    assert any(re.match(failure, f"{each['kind']}: {each['text']}") for each in json.loads(out)["anomalies"]), out
 
 
 def explore(directory, monkeypatch, minutes):
