@@ -47,15 +47,17 @@ async def wait_caught_up(
     *,
     write: Callable[[], Awaitable[object]] | None = None,
     write_after_s: float = 1.0,
+    first_advance_s: float = 0.0,
     is_backing_off: Callable[[], Awaitable[bool]] | None = None,
     or_until: Callable[[], bool] = bool,
 ) -> Behind | None:
     """Returns None once no node lags, or else those that do.
 
     Each term gets at most one `write`, since more could trigger a snapshot, which repairs a stuck log. Without
-    `write`, nodes that only wait for one count as caught up."""
+    `write`, nodes that only wait for one count as caught up. Nobody is given up on before `first_advance_s`."""
     began_ns = still_since_ns = asked_ns = world.now()
     first, highest, written = dict[str, Lag](), dict[str, int](), set[int | None]([None])
+    total_s = first_advance_s + max(MAX_LIMITS * limit_s, MAX_RETRANSMISSION_S)
     while lags := lagging():
         for lag in lags:
             if lag.position is not None:
@@ -68,8 +70,8 @@ async def wait_caught_up(
         if is_backing_off and max(still_since_ns, asked_ns) + NS < now_ns < began_ns + MAX_RETRANSMISSION_S * NS:
             asked_ns = now_ns
             still_since_ns = now_ns if await is_backing_off() else still_since_ns
-        is_stalled = now_ns > still_since_ns + int(limit_s * NS)
-        if is_stalled or or_until() or now_ns > began_ns + max(MAX_LIMITS * limit_s, MAX_RETRANSMISSION_S) * NS:
+        is_stalled = now_ns > max(still_since_ns + int(limit_s * NS), began_ns + int(first_advance_s * NS))
+        if is_stalled or or_until() or now_ns > began_ns + total_s * NS:
             return Behind(lags, still_since_ns, is_stalled)
         terms = {lag.unwritten_term for lag in lags} - written
         if not terms or now_ns < still_since_ns + write_after_s * NS:

@@ -11,9 +11,9 @@ from typing import Final
 
 from raftstorm.checkers.cluster.fault_intervals import evidence_with
 from raftstorm.checkers.traces.records import Poll
-from raftstorm.harness.scenarios.crashes import restart_alone
+from raftstorm.harness.scenarios.crashes import restart_with_log
 from raftstorm.harness.scenarios.faults import KILL, POWER, Fault
-from raftstorm.harness.scenarios.observer import NotReached, Suspicious, Unsupported
+from raftstorm.harness.scenarios.observer import NotReached, Unsupported
 from raftstorm.harness.scenarios.progress import settle, writing
 from raftstorm.harness.scenarios.scenario import Witness, situation
 from raftstorm.harness.scenarios.stage import ARMING_S, LONE_START, REAL_NODES, SNAPSHOTS, Stage
@@ -44,12 +44,9 @@ async def _play(stage: Stage, play_round: Round, calls: int) -> tuple[Poll, int 
 
     polls: list[Poll] = []
     crash, has_ended = await play_round(stage, arm)
-    before, after = polls[0], await restart_alone(stage, crash)
+    after = await restart_with_log(stage, crash, polls[0])
     if not crash.result or (report := evidence_with(crash.result, "calls").get(after.node)) is None:
         raise Unsupported("needs the faulty disk of this release, which counts its calls")
-    if after.last_index is not None and after.end < before.reached:
-        what = f"{after.node} had committed entry {before.reached}, and came back with a log up to {after.end}"
-        raise Suspicious(f"{what}, which looks wrong, but the polls prove no violation")
     await settle(stage)
     return after, report["calls"] if (has_ended if calls == NEVER else report["at_work"]) else None
 

@@ -11,7 +11,7 @@ from typing import Final
 from raftstorm.checkers.traces.records import Poll
 from raftstorm.harness.scenarios.campaigns import open_ballot, star, stop_before
 from raftstorm.harness.scenarios.faults import DISK, PACKETS, PAUSE, POWER, Fault
-from raftstorm.harness.scenarios.observer import NotReached
+from raftstorm.harness.scenarios.observer import NotReached, Suspicious
 from raftstorm.harness.scenarios.progress import settle
 from raftstorm.harness.scenarios.scenario import Witness, scenario, situation
 from raftstorm.harness.scenarios.stage import CRASHES, LONE_START, READS, SNAPSHOTS, Stage
@@ -32,6 +32,15 @@ async def restart_alone(stage: Stage, crash: Fault, partners: Sequence[str] = ()
     await stage.undo(crash)
     await stage.look()
     return stage.since(began_ns, crash.stops[0])[0]
+
+
+async def restart_with_log(stage: Stage, crash: Fault, before: Poll) -> Poll:
+    """Like `restart_alone`, for a node that must still have what it had committed at the poll `before`."""
+    after = await restart_alone(stage, crash)
+    if after.last_index is not None and after.end < before.reached:
+        what = f"{after.node} had committed entry {before.reached}, and came back with a log up to {after.end}"
+        raise Suspicious(f"{what}, which looks wrong, but the polls prove no violation")
+    return after
 
 
 def _crashed(stage: Stage) -> str:

@@ -11,7 +11,7 @@ from typing import Final, NoReturn
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.traces.records import Poll
 from raftstorm.harness.plugins.node.capabilities import DiskFailure
-from raftstorm.harness.scenarios.crashes import restart_alone
+from raftstorm.harness.scenarios.crashes import restart_alone, restart_with_log
 from raftstorm.harness.scenarios.faults import DISK, Fault
 from raftstorm.harness.scenarios.observer import NotReached, Suspicious, campaigns
 from raftstorm.harness.scenarios.progress import settle
@@ -40,7 +40,8 @@ async def _each_failure(stage: Stage, play: Callable[[DiskFailure], Awaitable[st
     for failure in CALLS:
         node = await play(failure)
         await settle(stage)
-        await stage.undo(await stage.crash(node))  # it may have caught up only in memory
+        before = stage[node]
+        await restart_with_log(stage, await stage.crash(node), before)  # it may have caught up only in memory
         await settle(stage)
         polls.append(stage[node])
     text += ", whether its writes or its syncs failed"

@@ -119,8 +119,12 @@ async def forwarded_write_loses_leader(stage: Stage) -> Witness:
     It may send the write again when it has a new leader, or after a timeout. So it gets one soon, and then late."""
     soon = await _lose_responses(stage, alone_s=0)
     await settle(stage)
-    if witness := await _lose_responses(stage, alone_s=3 * stage.election_s) or soon:
-        return witness
+    late = await _lose_responses(stage, alone_s=3 * stage.election_s)
+    if soon and late:
+        return late
+    if witness := soon or late:
+        text = f"{witness.text}, but only {'briefly' if soon else 'for three elections'}"
+        return witness._replace(text=text, may_be_luck=True)
     raise NotReached("no write took effect while a follower was still waiting for its response")
 
 

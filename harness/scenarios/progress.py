@@ -14,13 +14,14 @@ from typing import Final
 from raftstorm.checkers.counterexample import join_and
 from raftstorm.checkers.scenario_log import Stall
 from raftstorm.checkers.traces.polled_invariants import CATCH_UP, RECOVERS, SERVES
+from raftstorm.checkers.traces.records import LAG_NS
 from raftstorm.harness.nemesis.catch_up import MAX_LIMITS, Lag, wait_caught_up
 from raftstorm.harness.scenarios.observer import WAIT_INTERVAL_S, NotReached
 from raftstorm.harness.scenarios.requests import Request
 from raftstorm.harness.scenarios.stage import CONCURRENT_REQUESTS, RETRY_S, Nodes, Stage
 
 WAKE_UP_S: Final = 2.0
-HEARTBEATS_PER_ELECTION: Final = 5
+HEARTBEATS_PER_ELECTION: Final = 3
 
 
 class Stalled(Exception):
@@ -33,9 +34,10 @@ async def settle(stage: Stage) -> None:
     """Heals all faults, and waits until the nodes have caught up."""
     await stage.heal()
     await stage.wait_for_tcp()
-    key = stage.requests.new_key()
-    leader = stage[await commit_in_time(stage, key)]
-    goal = leader.reached
+    key, earlier = stage.requests.new_key(), max(stage[node].reached for node in stage.members)
+    leader = await commit_in_time(stage, key)
+    await stage.within(LAG_NS / 1e9, lambda: stage[leader].reached > earlier)  # a late status lacks that write
+    goal = stage[leader].reached
 
     def lagging() -> list[Lag]:
         polls, term = [stage[node] for node in stage.members], max(stage[node].term for node in stage.members)
@@ -44,14 +46,16 @@ async def settle(stage: Stage) -> None:
 
     pause, write = partial(stage.sleep, WAIT_INTERVAL_S), partial(commit_in_time, stage, key)
     # A leader may back up by one entry with each heartbeat, and meanwhile its follower shows no progress.
-    first = max(leader.snapshot_index or 0, min(stage[node].reached for node in stage.members))
-    backing_up_s = round((goal - first) * stage.election_s / HEARTBEATS_PER_ELECTION)
-    world, limit_s = stage.observer.world, min(max(stage.recovery_s, backing_up_s), MAX_LIMITS * stage.recovery_s)
-    if behind := await wait_caught_up(world, lagging, pause, limit_s, write=write, write_after_s=0):
+    first = max(stage[leader].snapshot_index or 0, min(stage[node].reached for node in stage.members))
+    world, limit_s = stage.observer.world, stage.recovery_s
+    backing_up_s = min((goal - first) * stage.election_s / HEARTBEATS_PER_ELECTION, MAX_LIMITS * limit_s)
+    if behind := await wait_caught_up(
+        world, lagging, pause, limit_s, write=write, write_after_s=0, first_advance_s=backing_up_s
+    ):
         text = f"entry {goal} was committed after the last fault, but {behind}"
         if not behind.is_stalled:
             raise NotReached(f"{text}, and advanced too slowly to wait for")
-        text += f", and did not advance for {limit_s:g} s"
+        text += f", and did not advance for {max(limit_s, (stage.now() - behind.still_since_ns) // 10**9):g} s"
         raise Stalled(Stall(CATCH_UP, behind.lags[0].node, behind.still_since_ns, stage.now(), text))
     stage.progress.update((RECOVERS, CATCH_UP))
     stage.say(f"the nodes have caught up with entry {goal}")

@@ -44,6 +44,20 @@ def test_the_limit_counts_the_time_without_an_advance(position, goal, backs_off_
     assert (world.now() // 10**9, behind and ("stalled" if behind.is_stalled else "slow")) == expected
 
 
+@pytest.mark.parametrize(
+    ("position", "expected"),
+    [(lambda s: 1000 * (s > 90), (91, None)), (lambda s: 0, (101, "stalled")), (lambda s: s // 5, (221, "slow"))],
+)
+def test_the_time_for_a_first_advance_is_granted_once(position, expected):
+    world = VirtualWorld()
+
+    def lagging():
+        return [Lag("n2", "n2 is behind", at, 1000)] if (at := position(world.now() // 10**9)) < 1000 else []
+
+    behind = world.run(wait_caught_up(world, lagging, lambda: world.sleep(1), 10, first_advance_s=100))
+    assert (world.now() // 10**9, behind and ("stalled" if behind.is_stalled else "slow")) == expected
+
+
 def test_each_term_gets_one_write():
     world, terms = VirtualWorld(), []
 

@@ -7,7 +7,7 @@ from math import inf
 import pytest
 
 from raftstorm.checkers.scenario_log import Ending
-from raftstorm.harness.scenarios import SCENARIOS
+from raftstorm.harness.scenarios import SCENARIOS, followers
 from raftstorm.harness.scenarios.requests import Requests
 from raftstorm.harness.scenarios.stage import Stage
 from tests.command import command_output
@@ -146,3 +146,29 @@ def test_a_node_that_was_sent_no_read_is_not_said_to_have_served_none(monkeypatc
     monkeypatch.setattr(Stage, "delay", delay)
     played = play("new-leader-reads", 1, "none", (3, ["first-entry"], []))
     assert (played.outcome, "acknowledged no write" in played.text) == (Ending.NOT_REACHED, True), played.text
+
+
+def test_a_late_status_does_not_hide_a_node_that_is_stuck():
+    assert play("follower-cannot-store", 906, "stuck-after-disk-error").outcome is Ending.VIOLATED
+
+
+def test_a_node_that_stores_no_entries_after_a_disk_error_does_not_pass(monkeypatch):
+    def write(raft, record, sync):
+        raft._disk.__self__.has_gap = False
+        try:
+            raft._disk([*record[:2], raft.lost, [], None] if hasattr(raft, "lost") else record, sync)
+            raft.is_failing = False
+        except OSError:
+            raft.is_failing, raft.lost = True, getattr(raft, "lost", record[2])
+
+    monkeypatch.setattr(LibraryRaft, "_write", write)
+    played = play("follower-cannot-store", 900, "none")
+    assert (played.outcome, "came back with a log up to" in played.text) == (Ending.NOT_REACHED, True), played.text
+
+
+def test_a_forwarded_write_that_never_outlasts_the_long_isolation_says_so(monkeypatch):
+    async def only_briefly(stage, alone_s, lose=followers._lose_responses):
+        return None if alone_s else await lose(stage, alone_s)
+
+    monkeypatch.setattr(followers, "_lose_responses", only_briefly)
+    assert "but only briefly" in play("forwarded-write-loses-leader", 1, "none", (3, ["first-entry"], [])).text
