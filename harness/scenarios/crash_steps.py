@@ -60,6 +60,10 @@ async def _crash_at_each_step(stage: Stage, play_round: Round, procedure: str) -
     else:  # so successive seeds go through all steps
         steps = sorted({(stage.seed * STEPS_IN_A_LIST + each) % total for each in range(STEPS_IN_A_LIST)})
     rounds = [await _play(stage, play_round, step) for step in steps]
+    # The counted round may have been a short one. So go on until the procedure ends before the power fails.
+    while stage.seed is None and total < MAX_STEPS and rounds[-1][1] is not None:
+        rounds.append(await _play(stage, play_round, total))
+        total += rounds[-1][1] is not None
     if not (polls := [poll for poll, calls in rounds if calls is not None]):
         raise NotReached(f"the power never failed at a disk call while a node {procedure}")
     text = f"a node lost power at {len(polls)} of the {total} disk calls with which it {procedure}, and recovered"

@@ -7,7 +7,7 @@ from math import inf
 import pytest
 
 from raftstorm.checkers.scenario_log import Ending
-from raftstorm.harness.scenarios import SCENARIOS, followers
+from raftstorm.harness.scenarios import SCENARIOS, crash_steps, followers
 from raftstorm.harness.scenarios.requests import Requests
 from raftstorm.harness.scenarios.stage import Stage
 from tests.command import command_output
@@ -78,7 +78,7 @@ def test_a_list_plays_a_few_steps_that_the_seed_chooses_and_a_scenario_alone_pla
 
     name = "crash-at-each-truncation-step"
     calls, count, total = played(name, 1)
-    assert (calls, count, total > 3) == ({*range(1, total + 1)}, total, True)
+    assert (calls, count, total > 3) == ({*range(1, total + 2)}, total, True)  # one more shows the end
     first, second = (played(f"healthy-cluster-commits,{name}", seed) for seed in (1, 2))
     assert (first[1:], second[1:], first[0] != second[0]) == ((3, total), (3, total), True)
 
@@ -172,3 +172,12 @@ def test_a_forwarded_write_that_never_outlasts_the_long_isolation_says_so(monkey
 
     monkeypatch.setattr(followers, "_lose_responses", only_briefly)
     assert "but only briefly" in play("forwarded-write-loses-leader", 1, "none", (3, ["first-entry"], [])).text
+
+
+def test_the_steps_go_on_if_the_counted_round_was_a_short_one(monkeypatch):
+    async def undercount(stage, play_round, calls, play_step=crash_steps._play):
+        poll, counted = await play_step(stage, play_round, calls)
+        return poll, 1 if calls == crash_steps.NEVER else counted
+
+    monkeypatch.setattr(crash_steps, "_play", undercount)
+    assert play("crash-at-each-compaction-step", 102, "unfinished-compaction").outcome is Ending.VIOLATED
