@@ -128,13 +128,18 @@ async def forwarded_write_loses_leader(stage: Stage) -> Witness:
     raise NotReached("no write took effect while a follower was still waiting for its response")
 
 
-async def _lose_responses(stage: Stage, alone_s: float) -> Witness | None:
-    node, *_ = rest = stage.others(leader := await stage.elect())
-    requests = stage.requests
-    writes = [requests.write(node, requests.new_key()) for _ in range(ROUNDS)]
+async def _forward_writes(stage: Stage, node: str, leader: str) -> list[Request]:
+    writes = [stage.requests.write(node, stage.requests.new_key()) for _ in range(ROUNDS)]
     await stage.responses(leader, writes)
     if not any(each.is_ok and each.completion and not each.completion.served_by for each in writes):
         raise Unsupported("needs followers that forward writes")
+    return writes
+
+
+async def _lose_responses(stage: Stage, alone_s: float) -> Witness | None:
+    node, *_ = rest = stage.others(leader := await stage.elect())
+    requests = stage.requests
+    writes = await _forward_writes(stage, node, leader)
     # A client may need several requests to create a key, and then only the first would get through.
     before, existing = stage[node], [each.key for each in writes if each.is_ok and stage.attempt % 2 == 0]
     cut = stage.begin_cut([rest, stage.others(node)], [(node, leader)])

@@ -410,12 +410,17 @@ class Stage:
             await self.sleep(LAG_NS / 2e9)
         await self.within(self.election_s, lambda: self[leader].uncommitted >= count or self[leader].role != "leader")
         await self.observer.refresh()
+        longest = self._appended_alone(leader, term, began_ns)
+        self.say(f"{leader} appends up to entry {longest.end} in term {term}{'' if first else ', and cannot commit'}")
+        return longest
+
+    def _appended_alone(self, leader: str, term: int, began_ns: int) -> Poll:
+        """Returns a leader's longest log, which must end with an entry that the nodes behind the cut lack."""
         longest = max(self.since(began_ns, leader), key=lambda poll: (poll.end, poll.reached))
         cut_off = [node for node in self.nodes if node != leader and (leader, node) not in self._open]
         is_copied = any(self[node].last_term == term and self[node].end >= longest.end for node in cut_off)
         if is_copied or not longest.uncommitted or longest.last_term not in (None, term):
             raise NotReached(f"{leader} appended no entry once it was cut off")
-        self.say(f"{leader} appends up to entry {longest.end} in term {term}{'' if first else ', and cannot commit'}")
         return longest
 
     @contextmanager
