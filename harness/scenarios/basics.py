@@ -66,7 +66,7 @@ async def minority_commits_nothing(stage: Stage) -> Witness:
             raise NotReached(f"{old} stepped down before it got a write")
         if await stage.within(stage.election_s, lambda: write.is_ok):
             await stage.commit(*rest)
-            raise Suspicious(f"{old} acknowledged a write without a majority, but the records prove no violation")
+            raise Suspicious(f"{old} acknowledged a write without a majority")
     await stage.look()
     after = stage[old]
     await stage.commit(*rest)

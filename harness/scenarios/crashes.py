@@ -38,8 +38,9 @@ async def restart_with_log(stage: Stage, crash: Fault, before: Poll) -> Poll:
     """Like `restart_alone`, for a node that must still have what it had committed at the poll `before`."""
     after = await restart_alone(stage, crash)
     if after.last_index is not None and after.end < before.reached:
-        what = f"{after.node} had committed entry {before.reached}, and came back with a log up to {after.end}"
-        raise Suspicious(f"{what}, which looks wrong, but the polls prove no violation")
+        raise Suspicious(
+            f"{after.node} had committed entry {before.reached}, and came back with a log up to {after.end}"
+        )
     return after
 
 

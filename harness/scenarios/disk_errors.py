@@ -32,7 +32,7 @@ async def _show_loss(stage: Stage, disk: Fault, partners: Nodes, what: str) -> N
     await restart_alone(stage, await stage.crash(*disk.stops), partners)
     await stage.connect([*disk.stops, *partners])
     await stage.commit(*disk.stops, *partners)
-    raise Suspicious(f"{what} while the disk of {disk.stops[0]} was failing, but the records prove no violation")
+    raise Suspicious(f"{what} while the disk of {disk.stops[0]} was failing")
 
 
 async def _each_failure(stage: Stage, play: Callable[[DiskFailure], Awaitable[str]], text: str) -> Witness:

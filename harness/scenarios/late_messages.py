@@ -80,7 +80,7 @@ async def _release_to_deciding_copy(stage: Stage, hold: Fault, leader: Poll, nod
     await stage.connect([node, *far])
     await stage.commit(node, *far)
     if after.end < before.end:
-        raise Suspicious(f"the log of {node} shrank to entry {after.end}, but the polls prove no violation")
+        raise Suspicious(f"the log of {node} shrank to entry {after.end}")
     await stage.connect(stage.nodes)  # the end of a hold is slow to verify on a link that is cut
     await _confirm_release(stage, hold, leader, after)
     text = f"a held connection from {leader.node} to {node} was released {what}, and {node} kept its log"

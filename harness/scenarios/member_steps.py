@@ -316,7 +316,7 @@ async def agree(stage: Stage) -> list[Poll]:
 
     if not await stage.within(AGREEMENT_S, is_agreed):
         used = join_and([f"{node} used {stage[node].members}" for node in stage.members if stage[node].members])
-        raise Suspicious(f"after the changes {used}, which looks wrong, but the polls prove no violation")
+        raise Suspicious(f"after the changes {used}")
     stage.say(f"all members use {stage[await stage.elect()].members}")
     return [stage[node] for node in stage.members]
 

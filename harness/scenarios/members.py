@@ -183,8 +183,7 @@ async def _write_while_cutting(stage: Stage, leader: str, group: list[str]) -> N
     await stage.replace_cut(cut, [group])
     await stage.within(stage.election_s, (last := stage.requests.write(leader, key)).done)
     if last.is_ok:
-        text = f"{leader} acknowledged a write without a majority of its voters"
-        raise Suspicious(f"{text}, which looks wrong, but the polls prove no violation")
+        raise Suspicious(f"{leader} acknowledged a write without a majority of its voters")
 
 
 @member_scenario(ONLY_VOTERS, needs=(LEARNERS, "last_index"))

@@ -35,6 +35,9 @@ class Unsupported(NotReached):
 class Suspicious(NotReached):
     """The node under test seems to have broken its rule, but the polls cannot prove it. No later attempt may pass."""
 
+    def __init__(self, what: str) -> None:
+        super().__init__(f"{what}, which looks wrong, but the records prove no violation")
+
 
 class LostRace(NotReached):
     """A cut came too early or too late for a message, as is common on a busy machine. It earns a further attempt."""

@@ -51,7 +51,7 @@ class Records:
 
     def suspect(self, seems_wrong: object, what: str) -> None:
         if seems_wrong:
-            raise Suspicious(f"{self.node} {what}, which looks wrong, but the polls prove no violation")
+            raise Suspicious(f"{self.node} {what}")
 
     def require_log_ends(self) -> None:
         if any(poll.last_index is None for poll in self.own):
