@@ -85,7 +85,7 @@ async def change_survives_compaction(stage: Stage) -> Witness:
 
 async def _restart_without(stage: Stage, removed: str, before: Poll, after: str) -> Witness:
     await stage.undo(await stage.crash(*stage.members))
-    text = f"all members crashed after {after} of {removed}, and came back without it"
+    text = f"all members crashed after {after} of {removed}, and came back without {removed}"
     return Witness(before.node, text, [before, *await steps.agree(stage)])
 
 
