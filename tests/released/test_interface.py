@@ -30,7 +30,8 @@ from raftstorm.harness.world.virtual import VirtualWorld
 from tests.released import describe
 from tests.released.conftest import COMPLETE_RELEASES, RELEASES
 
-INTERFACES = {release: json.loads((release / "interface.json").read_text()) for release in RELEASES}
+DESCRIBED = [release for release in RELEASES if (release / "interface.json").exists()]
+INTERFACES = {release: json.loads((release / "interface.json").read_text()) for release in DESCRIBED}
 
 
 def slow_between_ends(release: Path) -> list[pytest.MarkDecorator]:
@@ -136,7 +137,7 @@ def test_modules_that_the_manual_named_keep_their_functions_and_classes(tmp_path
         for name, members in (item for file in sys.argv[1:] for item in json.load(open(file)).items()):
             module = importlib.import_module(name)
             print(*(f"{name}:{member}" for member in members.split() if not hasattr(module, member)))"""
-    manuals = [release / "manual.json" for release in RELEASES]
+    manuals = [release / "manual.json" for release in DESCRIBED]
     process = subprocess.run(
         [sys.executable, "-c", program, *manuals], cwd=tmp_path, capture_output=True, text=True, check=False
     )

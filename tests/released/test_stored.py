@@ -27,6 +27,7 @@ from raftstorm.results.comments import read_comments
 from raftstorm.results.storage.store import RunFolder
 from tests.audit.plugin import differences
 from tests.command import command
+from tests.harness.scenarios.member_textbook import with_member_changes
 from tests.harness.scenarios.virtual_textbook import use_textbook_backend
 from tests.harness.shell.test_server_scripts import free_port
 from tests.released.conftest import oldest_and_newest_by_default, releases_with
@@ -353,3 +354,32 @@ def test_a_reproducer_plays_each_part_of_a_scenario_that_was_split(
     verdict = last_line(capsys)
     assert {each["name"] for each in verdict["scenarios"]} == {"crash-after-acknowledgement", "crash-after-commit"}
     assert verdict["replay"]["failures"][0]["answer"]["conclusion"] == "gone"
+
+
+@pytest.mark.heavy
+@releases_with("runs/shared")
+@pytest.mark.parametrize("name", ["shared", "shared-2", "members-passed", "members-violated", "overloaded"])
+def test_shared_lists_and_member_changes_keep_their_results(
+    stored: Path, name: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    before = json.loads(Path("runs", name, "verdict.json").read_text())
+    assert command("report", name, "--results", "runs") == 0
+    command("check", name, "--results", "runs", "--json")
+    after = last_line(capsys)
+    assert after["verdict"] == before["verdict"]
+    for member, field in (("anomalies", "kind"), ("scenarios", "outcome")):
+        assert [each[field] for each in after.get(member, ())] == [each[field] for each in before.get(member, ())]
+
+
+@pytest.mark.heavy
+@releases_with("runs/members-violated-small")
+def test_a_reproducer_of_a_member_change_confirms_its_fix(
+    stored: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    use_virtual_time(monkeypatch)
+    use_textbook_backend(monkeypatch)
+    reproducer = "runs/members-violated-small/reproducer.toml"
+    with with_member_changes():
+        assert command("run", reproducer) == 1
+        assert command("run", reproducer, "--param=mistake=none", "--json") == 0
+    assert last_line(capsys)["replay"]["failures"][0]["answer"]["conclusion"] == "gone"
