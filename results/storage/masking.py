@@ -3,17 +3,20 @@
 Secrets are the values of secret-looking variables and parameters, and whatever a backend registers. Each becomes
 `[masked NAME]`. A *distinctive* value is replaced everywhere. An ordinary word or number could also be a key in
 run.json or part of a timestamp, so it is replaced only in *foreign* text: logs and errors of servers and clients.
+A value that is too short for that, or that is also a public word, is replaced there only where its name precedes it.
 """
 
 from __future__ import annotations
 
+import base64
 import html
 import json
 import os
 import re
+from collections import Counter
 from collections.abc import Iterable, Mapping
-from functools import cache
-from typing import Any, AnyStr, Final
+from functools import cache, partial
+from typing import Any, AnyStr, Final, NamedTuple
 from urllib.parse import quote, quote_plus, unquote
 
 from raftstorm.results.storage.errors import StoreError
@@ -31,6 +34,7 @@ _ACL_PASSWORD: Final = re.compile(r"""(?<=['"]>)(?!\$)[^'"]+|(?<=[ \t\\]>)(?![$/
 """Redis gives a user its password as in `user app on >password`."""
 _URL_PASSWORD: Final = re.compile(r"://[^\s/:@]*:([^\s/@]+(?:@\w+)?)@")
 _ORDINARY: Final = re.compile(rb".{,7}|[A-Za-z][a-z_ -]{,14}|[\d.]{,19}")
+_PATH: Final = re.compile(r"\.{,2}(?:/[a-z0-9_.-]+)+/?")
 _MASK: Final = re.compile(r"\[masked ([\w.-]+)\]")
 _NAME: Final = r"[\w.-]{1,80}+"
 _VALUE: Final = re.compile(r"""(?P<quote>["'])?(?P<value>(?(quote)(?:\\.|(?!(?P=quote)).)|[^\s"'])+)""")
@@ -47,7 +51,11 @@ _OTHER_PASSWORD: Final = re.compile(
         | auth=\([^,()]{1,80},\ ?["']
         | ["'](?:\w{1,20}=[^\s"',]{1,80}[ ;]){,9}password=  # a connection string within code
         | :(?=[^\s:@]{1,80}@(?:tcp|unix)\()
-        ) (?![$\[{%]) (?:(?!@(?:tcp|unix)\()[^\s"'<;])+""",
+        | \b(?:redis|valkey|keydb)-cli\b[^\n;&|]{,200}?\ -a\ +["']?
+        | \b(?:mysql|mariadb)[\w-]{,10}\ (?:[^\n;&|]{,200}?\ )?(?-i:-p)["']?
+        | \bmongo\w{,10}\ (?:[^\n;&|]{,200}?\ )?-p\ +["']?
+        | (?:\ -u|\ --user)[\ =]["']?[a-z][\w.-]{,80}:(?=\S{6})  # as for curl, but not as in `--user redis:redis`
+        ) (?![$\[{%]) ((?:(?!@(?:tcp|unix)\()[^\s"'<;])+)""",
     re.IGNORECASE | re.VERBOSE,
 )
 """The usual ways to write a password without assigning it to a name."""
@@ -56,6 +64,12 @@ _PASSWORD_SETTING: Final = re.compile(r"(?:pass|pwd?|auth|accesskey|privatekey)$
 _NO_SECRET: Final = re.compile(
     r"(?:true|false|yes|no|on|off|none|\d{,3})$|\$(?:\(|\{\w+\}|(?-i:[A-Z_\d]+\b))|\[masked", re.IGNORECASE
 )
+_AFTER_NAME: Final = rb"""\\?["']?(?:[ \t]*[=:,][ \t]*|[ \t]+)\\?["']?"""
+
+
+class Setting(NamedTuple):
+    name: str
+    value: str
 
 
 class Secrets:
@@ -64,14 +78,33 @@ class Secrets:
         self._foreign: dict[bytes, bytes] = {}
         """The mask for each spelling of each secret, longest first."""
         self._distinctive: dict[bytes, bytes] = {}
+        self._after_names: dict[Setting, re.Pattern[bytes]] = {}
+        """For each value that may not be masked by itself, a pattern that finds it after its name or in a URL."""
 
     def add(self, name: str, value: str) -> None:
-        name, value = re.sub(r"[^\w.-]", "_", name, flags=re.ASCII), value.strip()
+        name, value = _label(name), value.strip()
         lines = [line for line in map(str.strip, value.splitlines()) if len(line) >= MIN_LINE_LENGTH]
         if len(value) >= MIN_LENGTH:
             self._values.setdefault(name, value)
             masks = {text: f"[masked {name}]".encode() for part in (value, *lines) for text in _spellings(part)}
             self._use(masks | self._foreign)
+
+    def add_settings(self, settings: Iterable[Setting], public: str = "") -> None:
+        """Registers secrets that were found in a configuration. One that is part of the `public` text stays there."""
+        uses = Counter[str]()
+        for name, value in dict.fromkeys(settings):
+            if not value.strip() or _NO_SECRET.match(value) or _PATH.fullmatch(value):
+                continue
+            if _encode(value) not in self._foreign and value not in public:
+                uses[name] += 1  # a replay restores a value by its label, so two values cannot share one
+                self.add(name if uses[name] == 1 else f"{name}.{uses[name]}", value)
+            if _encode(value) not in self._distinctive:
+                self._mask_after_name(Setting(name, value))
+
+    def _mask_after_name(self, setting: Setting) -> None:
+        name, value = re.escape(_encode(setting.name)), re.escape(_encode(setting.value))
+        before = rb"(?i:%b)%b|://[^\s/:@]*:(?=%b@)" % (name, _AFTER_NAME, value)
+        self._after_names[setting] = re.compile(rb"(%b)%b(?![\w-])" % (before, value))
 
     def add_variables(self, variables: Mapping[str, str]) -> None:
         """Registers the variables whose names look secret, and the passwords in URLs."""
@@ -102,12 +135,15 @@ class Secrets:
 
     def mask(self, text: AnyStr, *, foreign: bool = False, keep_length: bool = False) -> AnyStr:
         masks = self._foreign if foreign else self._distinctive
-        if not masks:
+        after_names = self._after_names if foreign else {}
+        if not masks and not after_names:
             return text
         data = _encode(text) if isinstance(text, str) else text
-        if not (found := [re.escape(key) for key in masks if key in data]):
-            return text
-        data = re.sub(b"|".join(found), lambda match: b"*" * len(match[0]) if keep_length else masks[match[0]], data)
+        if found := b"|".join(re.escape(key) for key in masks if key in data):
+            data = re.sub(found, lambda match: b"*" * len(match[0]) if keep_length else masks[match[0]], data)
+        for setting, pattern in after_names.items():
+            if _encode(setting.value) in data:
+                data = pattern.sub(rb"\1[masked %b]" % _label(setting.name).encode(), data)
         return data.decode("utf-8", "surrogatepass") if isinstance(text, str) else data
 
     def reveal(self, text: str) -> str:
@@ -129,7 +165,7 @@ def _mask_whole_values(text: str, found_values: dict[str, str]) -> str:
     """In a file, a value extends to the end of its line, and over the more indented lines after it."""
     parts, position = [], 0
     for setting in _LINE_SETTING.finditer(text):
-        if setting.start() >= position and _is_secret_setting(name := setting["name"]):
+        if setting.start() >= position and is_secret_setting(name := setting["name"]):
             value = re.compile(rf".*(?:\n+{setting['indent']}[ \t].*|(?<=\\)\n.*)*").match(text, setting.end())
             if value and not _NO_SECRET.match(bare := value[0].strip(" \t\r\n,;\"'")):
                 parts += [text[position : value.start()], f"[masked {name}]"]
@@ -137,7 +173,7 @@ def _mask_whole_values(text: str, found_values: dict[str, str]) -> str:
     return "".join(parts) + text[position:]
 
 
-def _is_secret_setting(name: str) -> bool:
+def is_secret_setting(name: str) -> bool:
     return (looks_secret(name) and name != "key") or bool(_PASSWORD_SETTING.search(name))
 
 
@@ -148,31 +184,61 @@ def mask_settings(
 
     `found_values` collects those with their names, so that later code also has them masked where it names none."""
     found_values = {} if found_values is None else found_values
+    return mask(_mask_values(mask(text), found_values, is_code=is_code, is_command=is_command), foreign=True)
+
+
+def find_secrets(text: str, *, is_code: bool = False, is_command: bool = False) -> list[Setting]:
+    """Returns the secrets that a command, a configuration or code spells out."""
+    found_values: dict[str, str] = {}
+    _mask_values(text, found_values, is_code=is_code, is_command=True)
+    if not (is_code or is_command):  # in a file, a value with spaces needs no quotes
+        _mask_whole_values(text, found_values)
+    for password in _URL_PASSWORD.findall(text):
+        found_values.setdefault(unquote(password), "password")
+    # Several lines are a section with further settings, unless they are a block scalar of YAML.
+    return [Setting(name, value) for value, name in found_values.items() if "\n" not in value or value[0] in "|>"]
+
+
+def _mask_values(text: str, found_values: dict[str, str], *, is_code: bool, is_command: bool) -> str:
+    def mask_password(match: re.Match[str], group: int) -> str:
+        found_values.setdefault(match[group], "password")
+        start, end = match.span(group)
+        return f"{match.string[match.start() : start]}[masked password]{match.string[end : match.end()]}"
+
     if not (is_code or is_command):
         text = _mask_whole_values(text, found_values)
     for value, name in found_values.items() if is_code else ():
         text = re.sub(f"""(?<=["']){re.escape(value)}(?=["'])""", f"[masked {name}]", text)
-    text = _URL_PASSWORD.sub(lambda url: url[0].removesuffix(f"{url[1]}@") + "[masked password]@", mask(text))
-    text = _ACL_RULES.sub(lambda rules: _ACL_PASSWORD.sub("[masked password]", rules[0]), text)
+    text = _URL_PASSWORD.sub(partial(mask_password, group=1), text)
+    text = _ACL_RULES.sub(lambda rules: _ACL_PASSWORD.sub(partial(mask_password, group=0), rules[0]), text)
+    text = _mask_named_values(text, found_values, is_code=is_code)
+    return _OTHER_PASSWORD.sub(partial(mask_password, group=2), text)
+
+
+def _mask_named_values(text: str, found_values: dict[str, str], *, is_code: bool) -> str:
     for prefix in (_ASSIGNMENT,) if is_code else (_ASSIGNMENT, _DIRECTIVE):
         parts, position = [], 0
         for setting in re.finditer(prefix, text):
             name = setting["name"].lstrip("-")
             # In ["password=", "user=me"], the quote after the name ends a string.
             is_empty = text[max(0, setting.start() - 1) : setting.end() + 2] in (f'"{name}=",', f'"{name}="]')
-            is_secret = _is_secret_setting(name) and not is_empty
+            is_secret = is_secret_setting(name) and not is_empty
             found = _VALUE.match(text, setting.end()) if is_secret and setting.start() >= position else None
             if found and (found["quote"] or not is_code) and not _NO_SECRET.match(found["value"]):
                 parts += [text[position : found.start("value")], f"[masked {name}]"]
                 position, found_values[found["value"]] = found.end(), name
         text = "".join(parts) + text[position:]
-    return mask(_OTHER_PASSWORD.sub(r"\1[masked password]", text), foreign=True)
+    return text
 
 
 def secret_parameters(stored_options: Mapping[str, Any], given: Iterable[str]) -> list[str]:
     """Returns those of the `given` NAME=VALUE settings that the stored options have only in masked form."""
-    names = {each.partition("=")[0] for each in map(str, stored_options.get("param") or ()) if _MASK.search(each)}
+    names = {each.partition("=")[0] for each in map(str, stored_options.get("param") or ()) if has_mask(each)}
     return [each for each in given if each.partition("=")[0] in names]
+
+
+def has_mask(text: str) -> bool:
+    return _MASK.search(text) is not None
 
 
 def looks_secret(name: str) -> bool:
@@ -180,7 +246,7 @@ def looks_secret(name: str) -> bool:
 
 
 def _spellings(value: str) -> set[bytes]:
-    """Returns a value as it appears in plain text, JSON, Python, HTML, a URL or a shell, also within a JSON string."""
+    """Returns a value as it appears in plain text, JSON, Python, HTML, a URL, a shell or Base64, also within JSON."""
     raw = _encode(value)
     escaped = (json.dumps(value), json.dumps(value, ensure_ascii=False), repr(value))
     forms = [
@@ -191,7 +257,20 @@ def _spellings(value: str) -> set[bytes]:
         quote_plus(raw),
     ]
     forms.append(value.replace("'", "'\"'\"'"))
+    if not _ORDINARY.fullmatch(raw):
+        forms += _base64_parts(raw)
     return {raw, *map(_encode, forms), *(_encode(json.dumps(form, ensure_ascii=False)[1:-1]) for form in forms)}
+
+
+def _base64_parts(raw: bytes) -> list[str]:
+    """Base64 encodes three bytes at a time, so a value within a longer text, such as USER:PASSWORD, has three forms."""
+    aligned = (raw[skipped:] for skipped in range(3))
+    parts = (base64.b64encode(each[: len(each) // 3 * 3]).decode() for each in aligned)
+    return [base64.b64encode(raw).decode(), *parts]
+
+
+def _label(name: str) -> str:
+    return re.sub(r"[^\w.-]", "_", name, flags=re.ASCII)
 
 
 def _encode(text: str) -> bytes:

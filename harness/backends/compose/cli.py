@@ -15,10 +15,11 @@ from typing import Any, Final
 
 import yaml
 
+from raftstorm.harness.backends.compose.secret_values import register_secrets
 from raftstorm.harness.backends.docker.engine_address import find_engine
 from raftstorm.harness.backends.search_cache import once_per_search
 from raftstorm.harness.errors import BadInput, CannotRun, StartFailed
-from raftstorm.results.storage.masking import known_secrets, mask
+from raftstorm.results.storage.masking import known_secrets, mask, mask_settings
 
 MAX_FILE_BYTES: Final = 1 << 20
 CONFIG_TIMEOUT_S: Final = 60.0
@@ -101,7 +102,8 @@ def resolve(
 
     all_variables = {**os.environ, **_read_dotenv(command, path), **variables}
     _fill_in_content(config, all_variables)
-    _register_secrets(config, all_variables, [file, *override_files])
+    known_secrets().add_variables(all_variables)
+    register_secrets(config, [file, *override_files])
     services = config.get("services") or {}
     _attach_base_builds(services)
     active_profiles = set(all_variables.get("COMPOSE_PROFILES", "").replace(" ", "").split(","))
@@ -184,20 +186,6 @@ def _fill_in_content(config: Mapping[str, Any], variables: Mapping[str, str]) ->
                 definition["content"] = variables[definition["environment"]]
 
 
-def _register_secrets(config: Mapping[str, Any], variables: Mapping[str, str], files: Sequence[Path]) -> None:
-    """Registers the values that output must mask. What the compose `files` spell out is no secret."""
-    public_text = " ".join(f"{file} {_read_text(file)}" for file in files)
-    secrets = known_secrets()
-    secrets.add_variables(variables)
-    for service in (config.get("services") or {}).values():  # values that the file lacks come from an `env_file`
-        environment = (service.get("environment") or {}).items()
-        secrets.add_variables({name: str(value) for name, value in environment if str(value) not in public_text})
-    for name, definition in (config.get("secrets") or {}).items():
-        source = definition or {}
-        secrets.add(source.get("environment", name), source.get("content") or _read_text(Path(source.get("file", ""))))
-    secrets.declare_public(public_text)
-
-
 def _read_text(file: Path) -> str:
     """Returns the text of a small regular file, or else nothing."""
     with suppress(OSError):
@@ -210,7 +198,7 @@ def _describe_error(stderr: str) -> str:
     """Returns Compose's error. Its warnings are dropped, except for the names of unset variables, a likely cause."""
     lines = [line for line in stderr.splitlines() if not _WARNING.search(line) and not _UNSET_VARIABLE.search(line)]
     reason = lines[-1] if "Traceback" in stderr else " ".join(" ".join(lines).split())
-    reason = "".join(filter(str.isprintable, mask(reason)))[:500].rstrip(".")
+    reason = "".join(filter(str.isprintable, mask_settings(reason, is_command=True)))[:500].rstrip(".")
     unset = sorted(set(_UNSET_VARIABLE.findall(stderr)))
     return f"{reason} (unset variables: {', '.join(unset)})" if unset else reason
 
