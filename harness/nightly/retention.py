@@ -1,8 +1,7 @@
-"""Deletes run directories that are unfinished or have expired. Journals are never deleted."""
+"""Deletes run directories that are unfinished or have expired. Journals, and runs with comments, are never deleted."""
 
 from __future__ import annotations
 
-import shutil
 from collections.abc import Sequence
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
@@ -15,6 +14,7 @@ from raftstorm.harness.nightly.store import RUNS
 from raftstorm.results.nightly import artifacts
 from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome
 from raftstorm.results.nightly.reader import JOURNAL, read_entries
+from raftstorm.results.storage import comments
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.store import LATEST
 
@@ -24,7 +24,7 @@ def remove_unfinished(folder: Path, entries: Sequence[JournalEntry]) -> None:
     stored = {Path(entry.run).name for entry in entries if entry.run}
     for path in (folder / RUNS).glob("*"):
         if path.is_dir() and not path.is_symlink() and path.name not in stored:
-            shutil.rmtree(path, ignore_errors=True)
+            comments.remove_unless_commented(path)
     latest = folder / RUNS / LATEST
     if latest.is_symlink() and not latest.exists():
         latest.unlink()
@@ -36,10 +36,17 @@ def remove_expired(folders: Sequence[Path], retention: Retention, now: datetime 
         with suppress(OSError, StoreError):  # an unreadable result is left alone
             entries = read_entries(folder / JOURNAL, JournalEntry)
             expired = {Path(entry.run).name for entry in entries if entry.run and _has_expired(entry, retention, now)}
-            for name in (RUNS, shrinking.FOLDER, artifacts.FOLDER):
-                for path in (folder / name).glob("*"):
-                    if path.name in expired:
-                        shutil.rmtree(path, ignore_errors=True)
+            for name in expired:
+                _remove_run_and_copies(folder, name)
+
+
+def _remove_run_and_copies(folder: Path, name: str) -> None:
+    """A comment on a shrunk run or on the copy for CI also keeps the original, which alone is complete."""
+    parents = (folder / RUNS, folder / shrinking.FOLDER, folder / artifacts.FOLDER)
+    copies = [path for parent in parents for path in parent.glob("*") if path.name == name]
+    if not any((path / comments.FILE).exists() for path in copies):
+        for path in copies:
+            comments.remove_unless_commented(path)
 
 
 def _has_expired(entry: JournalEntry, retention: Retention, now: datetime) -> bool:

@@ -11,7 +11,6 @@ with the first run that shows the failure that it expects, or that shows that it
 
 from __future__ import annotations
 
-import shutil
 from collections import deque
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
@@ -30,6 +29,7 @@ from raftstorm.harness.nightly.search_entries import still_failing
 from raftstorm.harness.nightly.search_record import load_record
 from raftstorm.harness.nightly.store import NightlyStore
 from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome, run_id
+from raftstorm.results.storage.comments import remove_unless_commented
 
 RETRIED: Final = (Outcome.HARNESS, Outcome.STARVED)
 RUNS_PER_SOURCE: Final = 20
@@ -133,7 +133,7 @@ class Scheduler:
                 if _needs_retry(run, entry):
                     self._queue_retry(queue, run, entry)
                 elif run.is_simulated and self._findings.is_stored_twice(entry):
-                    shutil.rmtree(run.folder, ignore_errors=True)
+                    remove_unless_commented(run.folder)
                     self._record(msgspec.structs.replace(entry, run=None))
                 else:
                     self._record(entry)

@@ -16,6 +16,8 @@ from typing import Final, NamedTuple
 
 from raftstorm.results.nightly.comparison import CurrentFailure
 from raftstorm.results.nightly.reader import NightlyResult
+from raftstorm.results.storage.comments import FILE as COMMENTS
+from raftstorm.results.storage.comments import remove_unless_commented
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.replay_command import command_for, replay_command
 from raftstorm.results.storage.store import BUG_REPORT, DATA, SOURCES, RunFolder
@@ -45,7 +47,7 @@ def collect_artifacts(result: NightlyResult, failures: Sequence[CurrentFailure])
     folder, bytes_left = result.folder, MAX_BYTES
     copies: dict[str, str] = {}
     try:
-        shutil.rmtree(folder / FOLDER, ignore_errors=True)
+        remove_unless_commented(folder / FOLDER)
         for run, files, extends_copy in _by_priority(result, failures):
             if extends_copy and run not in copies:
                 continue  # the run's first part did not fit
@@ -111,6 +113,10 @@ def run_files(folder: Path, run: str) -> Iterator[Path]:
 
 def link_or_copy(source: Path, target: Path) -> None:
     target.parent.mkdir(parents=True, exist_ok=True)
+    if target.exists():  # the earlier copy has been kept for its comments
+        if target.name == COMMENTS:
+            return
+        target.unlink()
     if source.name == BUG_REPORT:
         target.write_text(RunFolder(source.parent).public_bug_report(), "utf-8")
         return

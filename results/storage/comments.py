@@ -8,6 +8,7 @@ from __future__ import annotations
 import errno
 import fcntl
 import os
+import shutil
 from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
@@ -47,6 +48,15 @@ def read_comments(run: Path) -> list[Comment]:
     except OSError:
         return []
     return [comment for line in content.splitlines() if (comment := _comment(line)) is not None]
+
+
+def remove_unless_commented(directory: Path) -> None:
+    """Deletes a run, or a directory of runs. A run that has comments stays, since nothing can recreate those."""
+    if directory.is_symlink() or not any(directory.rglob(FILE)):
+        shutil.rmtree(directory, ignore_errors=True)
+    elif not (directory / FILE).exists():
+        for child in directory.iterdir():
+            remove_unless_commented(child)
 
 
 def _comment(line: bytes) -> Comment | None:

@@ -19,7 +19,6 @@ from __future__ import annotations
 import fcntl
 import os
 import re
-import shutil
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
@@ -29,6 +28,7 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from raftstorm.checkers.servers.assertions import Output
+from raftstorm.results.storage.comments import remove_unless_commented
 from raftstorm.results.storage.errors import StoreError, TooNew
 from raftstorm.results.storage.format_versions import unsupported_format
 from raftstorm.results.storage.masking import mask
@@ -191,10 +191,10 @@ class RunFolder:
             self.discard()
 
     def discard(self) -> None:
-        """Deletes the run directory."""
-        shutil.rmtree(self.path, ignore_errors=True)
+        """Deletes the run directory, unless it has comments."""
+        remove_unless_commented(self.path)
         latest = self.path.parent / LATEST
-        if latest.is_symlink() and os.readlink(latest) == self.name:
+        if latest.is_symlink() and os.readlink(latest) == self.name and not self.path.exists():
             latest.unlink()
 
     def schedule(self) -> str:

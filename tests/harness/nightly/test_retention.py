@@ -11,6 +11,8 @@ from raftstorm.harness.nightly.config import Retention
 from raftstorm.harness.nightly.retention import remove_expired, remove_unfinished
 from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome, Revision
 from raftstorm.results.nightly.reader import JOURNAL
+from raftstorm.results.storage.comments import add_comment, read_comments
+from raftstorm.results.storage.store import RunFolder
 from tests.results.nightly.fake_results import encode_entry
 
 NOW = datetime(2026, 12, 20, tzinfo=UTC)
@@ -67,3 +69,21 @@ def test_runs_missing_from_the_journal_are_removed(nightly_folder: Path) -> None
     remove_unfinished(nightly_folder, [entry(0, 1), entry(1, 19), entry(2, 1)])
     assert remaining(nightly_folder) == ["a-0", "a-1", "a-2"]
     assert not latest.is_symlink()
+
+
+@pytest.mark.parametrize("commented", ["runs/a-0", "failures/a-0"])
+def test_a_run_with_comments_never_expires(nightly_folder: Path, commented: str) -> None:
+    add_comment(nightly_folder / commented, "Look at n2.")
+    remove_expired([nightly_folder], Retention(failing="numbers"), NOW)
+    assert remaining(nightly_folder) == ["a-0", "a-3"]
+    assert [comment.text for comment in read_comments(nightly_folder / commented)] == ["Look at n2."]
+
+
+def test_an_unfinished_or_discarded_run_with_comments_stays(nightly_folder: Path) -> None:
+    search = nightly_folder / "runs/a-3"
+    for name in ("reviewed", "other"):
+        (search / name).mkdir()
+    add_comment(search / "reviewed", "Why did it hang?")
+    remove_unfinished(nightly_folder, [])
+    RunFolder(search / "reviewed").discard()
+    assert (remaining(nightly_folder), [path.name for path in search.iterdir()]) == (["a-3"], ["reviewed"])
