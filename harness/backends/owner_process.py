@@ -6,6 +6,7 @@ The start time guards against pid reuse.
 
 from __future__ import annotations
 
+import getpass
 import os
 import platform
 from contextlib import suppress
@@ -22,6 +23,17 @@ _ENDED: Final = ("Z", "X")
 def owner() -> str:
     """Returns the id that identifies this process as the owner of a cluster."""
     return f"{_scope()}/{os.getpid()}/{_start_time(os.getpid()) or ''}"
+
+
+def user() -> str:
+    """Returns the name and the id of this process's user. Whoever uses sudo to become root stays the same user."""
+    if os.getuid() == 0 and "SUDO_USER" in os.environ and "SUDO_UID" in os.environ:
+        return f"{os.environ['SUDO_USER']} ({os.environ['SUDO_UID']})"
+    try:
+        name = getpass.getuser()
+    except (KeyError, OSError):  # an id without a name
+        name = "unknown"
+    return f"{name} ({os.getuid()})"
 
 
 def alive(owner_id: str) -> bool:

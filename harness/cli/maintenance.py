@@ -37,12 +37,12 @@ def build_image(base: str | None, system: str) -> None:
 
 
 @click.command()
-@click.option("--force", is_flag=True, help="Also remove clusters that are in use.")
+@click.option("--force", is_flag=True, help="Also remove clusters that are in use, or that other users have kept.")
 @click.option("--images", is_flag=True, help="Also remove the node images of earlier raftstorm versions.")
 @click.option("--inventory", help="Clean the hosts of this inventory instead of this machine.")
 @debug_option
 def clean(force: bool, images: bool, inventory: str | None) -> None:
-    """Remove the containers, networks, volumes and local processes that killed runs (and --keep) left behind.
+    """Remove the containers, networks, volumes and local processes that killed runs and your --keep left behind.
 
     With --inventory, remove what they left on those hosts, and nothing on this machine.
     """
@@ -56,6 +56,7 @@ def clean(force: bool, images: bool, inventory: str | None) -> None:
             click.echo(warning, err=True)
         lines += [f"removed {what}" for what in sorted(cleaned.removed)]
         lines += [f"in use, left alone (--force removes it too): {what}" for what in sorted(cleaned.in_use)]
+        lines += [f"kept, left alone (--force removes it too): {what}" for what in sorted(cleaned.kept_by_others)]
         errors += sorted(cleaned.errors)
     if lines or not errors:
         click.echo("\n".join(lines) or "nothing was left behind")

@@ -71,6 +71,8 @@ class Cleanup:
     errors: list[str] = field(default_factory=list)
     """Sentences that make the command fail."""
     warnings: list[str] = field(default_factory=list)
+    kept_by_others: list[str] = field(default_factory=list)
+    """The clusters that other users have left with --keep."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -178,6 +180,14 @@ class ProvidesServers(Protocol):
         self, name: str, admits: Callable[[str, int], bool], add: Callable[[str, FileContent], None]
     ) -> None:
         """Passes each of a node's files to `add`: as bytes only if `admits` takes its size. Raises CannotRun."""
+
+
+@runtime_checkable
+class BlocksOutbound(Protocol):
+    """A cluster that keeps its servers from reaching anything outside the run."""
+
+    async def describe_blocked(self) -> str:
+        """Returns sentences about what they have tried to reach and how to allow it, or "". It works after `down`."""
 
 
 @runtime_checkable

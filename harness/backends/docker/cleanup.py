@@ -1,7 +1,8 @@
 """Removes the Docker resources that runs left behind, for `raftstorm clean` and at the start of every run.
 
 Resources are identified by their labels, so nothing else is touched. Clusters whose owner is alive or unknown are
-removed only with `force`. Clusters left by --keep are removed by `raftstorm clean`, but not by the next run.
+removed only with `force`. A cluster left by --keep is removed by its own user's `raftstorm clean`, but neither by the
+next run nor, without `force`, by another user of the engine.
 """
 
 from __future__ import annotations
@@ -23,12 +24,13 @@ from raftstorm.harness.backends.docker.engine import (
     KEEP_LABEL,
     OWNER_LABEL,
     RUN_LABEL,
+    USER_LABEL,
     connect,
     engine_errors,
 )
 from raftstorm.harness.backends.docker.podman_workarounds import name_and_version
 from raftstorm.harness.backends.docker.shared_fuse_mounts import unmount
-from raftstorm.harness.backends.owner_process import alive
+from raftstorm.harness.backends.owner_process import alive, user
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.plugins.backend import Cleanup
 
@@ -53,8 +55,16 @@ class CleanupResult:
         return bool(self.containers or self.networks or self.volumes)
 
 
-def _abandoned(labels: Mapping[str, str]) -> bool:
+def _has_ended(labels: Mapping[str, str]) -> bool:
     return OWNER_LABEL in labels and not alive(labels[OWNER_LABEL])
+
+
+def _is_kept_by_other(labels: Mapping[str, str]) -> bool:
+    return _has_ended(labels) and KEEP_LABEL in labels and labels.get(USER_LABEL) != user()
+
+
+def _abandoned(labels: Mapping[str, str]) -> bool:
+    return _has_ended(labels) and not _is_kept_by_other(labels)
 
 
 def _crashed(labels: Mapping[str, str]) -> bool:
@@ -75,9 +85,11 @@ def clean(*, force: bool = False, images: bool = False) -> Cleanup:
         result = remove(client, (lambda labels: True) if force else _abandoned)
         by_kind = {"container": result.containers, "network": result.networks, "volume": result.volumes}
         by_kind["image"] = _remove_old_images(client) if images else []
+        remaining = [] if force else _labels_of_containers(client)
         return Cleanup(
             removed=[f"{plural(len(names), kind)}: {', '.join(names)}" for kind, names in by_kind.items() if names],
-            in_use=[] if force else _in_use(client),
+            in_use=sorted({labels[RUN_LABEL] for labels in remaining if not _is_kept_by_other(labels)}),
+            kept_by_others=sorted({_run_and_user(labels) for labels in remaining if _is_kept_by_other(labels)}),
         )
 
 
@@ -185,10 +197,14 @@ def _remove_container(client: docker.DockerClient, name: str) -> None:
         client.api.wait(name, condition="removed")  # another process is already removing it
 
 
-def _in_use(client: docker.DockerClient) -> list[str]:
+def _labels_of_containers(client: docker.DockerClient) -> list[Mapping[str, str]]:
     with engine_errors("list the containers of runs"):
         containers = client.api.containers(all=True, filters={"label": RUN_LABEL})
-    return sorted({container["Labels"][RUN_LABEL] for container in containers})
+    return [container["Labels"] for container in containers]
+
+
+def _run_and_user(labels: Mapping[str, str]) -> str:
+    return f"{labels[RUN_LABEL]}, by {labels.get(USER_LABEL, 'an unknown user')}"
 
 
 def _remove_old_images(client: docker.DockerClient) -> list[str]:

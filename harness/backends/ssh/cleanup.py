@@ -1,7 +1,7 @@
 """Removes the leftovers of runs from the hosts of an inventory, for `raftstorm clean --inventory`.
 
-Only the resources that a claim lists are touched. A host whose owner is alive is skipped unless `force` is set. An
-owner on another machine always counts as alive.
+Only the resources that a claim lists are touched. Unless `force` is set, a host is skipped if its owner is alive, or
+if another user has kept it. An owner on another machine always counts as alive.
 """
 
 from __future__ import annotations
@@ -47,6 +47,8 @@ async def _clean_host(control: SshControl, host: Host, force: bool, cleaned: Cle
             )
         elif not (claim.abandoned or force):
             cleaned.in_use.append(f"{host.name}, by {claim.description}")
+        elif claim.is_kept_by_other and not force:
+            cleaned.kept_by_others.append(f"{host.name}, by {claim.description}")
         else:
             sys.stderr.write(f"cleaning {host.description}\n")
             removed = await release(control, base, text)

@@ -60,6 +60,10 @@ class Claim(msgspec.Struct, frozen=True, kw_only=True):
     def abandoned(self) -> bool:
         return not owner_process.alive(self.owner)
 
+    @property
+    def is_kept_by_other(self) -> bool:
+        return self.keep and self.by != _user_at_machine()
+
 
 def new_claim(run: str, base: str, *, packets: bool = False, firewall: bool = True, keep: bool) -> Claim:
     """Creates a claim owned by this process."""
@@ -68,7 +72,7 @@ def new_claim(run: str, base: str, *, packets: bool = False, firewall: bool = Tr
     return Claim(
         run=run,
         owner=owner_id,
-        by=f"{_user()}@{platform.node()}",
+        by=_user_at_machine(),
         since=f"{datetime.now(UTC):%Y-%m-%d %H:%M:%SZ}",
         folder=f"{base}/{re.sub(r'[^a-zA-Z0-9_.-]', '-', run)}-{suffix}",
         chains=f"{PREFIX}{suffix}-",
@@ -78,11 +82,12 @@ def new_claim(run: str, base: str, *, packets: bool = False, firewall: bool = Tr
     )
 
 
-def _user() -> str:
+def _user_at_machine() -> str:
     try:
-        return getpass.getuser()
+        user = getpass.getuser()
     except (KeyError, OSError):  # an id without a name
-        return "unknown"
+        user = "unknown"
+    return f"{user}@{platform.node()}"
 
 
 def read_claim(text: str) -> Claim | None:

@@ -12,8 +12,9 @@ import requests
 
 from raftstorm.harness.backends.docker import cleanup
 from raftstorm.harness.backends.docker.cleanup import CleanupResult, clean
-from raftstorm.harness.backends.docker.engine import KEEP_LABEL, OWNER_LABEL, RUN_LABEL
+from raftstorm.harness.backends.docker.engine import KEEP_LABEL, OWNER_LABEL, RUN_LABEL, USER_LABEL
 from raftstorm.harness.backends.docker.image import default_tag
+from raftstorm.harness.backends.owner_process import user
 from raftstorm.harness.errors import CannotRun
 
 ALIVE, DEAD = "alive", "dead"
@@ -68,7 +69,7 @@ class FakeEngine:
 
 def labels(run: str, owner: str | None, *, keep: bool = False) -> dict[str, str]:
     owned = {} if owner is None else {OWNER_LABEL: owner}
-    return {RUN_LABEL: run, **owned, **({KEEP_LABEL: "true"} if keep else {})}
+    return {RUN_LABEL: run, USER_LABEL: user(), **owned, **({KEEP_LABEL: "true"} if keep else {})}
 
 
 THINGS = {
@@ -99,6 +100,18 @@ def test_clean(engine: FakeEngine, force: bool, gone: list[str]) -> None:
         for kind in ("container", "network", "volume")
     ]
     assert sorted(engine.removed) == sorted(f"{kind}-{name}" for kind in ("c", "id", "v") for name in gone)
+
+
+def test_what_other_users_have_kept_is_removed_only_by_force(engine: FakeEngine) -> None:
+    engine.things = {
+        "theirs": labels("theirs", DEAD, keep=True) | {USER_LABEL: "ann (1001)"},
+        "of-0.15": {RUN_LABEL: "of-0.15", OWNER_LABEL: DEAD, KEEP_LABEL: "true"},
+        "crashed": labels("crashed", DEAD) | {USER_LABEL: "ann (1001)"},
+    }
+    cleaned = clean()
+    assert (cleaned.kept_by_others, cleaned.in_use) == (["of-0.15, by an unknown user", "theirs, by ann (1001)"], [])
+    assert sorted(engine.removed) == ["c-crashed", "id-crashed", "v-crashed"]
+    assert clean(force=True).removed[0] == "2 containers: c-of-0.15, c-theirs"
 
 
 def test_next_run_removes_only_crashed_clusters(engine: FakeEngine) -> None:
