@@ -35,6 +35,7 @@ from raftstorm.harness.backends.compose.server_process import ContainerServer
 from raftstorm.harness.backends.compose.sidecars import ProcessesWithSidecars
 from raftstorm.harness.backends.compose.software import configuration
 from raftstorm.harness.backends.compose.startup import READY_TIMEOUT_S, Startup
+from raftstorm.harness.backends.compose.subnet import random_ipv6_subnet
 from raftstorm.harness.backends.compose.topology import infer_topology, possible_jobs
 from raftstorm.harness.backends.compose.volumes import COPY_TO_DISK, SYNC_AND_MARK_SEEDED, SYNC_DISK, Volumes
 from raftstorm.harness.backends.docker.cluster import DockerCluster, NodeSpec, image_record
@@ -90,7 +91,7 @@ class ComposeCluster(DockerCluster):
         on_start: StartHook | None = None,
         probe: ClientProbe | None = None,
         standby_probe: ClientProbe | None = None,
-        block_outbound: bool = False,
+        block_outbound: bool = True,
     ) -> None:
         # These ports also apply to supporting services.
         declared = DeclaredPorts(traits.client_ports, traits.peer_ports, protocol=traits.protocol_ports)
@@ -114,6 +115,7 @@ class ComposeCluster(DockerCluster):
         self._firewalled = outbound.services_to_block(project, block_all=block_outbound)
         """The services that may not connect to anything outside the stack."""
         self._firewall_holders: dict[str, ServiceContainer] = {}
+        self._blocked_destinations: dict[str, list[str]] = {}
         self._client_containers: list[ServiceContainer] = []
         self._recreating = {name: asyncio.Lock() for name in project.services}
         self._failed_logs: dict[str, bytes] | None = None
@@ -192,18 +194,22 @@ class ComposeCluster(DockerCluster):
                 )
 
     async def down(self) -> None:
-        holders, self._firewall_holders = self._firewall_holders, {}
         try:
-            await gather_all([self._report_blocked(name, holder) for name, holder in holders.items()])
-        finally:
-            await super().down()
-
-    async def _report_blocked(self, name: str, holder: ServiceContainer) -> None:
-        with suppress(CannotRun):  # the holder's loss has been reported
-            if destinations := await outbound.blocked_destinations(holder, self._project.host_names):
-                warning = f"{name} was blocked from reaching {outbound.format_hosts(destinations)}"
+            if self._firewall_holders and (warning := await self.describe_blocked()):
                 log.warning("%s", warning)
                 self._notify(f"warning: {warning}")
+        finally:
+            self._firewall_holders = {}
+            await super().down()
+
+    async def describe_blocked(self) -> str:
+        await gather_all([self._read_blocked(name, holder) for name, holder in self._firewall_holders.items()])
+        return outbound.describe_blocked(self._project, dict(sorted(self._blocked_destinations.items())))
+
+    async def _read_blocked(self, name: str, holder: ServiceContainer) -> None:
+        with suppress(CannotRun):  # the holder's loss has been reported
+            if destinations := await outbound.blocked_destinations(holder, self._project.host_names):
+                self._blocked_destinations[name] = destinations
 
     async def _up(self) -> None:
         for notice in self._startup_notices():
@@ -454,10 +460,13 @@ class ComposeCluster(DockerCluster):
             yield f"warning: the port {min(selected)} in `services` overrides {declared[0]} in `client_ports`"
 
     def _address_pools(self) -> IPAMConfig | None:
-        if (subnet := self._project.subnet) is None:
-            return None
-        subnet.check_free(self.client, self._project.path)
-        return IPAMConfig(pool_configs=[IPAMPool(subnet=str(subnet.network), gateway=subnet.gateway)])
+        pools = []
+        if subnet := self._project.subnet:
+            subnet.check_free(self.client, self._project.path)
+            pools.append(IPAMPool(subnet=str(subnet.network), gateway=subnet.gateway))
+        if self._project.has_ipv6:
+            pools.append(IPAMPool(subnet=str(random_ipv6_subnet())))
+        return IPAMConfig(pool_configs=pools) if pools else None
 
     def _endpoint(self, name: str, aliases: Sequence[str]) -> dict[str, Any]:
         subnet = self._project.subnet

@@ -8,7 +8,7 @@ namespace, and are thus in force before the service starts.
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Final
 
 from raftstorm.harness.backends.compose.container import ServiceContainer
@@ -25,6 +25,7 @@ _LOG: Final = f"{IMAGE.logs}/outbound"
 # Rejects new connections to anything outside the subnet, and to the gateway, which is the engine's host.
 # Responses may pass the gateway, because published ports are reached through it.
 # Docker's resolver has a loopback address. Podman's is on the gateway, where only its port is opened.
+# Over IPv6, only the neighbours on the link are reachable, without the gateway.
 _REJECT: Final = """
 set -e
 gateway=$(ip route | awk '$1 == "default" {print $3}') subnet=$(ip route | awk '/scope link/ {print $1; exit}')
@@ -41,6 +42,17 @@ resolver=127.0.0.11
 if grep -qxF "nameserver $gateway" /etc/resolv.conf; then
     resolver=$gateway
     for protocol in udp tcp; do iptables -I outbound -d $resolver -p $protocol --dport 53 -j RETURN; done
+fi
+if grep -qsv ' lo$' /proc/net/if_inet6; then ip6tables-restore --noflush <<END
+*filter
+:outbound -
+-A OUTPUT ! -o lo -m conntrack --ctdir ORIGINAL -m addrtype --dst-type UNICAST -j outbound
+$(ip -6 route | awk '$1 == "default" {print "-A outbound -d " $3 " ! -p ipv6-icmp -j REJECT"}')
+$(ip -6 route | awk '$1 != "default" && !/ via / {print "-A outbound -d " $1 " -j RETURN"}')
+-A outbound -p tcp -j REJECT --reject-with tcp-reset
+-A outbound -j REJECT
+COMMIT
+END
 fi"""
 # Writes each rejected destination to _LOG once, if the kernel has NFLOG. It logs DNS lookups too: the engine's
 # resolver usually forwards from this namespace, so an outside name never becomes an address.
@@ -72,7 +84,7 @@ def notices(project: Project, blocked_names: Collection[str]) -> Iterator[str]:
     blocked = [service for name in blocked_names for service in project.network_group(name)]
     unblocked = [service for service in _networked_services(project) if service not in blocked]
     if hosts := outside_hosts(unblocked, project.host_names):
-        yield f"warning: services can reach {format_hosts(hosts)}: --block-outbound prevents that"
+        yield f"warning: services can reach {format_hosts(hosts)}, because block-outbound is false"
     if hosts := outside_hosts(blocked, project.host_names):
         yield f"outside hosts that are blocked: {format_hosts(hosts)}"
 
@@ -81,12 +93,27 @@ def _networked_services(project: Project) -> list[Service]:
     return [service for name, service in project.services.items() if name != project.client and not service.offline]
 
 
+def describe_blocked(project: Project, destinations: Mapping[str, list[str]]) -> str:
+    """Returns sentences about the `destinations` that each service has tried, and about how to allow them."""
+    attempts = [f"{name} was blocked from reaching {format_hosts(hosts)}." for name, hosts in destinations.items()]
+    if not attempts:
+        return ""
+    if all(project.services[name].internal for name in destinations):
+        advice = "To allow that, use a network that is not `internal`, and set block-outbound = false"
+    else:
+        advice = "To allow that, set block-outbound = false"
+    return " ".join([*attempts, f"{advice} (--no-block-outbound)."])
+
+
 async def block(holder: ServiceContainer) -> None:
     """Rejects the connections that leave the run's network from a holder. Raises CannotRun."""
     result = await holder.execute(["sh", "-c", _REJECT + _LOG_REJECTED], timeout_s=_TIMEOUT_S)
     if result.exit_code != 0:
         reason = " ".join(result.stderr.split()).rstrip(".")
-        raise CannotRun(f"The outbound connections of service {holder.service.name} cannot be blocked: {reason}.")
+        raise CannotRun(
+            f"The outbound connections of service {holder.service.name} cannot be blocked: {reason}. "
+            "To run without that, set block-outbound = false (--no-block-outbound)."
+        )
 
 
 async def blocked_destinations(holder: ServiceContainer, inside: Collection[str]) -> list[str]:

@@ -68,6 +68,8 @@ class Project:
     """The files that `docker compose up` would merge, but that the user has not named."""
     inferred_roles: Mapping[str, list[str]] = field(default_factory=dict)
     """The services that each role's name selects in `--services`."""
+    has_ipv6: bool = False
+    """True if one of the file's networks has `enable_ipv6`."""
 
     @property
     def supporting(self) -> list[str]:
@@ -241,6 +243,7 @@ def parse_project(path: str, config: Config, nodes: Sequence[str] = (), unset_va
         subnet=plan_subnet(path, config, choice.running),
         application=Stack(choice.running) if file.is_application else None,
         inferred_roles={role: file.members(role) for role in file.roles},
+        has_ipv6=any((network or {}).get("enable_ipv6") for network in (config.get("networks") or {}).values()),
     )
 
 

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import secrets
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
-from ipaddress import IPv4Address, IPv4Network, ip_network
+from ipaddress import IPv4Address, IPv4Network, IPv6Network, ip_network
 
 import docker
 
@@ -31,6 +32,11 @@ class Subnet:
                         f"{network['Name']} uses {pool['Subnet']}: stop the stack or run that owns it, or change "
                         "the subnet."
                     )
+
+
+def random_ipv6_subnet() -> IPv6Network:
+    """Returns a range of unique local addresses (RFC 4193). The file's own may be in use by the user's stack."""
+    return IPv6Network((b"\xfd" + secrets.token_bytes(5) + bytes(10), 64))
 
 
 def plan_subnet(path: str, config: Config, services: Mapping[str, Service]) -> Subnet | None:

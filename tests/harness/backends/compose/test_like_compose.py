@@ -296,7 +296,9 @@ networks: {{default: {{internal: {internal}}}}}
     seen = under_raftstorm(stack, tmp_path, name, node_image, "web", block_outbound=not internal, notify=notices.append)
     assert seen == stack.sees
     address = "{}:{}".format(*listener)
-    assert sorted(notice for notice in notices if "blocked" in notice) == [
-        f"warning: mailer was blocked from reaching mail.example.invalid, {address}",
-        f"warning: web was blocked from reaching {address}",
-    ]
+    [warning] = [notice for notice in notices if "blocked" in notice]
+    assert warning.startswith(
+        f"warning: mailer was blocked from reaching mail.example.invalid, {address}. "
+        f"web was blocked from reaching {address}. To allow that, "
+    )
+    assert ("`internal`" in warning, "block-outbound = false" in warning) == (internal, True)
