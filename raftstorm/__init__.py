@@ -24,6 +24,7 @@ if TYPE_CHECKING:
 
     from raftstorm.checkers.library import AnyModel
     from raftstorm.checkers.verdict import Result
+    from raftstorm.harness.run.config.plan import Plan
     from raftstorm.results.storage.store import RunFolder
 
 __all__ = ["check", "read_run", "run"]
@@ -57,48 +58,68 @@ def run(experiment: str | PathLike[str] | None = None, /, **options: Any) -> Run
 
     The options are those of the command, with underscores for dashes and Python lists for lists. They override
     those of the `experiment` file. With several `runs`, it returns the first one with the worst verdict. A
-    reproducer stops at its first failure, unless `runs` is given here."""
-    from rich.console import Console
-
+    reproducer runs until there is an answer, unless `runs` is given here. The result is valid only if its failure is
+    gone, and unknown if nothing was shown."""
     from raftstorm.checkers.scenario_log import remaining
     from raftstorm.checkers.verdict import Verdict, merge
-    from raftstorm.harness.backends.search_cache import shared_between_runs
-    from raftstorm.harness.errors import CannotRun
     from raftstorm.harness.execution import dispatch
-    from raftstorm.harness.run.config.loading import REPRODUCES, normalize, override, read_experiment
+    from raftstorm.harness.execution.replay.answered_run import AnsweredRun, Attempts
+    from raftstorm.harness.execution.replay.confirmation import stored_baseline
+    from raftstorm.harness.run.config.loading import normalize, override, read_experiment
     from raftstorm.harness.run.interrupts import treat_hangup_as_sigterm
-    from raftstorm.harness.run.progress import PlainDisplay, Progress
     from raftstorm.results.storage.stored_verdict import decode_verdict
 
     treat_hangup_as_sigterm()
     options = {name.replace("_", "-"): value for name, value in options.items()}
-    stops_at_failure = False
+    has_exact_runs, baseline = "runs" in options, None
     if experiment:
         recorded, file = read_experiment(str(experiment))
-        stops_at_failure = REPRODUCES in file.content and "runs" not in options
+        baseline = stored_baseline(file.content, str(experiment))
         options = override(recorded, normalize(options))
     plan, _ = dispatch.prepare_plan(options)
+    attempts = Attempts(baseline, Path(plan.experiment.results)) if baseline else None
     first_run_by_verdict: dict[Verdict, RunFolder] = {}
     cache: dict[str, Any] = {}
     started, runs, rest = 0, 0, tuple[str, ...]()
-    while rest or runs < plan.experiment.runs:  # the scenarios that a violation has cut off get a fresh cluster
+    goes_on = True
+    while goes_on:
         seeded, folder = dispatch.create_run(plan.with_scenarios(rest) if rest else plan, started)
         started, runs = started + 1, runs + (not rest)
-        progress = Progress()
-        with shared_between_runs(cache):
-            verdict, interrupted = dispatch.execute(
-                seeded, folder, progress, PlainDisplay(progress, Console(quiet=True)), keep_data=True
-            )
-        if verdict.get("not_kept"):
-            raise CannotRun(f"The run, whose verdict is {verdict['verdict']}, was not stored: {verdict['not_kept']}")
+        verdict, interrupted = _execute_quietly(seeded, folder, cache)
         first_run_by_verdict.setdefault(Verdict(verdict["verdict"]), folder)
-        rest = remaining(decode_verdict(verdict).scenarios)
-        if interrupted or (stops_at_failure and Verdict.INVALID in first_run_by_verdict):
+        if attempts:
+            attempts.add(verdict)
+        if attempts and not has_exact_runs:
+            goes_on = Verdict.INVALID not in first_run_by_verdict and attempts.needs_another(plan.experiment.runs)
+        else:
+            rest = remaining(decode_verdict(verdict).scenarios)  # those that a violation has cut off
+            goes_on = bool(rest) or runs < plan.experiment.runs
+        if interrupted:
             break
-    worst = merge(first_run_by_verdict.keys())
+    result = first_run_by_verdict[merge(first_run_by_verdict.keys())]
+    if attempts:
+        result = AnsweredRun(result.path, attempts.answer())
     for observe in _observers:
-        observe(first_run_by_verdict[worst])
-    return first_run_by_verdict[worst]
+        observe(result)
+    return result
+
+
+def _execute_quietly(plan: Plan, folder: RunFolder, cache: dict[str, Any]) -> tuple[dict[str, Any], bool]:
+    """Returns the verdict of one run, and whether it was interrupted."""
+    from rich.console import Console
+
+    from raftstorm.harness.backends.search_cache import shared_between_runs
+    from raftstorm.harness.errors import CannotRun
+    from raftstorm.harness.execution import dispatch
+    from raftstorm.harness.run.progress import PlainDisplay, Progress
+
+    progress = Progress()
+    with shared_between_runs(cache):
+        display = PlainDisplay(progress, Console(quiet=True))
+        verdict, interrupted = dispatch.execute(plan, folder, progress, display, keep_data=True)
+    if verdict.get("not_kept"):
+        raise CannotRun(f"The run, whose verdict is {verdict['verdict']}, was not stored: {verdict['not_kept']}")
+    return verdict, interrupted
 
 
 def read_run(name: str = "latest", results: str | PathLike[str] = "results/runs") -> RunFolder:

@@ -34,6 +34,7 @@ from raftstorm.harness.execution.replay.confirmation import (
     Conclusion,
     distinct_failures,
     stored_baseline,
+    verdict_with,
 )
 from raftstorm.harness.execution.replay.recorded_build import MAX_MINUTES, Confirmation
 from raftstorm.harness.run.config.experiment import OPTIONS, option_flags
@@ -333,6 +334,9 @@ class RunSession:
             others = {each["verdict"] for each in self._verdicts if not _lacks_only_scenarios(each)}
             if answers == {Conclusion.GONE} and others <= {Verdict.VALID}:  # that may not need a scenario to pass
                 combined["verdict"] = Verdict.VALID.value
+        if self._confirmation:
+            verdict = verdict_with(self._confirmation.answers(), Verdict(combined["verdict"]))
+            combined = combined | {"verdict": verdict.value}
         if self._as_json:
             echo_json(combined)
         verdict = Verdict(combined["verdict"])

@@ -51,6 +51,8 @@ class Needs(msgspec.Struct, frozen=True):
     """The fields and methods from which the polls of a violated scenario had any data."""
     is_split: bool = False
     """False in a record of release 0.14, some of whose scenarios have been split since."""
+    read_mode: str = ""
+    """How the clients were told to read, or "default". Releases before 0.16 did not record it."""
 
     def may_recur_as(self, seen: ObservedFailure) -> bool:
         return any(each.may_recur_as(seen) for each in (self.sighting, *self.consequences))
@@ -80,6 +82,8 @@ class Witness(msgspec.Struct, frozen=True, omit_defaults=True):
     works_at_end: bool = False
     """True if it did all of its final steps, and nothing still failed then."""
     scenarios: tuple[Play, ...] = ()
+    read_mode: str = ""
+    """As in `Needs`."""
 
     def has_checked(self, promise: str, needs: Needs) -> bool:
         """An outage that needs no fault violates recovery, which a run without faults never records as held."""
@@ -130,6 +134,8 @@ def missing_evidence(needs: Needs, run: Witness) -> str:
     for name in needs.sighting.failure.forms or (*needs.sighting.forms, *needs.forms):
         if name not in run.forms:
             return f"the form {plain(name, 60)} did not run"
+    if needs.read_mode and run.read_mode and needs.read_mode != run.read_mode:
+        return "the clients used another read mode, which makes it another test"
     if not {*run.overtaken} <= {*needs.overtaken}:
         return "a slow response changed the order of the requests"
     if run.skipped_restart and needs.needs_restart:

@@ -19,6 +19,7 @@ from msgspec.structs import asdict, replace
 
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.traces.polled_invariants import NAME as RAFT_POLLS
+from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.backends.source_digest import digest_of
 from raftstorm.harness.errors import BadInput, CannotRun
 from raftstorm.harness.execution.batch.journal import Journal
@@ -137,6 +138,14 @@ class Answer(msgspec.Struct):
             return text
         more = (ENOUGH_FAILURES - self.before.failed) * self.before.runs // max(1, self.before.failed)
         return f"{text} Confirming a fix needs a rate, so repeat this with --runs {more} before you change anything."
+
+
+def verdict_with(answers: Sequence[Answer], of_runs: Verdict) -> Verdict:
+    """Returns the verdict of a command that asked whether failures are gone. Valid runs alone do not show that."""
+    conclusions = {each.conclusion for each in answers}
+    if of_runs is Verdict.INVALID or Conclusion.FAILS in conclusions:
+        return Verdict.INVALID
+    return Verdict.UNKNOWN if Conclusion.NOTHING in conclusions else of_runs
 
 
 def stored_baseline(content: Mapping[str, Any], name: str) -> Baseline | None:

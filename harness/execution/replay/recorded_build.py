@@ -17,6 +17,7 @@ from raftstorm.harness.execution.batch.sequential_runs import Series
 from raftstorm.harness.execution.replay.confirmation import (
     MAX_RUNS,
     REPLAYS,
+    Answer,
     Attempt,
     Baseline,
     Conclusion,
@@ -59,7 +60,7 @@ class Confirmation:
                 self.attempts.append(attempt_of(verdict))
                 remember(self.attempts[-1:], self.baselines, self._results)
                 yield verdict
-            answers = [answer(each, self.attempts, self.earlier) for each in self._sought]
+            answers = self.answers()
             if series.is_interrupted or (until_answered and Conclusion.FAILS in [each.conclusion for each in answers]):
                 return
             if until_answered and time.monotonic() > deadline_s:
@@ -68,6 +69,10 @@ class Confirmation:
             wanted = self._runs_wanted(has_run_control) if until_answered else int(series.started < asked)
             if not wanted and not has_run_control:
                 return
+
+    def answers(self) -> list[Answer]:
+        """Returns what the runs say about each unexpected failure, or else about each expected one."""
+        return [answer(each, self.attempts, self.earlier) for each in self._sought]
 
     def _runs_wanted(self, has_run_control: bool) -> int:
         wanted = 0
@@ -97,8 +102,7 @@ class Confirmation:
                 yield True
         except (RaftstormError, StoreError) as error:
             self.echo(f"The recorded build cannot run as a control: {error}")
-            answers = (answer(each, self.attempts, self.earlier) for each in self._sought)
-            if not any(each.before.is_measured for each in answers):
+            if not any(each.before.is_measured for each in self.answers()):
                 self.echo("Without its rate, further runs can show that the failure remains, but not that it is gone.")
             self.series.plan, _ = self.series.planner()
 

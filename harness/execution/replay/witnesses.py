@@ -57,6 +57,7 @@ def witness_of(verdict: AnyVerdict, folder: RunFolder | None) -> Witness:
         overtaken=overtaken,
         works_at_end=is_complete and all(gap.kind != UNRECOVERED for gap in stored.gaps),
         scenarios=tuple(play.brief for play in stored.scenarios if are_scenarios_the_test),
+        read_mode=str(run.options.get("read-mode") or "default") if folder else "",
     )
 
 
@@ -77,6 +78,7 @@ def needs_of(sighting: ObservedFailure, verdict: AnyVerdict, run: Witness) -> Ne
         forms=() if names_forms else run.forms,
         overtaken=run.overtaken,
         consequences=consequences(sighting, stored),
+        read_mode=run.read_mode,
     )
     return _with_scenarios(needs, run.scenarios)
 

@@ -107,6 +107,8 @@ def test_runs_that_another_safety_rule_has_ended_need_only_be_outnumbered(ended,
         ({"promises": ("no-crashes",), "withdrawn": ("no-crashes@n1",)}, {"withdrawn": ("no-crashes@n1",)}, True),
         ({"sighting": OUTAGE}, {"promises": {"recovery": True, "failover": False}}, False),
         ({"sighting": OUTAGE}, {"promises": {"recovery": True}}, True),
+        ({"read_mode": "default"}, {"read_mode": "default"}, True),
+        ({"read_mode": "default"}, {"read_mode": "linearizable"}, False),
     ],
 )
 def test_only_runs_that_checked_the_violated_promise_count(recorded, run, is_gone):

@@ -165,6 +165,9 @@ def test_the_result_is_a_run_and_a_schedule_by_roles_with_its_command(cluster, c
 def conclusive(cluster, monkeypatch):
     def execute(*arguments, **options):  # the fake has too few operations to pass
         verdict, _ = cluster.execute(*arguments, **options)
+        if verdict["verdict"] == "unknown":
+            verdict["verdict"] = "valid"
+            Path(verdict["run"], "verdict.json").write_text(json.dumps(verdict))
         return verdict | {"checkers": [], "promises": [{"name": "set", "outcome": "held"}]}, False
 
     return lambda: monkeypatch.setattr(dispatch, "execute", execute)
@@ -173,10 +176,10 @@ def conclusive(cluster, monkeypatch):
 @pytest.mark.heavy
 def test_a_fixed_number_of_runs_says_how_many_are_missing(cluster, conclusive, capsys):
     conclusive()
-    command("replay", "latest", "--param=bug=false", "--runs=1")
+    assert command("replay", "latest", "--param=bug=false", "--runs=1") == 2
     out = capsys.readouterr().out
     assert "1 run without it may be luck: it occurred in 3 of 3 runs before" in out
-    command(*shlex.split(out.partition("To find out: raftstorm ")[2]))
+    assert command(*shlex.split(out.partition("To find out: raftstorm ")[2])) == 0
     assert "Gone: lost" in capsys.readouterr().out
     assert ["bug=true" in plan.experiment.param for plan in cluster.plans] == [False, True, True, True, False, False]
 
@@ -186,11 +189,20 @@ def test_a_weak_reproducer_has_a_control_only_if_its_settings_can_be_restored(cl
     conclusive()
     weak = Path(reproducer).read_text().replace('"failed" = 5, "runs" = 5', '"failed" = 1, "runs" = 1')
     Path("edited.toml").write_text(weak.replace("bug=true", "bug=false"))
-    command("run", "edited.toml")
+    assert command("run", "edited.toml") == 2
     assert re.search("(?s)as a control: a setting.*not that it is gone.*Nothing was shown", capsys.readouterr().out)
     Path(reproducer).write_text(weak)
     command("run", reproducer, "--param=bug=false")
     assert re.search("(?s)control 2: the recorded build failed.*Gone", capsys.readouterr().out)
+
+
+@pytest.mark.heavy
+def test_the_python_api_passes_a_reproducer_only_if_its_failure_is_gone(cluster, reproducer, conclusive):
+    conclusive()
+    once = raftstorm.run(reproducer, param={"bug": False}, runs=1).verdict()
+    assert (once["verdict"], once["answer"]["conclusion"]) == ("unknown", "nothing-shown")
+    answered = raftstorm.run(reproducer, param={"bug": False}).verdict()
+    assert (answered["verdict"], answered["answer"]["conclusion"]) == ("valid", "gone")
 
 
 @pytest.mark.heavy
