@@ -32,7 +32,7 @@ from raftstorm.harness.nightly.shards import find_shards, merge_shards
 from raftstorm.harness.nightly.store import CONFIG_FILE, ROOT, NightlyStore, create_store, result_folders, resume_store
 from raftstorm.harness.toml_file import read_toml
 from raftstorm.results.nightly.comparison import nightly_verdict
-from raftstorm.results.nightly.journal_entry import format_counts
+from raftstorm.results.nightly.journal_entry import format_counts, run_id
 from raftstorm.results.nightly.outputs import write_outputs
 from raftstorm.results.nightly.reader import NightlyResult, read_result, read_results
 from raftstorm.results.storage.errors import StoreError
@@ -124,12 +124,15 @@ def nightly(
     except CannotRun:
         echo(f"{format_counts(store.entries)}; continue with --resume", err=True)
         raise
+    finished = set(map(run_id, store.entries))
     result = replace(
         read_result(store.folder),
         planned_cells=tuple(dict.fromkeys(run.cell for run in planned if not run.canary)),
         canary_planned=any(run.canary for run in planned),
         expectations={run.cell: run.expectation.pattern for run in planned if run.expectation is not None},
         skipped=config.skipped,
+        unstarted=Counter(run.cell for run in planned if not run.canary and (run.cell, run.number) not in finished),
+        is_partial=bool(store.manifest.cells) or store.manifest.shard.of > 1,
     )
     _report_and_exit(store, config, result, planned, interrupted=interrupted, as_json=as_json)
 
@@ -264,4 +267,5 @@ def _json(store: NightlyStore, result: NightlyResult, planned: Sequence[PlannedR
         "came": Counter(run.outcome.value for run in result.runs),
         "missing": result.coverage_gaps(),
         "skipped": result.skipped,
+        "skipped_runs": result.skipped_runs(),
     }

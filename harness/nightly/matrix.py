@@ -19,6 +19,7 @@ import msgspec
 
 from raftstorm.harness import plugins
 from raftstorm.harness.backends.selection import is_simulator
+from raftstorm.harness.backends.source_digest import digest_of
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.execution.dispatch import prepare_plan
 from raftstorm.harness.exploring.trial import DEFAULTS, Outcome
@@ -30,9 +31,10 @@ from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.run.config.plugin_selection import OWN_PLUGINS
 from raftstorm.harness.run.config.scenario_options import resolve_scenarios, scenarios_of
 from raftstorm.harness.run.provenance import repository_root
-from raftstorm.harness.schedules import Script
+from raftstorm.harness.schedules import Script, write_script
 from raftstorm.results.nightly.journal_entry import ShortSchedule
 from raftstorm.results.nightly.reproductions import Expectation
+from raftstorm.results.nightly.versions import SCHEDULE_CONTENT
 from raftstorm.results.storage.masking import mask
 
 MATRIX_OPTIONS: Final = ("workload", "nemesis")
@@ -108,7 +110,10 @@ def expand_cells(
         varied += [setting for setting, axis in zip(settings, axes, strict=True) if len(axis) > 1]
         options = {"runs": runs, **table, **selected, PARAM: list(settings)}
         cell = _create_cell("/".join([name, *varied]), options, folder, canary)
-        yield replace(cell, choices=frozenset([*map("+".join, combination), *settings]), options=_describe(options))
+        described = _describe(options)
+        if cell.script is not None:
+            described[SCHEDULE_CONTENT] = digest_of(write_script(cell.script))
+        yield replace(cell, choices=frozenset([*map("+".join, combination), *settings]), options=described)
 
 
 def keep_earlier_name(cell: Cell, earlier: Sequence[str]) -> Cell:

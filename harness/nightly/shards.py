@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from itertools import count
@@ -26,6 +27,7 @@ class _Planned(msgspec.Struct):
 
     cells: dict[str, str | None] = {}
     skipped: dict[str, str] = {}
+    skipped_runs: dict[str, int] = {}
     canary: bool | None = None
     format: int = outputs.FORMAT
 
@@ -76,6 +78,8 @@ def merge_shards(store: NightlyStore, shards: Mapping[Path, Manifest]) -> Nightl
         expectations={cell: pattern for cell, pattern in cells.items() if pattern is not None},
         skipped={cell: reason for plan in plans for cell, reason in plan.skipped.items()},
         missing_shards=tuple(str(shard) for shard in every if shard not in found),
+        unstarted=sum((Counter(plan.skipped_runs) for plan in plans), Counter[str]()),
+        is_partial=any(manifest.cells for manifest in shards.values()),
     )
 
 

@@ -25,7 +25,7 @@ from raftstorm.results.analysis.failure_signature import Failure, FailureGroup, 
 from raftstorm.results.analysis.same_failure import merge_groups, restore_groups
 from raftstorm.results.index import Entry, FailureStats, Filters
 from raftstorm.results.nightly import text_summary
-from raftstorm.results.nightly.comparison import AbsentFailure, CurrentFailure, compare_results
+from raftstorm.results.nightly.comparison import AbsentFailure, CurrentFailure, UntestedFailure, compare_results
 from raftstorm.results.nightly.history import FailureHistory, cell_histories, failure_histories
 from raftstorm.results.nightly.reader import NightlyResult, read_result
 from raftstorm.results.storage.recorded_cluster import display_names
@@ -130,7 +130,8 @@ def failure_list(request: Request) -> Response:
         system_names=_system_names(store, nightly),
         failure_title=failure_title,
         titles=titles,
-        gone_in=partial(_gone_in, [*_confirmed_fixes(nightly)]),
+        gone_in=partial(_said_in, [*_confirmed_fixes(nightly)]),
+        untested_in=partial(_said_in, [*_untested(nightly)]),
         errors=errors,
         catching_up=catching_up,
     )
@@ -144,9 +145,17 @@ def _confirmed_fixes(nightly: Sequence[NightlyResult]) -> Iterator[tuple[Failure
             yield from ((each.failure, night) for each in absent if not each.more)
 
 
-def _gone_in(fixes: Sequence[tuple[Failure, NightlyResult]], one: Occurrences) -> NightlyResult | None:
-    """Returns the night that has called a failure gone, unless it has occurred since."""
-    nights = (night for failure, night in fixes if failure.is_listed_with(one.failure))
+def _untested(nightly: Sequence[NightlyResult]) -> Iterator[tuple[Failure, NightlyResult]]:
+    for night in nightly:
+        with suppress(OSError, KeyError, msgspec.MsgspecError):
+            summary = msgspec.json.decode((night.folder / "night.json").read_bytes(), type=dict[str, msgspec.Raw])
+            untested = msgspec.json.decode(summary["untested"], type=list[UntestedFailure])
+            yield from ((each.failure, night) for each in untested)
+
+
+def _said_in(statements: Sequence[tuple[Failure, NightlyResult]], one: Occurrences) -> NightlyResult | None:
+    """Returns the night that has called a failure gone or untested, unless it has occurred since."""
+    nights = (night for failure, night in statements if failure.is_listed_with(one.failure))
     return next((night for night in nights if night.began >= one.last_seen), None)
 
 

@@ -9,6 +9,7 @@ Its *period* is the runs since it began or last came back. `compare_results` tak
 3. Describe it as a `CurrentFailure`, from tonight's runs. If a search (`raftstorm explore`) has found it, the search's
    own counts take precedence, because a night keeps only a few of its runs.
 4. Describe each earlier failure that has not recurred as an `AbsentFailure`, with the *clean* runs that lack it.
+   If the test that showed it has been changed or removed, it is an `UntestedFailure` instead.
 
 Across nights, failures are compared loosely (`matches`, `shows`), because nights differ in what they know of a cause.
 Within a night, `is_same` keeps a search's bugs apart. An example needs an equal `group_key`, so that it fits the title.
@@ -41,7 +42,7 @@ from raftstorm.results.nightly.journal_entry import Bisection, JournalEntry, Out
 from raftstorm.results.nightly.reader import NightlyResult
 from raftstorm.results.nightly.regressions import Regression, confirmed_regressions
 from raftstorm.results.nightly.reproductions import expected_groups
-from raftstorm.results.nightly.versions import changed_options, version_key
+from raftstorm.results.nightly.versions import SCHEDULE_CONTENT, changed_options, options_of_test, version_key
 from raftstorm.results.storage.claims import Claim
 from raftstorm.results.storage.recorded_cluster import display_names
 from raftstorm.results.storage.untrusted_values import plain
@@ -142,6 +143,17 @@ class AbsentFailure(msgspec.Struct, frozen=True, kw_only=True):
     """The number of further clean runs needed to rule out chance; 0 means fixed."""
 
 
+class UntestedFailure(msgspec.Struct, frozen=True, kw_only=True):
+    """A failure from earlier results that is not known to be fixed, and whose test no longer runs."""
+
+    failure: Failure
+    last_seen: str
+    cells: tuple[str, ...]
+    """The cells that have shown it."""
+    changed_options: tuple[str, ...]
+    """The options that these cells have changed since. It is empty if the cells no longer run."""
+
+
 @dataclass(frozen=True)
 class Comparison:
     failures: Sequence[CurrentFailure]
@@ -155,6 +167,7 @@ class Comparison:
     """The number of unexpected failures that an error has kept out of `failures`."""
     errors: list[str] = field(default_factory=list)
     """A line for each part of the summaries that could not be shown. Rendering them may add to it."""
+    untested: Sequence[UntestedFailure] = ()
 
 
 def nightly_verdict(result: NightlyResult, expected: Sequence[str]) -> Verdict:
@@ -188,6 +201,7 @@ def compare_results(current: NightlyResult, earlier: Sequence[NightlyResult], ex
     groups = groups_in(current.conclusive)
     expected_tonight = expected_groups(groups, expected)
     failures, absent, errors = [], list[AbsentFailure](), list[str]()
+    untested: list[UntestedFailure] = []
     unexplained = 0
     for group in merge_by_first_bad_commit(groups, all_results, expected_tonight):
         is_expected = any(group.primary == expected_group.primary for expected_group in expected_tonight)
@@ -199,6 +213,7 @@ def compare_results(current: NightlyResult, earlier: Sequence[NightlyResult], ex
     with contained("the failures that have not recurred", errors.append):
         periods = absent_periods(current, earlier, expected)
         absent += (_absent_failure(period, expected) for period in periods if period.clean)
+        untested += _untested_failures(current, earlier, expected)
     expected_by_cells = []
     for run in current.conclusive:
         expected_by_cells += restore_groups(run.expected) + restore_groups(run.tolerated)
@@ -210,6 +225,7 @@ def compare_results(current: NightlyResult, earlier: Sequence[NightlyResult], ex
         system_names=display_names((run.tested.system, run.tested.name) for run in [*past_runs, *current.runs]),
         unexplained=unexplained,
         errors=errors,
+        untested=untested,
     )
 
 
@@ -219,8 +235,10 @@ def _with_other_options(current: NightlyResult, earlier: Sequence[NightlyResult]
     known = dict(tonight)
 
     def marked(run: JournalEntry) -> JournalEntry:
-        now = tonight.get(run.cell, {})
         then = known[run.cell] = known.get(run.cell, {}) if run.options is None else run.options
+        now = tonight.setdefault(run.cell, then)  # for a cell that has not run tonight, its latest options
+        if "schedule" in then and SCHEDULE_CONTENT in now:  # releases before 0.16 recorded only the file's name
+            then = {SCHEDULE_CONTENT: now[SCHEDULE_CONTENT], **then}
         other = ((name, then.get(name, "")) for name in sorted({*now, *then}) if now.get(name) != then.get(name))
         return msgspec.structs.replace(run, tested=msgspec.structs.replace(run.tested, other_options=tuple(other)))
 
@@ -469,18 +487,51 @@ def _urgency(failure: CurrentFailure) -> tuple[Any, ...]:
 def absent_periods(
     current: NightlyResult, earlier: Sequence[NightlyResult], expected: Sequence[str] = ()
 ) -> Iterator[FailurePeriod]:
-    """Yields the earlier failures that have not recurred in `current`, except those already reported as gone."""
+    """Yields the earlier failures that are still tested and have not recurred, except those reported as gone."""
     earlier = _with_other_options(current, earlier)
-    nights = _comparable_nights(current, earlier)
+    for period in _open_periods(current, earlier, _comparable_nights(current, earlier), expected):
+        if cells := period.cells_with_same_test:
+            period.add_clean_night([run for run in current.runs if run.cell in cells and run.could_show(period.group)])
+            yield period
+
+
+def _untested_failures(
+    current: NightlyResult, earlier: Sequence[NightlyResult], expected: Sequence[str]
+) -> Iterator[UntestedFailure]:
+    """Lists such a failure for as long as its cell runs with other options, or once if the cell has been removed."""
+    cells_tonight = {*current.by_cell(), *current.skipped}
+    last_cells = {run.cell for night in earlier[-1:] for run in night.runs}
+    removed_cells = set() if current.is_partial else last_cells - cells_tonight
+    for period in _open_periods(current, earlier, [night.conclusive for night in earlier], expected):
+        cells = {run.cell for run in period.failing}
+        unchanged = period.cells_with_same_test
+        if unchanged & cells_tonight or (unchanged and current.is_partial) or expected_groups([period.group], expected):
+            continue
+        if cells & (cells_tonight | removed_cells):
+            still_planned = [run for run in period.failing if run.cell in cells_tonight]
+            options = {name for run in still_planned[-1:] for name, _ in options_of_test(run.tested)}
+            yield UntestedFailure(
+                failure=period.group.primary,
+                last_seen=period.failing[-1].ended,
+                cells=tuple(sorted(cells)),
+                changed_options=tuple(sorted(options)),
+            )
+
+
+def _open_periods(
+    current: NightlyResult,
+    earlier: Sequence[NightlyResult],
+    nights: Sequence[Sequence[JournalEntry]],
+    expected: Sequence[str],
+) -> Iterator[FailurePeriod]:
+    """Yields the failures in `nights` that have neither recurred in `current` nor been proved fixed before it."""
     earlier_groups = groups_in(run for night in nights for run in night)
     current_groups = groups_in(current.conclusive)
     for group in merge_by_first_bad_commit(earlier_groups, earlier, expected_groups(earlier_groups, expected)):
         if any(group.matches(current_group) for current_group in current_groups):
             continue
         period = latest_period(group, nights)
-        if period is not None and period.runs_missing:  # the clean runs so far do not prove a fix
-            cells = {run.cell for run in period.failing}
-            period.add_clean_night([run for run in current.runs if run.cell in cells and run.could_show(group)])
+        if period is not None and period.runs_missing:
             yield period
 
 

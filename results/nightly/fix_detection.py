@@ -1,8 +1,9 @@
 """Decides whether a failure that no longer occurs has been fixed or is absent by chance.
 
-A *clean* run tests a version that has not shown the failure, and does not show it either. The failure counts as fixed
-once there are more clean runs than its earlier rate could explain. Besides its *regular* runs, a night may replay the
-*short schedule* to which a failure on real nodes was reduced. Those replays fail more often, so they are counted apart.
+A *clean* run repeats a test that has shown the failure, on a build that is known to be another, and does not show it.
+The failure counts as fixed once there are more clean runs than its earlier rate could explain. Besides its *regular*
+runs, a night may replay the *short schedule* to which a failure on real nodes was reduced. Those replays fail more
+often, so they are counted apart.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ from raftstorm.checkers.scenario_log import Ending, violated_in
 from raftstorm.results.analysis.failure_signature import FailureGroup
 from raftstorm.results.analysis.fix_evidence import missing_evidence
 from raftstorm.results.nightly.journal_entry import BUILD, JournalEntry, ShortSchedule
-from raftstorm.results.nightly.versions import version_key, version_keys
+from raftstorm.results.nightly.versions import build_key, options_of_test, version_key, version_keys
 
 RISK: Final = 0.05
 """The accepted probability of calling a failure fixed when it is not."""
@@ -92,6 +93,11 @@ class FailurePeriod:
         return self.evidence.runs_missing
 
     @property
+    def cells_with_same_test(self) -> set[str]:
+        """The cells that have shown the failure, and whose options have not changed since."""
+        return {run.cell for run in self.failing if not options_of_test(run.tested)}
+
+    @property
     def fails_every_run(self) -> bool:
         """True if the system could not be built or started. No seed avoids that, so one clean run proves the fix."""
         return self.group.primary.checker == BUILD
@@ -106,9 +112,10 @@ class FailurePeriod:
         return runs_of_new_versions(failing, self.clean)
 
     def add_clean_night(self, runs: Sequence[JournalEntry]) -> None:
-        """Adds runs without the failure. A run of a version that has shown the failure is no evidence of a fix."""
+        """Adds runs without the failure. Only the same test on another build is evidence of a fix."""
         failing = self.failing
-        failing_versions = known_versions(failing)
+        tests = {(run.cell, options_of_test(run.tested)) for run in failing}
+        unchanged_builds = {None, *(build_key(run.tested) for run in failing)}  # an unknown one may be any of them
         needs = [each for run in failing for each in run.needs_of(self.group)]
         allowed = {self.schedule.forms} if self.schedule else {run.forms for run in failing}
         for run in runs:
@@ -116,9 +123,9 @@ class FailurePeriod:
                 counts = run.replays(self.group) or not all(missing_evidence(each, run.witness) for each in needs)
             else:  # earlier releases recorded only which forms a cell allowed
                 counts = self.fails_every_run or any(map(set(run.forms).issuperset, allowed))
-            if not counts:
+            if not counts or (run.cell, options_of_test(run.tested)) not in tests:
                 continue
-            if version_key(run.tested) in failing_versions and not self.fails_every_run:
+            if build_key(run.tested) in unchanged_builds and not self.fails_every_run:
                 self.unfixed_runs.append(run)
             else:
                 self.clean.append(run)

@@ -9,7 +9,13 @@ from typing import NamedTuple
 import msgspec
 
 from raftstorm.results.analysis.failure_signature import Failure
-from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome, count_covered, is_conclusive
+from raftstorm.results.nightly.journal_entry import (
+    CONCLUSIVE_SHARE,
+    JournalEntry,
+    Outcome,
+    count_covered,
+    is_conclusive,
+)
 from raftstorm.results.nightly.reader import NightlyResult
 from raftstorm.results.nightly.versions import version_label
 
@@ -35,7 +41,8 @@ class CellResult(NamedTuple):
     def verdict(self) -> str:
         if self.invalid:
             return "invalid" if self.invalid > self.expected else "expected"
-        return "valid" if is_conclusive(self.conclusive + self.covered, self.outcomes.total()) else "unknown"
+        is_checked = is_conclusive(self.conclusive + self.covered, self.outcomes.total(), CONCLUSIVE_SHARE)
+        return "valid" if is_checked else "unknown"
 
 
 class CellHistory(NamedTuple):

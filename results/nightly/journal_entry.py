@@ -26,6 +26,8 @@ BUILD: Final = "build"
 """The checker name under which a system that cannot be built or started is reported."""
 UNCLASSIFIED: Final = "not-linearizable"
 """A checker gives this kind to the violations that fit none of its others."""
+CONCLUSIVE_SHARE: Final = 0.8
+"""A cell has been checked if at least this share of its runs has reached a verdict."""
 
 
 class Outcome(StrEnum):
@@ -331,7 +333,8 @@ def is_checked(runs: Iterable[JournalEntry]) -> bool:
 
     Replays of a short schedule are left out, because that schedule may no longer fit the cell. So is a repetition."""
     own = [run for run in runs if run.schedule is None and not run.is_repetition]
-    return is_conclusive(sum(run.has_verdict and not run.build_failed for run in own) + count_covered(own), len(own))
+    conclusive = sum(run.has_verdict and not run.build_failed for run in own) + count_covered(own)
+    return is_conclusive(conclusive, len(own), CONCLUSIVE_SHARE)
 
 
 def count_covered(runs: Sequence[JournalEntry]) -> int:

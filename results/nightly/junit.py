@@ -14,7 +14,7 @@ from xml.etree.ElementTree import Element, SubElement, indent, tostring
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.scenario_log import Ending, best_known
 from raftstorm.results.analysis.expected_patterns import split_pattern
-from raftstorm.results.analysis.failure_signature import FailureGroup
+from raftstorm.results.analysis.failure_signature import Failure, FailureGroup
 from raftstorm.results.nightly import text_summary
 from raftstorm.results.nightly.comparison import Comparison, CurrentFailure, groups_in
 from raftstorm.results.nightly.journal_entry import JournalEntry, format_counts, is_checked, is_conclusive
@@ -39,13 +39,17 @@ def render_junit(result: NightlyResult, earlier: Sequence[NightlyResult], compar
         _add_error(_add_case(suite, "summary", "checks a workload"), NO_WORKLOAD)
     if gaps := result.scenario_gaps():
         _add_error(_add_case(suite, "summary", "tests its scenarios"), "; ".join(gaps))
+    if skipped := result.skipped_runs_note():
+        case = _add_case(suite, "summary", "executes the planned runs")
+        SubElement(case, "error" if result.thin_cells() else "skipped", message=clean(skipped))
     for pattern in comparison.unmatched:
         SubElement(_add_case(suite, "expected", pattern), "skipped", message="the pattern matched nothing")
     past = [run for older in earlier for run in older.conclusive if run.failures]
+    untested = [each.failure for each in comparison.untested]
     for cell, runs in (result.by_cell() or {"nightly": []}).items():
         current = [failure for failure in comparison.failures if cell in failure.cells]
         _add_runs_case(suite, cell, runs, [each.group.title for each in current if not each.expected])
-        _add_failure_cases(suite, cell, runs, current, groups_in(run for run in past if run.cell == cell))
+        _add_failure_cases(suite, cell, runs, current, groups_in(run for run in past if run.cell == cell), untested)
         _add_scenario_cases(suite, cell, runs, current)
     for reproduction in result.reproductions():
         _add_reproduction_case(suite, reproduction)
@@ -114,6 +118,7 @@ def _add_failure_cases(
     runs: Sequence[JournalEntry],
     current: Sequence[CurrentFailure],
     past: Sequence[FailureGroup],
+    untested: Sequence[Failure],
 ) -> None:
     # The clearest symptom of a bug varies between runs, so a test keeps the name of its first occurrence in the cell.
     names = {group.primary.group_key: _test_name(group) for group in [*groups_in(runs), *past]}
@@ -124,7 +129,9 @@ def _add_failure_cases(
     for group in past:
         if not any(group.matches(failure.group) for failure in current):
             case = _add_case(suite, cell, _test_name(group))
-            if not is_conclusive(sum(run.could_show(group) for run in runs), len(runs)):
+            if any(map(group.primary.is_listed_with, untested)):
+                SubElement(case, "skipped", message="no longer tested: the options of its cell have changed")
+            elif not is_conclusive(sum(run.could_show(group) for run in runs), len(runs)):
                 SubElement(case, "skipped", message="not checked: too few conclusive runs")
 
 

@@ -118,10 +118,12 @@ def _json(result: NightlyResult, comparison: Comparison) -> dict[str, Any]:
         "unchecked": result.coverage_gaps(),
         "cells": {cell: result.expectations.get(cell) for cell in result.planned_cells},
         "skipped": result.skipped,
+        "skipped_runs": result.skipped_runs(),
         "reproductions": result.reproductions(),
         "assertions": result.assertions,
         "found": comparison.failures,
         "missing": comparison.absent,
+        "untested": comparison.untested,
         "unmatched": comparison.unmatched,
         "slower": comparison.regressions,
         "errors": [*dict.fromkeys(comparison.errors)],
@@ -146,7 +148,8 @@ def render_markdown(result: NightlyResult, comparison: Comparison) -> bytes:
         blocks.append(f"**Not fully checked:** {escape('; '.join(gaps))}.")
     if uncovered := result.coverage_note(MAX_DETAILED):
         blocks.append(f"**Coverage:** {escape(uncovered)}")
-    blocks += map(escape, filter(None, [text_summary.tested(result.runs), *text_summary.git_problems(result)]))
+    notes = [result.skipped_runs_note(), text_summary.tested(result.runs), *text_summary.git_problems(result)]
+    blocks += map(escape, filter(None, notes))
     _, absent, regressions = text_summary.summary_rows(comparison)
     reproductions = [text_summary.reproduction_row(reproduction) for reproduction in result.reproductions()]
     if rows := text_summary.heading_rows(comparison) + absent + regressions + reproductions:
@@ -181,7 +184,7 @@ def _table(header: Sequence[str], *rows: Sequence[str]) -> str:
 
 
 def render_issues(result: NightlyResult, earlier: Sequence[NightlyResult], comparison: Comparison) -> dict[str, bytes]:
-    """Returns a file for each unexpected failure that occurred or was fixed, by its path in the result.
+    """Returns a file for each unexpected failure that occurred, was fixed or is no longer tested, by its path.
 
     The name identifies the failure across nights, and the first line is the title of its issue."""
     earlier_groups = groups_in(run for night in earlier for run in night.conclusive)
@@ -197,7 +200,7 @@ def render_issues(result: NightlyResult, earlier: Sequence[NightlyResult], compa
 
 def _issue_updates(result: NightlyResult, comparison: Comparison) -> Iterator[tuple[str, FailureGroup, list[str]]]:
     day = text_summary.format_day(result.began)
-    failure_rows, absent_rows, _ = text_summary.summary_rows(comparison)
+    failure_rows, _, _ = text_summary.summary_rows(comparison)
     for failure, row in zip(comparison.failures, failure_rows, strict=True):
         if not failure.expected:
             where = f"On {day}, in {row.frequency} runs of {', '.join(failure.cells)}: {row.note}."
@@ -207,7 +210,12 @@ def _issue_updates(result: NightlyResult, comparison: Comparison) -> Iterator[tu
                 heading, *details = _failure_blocks(result, comparison, failure, is_described=bool(report))
                 blocks = [*report, heading, *blocks, *details]
             yield "open", failure.group, blocks
-    for absent, row in zip(comparison.absent, absent_rows, strict=True):
+    for untested in comparison.untested:
+        reason = text_summary.untested_row(untested, comparison).frequency
+        text = f"On {day}, this failure was {reason}. It is not known to be fixed."
+        yield "untested", FailureGroup((ObservedFailure(untested.failure, ""),)), [escape(text)]
+    for absent in comparison.absent:
+        row = text_summary.absence_row(absent, comparison)
         is_fixed = absent.more == 0
         if is_fixed and not absent.expected:
             yield "gone", FailureGroup((ObservedFailure(absent.failure, ""),)), [f"GONE on {day}: {row.frequency}."]

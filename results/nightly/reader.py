@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
@@ -10,6 +11,7 @@ from typing import Final, TypeVar
 
 import msgspec
 
+from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.promises import CATALOGUE, checked_in_any, never_checked
 from raftstorm.checkers.raft_invariants import INVARIANTS
 from raftstorm.checkers.scenario_log import Ending, Play, best_known, tally
@@ -27,6 +29,8 @@ NO_WORKLOAD: Final = "no run has checked a workload"
 SHRUNK: Final = "small.jsonl"
 """Entries for shrunk runs, which supersede their entries in the main journal."""
 BISECTIONS: Final = "bisect.jsonl"
+ENOUGH_RUNS: Final = 4
+"""A cell may plan more runs than a budget allows. It needs more than half of them, or else this many."""
 
 
 @dataclass(frozen=True)
@@ -47,6 +51,10 @@ class NightlyResult:
     missing_shards: tuple[str, ...] = ()
     passed_before: frozenset[tuple[str, str]] = frozenset()
     """The cell and the name of each scenario that has passed in an earlier night."""
+    unstarted: Mapping[str, int] = field(default_factory=dict)
+    """How many planned runs of each cell the journal lacks."""
+    is_partial: bool = False
+    """True for a shard, or a selection of cells, which says nothing about the configuration's other cells."""
 
     def after(self, earlier: Iterable[NightlyResult]) -> NightlyResult:
         plays = ((run.cell, play) for night in earlier for run in night.runs for play in run.scenarios)
@@ -73,6 +81,21 @@ class NightlyResult:
         for run in self.runs:
             cells.setdefault(run.cell, []).append(run)
         return cells
+
+    def skipped_runs(self) -> dict[str, int]:
+        """Counts the runs of each cell that were needed, but for which there was no time."""
+        ended_early = {run.cell for run in self.runs if run.expected or run.build_failed}
+        return {cell: count for cell, count in self.unstarted.items() if count and cell not in ended_early}
+
+    def skipped_runs_note(self) -> str:
+        cells = [f"{plural(count, 'run')} of {cell}" for cell, count in self.skipped_runs().items()]
+        return f"Skipped, because the night ended first: {', '.join(cells)}." if cells else ""
+
+    def thin_cells(self) -> list[str]:
+        """Returns the cells that have executed too few of their planned runs to pass."""
+        executed = Counter(run.cell for run in self.runs if run.schedule is None and not run.is_repetition)
+        skipped = self.skipped_runs()
+        return [cell for cell in skipped if executed[cell] <= skipped[cell] and executed[cell] < ENOUGH_RUNS]
 
     def reproductions(self) -> list[Reproduction]:
         """Covers the cells that ran. The others are among the coverage gaps."""
@@ -138,7 +161,9 @@ class NightlyResult:
             elif any(run.expected for run in runs):
                 continue
             elif not is_checked(runs):
-                gaps.append(f"most runs of cell {cell} were inconclusive")
+                gaps.append(f"too many runs of cell {cell} were inconclusive")
+            elif cell in self.thin_cells():
+                gaps.append(f"too few of the planned runs of cell {cell} were executed")
             elif cell in self.expectations:
                 gaps.append(f"the expected failure did not occur in cell {cell}")
         gaps += [NO_WORKLOAD] if self.has_checked_no_workload else []

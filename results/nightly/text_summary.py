@@ -23,7 +23,7 @@ from raftstorm.results.analysis.failure_signature import Failure, failure_title
 from raftstorm.results.analysis.metrics import THROUGHPUT, metric_label
 from raftstorm.results.analysis.triggers import describe
 from raftstorm.results.nightly.artifacts import portable_path
-from raftstorm.results.nightly.comparison import AbsentFailure, Comparison, CurrentFailure, Status
+from raftstorm.results.nightly.comparison import AbsentFailure, Comparison, CurrentFailure, Status, UntestedFailure
 from raftstorm.results.nightly.fix_detection import RISK
 from raftstorm.results.nightly.journal_entry import BUILD, Bisection, JournalEntry, format_counts
 from raftstorm.results.nightly.reader import NightlyResult
@@ -77,6 +77,8 @@ def render_text(result: NightlyResult, comparison: Comparison) -> str:
             lines.append(f"Reason: {most_frequent}")
     if uncovered := result.coverage_note(MAX_OTHER_ROWS):
         lines.append(f"Coverage: {plain(uncovered, 400)}")
+    if skipped := result.skipped_runs_note():
+        lines.append(plain(skipped, 400))
     lines += _align(rows)
     lines += filter(None, [tested(result.runs), *git_problems(result)])
     if unmatched := unmatched_patterns(comparison):
@@ -171,13 +173,20 @@ def headline(result: NightlyResult, comparison: Comparison) -> str:
     if result.coverage_gaps() and not unexpected:
         parts.insert(0, "Inconclusive")
     text = ", ".join(parts) or "No failures"
-    return f"{text}, {plural(len(result.skipped), 'cell')} skipped" if result.skipped else text
+    if comparison.untested:
+        text += f", {plural(len(comparison.untested), 'earlier failure')} no longer tested"
+    if result.skipped:
+        text += f", {plural(len(result.skipped), 'cell')} skipped"
+    if skipped_runs := sum(result.skipped_runs().values()):
+        text += f", {plural(skipped_runs, 'run')} skipped"
+    return text
 
 
 def summary_rows(comparison: Comparison) -> tuple[list[Row], list[Row], list[Row]]:
-    """Returns table rows for the current failures, the absent failures and the regressions."""
+    """Returns table rows for the current failures, the untested and absent ones, and the regressions."""
     current = [_failure_row(each, comparison) for each in comparison.failures]
-    absent = [_absence_row(each, comparison) for each in comparison.absent]
+    absent = [untested_row(each, comparison) for each in comparison.untested]
+    absent += [absence_row(each, comparison) for each in comparison.absent]
     return current, absent, [_regression_row(each) for each in comparison.regressions]
 
 
@@ -398,7 +407,15 @@ def _cells(cells: Sequence[str]) -> str:
     return f"{plain(min(tables), MAX_WIDTH)} ({len(cells)} cells)" if len(tables) == 1 else f"{len(cells)} cells"
 
 
-def _absence_row(absent: AbsentFailure, comparison: Comparison) -> Row:
+def untested_row(untested: UntestedFailure, comparison: Comparison) -> Row:
+    what = f"{title(untested.failure, comparison)}, {_cells(untested.cells)}"
+    if not untested.changed_options:
+        return Row("UNTESTED", what, "no longer tested, because its cell no longer runs")
+    options = plain(", ".join(untested.changed_options), 200)
+    return Row("UNTESTED", what, f"no longer tested, because its cell has other options: {options}")
+
+
+def absence_row(absent: AbsentFailure, comparison: Comparison) -> Row:
     name, counts = title(absent.failure, comparison), f"{absent.seen} of {absent.of} before, 0 of {absent.clean} now"
     if absent.more:
         return Row("GONE?", name, f"{counts}; {plural(absent.more, 'more run')} to confirm")

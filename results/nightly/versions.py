@@ -20,11 +20,22 @@ _REMOTE: Final = re.compile(
     re.ASCII,
 )
 
+BUILD_OPTIONS: Final = ("server", "image", "node-source", "bug")
+"""These options of a cell choose the build. All others are part of the test."""
+SCHEDULE_CONTENT: Final = "schedule content"
+"""Among a cell's options, a digest of its scripted faults and operations."""
+
 Version = tuple[str, ...]
 
 
 def version_key(tested: Revision) -> Version | None:
-    """Returns a value that is equal for identical systems, or None if the version is unknown.
+    """Returns a value that is equal for the same build under the same options, or None if the build is unknown."""
+    build = build_key(tested)
+    return build and (*build, *map("=".join, tested.other_options))
+
+
+def build_key(tested: Revision) -> Version | None:
+    """Returns a value that is equal for identical builds, or None if the build is unknown.
 
     What was built from a clean checkout is identified by its sources, so that building it again changes nothing."""
     digests = [tested.digest, tested.built]
@@ -33,7 +44,12 @@ def version_key(tested: Revision) -> Version | None:
     source = tested.sources or (None if tested.digest else tested.commit)
     changes = "changed" if source and tested.clean is False else None
     key = tuple(filter(None, (source, changes, tested.version, *digests)))
-    return (*key, *map("=".join, tested.other_options)) if key else None
+    return (*key, dict(tested.other_options).get("bug", "tonight's")) if key else None
+
+
+def options_of_test(tested: Revision) -> tuple[tuple[str, str], ...]:
+    """Returns how a run's test differs from the one that its cell has tonight."""
+    return tuple((name, value) for name, value in tested.other_options if name not in BUILD_OPTIONS)
 
 
 def changed_options(old: Revision, new: Revision) -> list[str]:

@@ -116,6 +116,8 @@ jobs:
             body="$(tail -n +3 "$file")"$'\n\n'"Summary and artifact: $RUN_URL"
             if [[ $file == */gone/* ]]; then
               if [ -n "$number" ]; then gh issue close "$number" --comment "$body"; fi
+            elif [[ $file == */untested/* ]]; then
+              if [ -n "$number" ]; then gh issue comment "$number" --body "$body"; fi
             elif [ -n "$number" ]; then
               gh issue comment "$number" --body "$body"
               gh issue reopen "$number"

@@ -34,8 +34,11 @@ nightly:
         found=$(glab issue list --all --in title --search "$(basename "$file" .md)" --output-format ids) || break
         number=$(echo "$found" | sed -n '/^[0-9][0-9]*$/{p;q}')
         body=$(tail -n +3 "$file"; printf '\nSummary and artifact: %s' "$CI_JOB_URL")
-        if [ "$(basename "$(dirname "$file")")" = gone ]; then
+        state=$(basename "$(dirname "$file")")
+        if [ "$state" = gone ]; then
           if [ -n "$number" ]; then glab issue note "$number" --message "$body" && glab issue close "$number"; fi
+        elif [ "$state" = untested ]; then
+          if [ -n "$number" ]; then glab issue note "$number" --message "$body"; fi
         elif [ -n "$number" ]; then
           glab issue note "$number" --message "$body" && glab issue reopen "$number"
         else

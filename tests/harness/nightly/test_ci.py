@@ -74,8 +74,9 @@ def test_the_gitlab_recipe_keeps_one_issue_per_failure(tmp_path: Path) -> None:
 
     assert night("open", "NEW") == (True, ["NEW"])
     assert night("open", "KNOWN") == (True, ["NEW", "KNOWN"])
-    assert night("gone", "GONE") == (False, ["NEW", "KNOWN", "GONE"])
-    assert night("open", "BACK") == (True, ["NEW", "KNOWN", "GONE", "BACK"])
+    assert night("untested", "UNTESTED") == (True, ["NEW", "KNOWN", "UNTESTED"])
+    assert night("gone", "GONE") == (False, ["NEW", "KNOWN", "UNTESTED", "GONE"])
+    assert night("open", "BACK") == (True, ["NEW", "KNOWN", "UNTESTED", "GONE", "BACK"])
 
 
 @pytest.mark.skipif(shutil.which("actionlint") is None, reason="actionlint is not installed; conda-forge has it")

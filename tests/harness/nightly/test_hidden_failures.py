@@ -7,6 +7,7 @@ from xml.etree import ElementTree
 import pytest
 
 from benchmarks.raft_invariants.textbook import Raft
+from raftstorm.harness.nightly.scheduler import Scheduler
 from raftstorm.harness.scenarios import SCENARIOS
 from raftstorm.harness.scenarios.observer import NotReached
 from tests.command import command_output
@@ -97,12 +98,31 @@ def test_scenarios_that_all_end_at_an_expected_failure_have_tested_nothing():
 
 
 @pytest.mark.parametrize("version", [None, "1.0"])
-def test_a_changed_option_makes_a_new_version(version, monkeypatch):
+def test_a_changed_option_can_make_a_failure_new_but_never_gone(version, monkeypatch):
     monkeypatch.setattr(virtual_textbook.Textbook, "system_version", version, raising=False)
     monkeypatch.setattr(virtual_textbook.SYSTEM, "system_version", version, raising=False)
     cell = 'scenario = "crash-after-vote"\n'
     assert night(cell)[0] == 0
     code, out = night(cell + 'param = ["mistake=forget-term"]')
     assert (code, "\nNEW " in out, ", changed options: param mistake\n" in out) == (1, True, True), out
+    [opened] = LATEST.glob("issues/open/*")
     code, out = night(cell)
-    assert (code, out.count("\nGONE "), len([*(LATEST / "issues/gone").iterdir()])) == (0, 1, 1), out
+    assert (code, "GONE" in out) == (0, False), out
+    assert "no longer tested, because its cell has other options: param mistake" in out
+    [issue] = LATEST.glob("issues/*/*")
+    assert (issue.parent.name, issue.name) == ("untested", opened.name)
+    assert "no longer tested" in (LATEST / "junit.xml").read_text()
+
+
+def test_runs_for_which_there_was_no_time_are_named_and_make_a_thin_night_inconclusive(monkeypatch):
+    def only_first(scheduler, planned, reserve_s=0.0, run=Scheduler.run):
+        run(scheduler, [each for each in planned if each.number == 0], reserve_s)
+
+    monkeypatch.setattr(Scheduler, "run", only_first)
+    Path("night.toml").write_text(
+        '[[cell]]\nname = "a"\nsystem = "system.py"\ncluster = "local"\nnodes = 3\nnemesis = "none"\ntime-limit = 2'
+    )
+    code, out, _ = command_output("nightly", "night.toml", "--seed=1")
+    assert (code, "Inconclusive, 7 runs skipped. 1 run: 1 valid." in out) == (2, True), out
+    for name in ("summary.md", "index.html", "junit.xml"):
+        assert "7 runs of a" in (LATEST / name).read_text()

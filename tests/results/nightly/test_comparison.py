@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import random
 from collections.abc import Sequence
 from pathlib import Path
@@ -12,6 +13,7 @@ import pytest
 from raftstorm.results.analysis.failure_signature import Failure
 from raftstorm.results.nightly.comparison import Comparison, compare_results
 from raftstorm.results.nightly.fix_detection import clean_runs_needed
+from raftstorm.results.nightly.journal_entry import Revision
 from raftstorm.results.nightly.reader import JOURNAL, PAIRS, NightlyResult, read_result, read_results
 from raftstorm.results.nightly.regressions import is_slower, suspected_regressions
 from tests.results.nightly.fake_results import (
@@ -35,6 +37,7 @@ def labels(comparison: Comparison) -> list[str]:
     return (
         [f"{one.status} {one.failure.kind}" for one in comparison.failures]
         + gone
+        + [f"UNTESTED {one.failure.kind}" for one in comparison.untested]
         + [one.figure for one in comparison.regressions]
     )
 
@@ -91,7 +94,45 @@ def test_failure_of_a_removed_cell_is_not_gone(tmp_path: Path) -> None:
         write_nightly(tmp_path, 1, {STALE: 0.5}, cells=["old"]),
         write_nightly(tmp_path, 2, sources=2, cells=["new"]),
     ]
-    assert labels(compare_last(nights)) == []
+    assert labels(compare_last(nights)) == ["UNTESTED stale-read"]
+    partial = dataclasses.replace(read_result(nights[1]), is_partial=True)
+    assert labels(compare_results(partial, read_results(nights[:1]), ())) == [], "the cell was only not selected"
+    assert labels(compare_last([*nights, write_nightly(tmp_path, 3, sources=2, cells=["new"])])) == []
+
+
+USUAL, OTHER = {"read-mode": "stale"}, {"read-mode": "linearizable"}
+SCRIPT = {"schedule": "faults.toml"}
+
+
+@pytest.mark.parametrize(
+    ("nights", "words"),
+    [
+        ([(1, USUAL), (2, USUAL)], ["GONE"]),
+        ([(1, USUAL), (1, USUAL)], []),
+        ([(None, USUAL), (None, USUAL)], []),
+        ([(1, USUAL), (None, USUAL)], []),
+        ([(1, USUAL), (1, OTHER)], ["UNTESTED"]),
+        ([(1, USUAL), (2, OTHER)], ["UNTESTED"]),
+        ([(None, USUAL), (None, OTHER)], ["UNTESTED"]),
+        ([(1, USUAL), (1, OTHER), (2, OTHER)], ["UNTESTED"]),
+        ([(1, USUAL), (1, OTHER), (1, USUAL)], []),
+        ([(1, USUAL), (1, OTHER), (2, USUAL)], ["GONE"]),
+        ([(1, USUAL), (2, USUAL), (2, OTHER)], []),
+        ([(1, {"server": "old"}), (2, {"server": "new"})], ["GONE"]),
+        ([(1, {"server": "old"}), (1, {"server": "renamed"})], []),
+        ([(1, SCRIPT | {"schedule content": "a"}), (2, SCRIPT | {"schedule content": "b"})], ["UNTESTED"]),
+        ([(1, SCRIPT), (2, SCRIPT | {"schedule content": "b"})], ["GONE"]),
+    ],
+)
+def test_gone_needs_another_build_and_the_same_test(tmp_path: Path, nights: list, words: list[str]) -> None:
+    """Each night is a commit, or None for an unknown build, and the cell's options. Only the first has the failure."""
+    results = []
+    for day, (build, options) in enumerate(nights, 1):
+        result = read_result(write_nightly(tmp_path, day, {STALE: day == 1}, cells=["reads"], runs=8))
+        tested = Revision(commit=build and commit(build))
+        runs = tuple(msgspec.structs.replace(run, tested=tested, options=options) for run in result.runs)
+        results.append(dataclasses.replace(result, runs=runs))
+    assert labels(compare_results(results[-1], results[:-1], ())) == [f"{word} stale-read" for word in words]
 
 
 def test_expected_failures_come_last(tmp_path: Path) -> None:

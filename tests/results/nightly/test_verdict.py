@@ -25,24 +25,32 @@ def entry(outcome: Outcome, *failures: ObservedFailure) -> JournalEntry:
 PASSED, FAILED = entry(Outcome.VALID), entry(Outcome.INVALID, STALE)
 NO_POWER = replace(entry(Outcome.UNKNOWN), faults=("kill",), missing_faults=("power",))
 NO_KILL = replace(entry(Outcome.STARVED), faults=("power",), missing_faults=("kill",))
+INCONCLUSIVE = "too many runs of cell a were inconclusive"
+THIN = "too few of the planned runs of cell a were executed"
 
 
-def result(*runs: JournalEntry, canary: tuple[JournalEntry, ...] = (FAILED,)) -> NightlyResult:
-    return NightlyResult(Path(), runs, canary, planned_cells=("a",), canary_planned=True)
+def result(*runs: JournalEntry, canary: tuple[JournalEntry, ...] = (FAILED,), unstarted: int = 0) -> NightlyResult:
+    return NightlyResult(Path(), runs, canary, planned_cells=("a",), canary_planned=True, unstarted={"a": unstarted})
 
 
 @pytest.mark.parametrize(
     ("nightly", "verdict", "gaps"),
     [
         (result(PASSED), Verdict.VALID, []),
-        (result(PASSED, entry(Outcome.HARNESS)), Verdict.VALID, []),
+        (result(PASSED, entry(Outcome.HARNESS)), Verdict.UNKNOWN, [INCONCLUSIVE]),
+        (result(*[PASSED] * 3, entry(Outcome.HARNESS)), Verdict.UNKNOWN, [INCONCLUSIVE]),
+        (result(*[PASSED] * 7, entry(Outcome.HARNESS)), Verdict.VALID, []),
+        (result(PASSED, unstarted=1), Verdict.UNKNOWN, [THIN]),
+        (result(*[PASSED] * 3, unstarted=5), Verdict.UNKNOWN, [THIN]),
+        (result(PASSED, PASSED, unstarted=1), Verdict.VALID, []),
+        (result(*[PASSED] * 4, unstarted=1000), Verdict.VALID, []),
         (
             result(PASSED, entry(Outcome.STARVED), entry(Outcome.UNKNOWN)),
             Verdict.UNKNOWN,
-            ["most runs of cell a were inconclusive"],
+            [INCONCLUSIVE],
         ),
         (result(NO_POWER, NO_KILL), Verdict.VALID, []),
-        (result(NO_POWER, NO_POWER), Verdict.UNKNOWN, ["most runs of cell a were inconclusive"]),
+        (result(NO_POWER, NO_POWER), Verdict.UNKNOWN, [INCONCLUSIVE]),
         (result(PASSED, FAILED), Verdict.INVALID, []),
         (result(), Verdict.UNKNOWN, ["cell a did not run"]),
         (result(PASSED, canary=(PASSED,)), Verdict.UNKNOWN, ["the canary was not found"]),
