@@ -26,6 +26,8 @@ DEVIATION: Final = "deviation"
 """The field of a completion's value that holds its `Deviation`."""
 OBSTACLE: Final = "obstacle"
 """The evidence key for why the final restart killed a node instead of cutting its power."""
+DISK_UNUSED: Final = "disk_unused"
+"""The evidence key of a node that lost power, but had written nothing to its faulty disk."""
 _COMMON_FIELDS: Final = ("action", "variant", "group", "semantics", "triggered_by")
 """The fields of a value that are not parameters of one kind of fault."""
 

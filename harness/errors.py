@@ -9,6 +9,7 @@ RaftstormError             reported to the user in one sentence, with exit code 
     WrongGuess             a starting cluster contradicts its inferred topology, and starts again
     HelperFailed           one of the harness's own processes or containers failed; never a finding
     ControlError           a node could not be controlled; a harness error, never a finding
+      DiskUnusable         a faulty disk cannot be mounted, or the servers do not work on it
       ServerEnded          a server exited immediately
   HealFailed               faults could not be healed in time
   StoreError               a run directory cannot be created, found or read (results/storage/errors.py)
@@ -92,6 +93,10 @@ class HelperFailed(CannotRun):
 
 class ControlError(CannotRun):
     pass
+
+
+class DiskUnusable(ControlError):
+    """A faulty disk cannot be mounted, or the servers do not work on it. A run that can do without it starts again."""
 
 
 class ServerEnded(ControlError):

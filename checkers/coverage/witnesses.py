@@ -11,7 +11,7 @@ from typing import Final
 
 from raftstorm.checkers import promises
 from raftstorm.checkers.checker import Recording
-from raftstorm.checkers.cluster.fault_intervals import injected_faults
+from raftstorm.checkers.cluster.fault_intervals import evidence_with, injected_faults
 from raftstorm.checkers.cluster.progress import NS, ReplicaLag, is_update
 from raftstorm.checkers.cluster.responses import ResponseClass, is_served
 from raftstorm.checkers.cluster.service_columns import service_columns
@@ -21,6 +21,8 @@ from raftstorm.checkers.counterexample import join_and
 from raftstorm.checkers.coverage.failover_evidence import FailoverEvidence
 from raftstorm.checkers.coverage.run_outline import RunOutline
 from raftstorm.checkers.events import FINAL_RESTART, Event, EventType
+from raftstorm.checkers.fault_effects import Effect, effects_of
+from raftstorm.checkers.fault_outcomes import DISK_UNUSED, OBSTACLE
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.invariants.final_recovery import track_silences
@@ -34,6 +36,7 @@ from raftstorm.checkers.verdict import NOT_PROVEN, Gap, Result, Verdict
 
 NOTHING: Final = "there was nothing to check"
 IDLE: Final = "it ran only without faults"
+ONLY_KILLS: Final = "only process kills were tested"
 
 
 @dataclass(kw_only=True)
@@ -112,8 +115,19 @@ def durability(checked: CheckedRun) -> Witness | str:
                     f"{key or 'data'} was written at {last_writes[key].done_ns / NS:.1f} s, and read at "
                     f"{read.done_ns / NS:.1f} s, after all nodes had crashed"
                 )
-                return Witness(text, operations=[last_writes[key].invoked, read.invoked], key=key)
+                operations = [last_writes[key].invoked, read.invoked]
+                return Witness(text, operations=operations, key=key, caveat=_without_power_loss(restart))
     return "no read after the final restart returned data from before it"
+
+
+def _without_power_loss(restart: Event) -> str:
+    """Says where the final restart left the page cache intact, so that a missing sync could not have shown."""
+    if Effect.LOSES_UNSYNCED_DATA not in effects_of(restart):
+        return f"{ONLY_KILLS}, not a power loss"
+    only_killed = sorted({*evidence_with(restart, OBSTACLE), *evidence_with(restart, DISK_UNUSED)})
+    if only_killed:
+        return f"{ONLY_KILLS} on {join_and(only_killed)}, which wrote nothing to a faulty disk"
+    return ""
 
 
 def _keys_with_data(op: Operation) -> Sequence[Key]:

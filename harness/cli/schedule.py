@@ -69,8 +69,6 @@ def schedule(
     if faults_end_ns > ends_ns:  # a random fault began after the time limit, so the replay needs a longer one
         ends_ns = faults_end_ns
         experiment = msgspec.structs.replace(experiment, time_limit=ceil((ends_ns - begins_ns) / 1e6) / 1000)
-    if not experiment.simulated and metadata.phase(final_restart.PHASE) is not None:
-        experiment = msgspec.structs.replace(experiment, final_restart=True)  # a schedule turns it off by default
     script = script_from_history(
         history,
         begins_ns=begins_ns,
@@ -82,6 +80,10 @@ def schedule(
     )
     if script == Script():
         raise BadInput(f"No fault took effect in {folder.name}, so there is nothing to write without --operations.")
+    if not experiment.simulated and metadata.phase(final_restart.PHASE) is not None:
+        power_loss = final_restart.power_loss_option(final_restart.recorded_loss(history.nemesis), script)
+        # A schedule turns the restart off by default.
+        experiment = msgspec.structs.replace(experiment, final_restart=True, final_power_loss=power_loss)
     if metadata.manual_faults and not experiment.simulated:  # the operator waited for the cluster, not for the clock
         script = with_observed_conditions(script, history, begins_ns)
         experiment = msgspec.structs.replace(experiment, time_limit=time_limit_for(script, experiment.time_limit))

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from typing import Final
 
@@ -39,6 +39,8 @@ class AccidentDetector:
         self._faulty_disks = faulty_disks
         self._last_good_check_ns = self._last_probe_ns = now()
         self.accident: Accident | None = None
+        self.refusal: str | None = None
+        """Set if the accident is that a server has failed over a call that the faulty disk lacks."""
 
     async def poll(self) -> None:
         if self._now() > self._last_good_check_ns + INTERVAL_NS:
@@ -92,4 +94,18 @@ class AccidentDetector:
             node = next(node for node in self._cluster.nodes if node.name == crash.node)
             if refused := await describe_unsupported_calls(node, within_s=(self._now() - crash.started) / 1e9):
                 self.accident = Accident(crash.earliest, crash.node)
+                self.refusal = refused
                 raise HelperFailed(f"{refused} Then, {crash.describe()}")
+
+    async def check_failed_service(
+        self, read_log: Callable[[str], Awaitable[str | None]], errors: Iterable[str]
+    ) -> None:
+        """Does the same for servers that have stopped serving. The error may also be among those of the clients."""
+        have_clients_seen_it = any(map(_NOT_SUPPORTED.search, errors))
+        for node in self._cluster.nodes if self.accident is None else ():
+            if refused := await describe_unsupported_calls(node):
+                last_lines = (await read_log(node.name) or "").splitlines()[-ERROR_REPORT_LINES:]
+                if have_clients_seen_it or any(map(_NOT_SUPPORTED.search, last_lines)):
+                    self.accident = Accident(0)  # the disk does not record when it first refused the call
+                    self.refusal = refused
+                    raise HelperFailed(refused)

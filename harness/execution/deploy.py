@@ -4,6 +4,9 @@ The cluster is always torn down afterwards, unless `--keep` is given.
 
 The compose backend may have to *guess* which services are nodes, and which ports clients use. The first start checks
 those guesses (guesses.py). If it raises `WrongGuess`, the cluster is started once more with a corrected plan.
+
+If the servers do not start on faulty disks that the run has only by default, `DiskUnusable` tells the caller to start
+again without them. A mistake in the set-up looks the same, and is reported when that start fails too.
 """
 
 from __future__ import annotations
@@ -21,11 +24,12 @@ import msgspec
 from raftstorm.checkers.fault_effects import Effect
 from raftstorm.harness import plugins
 from raftstorm.harness.backends.uncancellable_tasks import gather_all
-from raftstorm.harness.errors import CannotRun, FixedClock, NameTaken, StartFailed, WrongGuess
+from raftstorm.harness.errors import CannotRun, DiskUnusable, FixedClock, NameTaken, StartFailed, WrongGuess
 from raftstorm.harness.execution import tcpdump
 from raftstorm.harness.execution.crash_points import recording_crash_points
 from raftstorm.harness.execution.guesses import ClientProbes, corrected_plan, settled_plan
 from raftstorm.harness.execution.log_collection import collect_logs
+from raftstorm.harness.nemesis.power import FAULT as POWER
 from raftstorm.harness.on_nodes.server_processes import DEPLOYED
 from raftstorm.harness.plugins.backend import Cluster, ClusterSpec, Limitation
 from raftstorm.harness.plugins.fault import any_declares
@@ -39,8 +43,9 @@ from raftstorm.harness.plugins.system import (
     traits,
 )
 from raftstorm.harness.run.config import server_binary
+from raftstorm.harness.run.config.default_disks import fault_keyword, has_default_disks
 from raftstorm.harness.run.config.plan import Plan, optional_capabilities
-from raftstorm.harness.run.config.plugin_selection import ALL, USUAL, resolve_faults
+from raftstorm.harness.run.config.plugin_selection import resolve_faults
 from raftstorm.harness.run.progress import Display, Progress
 from raftstorm.harness.shell.disk_faults import excusing_unsupported_calls
 from raftstorm.harness.shell.server import (
@@ -74,6 +79,8 @@ class Deployment:
     """Where to keep the logs if the cluster fails to start."""
     correction: WrongGuess | None = None
     """Set if the first start was abandoned, and the plan corrected."""
+    may_drop_disks: bool = False
+    """True until the servers have worked, if the caller would start again after a `DiskUnusable`."""
 
     async def build(self, phase: str, build: Callable[[Callable[[str], None]], Any]) -> Any:
         """Prepares images in a thread. Cancelling aborts it at its next line of output, so the process can exit."""
@@ -194,6 +201,7 @@ async def _deploy(deployment: Deployment, system: System) -> AsyncIterator[Clust
     cluster = await plan.backend.create(
         replace(_cluster_spec(deployment, first_start), probe=probe, standby_probe=probes.probe)
     )
+    keep = plan.experiment.keep
     try:
         async with excusing_unsupported_calls(lambda: cluster.nodes if plan.faulty_disks else ()):
             with deployment.phase("cluster up"):
@@ -209,8 +217,14 @@ async def _deploy(deployment: Deployment, system: System) -> AsyncIterator[Clust
                         await collect_logs(cluster, system, deployment.folder)
                     raise
             yield cluster
+    except CannotRun as error:
+        may_be_disk = isinstance(error, DiskUnusable) or (cluster.nodes and not isinstance(error, WrongGuess))
+        if may_be_disk and deployment.may_drop_disks and has_default_disks(plan):
+            keep = False  # the next attempt needs the name
+            raise DiskUnusable(str(error)) from error
+        raise
     finally:
-        await _tear_down(deployment, system, cluster, keep=plan.experiment.keep)
+        await _tear_down(deployment, system, cluster, keep=keep)
 
 
 async def _tear_down(deployment: Deployment, system: System, cluster: Cluster, *, keep: bool) -> None:
@@ -244,18 +258,10 @@ async def _install_and_start(plan: Plan, system: System, nodes: Sequence[Node]) 
         await gather_all([start_and_adopt(system, node) for node in nodes])  # the cleanup must not overtake a start
 
 
-def _fault_keyword(plan: Plan) -> str | None:
-    """Returns the keyword of `--nemesis` that selects the plan's faults, if one does."""
-    for keyword in (ALL, USUAL):
-        if plan.script is None and plan.experiment.nemesis == resolve_faults([keyword], plan.backend, plan.limitations):
-            return keyword
-    return None
-
-
 def _without_clock_faults(plan: Plan, reason: str) -> Plan:
     """Raises BadInput if the user has asked for them."""
     kinds = {name: kind for name, kind in plan.kinds.items() if kind.needs != "clocks"}
-    if len(kinds) < len(plan.kinds) and _fault_keyword(plan) is None:
+    if len(kinds) < len(plan.kinds) and fault_keyword(plan) is None:
         raise FixedClock(f"Clock faults cannot work here, because {reason}: choose other faults with --nemesis.")
     nemesis = tuple(name for name in plan.experiment.nemesis if name in kinds or name not in plan.kinds)
     limitations = {**plan.limitations, "clocks": Limitation("This system", reason, here=True)}
@@ -264,13 +270,17 @@ def _without_clock_faults(plan: Plan, reason: str) -> Plan:
 
 
 def skipped_faults(plan: Plan) -> dict[str, list[str]]:
-    """Returns the kinds that the default faults or `--nemesis all` lack because of these machines, by reason."""
+    """Returns the kinds that the default faults or `--nemesis all` lack because of these machines, by reason.
+
+    Power faults are listed whatever the reason, since only they show whether data is synced."""
     skipped: dict[str, list[str]] = {}
-    if keyword := _fault_keyword(plan):
-        for name in resolve_faults([keyword], plan.backend, ()):
+    if keyword := fault_keyword(plan):
+        for name in resolve_faults([keyword], plan.backend, (), not_promised=plan.experiment.not_promised):
             limitation = plan.limitations.get(plugins.load("fault", name).needs)
-            if limitation is not None and limitation.here:
+            if limitation is not None and (limitation.here or name == POWER.name):
                 skipped.setdefault(limitation.reason, []).append(name)
+    if plan.disk_problem:
+        skipped.setdefault(plan.disk_problem, [POWER.name])
     return skipped
 
 

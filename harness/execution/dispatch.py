@@ -20,11 +20,13 @@ import msgspec
 from raftstorm.checkers.verdict import Result, Verdict
 from raftstorm.harness import node_loader, plugins
 from raftstorm.harness.backends.selection import AUTO, SIMULATOR, choose_backend
+from raftstorm.harness.errors import DiskUnusable
 from raftstorm.harness.execution.capacity import capacity_warnings, memory_advice
 from raftstorm.harness.execution.real_runner import Runner
 from raftstorm.harness.live.control_server import ControlServer
 from raftstorm.harness.plugins import session
 from raftstorm.harness.plugins.system import Registers, Traits, traits
+from raftstorm.harness.run.config.default_disks import has_default_disks, without_faulty_disks
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.config.loading import read_plan
 from raftstorm.harness.run.config.plan import Plan
@@ -32,10 +34,12 @@ from raftstorm.harness.run.driver.final_restart import durability_notice
 from raftstorm.harness.run.interrupts import abort_on_signal, catchable_signals, interruptible
 from raftstorm.harness.run.progress import REFRESH_S, Display, Progress, refresh_in_background
 from raftstorm.results.storage.errors import StoreError
+from raftstorm.results.storage.masking import mask
 from raftstorm.results.storage.phase_names import phase_label
 from raftstorm.results.storage.sanitize import encodable
-from raftstorm.results.storage.store import RunFolder, create
+from raftstorm.results.storage.store import RunFolder, create, make_folder
 from raftstorm.results.storage.stored_verdict import decode_verdict
+from raftstorm.results.storage.untrusted_values import plain
 
 if TYPE_CHECKING:
     from raftstorm.harness.live.time_travel.session import VirtualSession
@@ -44,6 +48,8 @@ if TYPE_CHECKING:
 MAX_SEED: Final = 2**31
 """The exclusive upper bound for random seeds."""
 BLOCKED_LOOP_S: Final = 1.0
+FIRST_ATTEMPT: Final = "on-faulty-disk"
+"""The subdirectory of a run that has the files of an attempt whose servers could not use the faulty disk."""
 SUMMARY_COLUMNS: Final = 76
 """The width of the summary that control clients receive; it fits a standard terminal."""
 
@@ -135,7 +141,36 @@ def execute(
     if plan.backend.simulated and not awaits_commands:
         with folder.mark_in_progress(), node_loader.use_node_source(plan.experiment):
             return _simulate_and_check(plan, folder, progress, display)
-    with folder.mark_in_progress(), ControlServer(folder.path) as control, asyncio.Runner() as loop:
+    with folder.mark_in_progress(), ControlServer(folder.path) as control:
+        own_files = set(folder.path.iterdir())
+        try:
+            return _record_and_check(plan, folder, progress, display, control, keep_data=keep_data)
+        except DiskUnusable as error:
+            if not has_default_disks(plan):
+                raise
+            problem = mask(str(error), foreign=True).rstrip(".")
+        _set_aside(folder, but=own_files)
+        reason = f"an attempt on the faulty disk failed ({plain(problem, 400)}; its logs are in {FIRST_ATTEMPT}/)"
+        display.echo("starting again on ordinary disks, where a crash is only a process kill")
+        plan = without_faulty_disks(plan, reason)
+        return _record_and_check(plan, folder, progress, display, control, keep_data=keep_data)
+
+
+def _set_aside(folder: RunFolder, but: set[Path]) -> None:
+    """Moves what an attempt has recorded out of the way of the next. Raises StoreError."""
+    nodes, aside = folder.path / "nodes", folder.path / FIRST_ATTEMPT
+    recorded = [path for path in folder.path.iterdir() if path not in but or path == nodes]
+    make_folder(aside)
+    for path in recorded:
+        path.rename(aside / path.name)
+    make_folder(nodes)
+
+
+def _record_and_check(
+    plan: Plan, folder: RunFolder, progress: Progress, display: Display, control: ControlServer, *, keep_data: bool
+) -> tuple[dict[str, Any], bool]:
+    """Raises DiskUnusable if the run should be repeated without faulty disks."""
+    with asyncio.Runner() as loop:
         runner = _runner_class(plan)(plan, folder, progress, display, control)
         teardown = AsyncExitStack()
         if keep_data and isinstance(runner, Runner):
@@ -156,6 +191,9 @@ def execute(
         finally:
             with interruptible(display.echo) as is_stopping:
                 loop.run(teardown.aclose())
+        refusal = runner.refusal_by_default_disk if isinstance(runner, Runner) else None
+        if refusal and verdict["verdict"] != Verdict.INVALID and not (runner.stopped or is_stopping()):
+            raise DiskUnusable(refusal)
         control.publish(_end_event(verdict, folder))
     return verdict, runner.stopped or is_stopping() or bool(was_stopped and was_stopped())
 

@@ -12,12 +12,14 @@ import msgspec
 
 from raftstorm.checkers.cluster.node_timelines import COLD_STANDBY
 from raftstorm.harness.errors import BadInput
+from raftstorm.harness.nemesis.upgrade import UPGRADE
 from raftstorm.harness.plugins.backend import ProbeResult
 from raftstorm.harness.plugins.fault import kind_names
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.system import UNAVAILABLE, System, traits
+from raftstorm.harness.run.config.default_disks import fault_keyword, without_faulty_disks
 from raftstorm.harness.run.config.plan import Plan, create_plan, find_limitations
-from raftstorm.harness.run.config.plugin_selection import ALL, USUAL, resolve_faults
+from raftstorm.harness.run.config.plugin_selection import resolve_faults
 from raftstorm.harness.run.config.validation import check_faults
 from raftstorm.harness.schedules import write_script
 from raftstorm.harness.world.real import RealWorld
@@ -60,13 +62,15 @@ def corrected_plan(plan: Plan, services: Sequence[str]) -> Plan:
     if gone := [name for name in plan.node_names if name in scripted and name not in backend.node_names()]:
         raise BadInput(f"The schedule names {gone[0]}, which is no node: remove it there, or add it to --services.")
     limitations, faults = find_limitations(experiment, backend), experiment.nemesis
-    if plan.script is None:
-        for keyword in (ALL, USUAL):  # the plan has only what the keyword stood for
-            if experiment.nemesis == resolve_faults([keyword], plan.backend, plan.limitations):
-                faults = resolve_faults([keyword], backend, limitations)
+    if keyword := fault_keyword(plan):  # the plan has only what the keyword stood for
+        upgrades = [name for name in faults if name == UPGRADE.name]
+        faults = resolve_faults([keyword], backend, limitations, not_promised=experiment.not_promised)
+        faults = tuple(dict.fromkeys([*faults, *upgrades]))
     check_faults(kind_names(faults), experiment, backend, limitations)
     experiment = msgspec.structs.replace(experiment, nodes=backend.size, nemesis=faults)
     fresh = create_plan(experiment, plan.script, backend=backend)
+    if plan.disk_problem:
+        fresh = without_faulty_disks(fresh, plan.disk_problem)
     return replace(fresh, same_seed=plan.same_seed, coincidences=plan.coincidences)
 
 

@@ -9,6 +9,8 @@
 4. Collect logs and traces, even after an error. The cluster is then torn down, unless the caller first wants the
    verdict, to keep the data of a failed run.
 
+If the run has faulty disks only by default, an error is `DiskUnusable` until the servers have worked on them.
+
 *Steering* is the control of a run with `raftstorm do`. The option `steered` is --interactive.
 """
 
@@ -25,9 +27,12 @@ from typing import Any, BinaryIO, Final
 import msgspec
 
 from raftstorm.checkers.checker import Budget, Recording
+from raftstorm.checkers.cluster.progress import is_update
+from raftstorm.checkers.coverage.fault_coverage import coverage, impossible_faults
 from raftstorm.checkers.coverage.run_outline import SchedulingDelay
-from raftstorm.checkers.events import Event
+from raftstorm.checkers.events import NEMESIS, Event
 from raftstorm.checkers.fault_effects import CRASHES, Effect
+from raftstorm.checkers.fault_outcomes import Obstacle
 from raftstorm.checkers.history import History
 from raftstorm.checkers.limits import Limit, with_nodes
 from raftstorm.checkers.promises import NO_CRASHES, RAFT_INVARIANTS, RECOVERY, is_promised
@@ -37,7 +42,16 @@ from raftstorm.checkers.servers.node_logs import NodeLogs
 from raftstorm.checkers.servers.server_exits import ServerExit
 from raftstorm.checkers.traces.polled_invariants import PROGRESS_RULES, PolledInvariants
 from raftstorm.harness import plugins
-from raftstorm.harness.errors import CannotRun, ControlError, HealFailed, RaftstormError, ServerEnded, StartFailed
+from raftstorm.harness.backends.uncancellable_tasks import gather_all
+from raftstorm.harness.errors import (
+    CannotRun,
+    ControlError,
+    DiskUnusable,
+    HealFailed,
+    RaftstormError,
+    ServerEnded,
+    StartFailed,
+)
 from raftstorm.harness.execution.accidents import AccidentDetector
 from raftstorm.harness.execution.client_paths import client_paths
 from raftstorm.harness.execution.deploy import Deployment, deploy_cluster, skipped_faults
@@ -55,9 +69,11 @@ from raftstorm.harness.execution.setup_record import describe_setup
 from raftstorm.harness.execution.stacks import StackCapture
 from raftstorm.harness.execution.startup import complete_startup, require_formed, startup_timeout_s
 from raftstorm.harness.execution.tcpdump import PacketCapture
+from raftstorm.harness.execution.wake_up import WakeUp
 from raftstorm.harness.live.control_server import ControlServer, wait_until_idle
 from raftstorm.harness.live.online_checker_process import run_online_checker
 from raftstorm.harness.nemesis.commands import kinds_for
+from raftstorm.harness.nemesis.power import FAULT as POWER
 from raftstorm.harness.nemesis.variant_subset import restrict_variants
 from raftstorm.harness.plugins.backend import Cluster
 from raftstorm.harness.plugins.fault import any_declares
@@ -66,6 +82,7 @@ from raftstorm.harness.plugins.system import ReportsVersion, System, traits
 from raftstorm.harness.run.checking.missing_files import HISTORY, file_sizes
 from raftstorm.harness.run.checking.recorded_system import record_system
 from raftstorm.harness.run.config.clock_drift import verify_drift
+from raftstorm.harness.run.config.default_disks import has_default_disks, without_faulty_disks
 from raftstorm.harness.run.config.plan import Plan, supported_variants
 from raftstorm.harness.run.config.stated_promises import unawaited_nodes, withdrawals
 from raftstorm.harness.run.driver.coordinator import Coordinator
@@ -73,6 +90,7 @@ from raftstorm.harness.run.driver.final_restart import RestartFailed
 from raftstorm.harness.run.driver.form_trials import FormTrials
 from raftstorm.harness.run.driver.parts import Environment
 from raftstorm.harness.run.driver.readiness import wait_leader
+from raftstorm.harness.run.driver.real_steps import RealSteps
 from raftstorm.harness.run.driver.recorder import Recorder
 from raftstorm.harness.run.driver.scenario_player import ScenarioPlayer, ScenarioViolated
 from raftstorm.harness.run.driver.status_monitor import Monitor
@@ -82,9 +100,10 @@ from raftstorm.harness.run.provenance import describe_run, with_images
 from raftstorm.harness.run.scheduling_delay import measure_delay
 from raftstorm.harness.run.steering.controller import Controller
 from raftstorm.harness.schedules import write_script
+from raftstorm.harness.shell.disk_faults import sync_command
 from raftstorm.harness.shell.node_status import idle_worker_advice
 from raftstorm.harness.shell.reachability_probe import peer_host_and_port
-from raftstorm.harness.shell.server import LOG, start_node
+from raftstorm.harness.shell.server import LOG, run_checked, start_node
 from raftstorm.harness.shell.sockets import read_sockets
 from raftstorm.harness.world.real import RealWorld, start_background
 from raftstorm.results.analysis.expected_patterns import may_be_expected
@@ -104,6 +123,8 @@ MIN_MAIN_NS: Final = 5_000_000_000
 """A search that is out of time still leaves a run this much of its main phase."""
 LONG_RUN_S: Final = 300.0
 """A run of this length is checked while it is recorded, as a live run is."""
+MAX_CLIENT_ERRORS: Final = 1000
+"""This many different ones are searched for a call that the faulty disk has refused."""
 CONNECTION_SAMPLES_S: Final = (0.5, 4.0, 15.0)
 """The pause before each look at the nodes' open connections."""
 
@@ -151,11 +172,15 @@ class _Servers:
     run_file: _RunFile
     echo: Callable[[str], None]
     control: ControlServer
+    deployment: Deployment
 
     def __post_init__(self) -> None:
         self._nodes = {node.name: node for node in self.cluster.nodes}
         self._crashed: set[str] = set()
         self._has_failed_start = False
+        self.nemesis: list[Event] = []
+        self.client_errors: set[str] = set()
+        self._has_written = False
         self.accidents = AccidentDetector(self.cluster, self.world.now, faulty_disks=self.plan.faulty_disks)
         """Its checks raise if one of the harness's own helpers has failed, so that no server gets the blame."""
         self.watcher = ExitWatcher(
@@ -163,6 +188,19 @@ class _Servers:
         )
         self.watcher.read_log = self.read_log
         self.settings = SettingsReader(self.world, self.system, self.cluster.nodes, self.monitor)
+
+    def observe(self, event: Event) -> None:
+        if event.process == NEMESIS:
+            self.nemesis.append(event)
+        elif event.error and len(self.client_errors) < MAX_CLIENT_ERRORS:
+            self.client_errors.add(event.error)
+        self._has_written = self._has_written or is_update(event)
+
+    def on_probed(self, problem: str | None) -> None:
+        """Raises DiskUnusable if the servers do not work on disks that the run can do without."""
+        if problem and self.deployment.may_drop_disks:
+            raise DiskUnusable(problem)
+        self.deployment.may_drop_disks = False
 
     def has_crashed(self) -> bool:
         return bool(self._crashed) or self._has_failed_start
@@ -205,6 +243,8 @@ class _Servers:
         if self.plan.faulty_disks:
             await self.accidents.check_unsupported_calls(crash, await self.read_log(crash.node) or "")
         text = await self.watcher.describe(crash)
+        if self.deployment.may_drop_disks and not self._has_written:
+            raise DiskUnusable(f"A server crashed before its first write, {text}")
         log.error("%s", text)
         self.echo(f"server crashed {text}")
         self.control.publish({"event": "crash", "at_s": round(crash.time / 1e9, 3), "text": text})
@@ -256,6 +296,8 @@ class Runner:
         self._stacks: StackCapture | None = None
         """None once they have been taken."""
         self._failed_to_recover = False
+        self.refusal_by_default_disk: str | None = None
+        """Set if a server has failed over a call that its disk lacks, and the run can be repeated without that disk."""
 
     def stop(self) -> None:
         """Ends the main phase gracefully. Healing, final reads and log collection still follow.
@@ -350,6 +392,7 @@ class Runner:
     async def _deploy_and_run(self, stack: AsyncExitStack) -> None:
         name = self._plan.cluster_name or self._folder.name
         deployment = Deployment(self._plan, name, self._display, self._progress, self._phase, self._folder)
+        deployment.may_drop_disks = has_default_disks(self._plan)
         cluster = self._cluster = await stack.enter_async_context(deploy_cluster(deployment, self._system))
         world = RealWorld(self._seed, cluster.nodes[0].direct_routes)
         self._clock = world.now
@@ -370,7 +413,7 @@ class Runner:
         )
         self._run_file.save_images(self._plan, cluster.images())
         with self._folder.status_path.open("ab", buffering=0) as status_file:
-            await self._run_on_cluster(world, cluster, status_file)
+            await self._run_on_cluster(world, cluster, deployment, status_file)
 
     def _left_out(self, deployment: Deployment) -> dict[str, str]:
         """A corrected plan would give only its `--services` as the reason."""
@@ -379,7 +422,9 @@ class Runner:
         tested = (*deployment.plan.topology.sidecars, traits(self._system).client_service)
         return {name: reasons[name] for name in others if name not in tested}
 
-    async def _run_on_cluster(self, world: RealWorld, cluster: Cluster, status_file: BinaryIO) -> None:
+    async def _run_on_cluster(
+        self, world: RealWorld, cluster: Cluster, deployment: Deployment, status_file: BinaryIO
+    ) -> None:
         """Performs steps 2 to 4."""
         capture = PacketCapture(cluster.nodes) if self._plan.experiment.tcpdump else None
         if capture is not None:
@@ -390,7 +435,15 @@ class Runner:
             monitor.unawaited = unawaited
         self._progress.leader = lambda: _describe_leader(monitor)
         servers = _Servers(
-            self._plan, self._system, world, cluster, monitor, self._run_file, self._echo_detail, self._control
+            self._plan,
+            self._system,
+            world,
+            cluster,
+            monitor,
+            self._run_file,
+            self._echo_detail,
+            self._control,
+            deployment,
         )
         self._stacks = StackCapture(cluster.nodes, self._folder, servers.read_log)
         monitor.start()
@@ -431,8 +484,10 @@ class Runner:
             return False
 
         with self._phase("waiting for a leader", timeout_s):
-            await watcher.guard_startup(partial(wait_leader, world, monitor, timeout_s, or_until=give_up))
-            problem = await complete_startup(world, self._system, cluster, monitor, watcher)
+            async with WakeUp(self._plan, world, cluster.nodes, monitor).unless(monitor.is_ready):
+                await watcher.guard_startup(partial(wait_leader, world, monitor, timeout_s, or_until=give_up))
+                problem = await complete_startup(world, self._system, cluster, monitor, watcher)
+            await self._sync_first_boot(cluster)
         if problem is not None:
             require_formed(cluster, monitor, timeout_s)
             warning = f"the run begins although the cluster is not whole after {timeout_s:g} s: {problem}"
@@ -442,6 +497,17 @@ class Runner:
         for node in cluster.nodes:
             if advice := await idle_worker_advice(self._system, node):
                 self._display.echo(f"warning: {advice}")
+
+    async def _sync_first_boot(self, cluster: Cluster) -> None:
+        """Stores the files that a user's `install` and `start` have written, as Linux would long before a power loss.
+
+        A backend does that by itself for the servers that it provides."""
+        declared = traits(self._system)
+        is_synced_by_backend = self._plan.backend.provides_servers or declared.host_service
+        if self._plan.faulty_disks and declared.client and not is_synced_by_backend:
+            await gather_all(
+                [run_checked(node, "sync the disk", sync_command(node.layout.data)) for node in cluster.nodes]
+            )
 
     async def _record_version(self, world: RealWorld, cluster: Cluster) -> None:
         if isinstance(self._system, ReportsVersion) and self.run["tested"]["version"] is None:
@@ -493,6 +559,7 @@ class Runner:
     async def _record_history(self, world: RealWorld, cluster: Cluster, servers: _Servers) -> None:
         with closing(Recorder(self._folder.history_path, world.now)) as recorder:
             recorder.subscribe(self._progress.observe)
+            recorder.subscribe(servers.observe)
             recorder.subscribe(servers.watcher.observe)
             recorder.subscribe(servers.monitor.leadership.observe)
             recorder.subscribe(servers.monitor.observe)
@@ -512,6 +579,8 @@ class Runner:
         manual_faults = restrict_variants(kinds_for(environment.capabilities), variants)
         coordinator = Coordinator(self._plan, environment, servers.monitor, recorder, self._phase, manual_faults)
         self._run_file.save(recovery=msgspec.to_builtins(coordinator.recovery_terms))
+        assert isinstance(coordinator.backend_steps, RealSteps)
+        coordinator.backend_steps.on_probed = servers.on_probed
         if coordinator.main.steering is not None:
             coordinator.main.steering.listen(self._control.publish)
             coordinator.main.steering.read_log = servers.read_log
@@ -535,14 +604,33 @@ class Runner:
         with self._recording_errors():
             await servers.watcher.inspect_all()
             await servers.accidents.check()
+            if self._plan.faulty_disks and self._is_stuck():
+                await servers.accidents.check_failed_service(servers.read_log, servers.client_errors)
             servers.world.raise_unretrieved()  # the errors of background tasks
         if servers.accidents.accident is not None:
             self._run_file.save(accident=msgspec.to_builtins(servers.accidents.accident))
+        if has_default_disks(self._plan):
+            self._review_default_disks(servers)
+
+    def _review_default_disks(self, servers: _Servers) -> None:
+        """Nobody asked for these disks, so a run must not be unknown only because the servers cannot use them."""
+        experiment = self._plan.experiment
+        if servers.accidents.refusal and servers.deployment.may_drop_disks:
+            raise DiskUnusable(servers.accidents.refusal)
+        if not (experiment.steered or experiment.keep or self._plan.shared_list):  # those cannot begin again
+            self.refusal_by_default_disk = servers.accidents.refusal
+        if POWER.name in experiment.required_faults and _was_disk_unused(servers.nemesis):
+            reason = Obstacle.NOTHING_WRITTEN.text
+            kinds = without_faulty_disks(self._plan, reason).experiment.nemesis
+            omitted = {**self.run["omitted_faults"], reason: [POWER.name]}
+            self._run_file.save(options=self.run["options"] | {"nemesis": kinds}, omitted_faults=omitted)
 
     @contextmanager
     def _recording_errors(self) -> Iterator[None]:
         try:
             yield
+        except DiskUnusable:
+            raise
         except RaftstormError as error:
             log.error("%s", error)
             self._append_trouble(str(error))
@@ -718,6 +806,12 @@ class Runner:
         self._run_file.save(data=data)
         if any(each["files"] for each in data.values()):
             self._echo_detail(f"the servers' files are in {self._folder.node_folder('*') / DATA}")
+
+
+def _was_disk_unused(nemesis: Sequence[Event]) -> bool:
+    """Returns True if no power fault took effect, because a server had written nothing to its faulty disk."""
+    has_effect = any(row["effective"] for row in coverage(nemesis, ()) if row["kind"] == POWER.name)
+    return not has_effect and any(each.obstacle is Obstacle.NOTHING_WRITTEN for each in impossible_faults(nemesis))
 
 
 def _node_metadata(node: Node) -> dict[str, Any]:

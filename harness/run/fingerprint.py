@@ -70,6 +70,8 @@ def digests_of(plan: Plan) -> dict[str, str]:
     ignored = {*_NOT_THE_TEST, *explicit_options(options), "swarm", *(_FOR_RANDOM_FAULTS if plan.script else ())}
     if not plan.experiment.failover_timeout:  # 0 is what release 0.10 implied
         ignored.add("failover-timeout")
+    if not plan.experiment.final_power_loss:  # False is what release 0.15 implied
+        ignored.add("final-power-loss")
     test = {key: value for key, value in options.items() if key not in ignored and value != defaults[key]}
     _, *tables = write_script(plan.script or Script()).strip().split("\n\n")
     client = Path(split(plan.experiment.system)[0])

@@ -19,9 +19,9 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from raftstorm.checkers.crash_points import LINUX, POSIX, SEMANTICS, crash_point_of, lost_names, read_crash_point
-from raftstorm.checkers.fault_outcomes import Done, Obstacle
+from raftstorm.checkers.fault_outcomes import DISK_UNUSED, Done, Obstacle
 from raftstorm.checkers.servers.server_exits import READ_ONLY_FOR, SILENT_FOR
-from raftstorm.harness.errors import ControlError, HelperFailed, ServerEnded, StartFailed
+from raftstorm.harness.errors import ControlError, DiskUnusable, HelperFailed, ServerEnded, StartFailed
 from raftstorm.harness.plugins.node import CommandResult, Node
 from raftstorm.harness.plugins.node.capabilities import Corruption, DiskFailure, Evidence, FileKind, Torn
 from raftstorm.harness.plugins.node.trigger_steps import Step
@@ -87,10 +87,10 @@ def sync_command(directory: str) -> str:
 
 
 async def wait_for_disk(node: Node) -> None:
-    """Waits until the node's FUSE disk is mounted. Raises ControlError."""
+    """Waits until the node's FUSE disk is mounted. Raises DiskUnusable."""
     result = await node.control.run("node-disk wait", timeout_s=REQUEST_TIMEOUT_S)
     if result.exit_code != 0:
-        raise ControlError(f"Node {node.name} could not mount its faulty disk: {reason(result)}")
+        raise DiskUnusable(f"Node {node.name} could not mount its faulty disk: {reason(result)}")
 
 
 async def request_disk(node: Node, *requests: dict[str, Any] | str) -> list[Details]:
@@ -125,9 +125,7 @@ async def describe_unsupported_calls(node: Node, within_s: float = math.inf) -> 
     calls = " and ".join(call for call, age_s in status.get("unsupported_ages_s", {}).items() if age_s < within_s)
     if not calls:
         return None
-    return (
-        f"{node.name} used {calls}, which raftstorm's faulty disk does not support: run without power and disk faults."
-    )
+    return f"{node.name} used {calls}, which raftstorm's disk for power and disk faults does not support."
 
 
 @asynccontextmanager
@@ -177,11 +175,12 @@ class DiskCapability(NodeCapability):
             raise FaultError(message, Done.NOTHING, Obstacle.NOTHING_WRITTEN)
 
     async def _is_disk_used(self, node: Node) -> bool:
-        chooses_directory = node.server is not None or traits(self._system).host_service is not None
+        is_seeded = node.server is not None or traits(self._system).host_service is not None
         data = shlex.quote(node.layout.data)
-        find_written = f"find {data} -type f -newer {node.layout.state}/{SEEDED_MARKER} -print -quit; true"
+        is_new = f" -newer {node.layout.state}/{SEEDED_MARKER}" if is_seeded else ""
+        find_written = f"find {data} -type f{is_new} -print -quit; true"
         # The result is remembered, because `find` would block later while a trigger holds a call in that directory.
-        if not chooses_directory or node.name in self._in_use or await run(node, find_written):
+        if node.name in self._in_use or await run(node, find_written):
             self._in_use.add(node.name)
         return node.name in self._in_use
 
@@ -226,6 +225,12 @@ class DiskCapability(NodeCapability):
 class ShellPower(DiskCapability):
     semantics = LINUX
     """The rules for which unsynced changes a power failure may lose."""
+    _loses_all = False
+
+    def losing_all(self) -> ShellPower:
+        harshest = copy(self)
+        harshest._loses_all = True
+        return harshest
 
     def strict(self) -> ShellPower:
         strict = copy(self)
@@ -240,7 +245,7 @@ class ShellPower(DiskCapability):
             is_supporting = node.layout.supporting_ports is not None
             may_be_unused = node.layout.data_optional or (cuts_all_nodes and is_supporting)
             if may_be_unused and not await self._is_disk_used(node):  # there is no disk call to wait for
-                return await self._cut(node, after_effects=None, torn=False)
+                return await self._cut(node, after_effects=None, torn=False) | {DISK_UNUSED: True}
             await self._check_disk_used(node)
             return await self._cut(node, after_effects, torn)
 
@@ -278,11 +283,14 @@ class ShellPower(DiskCapability):
 
     async def _request_cut(self, node: Node, command: dict[str, Any]) -> Details:
         """Asks the disk to cut the power, and returns its report."""
-        if self.semantics != LINUX:
-            option = "strict" if self.semantics == POSIX else "any_byte"
-            with suppress(FaultError):  # an --image may have the disk of an earlier release, which rejects the option
-                [report] = await request_disk(node, {**command, option: True})
+        options = [] if self.semantics == LINUX else ["strict" if self.semantics == POSIX else "any_byte"]
+        if self._loses_all:
+            options.append("lose_all")
+        while options:
+            with suppress(FaultError):  # an --image may have the disk of an earlier release, which rejects an option
+                [report] = await request_disk(node, command | dict.fromkeys(options, True))
                 return report
+            options.pop()  # the newest
         [report] = await request_disk(node, command)
         return {SEMANTICS: POSIX} | report  # such an earlier disk reports no semantics, and has those of POSIX
 

@@ -3,7 +3,7 @@
     {"do": "status"}                                       reports the active faults
     {"do": "set", "sync_s": 0.2, "no_space": true, ...}    replaces the active faults
     {"do": "cut", "pid": 17, "seed": 1, "after": null, "tear": false, "within_s": 5, "strict": false,
-     "any_byte": false}                                    cuts the power, now or after more disk operations
+     "any_byte": false, "lose_all": false}                 cuts the power, now or after more disk operations
     {"do": "power"}                                        restores the power, and cancels a pending cut
     {"do": "files"}                                        lists each file's path, its durable size, and its size
                                                            before the last sync that extended it
@@ -143,7 +143,7 @@ class Control:
         )
 
     async def _cut(self, pid: int, seed: int, after: int | None, within_s: float, **how: Any) -> dict[str, Any]:
-        """Cuts the power, and reports what was lost. `how` holds `tear`, `strict` and `any_byte`."""
+        """Cuts the power, and reports what was lost. `how` holds `tear`, `strict`, `any_byte` and `lose_all`."""
         cut = PowerCut(pid, Random(seed), calls_left=after or 0, **how)
         held = self._disk.calls.held
         report = _describe_call(held)

@@ -67,6 +67,7 @@ class PowerCut:
     tear: Tear = False
     strict: bool = False
     any_byte: bool = False
+    lose_all: bool = False
     calls_left: int = 0
     """How many more changes and syncs a deferred cut lets pass. With `tear`, only syncs that can be torn count."""
     outage: Outage | None = None
@@ -123,7 +124,9 @@ class FileSystem:
         self.calls.release_all()
         self._handles.clear()
         self._unreported_errors.clear()
-        self.outage = self.volume.lose_power(cut.rng, tear=cut.tear, strict=cut.strict, any_byte=cut.any_byte)
+        self.outage = self.volume.lose_power(
+            cut.rng, tear=cut.tear, strict=cut.strict, any_byte=cut.any_byte, lose_all=cut.lose_all
+        )
         self.end_pending_cut(self.outage)
         return self.outage
 

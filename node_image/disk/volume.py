@@ -333,9 +333,12 @@ class Volume:
         """Returns True if some unsynced write can be torn."""
         return any(can_tear(self._nodes[inode].changes, self._nodes[inode].stored_size) for inode in self._dirty_since)
 
-    def lose_power(self, rng: Random, *, tear: Tear = False, strict: bool = False, any_byte: bool = False) -> Outage:
-        """Discards a random part of what is unsynced. With `tear`, each file's last write is torn where possible.
+    def lose_power(
+        self, rng: Random, *, tear: Tear = False, strict: bool = False, any_byte: bool = False, lose_all: bool = False
+    ) -> Outage:
+        """Discards a random part of what is unsynced, or with `lose_all` as much as the semantics allow.
 
+        With `tear`, each file's last write is torn where possible.
         With `strict` or `any_byte`, an append may be cut at any byte rather than at a page boundary."""
         paths = self.paths()
         dirty_files = {inode: node for inode, node in self._nodes.items() if node.changes or node.cached_only}
@@ -346,7 +349,7 @@ class Volume:
         file_survives_until: dict[Inode, int] = {}
         metadata_survives_until = self._committed
         for inode, node in dirty_files.items():
-            survivors = node.choose_survivors(rng, tear, any_byte=strict or any_byte)
+            survivors = [] if lose_all else node.choose_survivors(rng, tear, any_byte=strict or any_byte)
             losses.append(node.describe_loss(paths.get(inode, f"inode {inode}"), survivors))
             file_survives_until[inode] = max((change.at for change in survivors), default=0)
             for layout_change in self._store(inode, node, survivors):
@@ -354,7 +357,7 @@ class Volume:
 
         # 2. Keep a random prefix of the steps. These are metadata too.
         min_steps = 0 if strict else self._names.steps_until(metadata_survives_until)
-        kept_steps = rng.randint(min_steps, len(self._names.journal))
+        kept_steps = min_steps if lose_all else rng.randint(min_steps, len(self._names.journal))
         if kept_steps:
             metadata_survives_until = max(metadata_survives_until, self._names.journal[kept_steps - 1].at)
         lost_steps = self._names.lose_power(kept_steps)

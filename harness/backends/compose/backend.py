@@ -18,7 +18,7 @@ from raftstorm.harness.backends.compose.project import Project, read_project
 from raftstorm.harness.backends.compose.topology import doubtful_nodes, infer_topology, pin_selection
 from raftstorm.harness.backends.docker.backend import DockerBackend
 from raftstorm.harness.backends.search_cache import once_per_search
-from raftstorm.harness.errors import BadInput, CannotRun
+from raftstorm.harness.errors import BadInput, CannotRun, DiskUnusable
 from raftstorm.harness.plugins.backend import DISK_CAPABILITIES, Cleanup, Cluster, ClusterSpec, Limitation, Row
 from raftstorm.harness.plugins.node.layout import DeclaredPorts
 from raftstorm.harness.plugins.system import System, traits
@@ -141,7 +141,7 @@ class ComposeBackend(DockerBackend):
     def _prepare_holders(self, spec: ClusterSpec, note: Callable[[str], None]) -> str:
         image = self._prepare_engine(spec, (), note)
         if spec.faulty_disks and self._disk_sharing_problem:
-            raise CannotRun(f"{_SUBJECT} cannot do power or disk faults here: {self._disk_sharing_problem}.")
+            raise DiskUnusable(f"{_SUBJECT} cannot do power or disk faults here: {self._disk_sharing_problem}.")
         return image
 
     def _image_volumes(self, name: str) -> list[str] | None:

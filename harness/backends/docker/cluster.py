@@ -33,6 +33,7 @@ from raftstorm.harness.backends.docker.engine import (
     RUN_LABEL,
     connect,
     engine_errors,
+    reason,
 )
 from raftstorm.harness.backends.docker.fuse_check import DEVICE
 from raftstorm.harness.backends.docker.image import require
@@ -49,7 +50,7 @@ from raftstorm.harness.backends.docker.published_ports import (
 from raftstorm.harness.backends.docker.resource_limits import ContainerLimits
 from raftstorm.harness.backends.owner_process import owner
 from raftstorm.harness.backends.uncancellable_tasks import gather_all, in_thread
-from raftstorm.harness.errors import CannotRun, ControlError, HelperFailed, NameTaken
+from raftstorm.harness.errors import CannotRun, ControlError, DiskUnusable, HelperFailed, NameTaken
 from raftstorm.harness.plugins.backend import Cluster
 from raftstorm.harness.plugins.node import Address, Node
 from raftstorm.harness.plugins.node.capabilities import Capabilities
@@ -285,7 +286,7 @@ class DockerCluster(Cluster):
                 host_config=self._host_config(spec, labels),
                 networking_config={"EndpointsConfig": {self._network: self._endpoint(name, spec.aliases)}},
             )
-            api.start(created["Id"])
+            self._start_container(created["Id"], name)
         container = wait_published(self.client, created["Id"])
         [network] = container["NetworkSettings"]["Networks"].values()
         if not network["IPAddress"] or not container["State"]["Running"]:
@@ -306,6 +307,15 @@ class DockerCluster(Cluster):
             routes=self._routes,
             direct_routes=self._direct_routes,
         )
+
+    def _start_container(self, container: str, name: str) -> None:
+        """A remote or rootless engine reveals only now that it cannot provide the device for a faulty disk."""
+        try:
+            self.client.api.start(container)
+        except docker.errors.APIError as error:
+            if self._faulty_disks and DEVICE in str(error):
+                raise DiskUnusable(f"The container of node {name} cannot use {DEVICE}: {reason(error)}.") from error
+            raise
 
     def _host_config(self, spec: NodeSpec, labels: dict[str, str]) -> dict[str, Any]:
         # Data and logs go on anonymous volumes, which bypass the storage driver. The clock offset file goes on a tmpfs:

@@ -17,7 +17,7 @@ from typing import Final
 
 from raftstorm.harness.backends.control.local import LocalControl
 from raftstorm.harness.backends.docker.fuse_check import DEVICE
-from raftstorm.harness.errors import CannotRun
+from raftstorm.harness.errors import DiskUnusable
 from raftstorm.harness.plugins.node import Control, Node
 from raftstorm.harness.plugins.node.capabilities import DiskFailure, Evidence
 from raftstorm.harness.plugins.node.layout import Layout
@@ -83,7 +83,7 @@ async def start_disk(name: str, control: Control, layout: Layout, *through: str)
         timeout_s=_MOUNT_TIMEOUT_S,
     )
     if result.exit_code != 0:
-        raise CannotRun(f"Could not mount the faulty disk of {name}: {error_summary(result)}.")
+        raise DiskUnusable(f"Could not mount the faulty disk of {name}: {error_summary(result)}.")
     return int(result.stdout.split()[0])
 
 

@@ -16,7 +16,7 @@ from typing import Final
 
 from raftstorm.checkers.cluster.replication_groups import DECLARE_GROUPS
 from raftstorm.harness import plugins
-from raftstorm.harness.errors import RaftstormError
+from raftstorm.harness.errors import DiskUnusable, RaftstormError
 from raftstorm.harness.execution.client_paths import client_paths
 from raftstorm.harness.execution.deploy import Deployment, deploy_cluster
 from raftstorm.harness.execution.diagnosis import Check
@@ -27,6 +27,7 @@ from raftstorm.harness.execution.exit_watcher import ExitWatcher
 from raftstorm.harness.execution.log_collection import collect_logs, logs_notice
 from raftstorm.harness.execution.node_data import keep_data
 from raftstorm.harness.execution.startup import complete_startup, startup_timeout_s, wait_whole
+from raftstorm.harness.execution.wake_up import WakeUp
 from raftstorm.harness.nemesis.leadership import Leadership
 from raftstorm.harness.nemesis.partition import FAULT as PARTITION
 from raftstorm.harness.nemesis.process import Kill
@@ -46,6 +47,7 @@ from raftstorm.harness.plugins.system import (
     System,
     traits,
 )
+from raftstorm.harness.run.config.default_disks import has_default_disks, without_faulty_disks
 from raftstorm.harness.run.config.plan import Plan, find_limitations
 from raftstorm.harness.run.config.stated_promises import unawaited_nodes
 from raftstorm.harness.run.driver.readiness import describe_status
@@ -56,6 +58,7 @@ from raftstorm.harness.shell.server import log_tail
 from raftstorm.harness.world import World
 from raftstorm.harness.world.real import RealWorld
 from raftstorm.results.analysis.cause.log_messages import last_error
+from raftstorm.results.storage.masking import mask
 from raftstorm.results.storage.store import RunFolder, make_folder
 
 APPLY_S: Final = 1.0
@@ -72,13 +75,29 @@ async def diagnose(plan: Plan, name: str, display: Display, report: Callable[[Ch
     """Reports each check as it completes, and returns what was deployed. Raises RaftstormError if it cannot start.
 
     After any failure, the servers' logs are kept in the results directory."""
+    try:
+        return await _diagnose(plan, name, display, report)
+    except DiskUnusable as error:
+        if not has_default_disks(plan):
+            raise
+        reason = f"an attempt on the faulty disk failed ({mask(str(error), foreign=True).rstrip('.')})"
+    return await _diagnose(without_faulty_disks(plan, reason), name, display, report)
+
+
+async def _diagnose(plan: Plan, name: str, display: Display, report: Callable[[Check], None]) -> Deployment:
     folder = RunFolder(Path(plan.experiment.results) / name)
     deployment = Deployment(plan, name, display, Progress(), lambda _: nullcontext(), folder)
+    deployment.may_drop_disks = has_default_disks(plan)
+
+    def report_and_keep_disks(check: Check) -> None:
+        deployment.may_drop_disks = False  # what has been printed cannot be taken back
+        report(check)
+
     try:
         async with deploy_cluster(deployment, plan.system) as cluster:
             passed = False
             try:
-                passed = await _check_cluster(deployment.plan, cluster, folder, report)
+                passed = await _check_cluster(deployment.plan, cluster, folder, report_and_keep_disks)
             finally:
                 if not passed:
                     await collect_logs(cluster, plan.system, folder)
@@ -119,10 +138,12 @@ async def _check_cluster(plan: Plan, cluster: Cluster, folder: RunFolder, report
     monitor.start()
     try:
         watcher = ExitWatcher(world, system, cluster.nodes, monitor)
-        health_problem = await complete_startup(world, system, cluster, monitor, watcher)
+        wake_up = WakeUp(plan, world, cluster.nodes, monitor)
+        async with wake_up.unless(monitor.is_ready):
+            health_problem = await complete_startup(world, system, cluster, monitor, watcher)
         monitor.watch_raft()
         async with client_paths(world, plan, cluster.nodes, cluster_capabilities) as (_, capabilities):
-            diagnosis = _Diagnosis(plan, world, system, nodes, capabilities, monitor, health_problem, keep_run)
+            diagnosis = _Diagnosis(plan, world, system, nodes, capabilities, monitor, health_problem, keep_run, wake_up)
             async for check in diagnosis.run(read_logs):
                 report(check)
                 if check.ok is False:  # None means that it was skipped
@@ -159,6 +180,7 @@ class _Diagnosis:
     """Why the cluster is unhealthy, if it is. It is updated after each fault."""
     keep_run: Callable[[ScriptedFault], Awaitable[str]]
     """Stores the evidence that the cluster did not recover from a fault, and returns a hint."""
+    wake_up: WakeUp
 
     async def run(self, read_logs: Callable[[], Awaitable[dict[str, str]]]) -> AsyncIterator[Check]:
         for node in self.nodes.values():
@@ -193,7 +215,11 @@ class _Diagnosis:
         terms = leaders_terms(self.monitor)
         if may_inject_faults and self.monitor.leader() is not None:
             capabilities = self.capabilities.without(self.plan.limitations)
-            yield await check_failover(self.world, self._view(), capabilities, self.monitor)
+            view = self._view()
+            followers = [name for name in view.nodes if name not in (view.leader, *view.leaders)]
+            async with self.wake_up.unless(lambda: _has_successor(self.monitor, view, followers)):
+                failover = await check_failover(self.world, view, capabilities, self.monitor)
+            yield failover
             self.health_problem = await self._wait_healthy()
             if self.health_problem:
                 removal = ("partition", "isolate-leader") if capabilities.network else ("kill", "leader")
@@ -250,7 +276,8 @@ class _Diagnosis:
 
         watcher = ExitWatcher(self.world, self.system, list(self.nodes.values()), self.monitor)
         waiting = wait_whole(self.world, self.monitor, startup_timeout_s(self.system))
-        return await watcher.guard(waiting, ignore)
+        async with self.wake_up.unless(self.monitor.is_ready):
+            return await watcher.guard(waiting, ignore)
 
     def _view(self) -> ClusterView:
         topology, versions = self.plan.topology, self.capabilities.versions

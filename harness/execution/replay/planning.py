@@ -206,6 +206,8 @@ def _read_faults(source: _StoredRun, inherited: Mapping[str, Any]) -> _Recording
             script = replace(script, faults=tuple(replace(fault, any_byte=True) for fault in script.faults))
         if source.metadata.phase(final_restart.PHASE) is not None:
             options["final-restart"] = True  # a schedule turns it off by default
+            loss = final_restart.recorded_loss(source.folder.history().nemesis)
+            options["final-power-loss"] = final_restart.power_loss_option(loss, script)
     return _Recording(source.experiment, options, script)
 
 

@@ -224,7 +224,7 @@ class Reducer:
             recording,
             settings=sorted(recording.other_workloads),
             variable={key: value for key, value in recording.variable.items() if key not in self.space.options},
-            final_restart=FINAL_RESTART in occurrence.after,
+            final_restart=FINAL_RESTART in occurrence.after or recording.has_failed_since_restart,
             harsher_crashes=self._harsher_crashes(occurrence, recording),
         )
 

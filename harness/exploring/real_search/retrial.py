@@ -139,6 +139,7 @@ class Retrial:
             template.choices["time-limit"],
             bool(template.choices.get("final-restart")),
             scenarios=short.scenarios,
+            final_power_loss=template.choices.get("final-power-loss"),
         )
         for _ in range(MAX_RUNS):
             if self.progress.interrupted() or self.progress.now_s() > SESSION_SHARE * self.progress.budget_s:

@@ -297,6 +297,8 @@ def plan_trial(trial: RealTrial) -> Plan:
     options["plugin"] = experiment.plugin
     if experiment.schedule is not None:
         options["schedule"] = experiment.schedule
+    elif options.get("final-restart") and not options.get("scenario") and options.get("final-power-loss") is None:
+        options["final-power-loss"] = False  # the search may be without power faults
     return dispatch.prepare_plan(options)[0]
 
 

@@ -41,6 +41,7 @@ from raftstorm.harness.nemesis.commands import Load
 from raftstorm.harness.nemesis.fault_arguments import STEPS
 from raftstorm.harness.plugins.forms import narrowed
 from raftstorm.harness.plugins.generator.base import NS
+from raftstorm.harness.run.driver.final_restart import Loss, power_loss_option
 from raftstorm.harness.run.driver.turns import has_turns
 from raftstorm.harness.schedules import Script, ScriptedFault
 from raftstorm.harness.schedules.observed_conditions import TIMEOUT_S, scripted_id, time_limit_for
@@ -92,6 +93,8 @@ class FaultSelection:
     """The options that have another value than in the recording."""
     repeats: int = 1
     final_restart: bool = False
+    only_kills_at_end: bool = False
+    """True if its final restart is a kill, although the recorded one was a power loss."""
     removed: frozenset[Setting] = frozenset()
     """The recorded settings that it does without."""
     relaxed: bool = False
@@ -121,7 +124,8 @@ def up_to_failure(recording: Recording) -> FaultSelection:
     faults = frozenset(each for each in whole.faults if recording.faults[each].at_s <= recording.failed_s)
     begun = {scripted_id(recording.faults[each].id) for each in faults}
     episodes = tuple(at for at in whole.episodes if any(each.note in begun for each in recording.episodes[at].faults))
-    if recording.failed_s >= recording.length_s:  # another failure may have ended the run before its last episodes
+    if recording.has_failed_since_restart or recording.failed_s >= recording.length_s:
+        # Another failure may have ended the run before its last episodes.
         return replace(whole, episodes=episodes)
     return replace(whole, faults=faults, episodes=episodes, end_s=recording.failed_s + GAP_S, final_restart=False)
 
@@ -163,16 +167,19 @@ class Schedule:
     """The entries of `--forms`, if the client has forms."""
     scenarios: tuple[str, ...] = ()
     """What it plays instead of a script. `time_limit_s` is then the time that they took."""
+    final_power_loss: bool | None = None
+    """The option of that name. With None, the other faults decide."""
 
     @property
     def options(self) -> dict[str, Any]:
         """The options of a run that plays this schedule."""
+        restart = {"final-restart": self.final_restart, "final-power-loss": self.final_power_loss}
         if self.scenarios:
-            return {"scenario": list(self.scenarios), "final-restart": self.final_restart}
+            return {"scenario": list(self.scenarios), **restart}
         # In a failed cluster, every wait of every episode may time out, and a trial should not sit through them all.
         limit_s = 2 * self.time_limit_s + TIMEOUT_S if self.episodes else time_limit_for(self.script, self.time_limit_s)
         varied = {key: str(value) if key == "concurrency" else value for key, value in self.varied}
-        options = {"nemesis": list(self.script.kinds), "time-limit": limit_s, "final-restart": self.final_restart}
+        options = {"nemesis": list(self.script.kinds), "time-limit": limit_s, **restart}
         return options | varied | ({"forms": list(self.forms)} if self.forms else {})
 
     @property
@@ -198,13 +205,14 @@ class Schedule:
         if self.scenarios:
             parts = [f"the scenario {', then '.join(self.scenarios)}"]
         if self.final_restart:
-            parts.append("a restart of all nodes at the end")
+            parts.append(f"a {'power loss' if self.final_power_loss else 'restart'} of all nodes at the end")
         return "; ".join(parts) or "no fault"
 
     def __str__(self) -> str:
         if has_turns(self.script.operations):
             return f"{plural(len(self.script.faults), 'fault')}, {plural(len(self.script.operations), 'operation')}"
-        restart = ", final restart" if self.final_restart else ""
+        crash = "power loss" if self.final_power_loss else "restart"
+        restart = f", final {crash}" if self.final_restart else ""
         size = plural(len(self.scenarios), "scenario") if self.scenarios else plural(len(self.script.faults), "fault")
         return f"{size}, {self.time_limit_s:g} s{restart}"
 
@@ -212,12 +220,16 @@ class Schedule:
 def schedule_of(candidate: FaultSelection, recording: Recording) -> Schedule:
     if names := candidate.scenarios:
         took_ns = sum(play.end - play.begin for play in recording.scenarios if play.name in names)
-        return Schedule(Script(), ceil(took_ns / NS), candidate.final_restart, scenarios=names)
+        option = recording.plan.experiment.final_power_loss if recording.plan and candidate.final_restart else None
+        return Schedule(Script(), ceil(took_ns / NS), candidate.final_restart, scenarios=names, final_power_loss=option)
     lay_out = _schedule_of_episodes if candidate.episodes else _schedule_of_faults
     schedule = replace(lay_out(candidate, recording), varied=candidate.varied)
     if candidate.script:
         length_s = max((fault.until_s for fault in candidate.script.faults), default=0) + MIN_LENGTH_S
         schedule = replace(schedule, script=candidate.script, time_limit_s=length_s)
+    if candidate.final_restart:
+        loss = Loss.NOTHING if candidate.only_kills_at_end else recording.final_loss
+        schedule = replace(schedule, final_power_loss=power_loss_option(loss, schedule.script))
     if recording.forms:
         schedule = replace(schedule, forms=tuple(narrowed(recording.forms_option, candidate.used_forms(recording))))
     if candidate.relaxed:

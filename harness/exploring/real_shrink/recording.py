@@ -45,6 +45,8 @@ from raftstorm.harness.plugins.generator.base import NS
 from raftstorm.harness.run.checking.missing_files import parse_metadata
 from raftstorm.harness.run.checking.stored_run import parse_options
 from raftstorm.harness.run.config.plan import Plan
+from raftstorm.harness.run.driver.final_restart import PHASE as RESTART_PHASE
+from raftstorm.harness.run.driver.final_restart import Loss, recorded_loss
 from raftstorm.harness.schedules import Script, ScriptedFault
 from raftstorm.harness.schedules.observed_conditions import scripted_id
 from raftstorm.harness.schedules.timeline import TimedCommand
@@ -80,6 +82,9 @@ class Recording:
     faults: Sequence[RecordedFault]
     length_s: float
     final_restart: bool = False
+    final_loss: Loss = Loss.NOTHING
+    has_failed_since_restart: bool = False
+    """True if the failure first showed in the final restart, or after it."""
     loads: Sequence[TimedCommand] = ()
     rate: float | None = None
     """The request rate before those changes, or None if it was unlimited."""
@@ -218,6 +223,7 @@ def read_recording(folder: RunFolder, replay: Plan, target: ObservedFailure) -> 
     related_ids, failed_ns = _read_failure(folder, target, evidence)
     begins_ns, ends_ns = fault_period(parse_metadata(run), history, parse_options(run))
 
+    restart = parse_metadata(run).phase(RESTART_PHASE)
     faults, loads = read_timeline(folder, history, replay.script, begins_ns, ends_ns)
     points = read_crash_points(folder.path)
     operations = replay.script.operations if replay.script else ()
@@ -239,7 +245,9 @@ def read_recording(folder: RunFolder, replay: Plan, target: ObservedFailure) -> 
         ],
         # A schedule with conditions has a generous time limit, and ends before it.
         length_s=min(replay.experiment.time_limit, ceil(10 * (ends_ns - begins_ns) / NS) / 10),
-        final_restart=bool(replay.experiment.final_restart),
+        final_restart=bool(restart or replay.experiment.final_restart),  # scenarios have one by default
+        final_loss=recorded_loss(history.nemesis),
+        has_failed_since_restart=restart is not None and failed_ns >= restart.begin,
         loads=loads,
         rate=replay.experiment.rate or None,
         operations=operations,
@@ -267,7 +275,8 @@ def _with_requests(
         if REQUESTS in anomaly.details and harm_of(target.failure) is Harm.WRONG_DATA and len(found) < MAX_SCRIPTED:
             ids = [scripted_id(str(each)) for each in listing(anomaly.details.get(CANDIDATES))][:MAX_SCRIPTED]
             suspects = [each.by_role for each in faults if scripted_id(each.id) in ids and not each.steps]
-            restart = [ScriptedFault(0, 0, "kill", "all")] if "" in ids else []
+            crash = "kill" if recorded_loss(history.nemesis) is Loss.NOTHING else "power"
+            restart = [ScriptedFault(0, 0, crash, "all")] if "" in ids else []
             found.append(Surroundings.read(folder, history, anomaly, [*suspects, *restart]))
     return [each for each in found if each.own and target.failure.workload]
 

@@ -24,12 +24,12 @@ from raftstorm.harness.execution.client_paths import client_paths
 from raftstorm.harness.execution.deploy import Deployment, deploy_cluster
 from raftstorm.harness.execution.exit_watcher import ExitWatcher
 from raftstorm.harness.execution.startup import complete_startup, startup_timeout_s, wait_whole
+from raftstorm.harness.execution.wake_up import WakeUp
 from raftstorm.harness.exploring.real_shrink.request_guesses import Surroundings, lay_out
 from raftstorm.harness.exploring.real_shrink.request_search import RequestReducer
 from raftstorm.harness.exploring.real_shrink.standalone import FAULT_PROMPT, SHOWN, write_program
-from raftstorm.harness.nemesis.commands import Stop
+from raftstorm.harness.nemesis.commands import Stop, load_kinds
 from raftstorm.harness.nemesis.nemesis import Nemesis, leader_of
-from raftstorm.harness.nemesis.process import KILL
 from raftstorm.harness.nemesis.schedule import play_schedule
 from raftstorm.harness.plugins import generator as gen
 from raftstorm.harness.plugins.client import keys_of
@@ -126,7 +126,9 @@ class _Cluster:
         monitor.unawaited = unawaited_nodes(plan)
         monitor.start()
         stack.callback(monitor.stop)
-        await complete_startup(world, system, cluster, monitor, ExitWatcher(world, system, cluster.nodes, monitor))
+        self._wake_up = WakeUp(plan, world, cluster.nodes, monitor)
+        async with self._wake_up.unless(monitor.is_ready):
+            await complete_startup(world, system, cluster, monitor, ExitWatcher(world, system, cluster.nodes, monitor))
         paths = client_paths(world, plan, cluster.nodes, cluster.capabilities(world, system))
         _, self._capabilities = await stack.enter_async_context(paths)
         self._nodes = {node.name: node for node in cluster.nodes if node.name in plan.topology.client_nodes}
@@ -168,7 +170,8 @@ class _Cluster:
 
     async def _inject(self, script: Script) -> None:
         world, monitor, plan, commands = self._world, self._monitor, self._plan, Queue[Any](self._world)
-        kinds = {name: plan.kinds.get(name, KILL) for name in script.kinds}  # a kill stands for the final restart
+        # The plan may lack the kind of crash that stands for the final restart.
+        kinds = {name: plan.kinds.get(name, kind) for name, kind in load_kinds(script.kinds).items()}
         sink = MemoryRecorder(world.now)
         nemesis = Nemesis(world, kinds, self._capabilities, sink, monitor.view, plan.topology, monitor.leadership)
         task = world.spawn(nemesis.run(commands), name="nemesis")
@@ -177,7 +180,9 @@ class _Cluster:
         await task
         await nemesis.heal_all()
         monitor.forget()
-        if problem := await wait_whole(world, monitor, startup_timeout_s(plan.system)):
+        async with self._wake_up.unless(monitor.is_ready):
+            problem = await wait_whole(world, monitor, startup_timeout_s(plan.system))
+        if problem:
             raise CannotRun(problem)
 
     async def standalone(self, script: Script, lines: Sequence[Line]) -> Standalone:

@@ -8,7 +8,8 @@ records its requests, a script of a few of them is tried first (request_search.p
    failure. The interval is a guess, so the last is tried even if time is up, and its failure may have another class.
    Further guesses follow until one fails. Remove the client's forms that it does not need.
 2. Remove faults or episodes by delta debugging, and then each kind of fault within the episodes.
-3. Relax power failures, from losing all that POSIX allows to losing only what Linux's file systems can.
+3. Relax power failures, from losing all that POSIX allows to losing only what Linux's file systems can. Try a kill
+   in place of a final power loss.
 4. Cut the schedule to the repetitions that its trials needed in order to fail, and shorten it further.
 5. Measure its failure rate in fresh trials, because the earlier steps favour candidates that were lucky. If the rate
    is low, vary the timing and the load, and measure ever longer candidates. Below a half, first repeat the
@@ -473,6 +474,8 @@ class RealShrinker:
 
     def _relax_power(self) -> bool:
         """Accepts milder power failures if the failure remains. Returns True if their trials passed instead."""
+        if self._schedule(self._smallest).final_power_loss:
+            self._accept_first_failure([replace(self._smallest, only_kills_at_end=True)], reserved_measurements=1)
         if not self._schedule(self._smallest).script.has_strict_power:
             return False
         relaxed = replace(self._smallest, relaxed=True)

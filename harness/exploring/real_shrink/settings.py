@@ -9,9 +9,10 @@ from raftstorm.harness.plugins.forms import ops_per_key
 from raftstorm.harness.plugins.system import System, traits
 from raftstorm.harness.run.config.experiment import FAULTS, LOAD, OPTIONS, Experiment, option_flags
 
-FIXED: Final = frozenset(
-    {"nemesis", "nemesis-interval", "schedule", "schedule-shape", "final-restart", "read-mode", "forms"}
-)
+FIXED: Final = frozenset({"nemesis", "nemesis-interval", "schedule", "schedule-shape", "read-mode", "forms"}) | {
+    "final-restart",
+    "final-power-loss",
+}
 """These are never removed. The read mode decides which guarantee is checked, and a candidate sets the others."""
 
 

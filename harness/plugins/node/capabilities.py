@@ -205,6 +205,12 @@ class PowerSemantics(Power, Protocol):
         """Returns a capability whose failures lose whatever POSIX allows."""
 
 
+@runtime_checkable
+class LosesAllUnsynced(Power, Protocol):
+    def losing_all(self) -> Power:
+        """Returns a capability whose failures lose everything that they may lose, instead of a random part."""
+
+
 class DiskFailure(StrEnum):
     """The ways in which a disk can fail."""
 

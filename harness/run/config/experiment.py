@@ -49,7 +49,7 @@ class Experiment(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_field
     )] = ("register", "follower-reads")
     nemesis: Annotated[tuple[str, ...], Option(
         COMMON, "Kinds of fault to inject, comma-separated, 'all' or 'none'. KIND@ROLE targets one role.",
-        metavar="NAMES", shown_default="partition, kill, pause and clock; all in the simulator",
+        metavar="NAMES", shown_default="partition, kill, power, pause and clock; all in the simulator",
     )] = (USUAL,)
     nemesis_interval: Annotated[float | None, Option(
         FAULTS, "Mean time between two faults of one kind; in a search of real nodes, of any kind.",
@@ -70,6 +70,10 @@ class Experiment(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_field
     final_restart: Annotated[bool | None, Option(
         FAULTS, "After the final reads, crash and restart all nodes and read again.",
         shown_default="in the simulator, and when random faults include kill, restart, power or disk",
+    )] = None
+    final_power_loss: Annotated[bool | None, Option(
+        FAULTS, "Cut the power in the final restart, instead of only killing the servers.",
+        shown_default="where possible, unless a schedule, or the crashes of --nemesis, lack power faults",
     )] = None
     read_mode: Annotated[str | None, Option(
         LOAD, "How clients read: linearizable, lease, sequential or stale.",

@@ -27,6 +27,7 @@ from raftstorm.checkers.errors import describe_validation_error
 from raftstorm.harness import plugins
 from raftstorm.harness.backends.selection import is_simulator, load_backend
 from raftstorm.harness.errors import BadInput
+from raftstorm.harness.nemesis.power import FAULT as POWER
 from raftstorm.harness.nemesis.upgrade import UPGRADE
 from raftstorm.harness.plugins.backend import Backend
 from raftstorm.harness.plugins.client import READ_MODES
@@ -93,7 +94,13 @@ def read_experiment(path: str) -> tuple[dict[str, Any], TomlFile]:
     except BadInput as error:
         raise BadInput(f"{file} is invalid: {error}") from error
     _decode(options, str(file))
-    return _implied_failover(file, Path(path)) | options, file
+    return _implied_failover(file, Path(path)) | _implied_kill(file, options) | options, file
+
+
+def _implied_kill(file: TomlFile, options: Mapping[str, Any]) -> dict[str, Any]:
+    """Up to release 0.15, the final restart of a reproducer without faults was a kill, and the file did not say so."""
+    is_only_fault = options.get("final-restart") and options.get("nemesis") == [NONE]
+    return {"final-power-loss": False} if REPRODUCES in file.content and is_only_fault else {}
 
 
 def _implied_failover(file: TomlFile, path: Path) -> dict[str, Any]:
@@ -249,6 +256,8 @@ def _resolve(experiment: Experiment, backend: Backend) -> Plan:
 
     plan = create_plan(msgspec.structs.replace(experiment, nemesis=faults, swarm=swarm), script, backend=backend)
     check_faults(list(plan.kinds), experiment, backend, limitations)  # triggers add the kinds of their actions
+    if experiment.final_power_loss:
+        check_faults([POWER.name], experiment, backend, limitations)
     check_promises(plan)
     if experiment.scenario:
         check_scenarios(plan)

@@ -8,6 +8,7 @@ from typing import Annotated, Any
 
 import msgspec
 
+from raftstorm.checkers.fault_effects import CRASHES, Effect
 from raftstorm.harness import plugins
 from raftstorm.harness.backends.selection import load_backend
 from raftstorm.harness.errors import BadInput
@@ -15,10 +16,11 @@ from raftstorm.harness.nemesis.by_role import by_role
 from raftstorm.harness.nemesis.commands import load_kinds
 from raftstorm.harness.nemesis.fault_alignment import Coincidence
 from raftstorm.harness.nemesis.node_trigger import MAX_ARMED, action_kinds
+from raftstorm.harness.nemesis.power import FAULT as POWER
 from raftstorm.harness.nemesis.trigger import is_triggered
 from raftstorm.harness.nemesis.variant_subset import restrict_variants
 from raftstorm.harness.plugins.backend import Backend, Limitation
-from raftstorm.harness.plugins.fault import FaultKind
+from raftstorm.harness.plugins.fault import FaultKind, any_declares
 from raftstorm.harness.plugins.session import unsupported_capabilities
 from raftstorm.harness.plugins.system import System, traits
 from raftstorm.harness.plugins.topology import (
@@ -78,10 +80,25 @@ class Plan:
     """Whether to store the code and the settings that a bug report quotes. They may contain passwords."""
     loses_setup: bool = False
     """True if its crashes erase what the clients need, by the settings of every server."""
+    disk_problem: str | None = None
+    """Why it does without faulty disks, if an earlier attempt at the run had them."""
 
     @property
     def node_names(self) -> list[str]:
         return self.topology.names
+
+    @property
+    def final_power_loss(self) -> bool:
+        """Whether a final restart cuts the power, instead of only killing the servers."""
+        if self.experiment.final_power_loss is not None:
+            return self.experiment.final_power_loss
+        if any_declares(self.kinds.values(), Effect.LOSES_UNSYNCED_DATA):
+            return True
+        # Whoever has chosen the faults of a schedule, or crashes that keep the page cache, gets no harsher ones.
+        has_own_crashes = self.script is not None or any(any_declares(self.kinds.values(), each) for each in CRASHES)
+        if has_own_crashes or self.backend.simulated or not self.experiment.final_restart:
+            return False
+        return POWER.needs in self.backend.capabilities and POWER.needs not in self.limitations
 
     def with_scenarios(self, names: tuple[str, ...]) -> Plan:
         return replace(self, experiment=msgspec.structs.replace(self.experiment, scenario=names))
@@ -121,20 +138,23 @@ def create_plan(experiment: Experiment, script: Script | None = None, *, backend
     kinds, limitations = load_kinds(experiment.fault_kinds), find_limitations(experiment, backend)
     kinds |= load_kinds(_trigger_actions(kinds, script, backend))
     optional = optional_capabilities(experiment, backend, limitations)
-    faulty_disks = backend.uses_faulty_disks({kind.needs for kind in kinds.values()}, optional)
-    topology = read_topology(backend)
-    kinds = restrict_variants(kinds, supported_variants(backend, faulty_disks=faulty_disks))
-    return Plan(
+    plan = Plan(
         experiment=experiment,
         backend=backend,
         system=backend.system,
-        topology=topology,
+        topology=read_topology(backend),
         workloads=[plugins.load("workload", name) for name in experiment.workload],
-        kinds=by_role(kinds, topology, experiment.nemesis),
+        kinds=kinds,
         limitations=limitations,
-        faulty_disks=faulty_disks,
+        faulty_disks=False,
         script=script,
     )
+    needed = {kind.needs for kind in kinds.values()}
+    if plan.final_power_loss:
+        needed.add(POWER.needs)
+    faulty_disks = backend.uses_faulty_disks(needed, optional)
+    kinds = restrict_variants(kinds, supported_variants(backend, faulty_disks=faulty_disks))
+    return replace(plan, kinds=by_role(kinds, plan.topology, experiment.nemesis), faulty_disks=faulty_disks)
 
 
 def _trigger_actions(kinds: Mapping[str, FaultKind], script: Script | None, backend: Backend) -> list[str]:

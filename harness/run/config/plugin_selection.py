@@ -23,7 +23,7 @@ ALL: Final = "all"
 NONE: Final = "none"
 USUAL: Final = "usual"
 """The default for `--nemesis`. A short run has time for only a few fault kinds, and these find the most bugs."""
-DEFAULT_FAULTS: Final = ("partition", "kill", "pause", "clock")
+DEFAULT_FAULTS: Final = ("partition", "kill", "pause", "clock", "power")
 BETWEEN_NODES: Final = frozenset({"network", "packets", "resets", "membership"})
 """The capabilities that have nothing to act on if there is only one node."""
 OWN_PLUGINS: Final = {"workload": "workload", "nemesis": "fault", "checker": "checker"}

@@ -21,13 +21,12 @@ from typing import Final
 
 from raftstorm.checkers.cold_data import COLD_DATA
 from raftstorm.checkers.coverage.run_outline import PlannedStep
-from raftstorm.checkers.fault_effects import Effect
 from raftstorm.checkers.promises import CONVERGENCE, is_promised
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import HealFailed, PluginError
 from raftstorm.harness.nemesis.by_role import by_role
 from raftstorm.harness.nemesis.nemesis import HEAL_DEADLINE_S
-from raftstorm.harness.plugins.fault import FaultKind, any_declares
+from raftstorm.harness.plugins.fault import FaultKind
 from raftstorm.harness.plugins.system import PreparesFinalReads, ReportsState, System, traits
 from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.run.config.stated_promises import unawaited_nodes
@@ -286,15 +285,19 @@ class Coordinator:
         committed = max((status.commit for status in statuses), default=0)
         with self._phase(final_restart.PHASE):
             names = [node.name for node in parts.nodes]
-            power_loss = any_declares(plan.kinds.values(), Effect.LOSES_UNSYNCED_DATA)
             if declared.expected_exit_codes and parts.capabilities.processes is not None:
                 await parts.capabilities.processes.restart(names)  # a server may have exited by design
             script = plan.script or Script()
             any_byte = any(fault.any_byte for fault in script.faults)
             capabilities = parts.capabilities.with_power_semantics(strict=script.has_strict_power, any_byte=any_byte)
-            simulated, retries = plan.backend.simulated, final_restart.start_retries(plan)
             restart = final_restart.restart_all(
-                names, capabilities, parts.recorder, power_loss=power_loss, simulated=simulated, retries=retries
+                names,
+                capabilities,
+                parts.recorder,
+                power_loss=plan.final_power_loss,
+                loses_all=final_restart.loses_all_unsynced(plan),
+                simulated=plan.backend.simulated,
+                retries=final_restart.start_retries(plan),
             )
             await self._unless_hung(final_restart.PHASE, restart)
             self.restarted = self.steps[final_restart.PHASE].done = True

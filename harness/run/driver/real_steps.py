@@ -51,6 +51,8 @@ class RealSteps:
         self._queue_drain = QueueDrain(world, recorder, interpreter, mix)
         self.progress = ProgressWait(terms, world, monitor, recorder, interpreter, mix)
         self._replication = ReplicationWait(world, monitor, self.progress, self.recovery)
+        self.on_probed: Callable[[str | None], None] = lambda problem: None
+        """Called before the first fault, with the problem if the cluster does not work even then. It may raise."""
         self.replica_reads: ReplicaReads | None = None
         self._convergence: Convergence | None = None
         """Repeats the final reads until the nodes agree. Beside linearizable reads, only old weak ones need that."""
@@ -83,6 +85,8 @@ class RealSteps:
         """Finds out which services and forms work."""
         parts = self._parts
         await self.recovery.without_load(partial(self.recovery.before_faults, main.is_stopped))
+        if not main.is_stopped():
+            self.on_probed(self.recovery.why_nothing_works())
         if parts.forms is not None and parts.forms.working and self._terms.probed:
             trials = partial(parts.forms.record, parts.interpreter, parts.recorder, parts.mix, main.is_stopped)
             await self.recovery.without_load(trials)
@@ -162,14 +166,16 @@ class RealSteps:
         return ()
 
     async def wait_ready(self) -> None:
-        """Waits for a leader. Without one, a few reads show whether the cluster serves despite what it reports."""
+        """Waits for a leader. Without one, the requests show whether the cluster serves despite what it reports."""
         recovery, world, monitor = self.recovery, self._world, self._parts.monitor
         began_ns, limit_s = world.now(), self._terms.limit_s
         try:
-            await wait_leader(world, monitor, limit_s, recovery.outage_since_ns, lambda: recovery.is_outage_due)
+            await recovery.with_requests(
+                wait_leader(world, monitor, limit_s, recovery.outage_since_ns, lambda: recovery.is_outage_due)
+            )
             if not monitor.is_ready():  # the outage began before the healing, and its limit counts from then
                 await recovery.without_load(recovery.between_faults)
-                await wait_leader(world, monitor, limit_s, recovery.outage_since_ns or began_ns)
+                await recovery.with_requests(wait_leader(world, monitor, limit_s, recovery.outage_since_ns or began_ns))
         except StartFailed:
             await self._interpreter.extend_timeout(FINAL_CALL_TIMEOUT_S)
             await recovery.ask_every_node()

@@ -7,9 +7,9 @@ probes are recorded in the history, from which checkers/invariants/final_recover
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Coroutine, Iterable, Mapping, Sequence
 from math import ceil, inf
-from typing import Final, TypeVar
+from typing import Any, Final, TypeVar
 
 from raftstorm.checkers.cluster.fault_intervals import HEAL
 from raftstorm.checkers.cluster.responses import CLIENT_BUG, TIMEOUTS, error_code
@@ -53,6 +53,8 @@ READY_ROUNDS: Final = 3
 """One success is too little: the first write may start a set-up, such as creating shards, that blocks later ones."""
 MAX_LIMITS: Final = 3
 """A wait ends after this many times the limit, even if no single service has failed throughout."""
+WAKE_UP_S: Final = 1.0
+"""A wait for a leader that lasts longer sends requests, since some systems hold an election only on demand."""
 SAMPLED_KEYS: Final = 30
 """Every key is read through some node. This many are read through every node, and updated."""
 
@@ -155,6 +157,14 @@ class RecoveryWait:
                 return
             await self._world.sleep(MIN_POLL_INTERVAL_S)
 
+    def why_nothing_works(self) -> str | None:
+        """After `before_faults`, says if every update or every read has failed, other than by a bug in the client."""
+        for noun, read_only in (("write", False), ("read", True)):
+            kinds = {each.kind for each in self._tried if each.kind and each.kind.read_only == read_only}
+            if kinds and not any(self.silences.has_served(Service(kind=kind), 0) for kind in kinds):
+                return None if self._has_client_bug else f"No {noun} succeeded before any fault."
+        return None
+
     async def _try_everything(self, is_stopped: Callable[[], bool]) -> None:
         sent: set[Service] = set()
         routes = [route for route in self._probes.routes if route.generator and self._probes.can_reach(route)]
@@ -227,6 +237,34 @@ class RecoveryWait:
                 is_due = route.generator and route.node != loss.node and sent_ns.get(number, 0) < due_ns
                 if is_due and await self._probes.send_fresh_write(route):
                     sent_ns[number] = now_ns
+
+    async def with_requests(self, wait_for_leader: Coroutine[Any, Any, None]) -> None:
+        """Awaits a leader, and sends requests through every node if that takes a while.
+
+        Updates begin only after a quarter of the limit, because one may repair a replica before it has been read."""
+        waiting = self._world.spawn(wait_for_leader, name="leader")
+        began_ns = self._world.now()
+
+        async def probe() -> bool:
+            if waiting.done():
+                return False
+            may_update = self._world.now() > began_ns + self._terms.limit_s / 4 * NS
+            for route in self._probes.routes:
+                if await self._probes.prepare(route):
+                    is_update_due = may_update and route.sent % 2 == 0
+                    if not (is_update_due and self._probes.send_new(route, lambda kind: not kind.shows_data)):
+                        self._probes.send(route, [Service(route.node)], only_reads=True)
+            return True
+
+        try:
+            while not waiting.done() and self._world.now() < began_ns + WAKE_UP_S * NS:
+                await self._world.sleep(MIN_POLL_INTERVAL_S)
+            if not waiting.done():
+                self._probes.use_new_keys()
+                await self.without_load(lambda: self._probes.in_rounds(probe, inf))
+            await waiting
+        finally:
+            waiting.cancel()
 
     async def write_once(self, node: str | None) -> bool:
         return await self._probes.write_once(node, SHORT_TIMEOUTS_S)

@@ -132,7 +132,7 @@ def test_the_final_restart_kills_a_node_that_has_written_nothing():
 
 def test_doctor_does_not_fail_for_what_cannot_work():
     site = site_without_writes("n1")
-    diagnosis = _Diagnosis(None, site.world, site, {}, site.capabilities, None, None, None)
+    diagnosis = _Diagnosis(None, site.world, site, {}, site.capabilities, None, None, None, None)
     diagnosis._view = lambda: ClusterView(("n1",))
     ok, text = site.world.run(diagnosis._try_fault(KINDS["power"], "all"))
     assert ok is None

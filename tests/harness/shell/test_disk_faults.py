@@ -53,6 +53,8 @@ class FaultyDiskMachine(Machine):
         program, *words = shlex.split(command)
         if program == "tail":
             return CommandResult(0, "10:00 INFO starting\n10:11 CRITICAL cannot start\n", "")
+        if program == "find":
+            return CommandResult(0, "wal-1\n", "")
         if program != "node-disk":
             return await super().run(command, input=input, timeout_s=timeout_s)
         if self.no_disk:

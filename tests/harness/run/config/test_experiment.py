@@ -37,7 +37,7 @@ def test_defaults(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(fuse_check, "is_missing", lambda: False)
     experiment = build_experiment()
     assert experiment.workload == ("register", "follower-reads")
-    assert set(experiment.nemesis) == {"partition", "kill", "pause", "clock"}
+    assert set(experiment.nemesis) == {"partition", "kill", "power", "pause", "clock"}
     assert set(build_experiment({"nemesis": "all"}).nemesis) == EVERY_KIND
     simulated = build_experiment({"cluster": "sim"})
     assert simulated.swarm
@@ -46,8 +46,9 @@ def test_defaults(monkeypatch: pytest.MonkeyPatch) -> None:
     assert (experiment.nodes, experiment.processes, experiment.time_limit) == (5, 10, 30.0)
 
 
-def test_a_single_node_gets_no_faults_between_nodes_unless_they_are_named() -> None:
-    assert set(build_experiment({"nodes": 1}).nemesis) == {"kill", "pause", "clock"}
+def test_a_single_node_gets_no_faults_between_nodes_unless_they_are_named(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(fuse_check, "is_missing", lambda: False)
+    assert set(build_experiment({"nodes": 1}).nemesis) == {"kill", "power", "pause", "clock"}
     assert {"partition", "packets", "membership"}.isdisjoint(build_experiment({"nodes": 1, "nemesis": "all"}).nemesis)
     assert build_experiment({"nodes": 1, "nemesis": "partition"}).nemesis == ("partition",)
 
@@ -171,9 +172,10 @@ def test_missing_file() -> None:
         load_file("/nowhere/nightly.toml")
 
 
-def test_drift_excludes_clock_faults_except_in_the_simulator() -> None:
+def test_drift_excludes_clock_faults_except_in_the_simulator(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(fuse_check, "is_missing", lambda: False)
     drifting = read_plan({"drift": 5, "seed": 3})
-    assert set(drifting.experiment.nemesis) == {"partition", "kill", "pause"}
+    assert set(drifting.experiment.nemesis) == {"partition", "kill", "power", "pause"}
     assert sorted(drifting.clock_rates.values()) == [0.95, 0.95, 1.05, 1.05, 1.05]
     assert read_plan({"drift": 30, "drift-bound": 50}).system_options["config"] == {"clock_drift_bound": 0.5}
     assert read_plan({"drift": 5, "nemesis": "clock", "cluster": "sim"}).clock_rates == {}

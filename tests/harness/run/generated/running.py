@@ -91,7 +91,7 @@ def _plan(case, system, schedule, options):
     }
     return Plan(
         experiment=Experiment(**defaults | options),
-        backend=SimpleNamespace(simulated=False),
+        backend=SimpleNamespace(simulated=False, capabilities=()),
         system=system,
         topology=Topology(TopologyNode(node, role, role == "server") for node, role in case.roles.items()),
         workloads=[plugins.load("workload", name) for name in case.workloads],
