@@ -10,6 +10,7 @@ So a limit of a minute costs little, and no outcome depends on the speed of the 
 """
 
 import asyncio
+import json
 import os
 import re
 import selectors
@@ -48,6 +49,8 @@ class FakeMachine:
     def __init__(self):
         self.starts, self.is_listening, self.is_paused, self.pid = 0, False, False, None
         self.log, self.memory, self.disk = [], {}, {}
+        self.failed_calls_s, self.refused = [], []
+        """When a faulty disk has failed calls, and which calls it has refused as not supported."""
         self._exits, self._started_s = [], 0.0
 
     def start(self):
@@ -71,6 +74,9 @@ class FakeMachine:
                 self.exit(137)
         if signal or f"/proc/{self.pid}/status" in command:
             return "" if self.pid is None else "T" if self.is_paused else "S"
+        if command.startswith("node-disk "):
+            ages_s = [time.monotonic() - at for at in self.failed_calls_s]
+            return json.dumps({"points": [], "ages_s": ages_s, "unsupported_ages_s": dict.fromkeys(self.refused, 0)})
         if first := re.search(rf"{EXITS_FILE} \| tail -n \+(\d+)", command):
             return "".join(self._exits[int(first[1]) - 1 :]) + str(time.monotonic())
         return ""

@@ -26,6 +26,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
+from raftstorm.checkers.cluster.damage import damaged_targets, restored_targets
 from raftstorm.checkers.cluster.fault_intervals import HEAL, FaultInterval, fault_intervals
 from raftstorm.checkers.cluster.node_timelines import UNAVAILABLE
 from raftstorm.checkers.cluster.progress import NS, QuietPeriods
@@ -332,7 +333,12 @@ class Silences:
             return set(self._roles)
         faults = [fault for fault in fault_intervals(events, FaultInterval) if fault.in_force]
         harmed = [fault for fault in faults if fault.effects & self._harmful and fault.until_ns >= from_ns]
-        return {node for fault in harmed for node in fault.names("targets")}
+        return {node for fault in harmed for node in self._harmed_by(fault)}
+
+    def _harmed_by(self, fault: FaultInterval) -> set[str]:
+        if self._terms.durable:
+            return damaged_targets(fault) - restored_targets(fault)
+        return set(fault.names("targets"))
 
     # Gathering the evidence.
 

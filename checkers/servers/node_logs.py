@@ -15,14 +15,25 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass, field
 from itertools import accumulate
+from math import inf
+from operator import attrgetter
 from types import MappingProxyType
 from typing import Any, Final
+
+import msgspec
 
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.events import Event
 from raftstorm.checkers.fault_effects import Effect
 from raftstorm.checkers.promises import NO_CRASHES
-from raftstorm.checkers.servers.server_exits import MAKES_SERVERS_QUIT, downtimes, first_of_each_node
+from raftstorm.checkers.servers.server_exits import (
+    MAKES_SERVERS_QUIT,
+    Downtime,
+    ServerExit,
+    downtimes,
+    first_of_each_node,
+    split_logs,
+)
 from raftstorm.checkers.servers.stack_traces import MAX_LINES, Crash, bounded, last_crash, logged_error, parse_crash
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 
@@ -63,13 +74,57 @@ DECLARED: Final = "declared"
 """The name of every pattern in `NodeLogs.failure_patterns`."""
 MAX_ANOMALIES: Final = 10
 MAX_QUOTED_ERRORS: Final = 3
-_EXCUSES: Final = MAKES_SERVERS_QUIT | {Effect.LOSES_UNSYNCED_DATA}
-"""These effects give a server a reason to abort."""
 _FAILS_IO: Final = frozenset({Effect.LOSES_UNSYNCED_DATA, Effect.IMPAIRS_DISK})
 """A disk returns errors under these effects. In a power failure, it does so briefly, until the server is killed."""
 _IO_ERROR: Final = re.compile(r"input/output error|\bEIO\b", re.IGNORECASE)
 _ABORT_LINES: Final = 10
 """How many lines after an error may still be about the abort that it caused."""
+_LAST_LINES: Final = 100
+"""How many lines a server may log between the loss of its disk's power and its own end."""
+
+
+@dataclass(frozen=True)
+class _Excuses:
+    """The lines of one node's log, counted from 1, at which a fault had given its server a reason to abort."""
+
+    lines: Sequence[range]
+    has_io_errors: bool
+    """True if a fault has failed calls on the node at some time."""
+
+    @classmethod
+    def find(cls, node: str, log: str, periods: Sequence[Downtime], exits: Sequence[ServerExit]) -> _Excuses:
+        """A line has no time, so a fault covers all lines of the processes that it has affected."""
+        affecting = [period for period in periods if _has_affected(period, node)]
+        power_losses = [period for period in periods if Effect.LOSES_UNSYNCED_DATA in period.effects]
+        has_io_errors = any(period.effects & _FAILS_IO for period in (*affecting, *power_losses))
+        whole_log = range(1, len(log.splitlines()) + 1)
+        if all(exited.had_failed_call is None for exited in exits):  # as in the runs of releases up to 0.15
+            return cls([whole_log] if affecting or power_losses else [], has_io_errors)
+        excused, since_ns, end = [], -inf, 0
+        for exited, lines, before in split_logs(exits, {node: log}):
+            end = before + len(lines)
+            if any(_overlaps(period, since_ns, exited.time) for period in affecting):
+                excused.append(range(before + 1, end + 1))
+            elif any(period.covers(exited) and not period.was_healing_at_start(exited) for period in power_losses):
+                excused.append(range(max(before, end - _LAST_LINES) + 1, end + 1))
+            if lines:  # otherwise its end was not found, and its lines count for the next process
+                since_ns = exited.earliest
+        if any(_overlaps(period, since_ns, inf) for period in affecting):
+            excused.append(whole_log[end:])
+        return cls(excused, has_io_errors)
+
+    def covers(self, line_number: int) -> bool:
+        return any(line_number in each for each in self.lines)
+
+
+def _has_affected(period: Downtime, node: str) -> bool:
+    if period.is_mild or not period.effects & MAKES_SERVERS_QUIT:
+        return False
+    return node in period.damaged or node not in period.spared
+
+
+def _overlaps(period: Downtime, since_ns: float, until_ns: float) -> bool:
+    return period.begin <= until_ns and (period.end is None or since_ns <= period.end)
 
 
 @dataclass(frozen=True)
@@ -96,7 +151,7 @@ class NodeLogs:
     If `strict` is set, every such line is a failure. Otherwise:
 
     - A `SUSPICIOUS` line is a warning.
-    - A `FATAL` line is a failure, or a warning if a fault gave its node a reason to abort.
+    - A `FATAL` line is a failure, or a warning if a fault gave that process a reason to abort.
     - A warning is dropped if it names an I/O error, and a fault injected such errors on its node.
 
     Refusing to start from a disk that the nemesis corrupted is correct, and is never reported.
@@ -116,10 +171,12 @@ class NodeLogs:
             )
         refusals = refused_starts(recording.history.nemesis)
         periods = () if self.strict else downtimes(recording.history.nemesis)
+        exits = sorted(msgspec.convert(recording.exits, list[ServerExit]), key=attrgetter("time"))
         anomalies, suspicious = [], []
         for node, log in sorted(recording.logs.items()):
-            effects = set[Effect]().union(*(period.effects for period in periods if node in period.targets))
-            for match in self._scan(log, refusals[node], effects):
+            own_periods = [period for period in periods if node in period.targets]
+            excuses = _Excuses.find(node, log, own_periods, [each for each in exits if each.node == node])
+            for match in self._scan(log, refusals[node], excuses):
                 if match.is_failure:
                     anomalies.append(_anomaly(node, match))
                 else:
@@ -148,13 +205,13 @@ class NodeLogs:
                     yield number, name
                     break
 
-    def _is_failure(self, pattern_name: str, effects: Set[Effect]) -> bool:
+    def _is_failure(self, pattern_name: str, *, is_excused: bool) -> bool:
         if self.strict or pattern_name not in PATTERNS:  # a match of the user's own pattern is always a failure
             return True
-        return pattern_name in FATAL and effects.isdisjoint(_EXCUSES)
+        return pattern_name in FATAL and not is_excused
 
-    def _scan(self, log: str, refusals: Set[str], effects: Set[Effect]) -> Iterator[_Match]:
-        """Yields one match for each error in a node's log. `effects` are those of the faults on the node."""
+    def _scan(self, log: str, refusals: Set[str], excuses: _Excuses) -> Iterator[_Match]:
+        """Yields one match for each error in a node's log."""
         lines = log.splitlines()
         ignored = [re.compile(pattern) for pattern in self.ignored_patterns]
         previous_end = 0  # the last line of the previous error
@@ -163,7 +220,7 @@ class NodeLogs:
             line = lines[number - 1]
             if line.strip() in refusals:
                 continue
-            is_failure = self._is_failure(pattern_name, effects)
+            is_failure = self._is_failure(pattern_name, is_excused=excuses.covers(number))
             is_more_severe = is_failure and not previous_is_failure
             if number <= previous_end and not is_more_severe:
                 continue  # the line belongs to the previous error's stack trace
@@ -174,7 +231,7 @@ class NodeLogs:
             previous_is_failure = is_failure
             if any(pattern.search(line) or pattern.search(match.error) for pattern in ignored):
                 continue
-            if effects & _FAILS_IO and not is_failure and _IO_ERROR.search(f"{line} {match.error}"):
+            if excuses.has_io_errors and not is_failure and _IO_ERROR.search(f"{line} {match.error}"):
                 previous_end = max(previous_end, number + _ABORT_LINES)  # drop the injected error and the abort
             else:
                 yield match

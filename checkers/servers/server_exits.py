@@ -7,24 +7,36 @@
 
 For example, n1 is killed at 2 s, and the healing starts a new process at 5 s, which exits with code 1. The downtime
 covers both exits, but caused only the first. The second is a crash, even if the next start succeeds.
+
+A fault that does not stop servers explains an exit only with a record that it affected that process, and `check_exits`
+then says so:
+
+    a disk fault         failed one of its calls
+    a damaged file       was there when it started, or an earlier process had accepted the damage
+    a removal            took its node out of the cluster; a transfer of the leadership does not
+
+A user's fault has no such record, and neither have the runs of releases up to 0.15. Their declared effects decide.
 """
 
 from __future__ import annotations
 
 from collections import Counter, deque
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass
 from math import inf
 from operator import attrgetter
-from typing import Final
+from typing import Any, Final
 
 import msgspec
 
+from raftstorm.checkers.cluster.damage import damaged_targets, restored_targets
 from raftstorm.checkers.cluster.fault_intervals import (
     FORCED,
     HEAL,
     KILLED,
+    TOOK_EFFECT,
     FaultInterval,
+    Moment,
     evidence_with,
     fault_intervals,
 )
@@ -52,6 +64,8 @@ SILENT_FOR: Final = "silent_for_s"
 """The evidence key of a server that was killed, because it did not respond for this long after its disk's repair."""
 READ_ONLY_FOR: Final = "read_only_for_s"
 """The same for a server that responded, but accepted no write."""
+FAILED_CALLS: Final = "failed_calls"
+"""The evidence key of a disk's repair that counts the server's calls which the fault has failed."""
 UNRESPONSIVE: Final = "unresponsive"
 """The evidence key of a server whose process runs, but does not respond."""
 MAX_FAILED_STARTS: Final = 10
@@ -62,6 +76,7 @@ UNHANDLED: Final = "unhandled"
 """The evidence key of a service whose main process has no handler for its stop signal."""
 MAKES_SERVERS_QUIT: Final = frozenset({Effect.IMPAIRS_DISK, Effect.DAMAGES_FILES, Effect.CHANGES_MEMBERSHIP})
 """A correct server may respond to these effects by exiting, or by refusing to start."""
+_STOPS: Final = frozenset({Effect.STOPS_PROCESS, Effect.RESTARTS_PROCESS})
 QUIT_DELAY_NS: Final = 10_000_000_000
 """How long after healing a server may still be on its way out, for example while it writes a core dump."""
 QUOTED_LINES: Final = 3
@@ -79,6 +94,8 @@ _SIGNALS: Final = {
 }  # fmt: skip
 _PROGRAM_ERRORS: Final = frozenset(_SIGNALLED + number for number in (4, 6, 7, 8, 11))
 """SIGILL, SIGABRT, SIGBUS, SIGFPE and SIGSEGV. A request to stop does not explain these."""
+_DISK_EVIDENCE: Final = ("probe", "call", "repaired")
+"""The evidence keys that show a fault to be one of the harness's own disk, which records the calls that it fails."""
 _DISK_FULL: Final = "no space left on device"
 
 
@@ -101,6 +118,12 @@ class ServerExit(msgspec.Struct, frozen=True, kw_only=True):
     faulty_dependencies: list[str] | None = None
     """Set if the exit is expected because of a restart policy. It lists the nodes that the service depends on and that
     had a fault, and is empty for an exit during startup."""
+    had_failed_call: bool | None = None
+    """Whether a faulty disk failed a call of this process, unless it was killed. None if that was not recorded."""
+
+    def was_running(self, moment: Moment) -> bool:
+        """Returns whether the process may have existed at that time. Its start is as uncertain as its end."""
+        return self.started - (self.time - self.earliest) <= moment.latest and moment.earliest <= self.time
 
     @property
     def signalled(self) -> bool:
@@ -159,6 +182,17 @@ class Downtime:
     """True if it kills only a child process. The parent may then take a while to stop the others, and exit."""
     undeclared_kind: str | None = None
     """The kind of the fault, if it declares no effects, so that they are only assumed."""
+    records_calls: bool = False
+    """True for a fault of the harness's own disk."""
+    spared: Set[str] = frozenset()
+    """The targets on which that disk has failed no call."""
+    damaged: Set[str] = frozenset()
+    restored: Set[str] = frozenset()
+    """Those of the `damaged` targets that have got their files back as they were."""
+    is_mild: bool = False
+    """True if it only slows a disk down or transfers the leadership, whatever its `effects` allow."""
+    kills: Mapping[str, Sequence[Moment]] | None = None
+    """When it killed each server, if it did so repeatedly and has recorded that."""
 
     def covers(self, exited: ServerExit) -> bool:
         """Returns True for an exit of a target during the period."""
@@ -178,16 +212,43 @@ class Downtime:
 
     def caused(self, exited: ServerExit) -> bool:
         """Returns whether this fault accounts for an exit that it covers. The first case that applies decides."""
+        if exited.had_failed_call is None:
+            return self._may_have_caused(exited)
+        if self.is_mild:
+            return False
+        if exited.code in (None, KILLED) or self.reason_to_quit(exited):
+            return True
+        if self.kills is not None:
+            return any(map(exited.was_running, self.kills.get(exited.node, ())))
+        return bool(self.effects & _STOPS) and self._has_stopped(exited)
+
+    def reason_to_quit(self, exited: ServerExit) -> str:
+        """Says why a correct server might have exited by itself, or returns an empty string."""
+        if self.is_mild or (self.end is not None and exited.started > self.end and not exited.had_failed_call):
+            return ""
+        if self.records_calls and exited.had_failed_call:
+            return "its disk had failed one of its calls"
+        if exited.node in self.damaged and not (exited.node in self.restored and self.was_healing_at_start(exited)):
+            return "a fault had damaged its files"
+        if Effect.CHANGES_MEMBERSHIP in self.effects and exited.code not in _PROGRAM_ERRORS - {_ABORTED}:
+            return "a fault had changed its membership"
+        if Effect.IMPAIRS_DISK in self.effects and not (self.records_calls or self.was_healing_at_start(exited)):
+            return "a fault was declared to impair its disk"
+        return ""
+
+    def _has_stopped(self, exited: ServerExit) -> bool:
+        if self.graceful and exited.code in _PROGRAM_ERRORS:
+            return False
+        return not self.was_healing_at_start(exited)  # a process that the healing started must stay up
+
+    def _may_have_caused(self, exited: ServerExit) -> bool:
+        """Decides by the declared effects alone."""
         if exited.code in (None, KILLED):
             return True
         is_healed = self.end is not None and exited.started > self.end
         if (self.stayed_down or is_healed) and self.was_disk_repaired_at_start(exited):  # it must start on a good disk
             return False
-        if self.effects & MAKES_SERVERS_QUIT:
-            return True
-        if self.graceful and exited.code in _PROGRAM_ERRORS:
-            return False
-        return not self.was_healing_at_start(exited)  # a process that the healing started must stay up
+        return bool(self.effects & MAKES_SERVERS_QUIT) or self._has_stopped(exited)
 
 
 def _is_graceful_stop(event: Event) -> bool:
@@ -239,7 +300,35 @@ def _downtime(fault: FaultInterval, final_heal_failed: bool) -> Downtime:
         graceful=any(map(_is_graceful_stop, fault.recorded)),
         kills_child=fault.in_force and bool(fault.details.get(CHILD)),
         undeclared_kind=fault.kind if declared_effects(request) is None else None,
+        records_calls=any(evidence_with(event, key) for event in fault.recorded for key in _DISK_EVIDENCE),
+        spared=_without_failed_calls(heals),
+        damaged=damaged_targets(fault),
+        restored=restored_targets(fault),
+        is_mild=declared_effects(request) is not None and _is_mild(effects, fault.details),
+        kills=_recorded_kills(heals),
     )
+
+
+def _is_mild(effects: Effects, details: Mapping[str, Any]) -> bool:
+    if effects == {Effect.IMPAIRS_DISK}:
+        return details.get("shape") in ("slow", "stall")
+    return effects == {Effect.CHANGES_MEMBERSHIP} and "to" in details
+
+
+def _without_failed_calls(heals: Sequence[Event]) -> set[str]:
+    counts = [
+        (node, each[FAILED_CALLS]) for event in heals for node, each in evidence_with(event, FAILED_CALLS).items()
+    ]
+    return {node for node, _ in counts} - {node for node, count in counts if count}
+
+
+def _recorded_kills(heals: Sequence[Event]) -> dict[str, list[Moment]] | None:
+    kills: dict[str, list[Moment]] = {}
+    for evidence in (event.evidence for event in heals if isinstance(event.evidence, dict)):
+        for kill in evidence.get("kills", ()):
+            for node, times in kill.get(TOOK_EFFECT, {}).items():
+                kills.setdefault(node, []).append(Moment(*times))
+    return kills or None
 
 
 def _final_downtime(request: Event, latest: Event) -> Downtime:
@@ -329,6 +418,9 @@ def check_exits(exits: Sequence[ServerExit], nemesis: Iterable[Event], logs: Map
             kind = str(causes[0].undeclared_kind)
             text = f"An exit of {exited.node} during a {kind} fault was not counted as a crash."
             warnings.setdefault(kind, f"{text} {declaration_advice(kind)}")
+        elif excuse := _excuse(exited, causes):
+            text = f"An exit was not counted as a crash, because {excuse}, {exited.describe(log=log)}"
+            warnings.setdefault(f"{exited.node}: {excuse}", text)
     verdict = Verdict.UNKNOWN if unknown_reason else Verdict.VALID
     return Result(
         checker=NAME,
@@ -343,6 +435,17 @@ def check_exits(exits: Sequence[ServerExit], nemesis: Iterable[Event], logs: Map
         },
         promises=(NO_CRASHES,),
     )
+
+
+def _excuse(exited: ServerExit, causes: Sequence[Downtime]) -> str:
+    """Says why a server could exit by itself. It is empty if a fault has ended the process."""
+    if exited.had_failed_call is None or exited.code in (None, KILLED):
+        return ""
+    if any(cause.kills_child for cause in causes):
+        return "a fault had killed its child process"
+    if any(cause.effects & _STOPS and not cause.was_healing_at_start(exited) for cause in causes):
+        return ""
+    return next(filter(None, (cause.reason_to_quit(exited) for cause in causes)), "")
 
 
 def _supervisor_warning(nemesis: Iterable[Event]) -> dict[str, str]:

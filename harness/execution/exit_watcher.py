@@ -29,7 +29,7 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
-from raftstorm.checkers.cluster.fault_intervals import HEAL, FaultInterval, fault_intervals
+from raftstorm.checkers.cluster.fault_intervals import HEAL, KILLED, FaultInterval, Moment, fault_intervals
 from raftstorm.checkers.events import FINAL_RESTART, NEMESIS, Event, EventType
 from raftstorm.checkers.fault_effects import SILENT, Effect
 from raftstorm.checkers.servers.server_exits import (
@@ -47,6 +47,7 @@ from raftstorm.harness.execution.accidents import AccidentDetector
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.system import UNAVAILABLE, System, traits
 from raftstorm.harness.run.driver.status_monitor import Monitor
+from raftstorm.harness.shell.disk_faults import failed_call_times
 from raftstorm.harness.shell.server import log_tail, node_pid, read_exits, start_node
 from raftstorm.harness.world import Task, World
 from raftstorm.harness.world.real import RealWorld
@@ -80,7 +81,10 @@ class _Server:
         system: System,
         node: Node,
         mark_if_expected: Callable[[_Server, ServerExit], ServerExit],
+        *,
+        has_faulty_disk: bool,
     ) -> None:
+        self._has_faulty_disk = has_faulty_disk
         self._mark_if_expected = mark_if_expected
         self._world = world
         self._system = system
@@ -112,6 +116,7 @@ class _Server:
         before_ns = self._world.now()
         running = await node_pid(self._system, self.node) is not None
         records = await read_exits(self.node, self._world.now, skip=self._records_read)
+        records = await self._with_failed_calls(records)
         self._records_read += len(records)
         if self._is_first_update:  # earlier exits were attempts to start; the last counts if the server is still down
             self._is_first_update = False
@@ -124,6 +129,15 @@ class _Server:
             self.exits.append(self._mark_if_expected(self, exited))
             if exited.time >= self._seen_running_ns:
                 self._awaits_exit_record = False
+
+    async def _with_failed_calls(self, exits: Sequence[ServerExit]) -> list[ServerExit]:
+        """Records for each process whether the disk has failed one of its calls."""
+        times: list[Moment] | None = []
+        if self._has_faulty_disk and any(each.code != KILLED for each in exits):
+            times = await failed_call_times(self.node, self._world.now)
+        if times is None:
+            return list(exits)
+        return [msgspec.structs.replace(each, had_failed_call=any(map(each.was_running, times))) for each in exits]
 
     async def _add_unrecorded_exit(self) -> None:
         log = []
@@ -188,7 +202,8 @@ class _Faults:
     def is_crash(self, exited: ServerExit) -> bool:
         """A failed start is a crash for the verdict, but is left to its fault while that goes on trying."""
         periods = self.covering(exited)
-        is_retried = periods and not exited.signalled and not any(period.stayed_down for period in periods)
+        is_start = any(exited.started > period.begin for period in periods)
+        is_retried = is_start and not exited.signalled and not any(period.stayed_down for period in periods)
         return not is_retried and is_crash(exited, periods)
 
     def is_failed_restart(self, exited: ServerExit) -> bool:
@@ -294,13 +309,17 @@ class ExitWatcher:
         monitor: Monitor,
         count_failures: CountFailures | None = None,
         accidents: AccidentDetector | None = None,
+        *,
+        faulty_disks: bool = False,
     ) -> None:
         self._world = world
         self._system = system
         self._monitor = monitor
         self._accidents = accidents
         """Raises if one of the harness's own helper processes has failed."""
-        self._servers = [_Server(world, system, node, self._mark_if_expected) for node in nodes]
+        self._servers = [
+            _Server(world, system, node, self._mark_if_expected, has_faulty_disk=faulty_disks) for node in nodes
+        ]
         self._faults = _Faults()
         self._count_failures = count_failures
         self._logged_failures: Counter[str] = Counter()

@@ -184,7 +184,13 @@ class _Servers:
         self.accidents = AccidentDetector(self.cluster, self.world.now, faulty_disks=self.plan.faulty_disks)
         """Its checks raise if one of the harness's own helpers has failed, so that no server gets the blame."""
         self.watcher = ExitWatcher(
-            self.world, self.system, self.cluster.nodes, self.monitor, self._count_failures, self.accidents
+            self.world,
+            self.system,
+            self.cluster.nodes,
+            self.monitor,
+            self._count_failures,
+            self.accidents,
+            faulty_disks=self.plan.faulty_disks,
         )
         self.watcher.read_log = self.read_log
         self.settings = SettingsReader(self.world, self.system, self.cluster.nodes, self.monitor)

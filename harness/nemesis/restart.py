@@ -16,6 +16,7 @@ from functools import cached_property
 from random import Random
 from typing import Any, Final
 
+from raftstorm.checkers.cluster.fault_intervals import TOOK_EFFECT
 from raftstorm.checkers.fault_effects import Effect, Effects
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.fault_arguments import (
@@ -38,7 +39,7 @@ UP_S: Final = (0.02, 1.0)
 DOWN_S: Final = (0.02, 0.3)
 
 KillRecord = dict[str, Any]
-"""The nodes of one kill, and the reason if it failed."""
+"""The nodes of one kill, when it took effect on each real one, and the reason if it failed."""
 
 
 @dataclass(frozen=True)
@@ -55,7 +56,8 @@ class RepeatedRestart:
     async def _kill(self, names: tuple[str, ...], capabilities: Capabilities) -> Evidence:
         killed = await require(capabilities.processes).kill(names)
         failure = {} if killed.effective else {"trouble": killed.reason}
-        self.kills.append({"nodes": list(names), **failure})
+        times = {name: each[TOOK_EFFECT] for name, each in killed.details.items() if TOOK_EFFECT in each}
+        self.kills.append({"nodes": list(names), **failure, **({TOOK_EFFECT: times} if times else {})})
         return killed
 
 

@@ -18,9 +18,10 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
+from raftstorm.checkers.cluster.fault_intervals import Moment
 from raftstorm.checkers.crash_points import LINUX, POSIX, SEMANTICS, crash_point_of, lost_names, read_crash_point
 from raftstorm.checkers.fault_outcomes import DISK_UNUSED, Done, Obstacle
-from raftstorm.checkers.servers.server_exits import READ_ONLY_FOR, SILENT_FOR
+from raftstorm.checkers.servers.server_exits import FAILED_CALLS, READ_ONLY_FOR, SILENT_FOR
 from raftstorm.harness.errors import ControlError, DiskUnusable, HelperFailed, ServerEnded, StartFailed
 from raftstorm.harness.plugins.node import CommandResult, Node
 from raftstorm.harness.plugins.node.capabilities import Corruption, DiskFailure, Evidence, FileKind, Torn
@@ -126,6 +127,17 @@ async def describe_unsupported_calls(node: Node, within_s: float = math.inf) -> 
     if not calls:
         return None
     return f"{node.name} used {calls}, which raftstorm's disk for power and disk faults does not support."
+
+
+async def failed_call_times(node: Node, now: Callable[[], int]) -> list[Moment] | None:
+    """Returns when a node's disk has failed calls of its server, by the clock `now`, or None if it does not say."""
+    sent_ns = now()
+    try:
+        [response] = await request_disk(node, {"do": "failures"})
+    except (ControlError, FaultError):  # an --image may have the disk of an earlier release
+        return None
+    received_ns = now()
+    return [Moment(sent_ns - round(age_s * 1e9), received_ns - round(age_s * 1e9)) for age_s in response["ages_s"]]
 
 
 @asynccontextmanager
@@ -469,8 +481,9 @@ class ShellDisks(CorruptibleDisks):
     async def _repair(self, node: Node) -> Details:
         repaired, before, probe = await request_disk(node, REPAIR, _CLEAR_FAULTS, PROBE)
         self._check_healthy(node, probe)
-        sync_stats = {name: before[name] for name in ("syncs", "syncs_failed", "slowest_sync_s")}
-        return {**repaired, **sync_stats, "probe": probe, **await self._kill_if_unresponsive(node)}
+        names: Sequence[str] = ("syncs", "syncs_failed", "slowest_sync_s", FAILED_CALLS)
+        counts = {name: before[name] for name in names if name in before}  # an --image may have an earlier disk
+        return {**repaired, **counts, "probe": probe, **await self._kill_if_unresponsive(node)}
 
     async def _kill_if_unresponsive(self, node: Node) -> Details:
         """Kills a server that stopped serving at a disk error but did not exit, so that it is restarted too."""

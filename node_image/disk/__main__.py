@@ -21,7 +21,7 @@ def main() -> None:
     arguments = parser.parse_args()
     filesystem = FileSystem(Volume(FolderStore(arguments.store)), str(arguments.store))
     loop = EventLoop()
-    Mount(loop, filesystem, str(arguments.mount))
+    Mount(loop, filesystem, str(arguments.mount), filesystem.note_error)
     Control(loop, filesystem).listen(arguments.control)
     loop.every(1, filesystem.write_back)
     loop.run()

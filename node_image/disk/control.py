@@ -5,6 +5,7 @@
     {"do": "cut", "pid": 17, "seed": 1, "after": null, "tear": false, "within_s": 5, "strict": false,
      "any_byte": false, "lose_all": false}                 cuts the power, now or after more disk operations
     {"do": "power"}                                        restores the power, and cancels a pending cut
+    {"do": "failures"}                                     lists how long ago faults have failed the server's calls
     {"do": "files"}                                        lists each file's path, its durable size, and its size
                                                            before the last sync that extended it
     {"do": "damage", "path": "wal-1", "byte": 17, "bit": 3}
@@ -94,6 +95,8 @@ class Control:
                 self._disk.end_pending_cut()
                 self._disk.faults.off = False
                 return self._status()
+            case "failures":
+                return {"ages_s": [time.monotonic() - at for at in self._disk.failure_times]}
             case "files":
                 files = self._disk.volume.durable_files()
                 return {"files": [[file.path, file.size, min(file.settled, file.size)] for file in files]}
@@ -123,6 +126,7 @@ class Control:
             "damaged": [corruption.path for corruption in self._damages],
             "syncs": syncs.count,
             "syncs_failed": syncs.failed,
+            "failed_calls": self._disk.failed_calls,
             "slowest_sync_s": round(syncs.slowest_s, 6),
             "unsupported_ages_s": {call: time.monotonic() - at for call, at in self._disk.unsupported.items()},
         }
@@ -132,6 +136,7 @@ class Control:
         before = self._status()
         self._disk.faults = Faults(**faults, off=self._disk.faults.off)
         self._disk.syncs = SyncStats()
+        self._disk.failed_calls = 0
         self._disk.calls.end_stalls()
         return before
 

@@ -42,6 +42,9 @@ WRITE_BACK_AGE_S: Final = 30
 """This is Linux's vm.dirty_expire_centisecs, and the interval at which XFS commits its log."""
 KEEP_SIZE, PUNCH_HOLE, ZERO_RANGE = 1, 2, 16
 RENAME_NOREPLACE, RENAME_EXCHANGE = 1, 2
+FAILURE_SPACING_S: Final = 0.05
+MAX_FAILURE_TIMES: Final = 2000
+"""The time of a failed call is kept if it is this long after the last one, and only this many are kept."""
 WRITE_THROUGH: Final = os.O_DIRECT | os.O_DSYNC
 """A write with both flags has to sync by itself, since the kernel sends no sync request for asynchronous direct I/O."""
 
@@ -107,6 +110,9 @@ class FileSystem:
         """The most recent power failure."""
         self.unsupported: dict[str, float] = {}
         """The calls that a real file system would have served, with the time at which each was last refused."""
+        self.failed_calls = 0
+        """How many of the server's calls a fault has failed since the faults last changed."""
+        self.failure_times: deque[float] = deque(maxlen=MAX_FAILURE_TIMES)
         self._store_path = store_path
         self._recent_positions: deque[int] = deque(maxlen=WRITE_BACK_AGE_S + 1)
         """The volume's position (the number of its latest change) in each of the last seconds, oldest first."""
@@ -136,6 +142,15 @@ class FileSystem:
             self.pending_cut.outage = outage
             self.pending_cut.fired.set()
             self.pending_cut = None
+
+    def note_error(self, inode: Inode, error: int) -> None:
+        """Records a call that a fault has failed. Only that gives a server a reason to exit."""
+        if error not in (errno.EIO, errno.ENOSPC) or inode == PROBE or self.faults.off:
+            return
+        self.failed_calls += 1
+        now = time.monotonic()
+        if not self.failure_times or now > self.failure_times[-1] + FAILURE_SPACING_S:
+            self.failure_times.append(now)
 
     def write_back(self) -> None:
         """Stores old changes as Linux does, unless a fault or a trigger blocks the disk. Call it once a second."""
@@ -299,7 +314,10 @@ class FileSystem:
 
     async def statfs(self, inode: Inode) -> bytes:
         real = os.statvfs(self._store_path)
-        free = (0, 0) if self.faults.no_space else (real.f_bfree, real.f_bavail)
+        free = real.f_bfree, real.f_bavail
+        if self.faults.no_space:  # a server may give up at this response, without trying to write
+            self.note_error(inode, errno.ENOSPC)
+            free = 0, 0
         sizes = real.f_bsize, real.f_namemax, real.f_frsize
         return fuse.STATISTICS.pack(real.f_blocks, *free, real.f_files, real.f_ffree, *sizes)
 
@@ -387,6 +405,7 @@ class FileSystem:
     def _fail_writeback(self, inode: Inode, error: int) -> None:
         """Fails to store a file's unsynced pages, and leaves the error for the next sync of each of its handles."""
         self.volume.fail_sync(inode)
+        self.note_error(inode, error)
         self._unreported_errors[inode] = error
         for handle in self._handles.values():
             if handle.inode == inode:

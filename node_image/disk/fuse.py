@@ -8,7 +8,7 @@ from __future__ import annotations
 import ctypes
 import errno
 import os
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from struct import Struct
 from typing import Final, NamedTuple
 
@@ -89,10 +89,13 @@ _OPERATIONS: Final = {
 
 
 class Mount:
-    """Serves requests with the coroutines of `handlers`, which return the response's body, if any, or raise OSError."""
+    """Serves requests with the coroutines of `handlers`, which return the response's body, if any, or raise OSError.
 
-    def __init__(self, loop: EventLoop, handlers: object, path: str) -> None:
+    `on_error` receives the inode and the errno of each request that fails."""
+
+    def __init__(self, loop: EventLoop, handlers: object, path: str, on_error: Callable[[Inode, int], None]) -> None:
         self._handlers = handlers
+        self._on_error = on_error
         self._buffer = memoryview(bytearray(MAX_WRITE_BYTES + BLOCK_BYTES))
         self._device = os.open("/dev/fuse", os.O_RDWR | os.O_NONBLOCK)
         # allow_other admits servers that do not run as root.
@@ -121,6 +124,7 @@ class Mount:
         try:
             body = await getattr(self._handlers, handler)(inode, *arguments)
         except OSError as error:
+            self._on_error(inode, error.errno or errno.EIO)
             self._respond(request_id, error=error.errno or errno.EIO)
         else:
             self._respond(request_id, body or b"")

@@ -30,7 +30,14 @@ UPDATES: Final = (
     "write", "set_add", "set_remove", "counter_add", "enqueue", "publish", "release", "claim",
     "renew_for", "acknowledge", "commit_offset",
 )  # fmt: skip
-"""The return values of these operations are ignored."""
+"""The return values of these operations are ignored, except as `REFUSALS` says."""
+REFUSALS: Final = {
+    "cas": "mismatch",
+    **dict.fromkeys(("acquire", "acquire_for", "acquire_kept"), "held"),
+    **dict.fromkeys(("release", "renew_for"), "not-held"),
+    "claim": "condition-failed",
+}
+"""The operations that a system may refuse, with the reason for which the result `False` stands."""
 LISTS: Final = ("set_read", "drain", "published", "transact", "read_together", "owners", "watch", "watch_to_newest")
 BROKER_STEPS: Final = (
     ("enqueue", "dequeue", ("receive", "acknowledge")),
@@ -128,15 +135,15 @@ def _validate_signature(client: type[Any], name: str) -> None:
 
 
 def to_response(client: type[Any], name: str, result: Any) -> Response:
-    """Converts what a method returned. Raises Refused for a failed compare-and-set, and BadResult."""
+    """Converts what a method returned. Raises Refused for a result that says "no", and BadResult."""
     method = getattr(client, name)
-    if name == "cas" and not isinstance(result, Response):
-        if result not in (True, False):
-            raise BadResult(method, result, "True or False")
-        if not result:
-            raise Refused("mismatch")
-        return Response()
     response = result if isinstance(result, Response) else Response(value=result)
+    if name == "cas":
+        return _cas_response(method, result)
+    if name == "set_contains":
+        return msgspec.structs.replace(response, value=_truth(method, response.value))
+    if name in REFUSALS and response.value is False:
+        raise Refused(REFUSALS[name])
     value = None if name in UPDATES else response.value
     if name == "publish" and is_integer(response.value) and "poll" in implemented(client):
         return Response(log_index=response.value)
@@ -153,6 +160,20 @@ def to_response(client: type[Any], name: str, result: Any) -> Response:
     if not _is_recordable(value, text=name in ("generate", "transact", "watch", "watch_to_newest")):
         raise BadResult(method, value, "values as they were written: decode them with int() or json.loads()")
     return response if value is response.value else msgspec.structs.replace(response, value=value)
+
+
+def _cas_response(method: Callable[..., Any], result: Any) -> Response:
+    """The value of a `Response` may also be absent, or be the one that was found. No workload writes a 0."""
+    response = result if isinstance(result, Response) else Response(value=_truth(method, result))
+    if response.matched and response.value in (False, 0):
+        raise Refused(REFUSALS["cas"])
+    return response
+
+
+def _truth(method: Callable[..., Any], value: object) -> bool:
+    if value not in (True, False):
+        raise BadResult(method, value, "True or False")
+    return bool(value)
 
 
 def _is_recordable(value: object, *, text: bool) -> bool:

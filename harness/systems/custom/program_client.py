@@ -151,7 +151,7 @@ def _forward(name: str) -> Callable[..., Any]:
         try:
             result = to_response(type(self), name, response.value)
         except BadResult as error:
-            expected = "true or false" if name == "cas" else error.expected.partition(":")[0]
+            expected = "true or false" if name in ("cas", "set_contains") else error.expected.partition(":")[0]
             raise self._malformed(name, line, f"expected {expected}") from None
         return result if response.log_index is None else msgspec.structs.replace(result, log_index=response.log_index)
 

@@ -34,7 +34,7 @@ def mount(monkeypatch):
         with monkeypatch.context() as patch:
             patch.setattr(os, "open", lambda *_: device.fileno())
             patch.setattr(fuse.ctypes, "CDLL", lambda *_, **__: libc)
-            return kernel, fuse.Mount(EventLoop(), Echo(), "/mnt/data")
+            return kernel, fuse.Mount(EventLoop(), Echo(), "/mnt/data", lambda inode, error: None)
 
     with kernel, device:
         yield mount
