@@ -204,7 +204,6 @@ FAILOVER: Final = """
     # Writes must resume within this time while any one node of a replicated role is away. `doctor` suggests a value.
     failover_timeout_s = 60  # remove this line if the system does not fail over"""
 ADVICE: Final = "Correct any wrong guess in the `services` line of raftstorm.toml."
-BLOCK_OUTBOUND: Final = "block-outbound = true  # remove this line if the services must reach anything outside the test"
 SERVICES_COMMENT: Final = '# These services or roles get faults. To choose where clients connect, write "NAME:PORT".'
 CLUSTER_OPERATIONS: Final = (
     'operations = ("read", "write")  # also "cas", "status", "set_add" with "set_read", and others'
@@ -307,7 +306,7 @@ def _option_files(project: Project, overrides: list[str], service_entries: list[
     options = {"compose": project.path, "compose-override": overrides, "system": "system.py"}
     lines = [f"{key} = {json.dumps(value, ensure_ascii=False)}" for key, value in options.items() if value]
     services = f"services = {json.dumps(service_entries)}"
-    lines += [BLOCK_OUTBOUND, "", SERVICES_COMMENT, services if project.selected else f"{services}  # a guess"]
+    lines += ["", SERVICES_COMMENT, services if project.selected else f"{services}  # a guess"]
     if project.others:
         lines.append("# Not listed, and so without faults:")
         lines += [f'#   "{name}": {plain(reason, 200)}' for name, reason in project.others.items()]

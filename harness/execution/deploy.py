@@ -31,7 +31,7 @@ from raftstorm.harness.execution.guesses import ClientProbes, corrected_plan, se
 from raftstorm.harness.execution.log_collection import collect_logs
 from raftstorm.harness.nemesis.power import FAULT as POWER
 from raftstorm.harness.on_nodes.server_processes import DEPLOYED
-from raftstorm.harness.plugins.backend import Cluster, ClusterSpec, Limitation
+from raftstorm.harness.plugins.backend import BlocksOutbound, Cluster, ClusterSpec, Limitation
 from raftstorm.harness.plugins.fault import any_declares
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.system import (
@@ -218,6 +218,8 @@ async def _deploy(deployment: Deployment, system: System) -> AsyncIterator[Clust
                     raise
             yield cluster
     except CannotRun as error:
+        if isinstance(error, StartFailed):
+            await _add_blocked_connections(error, cluster)
         may_be_disk = isinstance(error, DiskUnusable) or (cluster.nodes and not isinstance(error, WrongGuess))
         if may_be_disk and deployment.may_drop_disks and has_default_disks(plan):
             keep = False  # the next attempt needs the name
@@ -225,6 +227,11 @@ async def _deploy(deployment: Deployment, system: System) -> AsyncIterator[Clust
         raise
     finally:
         await _tear_down(deployment, system, cluster, keep=keep)
+
+
+async def _add_blocked_connections(error: StartFailed, cluster: Cluster) -> None:
+    if isinstance(cluster, BlocksOutbound) and (blocked := await cluster.describe_blocked()):
+        error.args = (f"{error} {blocked}",)
 
 
 async def _tear_down(deployment: Deployment, system: System, cluster: Cluster, *, keep: bool) -> None:

@@ -44,6 +44,8 @@ LATEST: Final = "latest"
 FORMAT: Final = 1
 """The format version of run directories (see format_versions.py)."""
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,79}")
+_BEFORE_BLOCKING: Final = re.compile(r"0\.(\d|1[0-5])\.")
+"""The releases that stored `block-outbound = false` although the user had not chosen it."""
 BUG_REPORT: Final = "bug-report.md"
 SOURCES: Final = "sources.json"
 """The code and settings of a shrinker's trial, until its bug report is written."""
@@ -96,6 +98,8 @@ class RunFolder:
             raise TooNew(message)
         if isinstance(run.get("options"), dict):
             run["options"] = self.implied_options(run.get("version")) | run["options"]
+            if run["options"].get("block-outbound") is False and _BEFORE_BLOCKING.match(str(run.get("version"))):
+                run["options"]["block-outbound"] = None
         return run
 
     def info(self) -> RunInfo:

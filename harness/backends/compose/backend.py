@@ -177,7 +177,7 @@ class ComposeBackend(DockerBackend):
             on_start=spec.on_start,
             probe=spec.probe,
             standby_probe=spec.standby_probe,
-            block_outbound=self.options["block-outbound"],
+            block_outbound=self.options["block-outbound"] is not False,
         )
 
     # These two do nothing, because the Docker backend checks the same engine and removes the same resources.

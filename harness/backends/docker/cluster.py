@@ -31,6 +31,7 @@ from raftstorm.harness.backends.docker.engine import (
     NODE_LABEL,
     OWNER_LABEL,
     RUN_LABEL,
+    USER_LABEL,
     connect,
     engine_errors,
     reason,
@@ -48,7 +49,7 @@ from raftstorm.harness.backends.docker.published_ports import (
     wait_published,
 )
 from raftstorm.harness.backends.docker.resource_limits import ContainerLimits
-from raftstorm.harness.backends.owner_process import owner
+from raftstorm.harness.backends.owner_process import owner, user
 from raftstorm.harness.backends.uncancellable_tasks import gather_all, in_thread
 from raftstorm.harness.errors import CannotRun, ControlError, DiskUnusable, HelperFailed, NameTaken
 from raftstorm.harness.plugins.backend import Cluster
@@ -119,7 +120,9 @@ class DockerCluster(Cluster):
         self._faulty_disks = faulty_disks
         self._clock_rates = clock_rates or {}
         self._ports = defaultdict(DeclaredPorts, ports or {})
-        self._labels = {RUN_LABEL: name, OWNER_LABEL: owner()} | ({KEEP_LABEL: "true"} if keep else {})
+        self._labels = {RUN_LABEL: name, OWNER_LABEL: owner(), USER_LABEL: user()}
+        if keep:
+            self._labels[KEEP_LABEL] = "true"
         self._network = self._resource_name("net")
         self._client: docker.DockerClient | None = None
         self._host = LOOPBACK
@@ -243,10 +246,12 @@ class DockerCluster(Cluster):
         The network is created before any container, because it also acts as a lock on the run's name."""
         try:
             with engine_errors(f"create the network {self._network}"):
+                pools = self._address_pools()
                 self.client.networks.create(
                     self._network,
                     driver="bridge",
-                    ipam=self._address_pools(),
+                    ipam=pools,
+                    enable_ipv6=pools is not None and any(":" in pool["Subnet"] for pool in pools["Config"]),
                     labels=self._labels,
                     check_duplicate=True,
                 )

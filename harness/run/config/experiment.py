@@ -99,9 +99,10 @@ class Experiment(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_field
         SYSTEM, "Further compose files to merge, comma-separated, relative to the directory of the first.",
         metavar="FILES",
     )] = ()
-    block_outbound: Annotated[bool, Option(
+    block_outbound: Annotated[bool | None, Option(
         SYSTEM, "Block and report the connections of the compose file's services to anything outside the test.",
-    )] = False
+        shown_default="on",
+    )] = None
     services: Annotated[tuple[str, ...], Option(
         SYSTEM, "The compose file's nodes, comma-separated: [ROLE=]NAME[+NAME][:PORT], or -NAME to omit one.",
         metavar="NAMES", shown_default="inferred",

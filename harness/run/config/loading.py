@@ -70,7 +70,7 @@ from raftstorm.harness.run.config.validation import (
 from raftstorm.harness.schedules import Bounds, Script, read_script
 from raftstorm.harness.toml_file import TomlFile, read_toml
 from raftstorm.results.storage.errors import StoreError
-from raftstorm.results.storage.masking import known_secrets
+from raftstorm.results.storage.masking import has_mask, known_secrets
 from raftstorm.results.storage.store import RunFolder
 
 REPRODUCES: Final = "reproduces"
@@ -155,6 +155,8 @@ def read_plan(*layers: Mapping[str, Any]) -> Plan:
     options = _merge(layers)
     if options.get("param"):  # the parameters of a stored run have their secrets masked
         latest = {str(setting).partition("=")[0]: str(setting) for setting in options["param"]}
+        if options.get("compose") and any(map(has_mask, latest.values())):
+            _learn_secrets(options["compose"], options.get("compose-override", ()))
         options["param"] = [known_secrets().reveal(setting) for setting in latest.values()]
     is_system_given, given_settings = "system" in options, options.get("param", ())
     options["system"] = plugins.register_system(options.get("system", OPTIONS["system"].default))
@@ -178,6 +180,14 @@ def read_plan(*layers: Mapping[str, Any]) -> Plan:
     size = experiment.nodes if "nodes" in options else None  # with None, the backend decides
     backend = backend_class(msgspec.to_builtins(experiment) | {"nodes": size}, system)
     return _resolve(experiment, backend)
+
+
+def _learn_secrets(compose: str, overrides: Iterable[str]) -> None:
+    """A masked parameter may have its value from the compose file, which the backend reads only later."""
+    from raftstorm.harness.backends.compose.cli import resolve  # slow to import
+
+    with suppress(BadInput):  # the backend reports it
+        resolve(compose, overrides=tuple(overrides))
 
 
 def _merge(layers: Iterable[Mapping[str, Any]]) -> dict[str, Any]:

@@ -66,6 +66,8 @@ def _check_node_command(experiment: Experiment) -> None:
 
 def _check_backend(experiment: Experiment, backend: type[Backend], system: System) -> None:
     given = {key for key, option in OPTIONS.items() if getattr(experiment, option.attribute) != option.default}
+    if not experiment.block_outbound:  # no other backend blocks anything
+        given.discard("block-outbound")
     for key, error in BACKEND_OPTIONS.items():
         if key in given and key not in backend.accepts:
             raise BadInput(error.format(experiment.cluster))

@@ -154,7 +154,7 @@ def test_init_writes_a_test_for_an_application(tmp_path, monkeypatch):
         read_config("night.toml").cells[0].experiment,
     ):
         assert experiment.services == ("api-1:80", "api-2:80", "db", "worker")
-        assert (experiment.compose_override, experiment.block_outbound) == (("compose.override.yml",), True)
+        assert experiment.compose_override == ("compose.override.yml",)
 
     with HTTPServer(("127.0.0.1", 0), Orders) as server:
         server.orders = []

@@ -16,10 +16,11 @@ from tests.harness.systems.custom import dictionary
 pytestmark = [pytest.mark.docker, pytest.mark.usefixtures("compose_installed")]
 
 # Every value is made up, and has one of these marks in all of its spellings.
-MARKS = ("zq7dotenv", "zq7envfile", "zq7file", "zq7shell", "plainword")
+MARKS = ("zq7dotenv", "zq7envfile", "zq7file", "zq7shell", "plainword", "zq7inline", "zq7argument")
 SERVER = """
-import json, os, urllib.parse
+import json, os, sys, urllib.parse
 values = [os.environ["DSN"], os.environ["API_KEY"], os.environ["WORD"], open("/run/secrets/tls").read()]
+values += [os.environ["INLINE_PASSWORD"], *sys.argv[2:]]
 print("panic: cannot use", values, json.dumps(values), urllib.parse.quote(os.environ["DSN"]), flush=True)
 """ + dictionary.SERVER.replace("127.0.0.1", "0.0.0.0").replace(
     "data.__setitem__", "lambda key, value: data.update({key: value}) if value % 2 else open(os.environ['DSN'])"
@@ -29,9 +30,11 @@ import os
 from raftstorm.client import parameter
 class Mine(DictionaryClient):
     token = parameter("")
+    login = parameter("")
     failure_log_patterns = ["panic"]
     def connect(self):
         assert self.token == os.environ["MY_TOKEN"]
+        assert self.login == "me/zq7" + "inline-4"
         super().connect()
     def write(self, key, value):
         try:
@@ -45,7 +48,7 @@ NIGHT = """expected = ["node-failed"]  # so that it is not shrunk
 name = "mine"
 compose = "compose.yml"
 system = "system.py"
-param = ["token=zq7shell-9"]
+param = ["token=zq7shell-9", "login=me/zq7inline-4"]
 nemesis = "none"
 time-limit = 1
 runs = 1
@@ -56,9 +59,9 @@ runs = 1
 def project(tmp_path, node_image, monkeypatch):
     service = {
         "image": node_image,
-        "command": ["python3", "-c", SERVER, "8080"],
+        "command": ["python3", "-c", SERVER, "8080", "--requirepass", "zq7argument-5"],
         "expose": [8080],
-        "environment": {"DSN": "db://me:${DB_PASSWORD}@db", "WORD": "${ADMIN_PASS}"},
+        "environment": {"DSN": "db://me:${DB_PASSWORD}@db", "WORD": "${ADMIN_PASS}", "INLINE_PASSWORD": "zq7inline-4"},
         "env_file": "db.env",
         "secrets": ["tls"],
     }
