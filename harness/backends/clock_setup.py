@@ -111,7 +111,8 @@ async def _install_launcher(node: Node) -> str:
         raise FaultError(f"{node.name} is a {facts.machine} machine, and only {' and '.join(MACHINES)} are supported")
     files = {layout.clock_launcher: archive("clock"), f"{directory}/{vdso.STUB}": compile_stub(facts.machine)}
     await gather_all([node.control.write_file(path, content) for path, content in files.items()])
-    commands = [shlex.join(layout.clock_command("init")), f"chmod -R a+rX {shlex.quote(directory)}"]
+    init = layout.clock_command("init", str(layout.client_port))
+    commands = [shlex.join(init), f"chmod -R a+rX {shlex.quote(directory)}"]
     if facts.machine == "x86_64":  # on ARM, libfaketime makes every wait on the monotonic clock return at once
         commands.insert(0, await _trim_command(node, facts, "waits", f"{directory}/{timed_waits.LIBRARY}"))
     await run(node, " && ".join(commands), timeout_s=TIMEOUT_S)

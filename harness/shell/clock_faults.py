@@ -1,7 +1,7 @@
 """Injects and verifies clock faults. Each fault has its own offset, and a node's clock is off by their sum.
 
 `Layout.clock_skew` selects one of two methods (docs/internals/how-faults-work.md). With both, the evidence comes from
-the server process itself.
+the process that serves clients. A fault does not count if any such process has the true clock.
 """
 
 from __future__ import annotations
@@ -76,6 +76,10 @@ class _NodeClock(ABC):
     async def explain_silence(self) -> str:
         return "the server does not report its time"
 
+    async def unskewed_servers(self) -> list[str]:
+        """Describes the processes that serve clients with the true clock, although `read` may not show that."""
+        return []
+
     async def process_state(self) -> str:
         pid = await node_pid(self.system, self.node)
         return GONE if pid is None else await process_state(self.node, pid)
@@ -109,8 +113,15 @@ class _VdsoClock(_NodeClock):
         last_line = (await run(self.node, f"tail -n 1 {log}")).strip()
         return "the server did not read the skewed clock" + (f": {last_line}" if last_line else "")
 
-    async def _call(self, action: str, argument: float) -> str:
-        return (await run(self.node, shlex.join(self.node.layout.clock_command(action, str(argument))))).strip()
+    async def unskewed_servers(self) -> list[str]:
+        if not await self._call("unskewed"):
+            return []
+        await self.world.sleep(RECORD_TIMEOUTS_S[0])  # a program that has just begun may be about to get its clock
+        return (await self._call("unskewed")).splitlines()
+
+    async def _call(self, action: str, *arguments: float) -> str:
+        command = self.node.layout.clock_command(action, *map(str, arguments))
+        return (await run(self.node, shlex.join(command))).strip()
 
 
 class _FaketimeClock(_NodeClock):
@@ -176,6 +187,8 @@ async def _shift(clock: _NodeClock, fault: str, seconds: float, prove: bool) -> 
         await clock.write()
         if not prove:
             return details
+        if seconds and (unskewed := await clock.unskewed_servers()):
+            raise FaultError(f"{clock.node.name}: {unskewed[0]} serves clients, and its clock could not be skewed")
         if (offset_s := await clock.read()) is not None:
             return details | _compare(clock, offset_s, clock.total_s)
         # Healing accepts a dead, paused, starting or idle server, since it sees the new offset once it runs.

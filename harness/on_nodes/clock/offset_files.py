@@ -7,8 +7,8 @@ import os
 import time
 
 PAGE = "control"
-"""The file that every skewed process maps. Its 64-bit words must match `%control` in clock_stub.ll."""
-OFFSET, STATE, TRUE_TIME, RETURNED_TIME = range(4)
+"""The file that every skewed process maps. Its 64-bit words begin with `%control` of clock_stub.ll."""
+OFFSET, STATE, TRUE_TIME, RETURNED_TIME, CLIENT_PORT = range(5)
 RECORDED, REQUESTED = 0, 1
 FAKETIME_OFFSET = "faketime"
 """The same offset as text, for libfaketime."""
@@ -25,12 +25,17 @@ class Control:
             self._words = memoryview(mmap.mmap(file.fileno(), mmap.PAGESIZE)).cast("q")
 
     @classmethod
-    def create(cls, directory: str) -> Control:
+    def create(cls, directory: str, client_port: int) -> Control:
         with open(f"{directory}/{PAGE}", "wb") as file:
             file.write(bytes(mmap.PAGESIZE))
         control = cls(directory)
+        control._words[CLIENT_PORT] = client_port
         control.set_offset(0)
         return control
+
+    @property
+    def client_port(self) -> int:
+        return self._words[CLIENT_PORT]
 
     def set_offset(self, offset_ns: int) -> None:
         path = f"{self._directory}/{FAKETIME_OFFSET}"

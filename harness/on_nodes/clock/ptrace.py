@@ -16,8 +16,8 @@ from raftstorm.harness.on_nodes.clock.cpu_architectures import MACHINES
 CONT, DETACH, SYSCALL = 7, 17, 24
 GETREGSET, SETREGSET, SEIZE, INTERRUPT, LISTEN = range(0x4204, 0x4209)
 EVENT_EXEC, EVENT_STOP = 4, 128
-OPTIONS = 0x01 | 0x02 | 0x04 | 0x10
-"""TRACESYSGOOD, TRACEFORK, TRACEVFORK and TRACEEXEC. Threads are not traced, so their signals cost nothing extra."""
+OPTIONS = 0x01 | 0x02 | 0x04 | 0x08 | 0x10
+"""TRACESYSGOOD, TRACEFORK, TRACEVFORK, TRACECLONE and TRACEEXEC. Any thread may start a program."""
 WAIT_ALL = 0x40000000
 _SYSCALL_STOP = signal.SIGTRAP | 0x80
 _GENERAL_REGISTERS = 1

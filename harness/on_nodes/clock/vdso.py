@@ -55,11 +55,11 @@ class PrivateVdso:
         tracee.syscall("mprotect", base, context - base, mmap.PROT_READ | mmap.PROT_EXEC)
         return base
 
-    def enable_records(self, tracee: Tracee) -> None:
-        """Marks a process as the server, whose clock readings count as evidence."""
+    def set_records(self, tracee: Tracee, enabled: bool) -> None:
+        """Sets whether a process's clock readings count as evidence. It need not be stopped."""
         for addresses, path in read_mappings(tracee.pid):
             if path == self._control_path:
-                tracee.write_words(addresses.start - mmap.PAGESIZE + _RECORDS_OFFSET, [1])
+                tracee.write_words(addresses.start - mmap.PAGESIZE + _RECORDS_OFFSET, [int(enabled)])
 
     def _map_control(self, tracee: Tracee, address: int) -> None:
         tracee.write(address, os.fsencode(self._control_path))

@@ -5,14 +5,17 @@ from __future__ import annotations
 import asyncio
 import os
 import platform
+import re
 import shutil
 import socket
 import subprocess
+import sys
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
+from signal import SIGUSR1
 from typing import Any
 from uuid import uuid4
 
@@ -81,6 +84,17 @@ class Server:
         writer.close()
         return [float(word) for word in response.split()]
 
+    async def wait_until_untraced(self, pid: int) -> None:
+        """The tracer releases a server when it sees a client's connection."""
+        with socket.create_connection((self.node.host, self.node.port)) as connection:
+            async with asyncio.timeout(SLACK_S):
+                while True:
+                    await asyncio.sleep(0.05)
+                    if "TracerPid:\t0" in proc_file(pid, "status"):
+                        break
+            connection.sendall(b"c")
+            connection.recv(1000)
+
     async def assert_offset(self, offset_s: float) -> None:
         *wall, monotonic = await self.request(b"c")
         assert wall == pytest.approx([time.time() + offset_s] * 3, abs=SLACK_S)
@@ -147,6 +161,54 @@ def test_entrypoint_scripts_are_followed(build: Callable[[str], str], script: st
     with_server(["sh", "-c", script, build("static")], check_jumps)
 
 
+SUPERVISOR = """
+import socket, subprocess, sys, threading, time
+metrics = socket.create_server(("127.0.0.1", 0))
+scraper = socket.create_connection(metrics.getsockname())
+scraped = metrics.accept()
+time.sleep(0.5)
+{}
+while True:
+    time.sleep(0.05)
+    time.time()
+"""
+
+
+@pytest.mark.processes
+@pytest.mark.parametrize(
+    "start",
+    ["subprocess.Popen(sys.argv[1:])", "threading.Thread(target=subprocess.run, args=[sys.argv[1:]]).start()"],
+    ids=["main thread", "another thread"],
+)
+def test_a_worker_that_a_listening_supervisor_starts_later_is_skewed(build: Callable[[str], str], start: str) -> None:
+    with_server([sys.executable, "-c", SUPERVISOR.format(start), build("static")], check_jumps)
+
+
+HANDS_OVER = """
+import signal, socket, subprocess, sys, time
+listener = socket.create_server(("127.0.0.1", int(sys.argv[1])))
+signal.signal(signal.SIGUSR1, lambda *_: subprocess.Popen(["sleep", "600"], pass_fds=[listener.fileno()]))
+while True:
+    with listener.accept()[0] as client:
+        if client.recv(1):
+            client.sendall(b"%f" % time.time())
+"""
+
+
+@pytest.mark.processes
+def test_a_fault_does_not_count_while_a_process_on_the_client_port_has_the_true_clock() -> None:
+    async def check(server: Server, faults: ShellClocks) -> None:
+        await server.wait_until_untraced(pid := await server.start())
+        os.kill(pid, SIGUSR1)
+        await server.request(b"c")  # the handler has run before this is answered
+        evidence = await faults.shift("fault", {"n1": 5})
+        assert not evidence.effective
+        assert re.fullmatch(r"n1: sleep .* serves clients, and its clock could not be skewed", str(evidence.reason))
+        assert (await faults.shift("fault", {"n1": 0})).effective
+
+    with_server([sys.executable, "-c", HANDS_OVER], check)
+
+
 @pytest.mark.processes
 @pytest.mark.parametrize("kind", ["glibc", "musl"])
 def test_timed_waits_keep_their_length(build: Callable[[str], str], kind: str) -> None:
@@ -169,7 +231,7 @@ def test_skew_survives_a_restart(build: Callable[[str], str], kind: str, preload
         pid = await server.start()
         await server.assert_offset(-DAY_S)
         assert (await faults.shift("another", {"n1": 5})).details["n1"]["read_s"] == 5 - DAY_S
-        assert "TracerPid:\t0" in proc_file(pid, "status")
+        await server.wait_until_untraced(pid)
         assert ("libfaketime" in proc_file(pid, "maps")) == preloaded
         assert not [name for name in os.listdir("/dev/shm") if name.endswith(f"_{pid}")]
 
