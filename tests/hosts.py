@@ -35,6 +35,7 @@ _INSPECTIONS = {
     "clock": "date +%s.%N",
     "files": f"(find / -xdev -maxdepth 3; find /root /tmp /run /dev/shm {' '.join(_DISKS)}) | grep -v /sudo | sort -u",
     "rules": 'for table in filter nat mangle raw security; do iptables -t $table -S | sed "s/^/$table /"; done',
+    "IPv6 rules": "ip6tables -S; ip6tables -t raw -S",
     "devices": "ip -o link",
     "sockets": "ss -Hlntux | awk '{ print $1, $5 }'",
     "processes": "ps -eo stat=,user=,args=",

@@ -20,6 +20,7 @@ from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.node.capabilities import Evidence, Link
 from raftstorm.harness.shell.execution import FaultError, by_name, evidence, python_command, run
 from raftstorm.harness.shell.firewall import INPUT_CHAIN, BuiltInChain, packet_counts
+from raftstorm.harness.shell.ipv6 import Ipv6Addresses
 from raftstorm.harness.shell.reachability_probe import peer_host_and_port
 from raftstorm.harness.shell.sockets import read_sockets
 from raftstorm.harness.world import Task, World
@@ -28,7 +29,6 @@ from raftstorm.harness.world.sync import gather
 CONNECTION_TIMEOUT_S: Final = 2.0
 """How long a fault waits for a connection to exist."""
 POLL_INTERVAL_S: Final = 0.05
-_OUTPUT_CHAIN: Final = BuiltInChain("filter", "OUTPUT")
 _SYN_SENDER: Final = Path(syn_sender.__file__).read_text("utf-8")
 
 
@@ -36,6 +36,7 @@ class Connection(NamedTuple):
     link: Link
     source_port: int
     target_port: int
+    source_host: str
 
 
 class _End(NamedTuple):
@@ -46,6 +47,10 @@ class _End(NamedTuple):
     peer_port: int
 
     @property
+    def is_ipv6(self) -> bool:
+        return ":" in self.peer_host
+
+    @property
     def incoming(self) -> str:
         return f"-s {self.peer_host} -p tcp --sport {self.peer_port} --dport {self.port}"
 
@@ -54,13 +59,24 @@ class _End(NamedTuple):
         return f"-d {self.peer_host} -p tcp --sport {self.port} --dport {self.peer_port}"
 
 
-def _silence_command(chain: str, ends: Sequence[_End], mark: int) -> str:
+def _by_family(ends: Sequence[_End]) -> dict[BuiltInChain, list[_End]]:
+    families: dict[BuiltInChain, list[_End]] = {}
+    for end in ends:
+        families.setdefault(INPUT_CHAIN.ipv6 if end.is_ipv6 else INPUT_CHAIN, []).append(end)
+    return families
+
+
+def _output(hook: BuiltInChain) -> BuiltInChain:
+    return hook._replace(hook="OUTPUT")
+
+
+def _silence_command(hook: BuiltInChain, chain: str, ends: Sequence[_End], mark: int) -> str:
     """A SYN marks a new connection that reuses the ports, and so exempts it, if the kernel has connection marks."""
     drops = [f"{end.incoming} -j DROP" for end in ends]
     marks = [f"{match} --syn -j CONNMARK --set-mark {mark}" for end in ends for match in (end.incoming, end.outgoing)]
-    with_marks = INPUT_CHAIN.restore_command(chain, [*marks, f"-m connmark --mark {mark} -j RETURN", *drops])
-    create = f"{{ {with_marks} || {INPUT_CHAIN.restore_command(chain, drops)}; }}"
-    return f"{create} && {_OUTPUT_CHAIN.jump(chain)} && {INPUT_CHAIN.jump(chain)}"
+    with_marks = hook.restore_command(chain, [*marks, f"-m connmark --mark {mark} -j RETURN", *drops])
+    create = f"{{ {with_marks} || {hook.restore_command(chain, drops)}; }}"
+    return f"{create} && {_output(hook).jump(chain)} && {hook.jump(chain)}"
 
 
 def _no_connection(links: Collection[Link]) -> Evidence:
@@ -88,8 +104,9 @@ class ShellResets:
         self._addresses = {node.name: peer_host_and_port(node)[0] for node in nodes}
         self._repetitions: dict[str, Task[None]] = {}
         self._resets: dict[str, Counter[str]] = {}
-        self._silenced: dict[str, list[str]] = {}
-        """The nodes that have the rules of each silent drop."""
+        self._ipv6 = Ipv6Addresses()
+        self._silenced: dict[str, dict[str, list[BuiltInChain]]] = {}
+        """The nodes that have the rules of each silent drop, and where."""
         self._incomplete: set[str] = set()
         """The silent drops that did not reach all of those nodes."""
 
@@ -109,12 +126,14 @@ class ShellResets:
     async def silence(self, fault: str, links: Collection[Link]) -> Evidence:
         if not (connections := await self._wait_for_connections(links)):
             return _no_connection(links)
-        ends, chain = self._ends(connections), self._chain_name(f"silent-{fault}")
-        self._silenced[fault] = [*ends]
+        chain = self._chain_name(f"silent-{fault}")
+        ends = {name: _by_family(own) for name, own in (await self._ends(connections)).items()}
+        self._silenced[fault] = {name: [*families] for name, families in ends.items()}
         self._incomplete.add(fault)
         try:
             for name in ends:
-                await run(self._nodes[name], _silence_command(chain, ends[name], mark=len(self._silenced)))
+                for hook, own in ends[name].items():
+                    await run(self._nodes[name], _silence_command(hook, chain, own, mark=len(self._silenced)))
         except FaultError as error:
             return evidence({}, [str(error)])
         self._incomplete.remove(fault)
@@ -127,31 +146,41 @@ class ShellResets:
         if fault not in self._silenced:
             return evidence({"resets": dict(self._resets.get(fault, {}))}, [])
         chain = self._chain_name(f"silent-{fault}")
-        listing = f"{INPUT_CHAIN.iptables} -nvxL {chain}"
+        listings = {}
         try:
             if fault in self._incomplete:
-                for name in self._silenced[fault]:
-                    await run(
-                        self._nodes[name], f"{_OUTPUT_CHAIN.removal(chain)}; {INPUT_CHAIN.removal(chain)}; ! {listing}"
-                    )
-                self._incomplete.remove(fault)
-                self._silenced[fault] = []
-            listings = {name: await run(self._nodes[name], f"{listing}; true") for name in self._silenced[fault]}
+                await self._remove_silence(fault, chain)
+            for name, hooks in self._silenced[fault].items():
+                commands = [f"{hook.iptables} -nvxL {chain}" for hook in hooks]
+                listings[name] = await run(self._nodes[name], "; ".join([*commands, "true"]))
         except FaultError as error:
             return evidence({}, [str(error)])
         dropped = {name: sum(packet_counts(listings[name])) for name in listings}
         lost = (f"{name} had lost its rules" for name in listings if not packet_counts(listings[name]))
         return Evidence(effective=True, details={"dropped_packets": dropped}, lapsed=next(lost, None))
 
+    async def _remove_silence(self, fault: str, chain: str) -> None:
+        for name, hooks in self._silenced[fault].items():
+            for hook in hooks:
+                removal = f"{_output(hook).removal(chain)}; {hook.removal(chain)}"
+                await run(self._nodes[name], f"{removal}; ! {hook.iptables} -nvxL {chain}")
+        self._incomplete.remove(fault)
+        self._silenced[fault] = {}
+
     async def verify_healed(self) -> Evidence:
         resets = [f"connections are still reset because of {fault}" for fault in self._repetitions]
         return evidence({}, resets + [f"packets are still dropped because of {fault}" for fault in self._incomplete])
 
-    def _ends(self, connections: Sequence[Connection]) -> dict[str, list[_End]]:
+    async def _hosts(self, name: str, seen_by: str) -> list[str]:
+        return [self._addresses[name], *await self._ipv6.of([self._nodes[name]], seen_by=self._nodes[seen_by])]
+
+    async def _ends(self, connections: Sequence[Connection]) -> dict[str, list[_End]]:
         ends: dict[str, list[_End]] = {}
-        for (source, target), source_port, target_port in connections:
-            ends.setdefault(target, []).append(_End(target_port, self._addresses[source], source_port))
-            ends.setdefault(source, []).append(_End(source_port, self._addresses[target], target_port))
+        for (source, target), source_port, target_port, source_host in connections:
+            accepting_end = _End(target_port, source_host, source_port)
+            ends.setdefault(target, []).append(accepting_end)
+            dialling_ends = [_End(source_port, host, target_port) for host in await self._hosts(target, source)]
+            ends.setdefault(source, []).extend(end for end in dialling_ends if end.is_ipv6 == accepting_end.is_ipv6)
         return ends
 
     async def _repeat(self, fault: str, links: Collection[Link], every_s: float) -> None:
@@ -169,27 +198,29 @@ class ShellResets:
     async def _connections(self, links: Collection[Link]) -> list[Connection]:
         listings = {target: read_sockets(self._nodes[target]) for target in {link.target for link in links}}
         sockets = await gather(self._world, listings, name="sockets")
+        hosts = {link: await self._hosts(*link) for link in links}
         return [
-            Connection(link, peer_port, port)
+            Connection(link, peer_port, port, peer_host)
             for link in sorted(links)
             for peer_host, peer_port, port in sorted(sockets[link.target].accepted)
-            if peer_host == self._addresses[link.source] and port in self._ports
+            if peer_host in hosts[link] and port in self._ports
         ]
 
     async def _reset(self, fault: str, connections: Sequence[Connection]) -> Counter[str]:
         """Resets connections, and returns their number by link. `ss -K` prints one line per destroyed socket."""
         filters: dict[Link, list[str]] = {}
-        for link, source_port, target_port in connections:
-            filters.setdefault(link, []).append(f"( dport = {source_port} and sport = {target_port} )")
-        commands = {
-            link.label: run(self._nodes[link.target], self._destroy_command(link, filters[link])) for link in filters
-        }
+        for link, source_port, target_port, host in connections:
+            peer = f"[{host}]" if ":" in host else host
+            filters.setdefault(link, []).append(f"( dst {peer} and dport = {source_port} and sport = {target_port} )")
+        commands = {link.label: run(self._nodes[link.target], _destroy_command(filters[link])) for link in filters}
         destroyed = await gather(self._world, commands, name="reset")
         if any(destroyed.values()):
             return Counter({label: len(listing.splitlines()) for label, listing in destroyed.items()})
         # Without CONFIG_INET_DIAG_DESTROY, `ss -K` succeeds and does nothing.
         survivors = [each for each in await self._connections(filters) if each in connections]
-        rejections = {name: self._reject(fault, name, ends) for name, ends in self._ends(survivors).items()}
+        over_ipv4 = [each for each in survivors if ":" not in each.source_host]  # syn_sender knows no IPv6
+        ends = await self._ends(over_ipv4)
+        rejections = {name: self._reject(fault, name, own) for name, own in ends.items()}
         await gather(self._world, rejections, name="reject")
         remaining = await self._connections(filters)
         return Counter(each.link.label for each in survivors if each not in remaining)
@@ -205,5 +236,6 @@ class ShellResets:
         except FaultError as error:
             raise FaultError(f"the kernel lacks CONFIG_INET_DIAG_DESTROY, and the firewall failed: {error}") from error
 
-    def _destroy_command(self, link: Link, filters: Sequence[str]) -> str:
-        return f"ss -HKtn state established 'dst {self._addresses[link.source]} and ( {' or '.join(filters)} )'"
+
+def _destroy_command(filters: Sequence[str]) -> str:
+    return f"ss -HKtn state established '{' or '.join(filters)}'"

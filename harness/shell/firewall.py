@@ -3,7 +3,8 @@
 Partitions drop packets in filter/INPUT. Packet faults queue them in raw/PREROUTING, so that partitions and connection
 tracking see a packet only after its release. The harness's own probes and pings match rules of their own, before the
 last rule for each source, whose counter therefore shows the traffic of the system under test. Only chains named
-`raftstorm-*` and the jumps to them are ever changed.
+`raftstorm-*` and the jumps to them are ever changed. If the sources have IPv6 addresses, ip6tables gets a chain of the
+same name.
 """
 
 from __future__ import annotations
@@ -18,6 +19,8 @@ from raftstorm.harness.shell.reachability_probe import DEFAULT_PROBE_PORTS, Prob
 
 PREFIX: Final = "raftstorm-"
 _WAIT: Final = "-w 5"
+_NEIGHBOUR_DISCOVERY: Final = range(133, 137)
+"""The ICMPv6 types with which hosts find routers and each other."""
 
 
 class BuiltInChain(NamedTuple):
@@ -25,10 +28,29 @@ class BuiltInChain(NamedTuple):
 
     table: str
     hook: str
+    program: str = "iptables"
+
+    @property
+    def ipv6(self) -> BuiltInChain:
+        return self._replace(program="ip6tables")
+
+    @property
+    def icmp(self) -> str:
+        return "icmp" if self.program == "iptables" else "ipv6-icmp"
+
+    @property
+    def neighbour_discovery(self) -> list[str]:
+        """Rules that exempt what ARP does for IPv4. Without it, a one-way cut would block both directions."""
+        types = () if self.program == "iptables" else _NEIGHBOUR_DISCOVERY
+        return [f"-p ipv6-icmp --icmpv6-type {number} -j RETURN" for number in types]
 
     @property
     def iptables(self) -> str:
-        return f"iptables {_WAIT}" + (f" -t {self.table}" if self.table != "filter" else "")
+        return f"{self.program} {_WAIT}" + (f" -t {self.table}" if self.table != "filter" else "")
+
+    @property
+    def _restore_program(self) -> str:
+        return f"{self.program}-restore {_WAIT} --noflush"
 
     def restore(self, chain: str, rules: Iterable[str]) -> str:
         """Returns the `iptables-restore` input that sets the chain's rules."""
@@ -36,7 +58,7 @@ class BuiltInChain(NamedTuple):
         return f"*{self.table}\n:{chain} - [0:0]\n{lines}COMMIT\n"
 
     def restore_command(self, chain: str, rules: Iterable[str]) -> str:
-        return f"printf %s {shlex.quote(self.restore(chain, rules))} | {RESTORE}"
+        return f"printf %s {shlex.quote(self.restore(chain, rules))} | {self._restore_program}"
 
     def jump(self, chain: str) -> str:
         """Returns an idempotent command that adds the jump to `chain`."""
@@ -49,7 +71,10 @@ class BuiltInChain(NamedTuple):
         # With nftables, each transaction that deletes something takes about 15 ms. One fails if any of its steps does.
         at_once = shlex.quote("\n".join([f"*{self.table}", *steps, "COMMIT\n"]))
         singly = "; ".join(f"{self.iptables} {step}" for step in steps)
-        return f"{{ printf %s {at_once} | {RESTORE} || {{ {singly}; }}; }} 2>/dev/null; true"
+        return f"{{ printf %s {at_once} | {self._restore_program} || {{ {singly}; }}; }} 2>/dev/null; true"
+
+    def families(self, *, with_ipv6: bool) -> list[BuiltInChain]:
+        return [self, self.ipv6] if with_ipv6 else [self]
 
     @property
     def listing(self) -> str:
@@ -59,7 +84,6 @@ class BuiltInChain(NamedTuple):
 
 INPUT_CHAIN: Final = BuiltInChain("filter", "INPUT")
 PREROUTING_CHAIN: Final = BuiltInChain("raw", "PREROUTING")
-RESTORE: Final = f"iptables-restore {_WAIT} --noflush"
 
 
 class Traffic(NamedTuple):
@@ -95,24 +119,23 @@ async def block(
     chain: str,
     sources: Mapping[str, str],
     *,
+    hook: BuiltInChain = INPUT_CHAIN,
     exempt_ports: Iterable[int] = (),
     reply_ports: Mapping[str, int] | None = None,
     probes: ProbePorts = DEFAULT_PROBE_PORTS,
 ) -> None:
-    """Drops packets from `sources`, except those on `exempt_ports` or from each source's reply port. Idempotent."""
-    rules = [f"-p tcp --{end} {port} -j RETURN" for port in exempt_ports for end in ("sport", "dport")]
-    for name, address in sources.items():
+    """Drops packets from `sources`, except those on `exempt_ports` or from each source's reply port. Idempotent.
+
+    `sources` maps each address to the name of its node."""
+    rules = hook.neighbour_discovery
+    rules += [f"-p tcp --{end} {port} -j RETURN" for port in exempt_ports for end in ("sport", "dport")]
+    for address, name in sources.items():
         if reply_ports and name in reply_ports:
             rules.append(f"-s {address} -p tcp --sport {reply_ports[name]} -j RETURN")
         rules += [f"-s {address} -p tcp --{end} {probes.iptables_range} -j DROP" for end in ("sport", "dport")]
-        rules += [f"-s {address} -p icmp -j DROP", f"-s {address} -j DROP"]
+        rules += [f"-s {address} -p {hook.icmp} -j DROP", f"-s {address} -j DROP"]
     # A command with input would need a new SSH channel.
-    await run(node, f"{INPUT_CHAIN.restore_command(chain, rules)} && {INPUT_CHAIN.jump(chain)}")
-
-
-async def remove_chain(node: Node, chain: str) -> None:
-    """Removes a chain if it exists. Use `leftovers` to verify the result."""
-    await run(node, INPUT_CHAIN.removal(chain))
+    await run(node, f"{hook.restore_command(chain, rules)} && {hook.jump(chain)}")
 
 
 def queue_rules(
@@ -120,6 +143,7 @@ def queue_rules(
     sources: Iterable[str],
     queue: int,
     *,
+    hook: BuiltInChain = PREROUTING_CHAIN,
     exempt_ports: Iterable[int] = (),
     probes: ProbePorts = DEFAULT_PROBE_PORTS,
 ) -> str:
@@ -128,17 +152,17 @@ def queue_rules(
     Injected duplicates, ping replies, reachability probes and `exempt_ports` are exempt."""
     rules = (
         "-i lo -j RETURN",
-        "-p icmp --icmp-type echo-reply -j RETURN",
+        *(hook.neighbour_discovery or ["-p icmp --icmp-type echo-reply -j RETURN"]),
         f"-p tcp --sport {probes.iptables_range} -j RETURN",
         f"-p tcp --dport {probes.iptables_range} -j RETURN",
         *(f"-p tcp --{end} {port} -j RETURN" for port in exempt_ports for end in ("sport", "dport")),
         *(
             f"-s {source} {match}-j NFQUEUE --queue-num {queue} --queue-bypass"
             for source in sources
-            for match in ("-p icmp ", "")
+            for match in (f"-p {hook.icmp} ", "")
         ),
     )
-    return f"{PREROUTING_CHAIN.restore_command(chain, rules)} && {PREROUTING_CHAIN.jump(chain)}"
+    return f"{hook.restore_command(chain, rules)} && {hook.jump(chain)}"
 
 
 async def count_packets(node: Node, hook: BuiltInChain, chain: str, sources: Sequence[str]) -> dict[str, Traffic]:
@@ -153,17 +177,24 @@ async def count_packets(node: Node, hook: BuiltInChain, chain: str, sources: Seq
     return {name: Traffic(sum(own), own[-1], own[0]) for name, own in zip(sources, by_source, strict=True)}
 
 
+async def count_both_families(
+    node: Node, hook: BuiltInChain, chain: str, sources: Sequence[str], ipv6_sources: Mapping[str, str]
+) -> dict[str, Traffic]:
+    """Like `count_packets`, plus the traffic from `ipv6_sources`, which maps each address to its node's name."""
+    traffic = await count_packets(node, hook, chain, sources)
+    if ipv6_sources:
+        for address, more in (await count_packets(node, hook.ipv6, chain, [*ipv6_sources])).items():
+            own = traffic[ipv6_sources[address]]
+            traffic[ipv6_sources[address]] = Traffic(own.total + more.total, own.affected + more.affected, own.probes)
+    return traffic
+
+
 def packet_counts(listing: str) -> list[int]:
     """Parses the packet counters of a chain's DROP and NFQUEUE rules, in order. A chain that is not in use has none."""
     if "(0 references)" in listing:
         return []
     rows = (line.split() for line in listing.splitlines())
     return [int(row[0]) for row in rows if len(row) > 2 and row[2] in ("DROP", "NFQUEUE")]
-
-
-async def leftovers(node: Node) -> list[str]:
-    """Returns the names of the partition chains of all runs on the node."""
-    return parse_chain_names(await run(node, INPUT_CHAIN.listing))
 
 
 def parse_chain_names(rules: str) -> list[str]:

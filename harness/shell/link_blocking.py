@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from functools import partial
 from typing import Protocol
 
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.shell import firewall
-from raftstorm.harness.shell.firewall import INPUT_CHAIN, Chains, Traffic
-from raftstorm.harness.shell.reachability_probe import peer_host_and_port, probe
+from raftstorm.harness.shell.execution import run
+from raftstorm.harness.shell.firewall import INPUT_CHAIN, BuiltInChain, Chains, Traffic
+from raftstorm.harness.shell.ipv6 import Ipv6Addresses
+from raftstorm.harness.shell.reachability_probe import REACHED, peer_host_and_port, probe, probe_addresses
 
 
 class Barrier(Protocol):
@@ -38,7 +41,7 @@ class Barrier(Protocol):
 
 
 class PacketFilter:
-    """Drops a peer's packets with iptables rules on the receiving node.
+    """Drops a peer's packets, of both address families, with firewall rules on the receiving node.
 
     Replies on connections that the receiver opened can be allowed. Otherwise the lost ACKs make a one-way cut block
     both directions.
@@ -49,28 +52,54 @@ class PacketFilter:
     def __init__(self, *, allow_replies: bool = False, chains: Chains | None = None) -> None:
         self._allow_replies = allow_replies
         self._chains = chains or Chains()
+        self._ipv6 = Ipv6Addresses()
 
     async def block(self, node: Node, fault: str, sources: Mapping[str, Node]) -> None:
         reply_ports = (
             {name: peer_host_and_port(source)[1] for name, source in sources.items()} if self._allow_replies else {}
         )
-        await firewall.block(
+        block = partial(
+            firewall.block,
             node,
             self._chains.of(fault),
-            {name: peer_host_and_port(source)[0] for name, source in sources.items()},
             exempt_ports=self._chains.exempt_ports,
             reply_ports=reply_ports,
             probes=self._chains.probes,
         )
+        await block({peer_host_and_port(source)[0]: name for name, source in sources.items()})
+        if addresses := await self._ipv6.of(sources.values(), seen_by=node):
+            await block(addresses, hook=INPUT_CHAIN.ipv6)
+
+    @property
+    def ipv6_hosts(self) -> set[str]:
+        """The IPv6 addresses that the rules cover."""
+        return self._ipv6.known
+
+    @property
+    def _hooks(self) -> list[BuiltInChain]:
+        return INPUT_CHAIN.families(with_ipv6=bool(self.ipv6_hosts))
 
     async def unblock(self, node: Node, fault: str) -> None:
-        await firewall.remove_chain(node, self._chains.of(fault))
+        await run(node, "; ".join(hook.removal(self._chains.of(fault)) for hook in self._hooks))
 
     async def held(self, node: Node, fault: str, sources: Mapping[str, Node]) -> Mapping[str, Traffic]:
-        return await firewall.count_packets(node, INPUT_CHAIN, self._chains.of(fault), list(sources))
+        addresses = await self._ipv6.of(sources.values(), seen_by=node)
+        return await firewall.count_both_families(node, INPUT_CHAIN, self._chains.of(fault), [*sources], addresses)
 
     async def leftovers(self, node: Node) -> list[str]:
-        return self._chains.among(await firewall.leftovers(node))
+        rules = await run(node, " && ".join(hook.listing for hook in self._hooks))
+        return self._chains.among(firewall.parse_chain_names(rules))
+
+    async def open_over_ipv6(self, source: Node, targets: Mapping[str, Node], *, timeout_s: float) -> list[str]:
+        """Describes each IPv6 address of the targets that responds to the source."""
+        addresses = {}
+        for name, target in targets.items():
+            for host in await self._ipv6.routes(source, target):
+                addresses[f"{name}@{host}"] = host, peer_host_and_port(target)[1]
+        if not addresses:
+            return []
+        outcomes = await probe_addresses(source, addresses, timeout_s=timeout_s, ports=self._chains.probes)
+        return [f"{source.name} reaches {address}" for address, outcome in outcomes.items() if outcome in REACHED]
 
     def rule_name(self, fault: str) -> str:
         return self._chains.of(fault)

@@ -6,6 +6,7 @@ change.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 
@@ -15,12 +16,14 @@ from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.shell.execution import Details, FaultError, run, run_program
 from raftstorm.harness.shell.firewall import (
     PREROUTING_CHAIN,
+    BuiltInChain,
     Chains,
     Traffic,
-    count_packets,
+    count_both_families,
     parse_chain_names,
     queue_rules,
 )
+from raftstorm.harness.shell.ipv6 import Ipv6Addresses
 from raftstorm.harness.shell.reachability_probe import ProbePorts, peer_host_and_port
 
 PROGRAM: Final = "packets"
@@ -44,6 +47,9 @@ class Queueing:
         self._nodes = nodes
         self._chains = chains or Chains()
         self._number = number
+        self._ipv6 = Ipv6Addresses()
+        self._names: dict[str, dict[str, str]] = {}
+        """For each node, the peer behind each address that its agent may report."""
 
     @property
     def probes(self) -> ProbePorts:
@@ -59,22 +65,24 @@ class Queueing:
         return {}
 
     async def add_fault(
-        self, name: str, fault: str, peers: Iterable[str], all_peers: Mapping[str, Impairment]
+        self, name: str, fault: str, peers: Sequence[str], all_peers: Mapping[str, Impairment]
     ) -> Details:
         """Queues packets from `peers`, and applies the total impairments `all_peers`.
 
         Raises FaultError or ControlError."""
-        node, sources = self._nodes[name], [self._address(peer) for peer in peers]
-        response, _ = await self._impair(node, all_peers, after=self._queue_command(fault, sources))
+        node = self._nodes[name]
+        commands = [self._queue_command(fault, [self._address(peer) for peer in peers])]
+        if addresses := await self._ipv6_addresses(peers, node):
+            commands.append(self._queue_command(fault, [*addresses], PREROUTING_CHAIN.ipv6))
+        response, _ = await self._impair(node, all_peers, after=" && ".join(commands))
         return {"kernel": response["kernel"]}
 
     async def remove_fault(self, name: str, fault: str, remaining: Mapping[str, Impairment]) -> Details:
         """Removes a fault's rules, keeping the impairments in `remaining`. Raises FaultError or ControlError."""
         node = self._nodes[name]
-        chain, after = self._chains.of(fault), f"{PREROUTING_CHAIN.listing} && {_LIST_QUEUES}"
-        response, listing = await self._impair(
-            node, remaining, before=f"{{ {PREROUTING_CHAIN.removal(chain)}; }}", after=after
-        )
+        chain = self._chains.of(fault)
+        removal = "; ".join(hook.removal(chain) for hook in self._hooks)
+        response, listing = await self._impair(node, remaining, before=f"{{ {removal}; }}", after=self._list_all)
         rules, queues = self._our_chains(listing), self._agent_is_bound(listing)
         if chain in rules:
             raise FaultError(f"{name} still has the rules of {fault}")
@@ -85,7 +93,9 @@ class Queueing:
     async def count_queued(self, name: str, fault: str, peers: Sequence[str]) -> Mapping[str, Traffic]:
         """Returns what a fault has queued from each of the `peers` it was added with. Raises FaultError or
         ControlError."""
-        return await count_packets(self._nodes[name], PREROUTING_CHAIN, self._chains.of(fault), peers)
+        node = self._nodes[name]
+        addresses = await self._ipv6_addresses(peers, node)
+        return await count_both_families(node, PREROUTING_CHAIN, self._chains.of(fault), peers, addresses)
 
     async def verify_active(self, name: str, fault: str) -> Details:
         """Raises FaultError if the fault's rules or the agent have disappeared."""
@@ -104,15 +114,16 @@ class Queueing:
 
     async def leftovers(self, name: str) -> list[str]:
         """Describes the rules and agents left on a node. Raises FaultError or ControlError."""
-        listing = await run(self._nodes[name], f"{PREROUTING_CHAIN.listing} && {_LIST_QUEUES}")
+        listing = await run(self._nodes[name], self._list_all)
         chains = self._our_chains(listing)
         found = [f"{name} still has the rules {', '.join(chains)}"] if chains else []
         return found + ([f"{name}: a packet agent is still running"] if self._agent_is_bound(listing) else [])
 
     async def _impair(self, node: Node, peers: Mapping[str, Impairment], **around: str) -> tuple[dict[str, Any], str]:
-        impairments = {self._address(peer): impairment.as_dict() for peer, impairment in peers.items()}
+        names = self._names.setdefault(node.name, {self._address(name): name for name in self._nodes})
+        names |= await self._ipv6_addresses(peers, node)
+        impairments = {address: peers[name].as_dict() for address, name in names.items() if name in peers}
         response, rest = await self._call(node, impairments, **around)
-        names = {self._address(name): name for name in self._nodes}
         return {"packets": _named_counts(response["counts"], names), "kernel": response["kernel"]}, rest
 
     async def _call(
@@ -124,10 +135,22 @@ class Queueing:
     def _address(self, name: str) -> str:
         return peer_host_and_port(self._nodes[name])[0]
 
-    def _queue_command(self, fault: str, sources: Sequence[str]) -> str:
+    async def _ipv6_addresses(self, peers: Iterable[str], node: Node) -> dict[str, str]:
+        return await self._ipv6.of((self._nodes[peer] for peer in peers), seen_by=node)
+
+    @property
+    def _hooks(self) -> list[BuiltInChain]:
+        return PREROUTING_CHAIN.families(with_ipv6=bool(self._ipv6.known))
+
+    @property
+    def _list_all(self) -> str:
+        """A command that prints the rules and the bound queues."""
+        return " && ".join([*(hook.listing for hook in self._hooks), _LIST_QUEUES])
+
+    def _queue_command(self, fault: str, sources: Sequence[str], hook: BuiltInChain = PREROUTING_CHAIN) -> str:
         chains = self._chains
         return queue_rules(
-            chains.of(fault), sources, self._number, exempt_ports=chains.exempt_ports, probes=chains.probes
+            chains.of(fault), sources, self._number, hook=hook, exempt_ports=chains.exempt_ports, probes=chains.probes
         )
 
     def _our_chains(self, listing: str) -> list[str]:
@@ -148,9 +171,9 @@ def _socket(node: Node) -> str:
 
 
 def _named_counts(counts: Mapping[str, Mapping[str, int]], names: Mapping[str, str]) -> dict[str, dict[str, int]]:
-    """Key the counters by node name instead of address, omitting zeros."""
-    return {
-        names[peer]: {kind: number for kind, number in numbers.items() if number}
-        for peer, numbers in counts.items()
-        if peer in names
-    }
+    """Adds up the counters of each node's addresses, omitting zeros."""
+    totals: dict[str, Counter[str]] = {}
+    for address, numbers in counts.items():
+        if address in names:
+            totals.setdefault(names[address], Counter()).update(numbers)
+    return {name: dict(+total) for name, total in totals.items()}

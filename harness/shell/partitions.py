@@ -4,7 +4,8 @@ Each fault has its own rules, so faults overlap and heal independently. Clients 
 
 A cut is verified when the rule of each link has counted a probe. What a rule has blocked gets no response, so the first
 probes wait for none. Only if one was not counted do further probes wait, to find out whether the link is still open. If
-another fault cuts the same link, its rule may get the probes first, and their silence is the evidence.
+another fault cuts the same link, its rule may get the probes first, and their silence is the evidence. If the nodes
+have IPv6 addresses, probes to those must get no response either.
 
 Healing is verified when the rule is gone and a probe succeeds; the probe is skipped while another fault cuts either
 direction.
@@ -102,7 +103,17 @@ class ShellNetwork:
         return fault in self._applied
 
     async def _bypasses(self, fault: str, links: frozenset[Link]) -> list[str]:
-        return sorted(set(await self._detector.find(fault, links))) if self._detector and links else []
+        found = await self._detector.find(fault, links) if self._detector and links else []
+        return sorted({*found, *await self._open_over_ipv6(links)})
+
+    async def _open_over_ipv6(self, links: Iterable[Link]) -> list[str]:
+        if not isinstance(self._barrier, PacketFilter) or not self._barrier.ipv6_hosts:
+            return []
+        probes = {
+            name: self._barrier.open_over_ipv6(self._nodes[name], targets, timeout_s=CUT_PROBE_S)
+            for name, targets in self._targets_by_source(links).items()
+        }
+        return [each for found in (await gather(self._world, probes, name="ipv6")).values() for each in found]
 
     async def _verify_cut(
         self, fault: str, links: frozenset[Link], sources: Mapping[str, Mapping[str, Node]], timeout_s: float
@@ -201,6 +212,9 @@ class ShellNetwork:
             sources.setdefault(target, {})[source] = self._nodes[source]
         return sources
 
+    def _targets_by_source(self, links: Iterable[Link]) -> dict[str, dict[str, Node]]:
+        return self._sources_by_target(Link(target, source) for source, target in links)
+
     def _links_cut_only_by(self, links: Iterable[Link], fault: str) -> list[Link]:
         """Returns the links that no other fault cuts in either direction."""
         return [
@@ -215,9 +229,7 @@ class ShellNetwork:
 
     async def _probe(self, links: Iterable[Link], timeout_s: float) -> dict[Link, str]:
         """Probes the links, with one command per source node."""
-        targets: dict[str, dict[str, Node]] = {}
-        for source, target in sorted(links):
-            targets.setdefault(source, {})[target] = self._nodes[target]
+        targets = self._targets_by_source(links)
         probes = {name: self._barrier.probe(self._nodes[name], targets[name], timeout_s=timeout_s) for name in targets}
         outcomes = await gather(self._world, probes, name="probe")
         return {Link(source, target): outcomes[source][target] for source in outcomes for target in outcomes[source]}

@@ -22,12 +22,14 @@ REACHED: Final = ("open", "refused")
 _SCRIPT: Final = """\
 import errno, select, sys, time
 from posix import urandom
-from _socket import SOL_SOCKET, SO_ERROR, socket
+from _socket import AF_INET, AF_INET6, SOL_SOCKET, SO_ERROR, if_nametoindex, socket
 deadline, first, count = time.monotonic() + float(sys.argv[1]), int(sys.argv[2]), int(sys.argv[3])
 poll, dialing = select.poll(), {}
 for word in sys.argv[4:]:
     name, host, port = word.split(",")
-    dial = socket()
+    host, _, interface = host.partition("%")
+    scope = (0, if_nametoindex(interface)) if interface else ()
+    dial = socket(AF_INET6 if ":" in host else AF_INET)
     dial.setblocking(False)
     for _ in range(50):
         try:
@@ -35,7 +37,7 @@ for word in sys.argv[4:]:
             break
         except OSError:
             continue
-    begun = dial.connect_ex((host, int(port)))
+    begun = dial.connect_ex((host, int(port), *scope))
     if begun not in (0, errno.EINPROGRESS):
         print(name, errno.errorcode[begun])
         continue
@@ -104,6 +106,14 @@ async def probe(
     source: Node, targets: Mapping[str, Node], *, timeout_s: float, ports: ProbePorts = DEFAULT_PROBE_PORTS
 ) -> dict[str, str]:
     """Returns "open", "refused", "silent" or an errno name for each target. Raises FaultError or ControlError."""
-    arguments = [",".join(map(str, (name, *peer_host_and_port(node)))) for name, node in targets.items()]
+    addresses = {name: peer_host_and_port(node) for name, node in targets.items()}
+    return await probe_addresses(source, addresses, timeout_s=timeout_s, ports=ports)
+
+
+async def probe_addresses(
+    source: Node, addresses: Mapping[str, tuple[str, int]], *, timeout_s: float, ports: ProbePorts
+) -> dict[str, str]:
+    """Like `probe`, for hosts and ports of either address family."""
+    arguments = [f"{name},{host},{port}" for name, (host, port) in addresses.items()]
     output = await run(source, python_command(source, _SCRIPT, str(timeout_s), *map(str, ports), *arguments))
     return {name: outcome for name, _, outcome in (line.partition(" ") for line in output.splitlines())}

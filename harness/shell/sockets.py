@@ -65,7 +65,12 @@ def _parse(line: str) -> _Socket:
     state, _, _, local, peer, *_ = line.split()
     host, _, port = local.rpartition(":")
     peer_host, _, peer_port = peer.rpartition(":")
-    return _Socket(state, host.strip("[]"), int(port), peer_host.strip("[]"), peer_port)
+    return _Socket(state, _bare(host), int(port), _bare(peer_host), peer_port)
+
+
+def _bare(host: str) -> str:
+    """Returns "fe80::1" for "[fe80::1]%eth0"."""
+    return host.partition("%")[0].strip("[]")
 
 
 def backed_off_peers(listing: str) -> set[str]:

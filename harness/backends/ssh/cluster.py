@@ -174,7 +174,8 @@ class HostsCluster(Cluster):
 
     def _network(self, world: World, system: System) -> ShellNetwork:
         barrier = PacketFilter(allow_replies=traits(system).sends_on_outbound_only, chains=self._chains())
-        return ShellNetwork(world, self._nodes, barrier, FirewallBypassDetector(self._nodes, self._exempt_ports()))
+        detector = FirewallBypassDetector(self._nodes, self._exempt_ports(), barrier)
+        return ShellNetwork(world, self._nodes, barrier, detector)
 
     def _create_queueing(self) -> Queueing:
         prefix = self._states[0].held_claim.chains.encode()
@@ -472,16 +473,17 @@ class RunChains(Chains):
 
 
 class FirewallBypassDetector:
-    """Detects TCP connections that bypass a partition, over a second network or through one of the `exempt_ports`."""
+    """Detects TCP connections that bypass a partition, over a second IPv4 network or through one of `exempt_ports`."""
 
-    def __init__(self, nodes: Sequence[Node], exempt_ports: Collection[int]) -> None:
+    def __init__(self, nodes: Sequence[Node], exempt_ports: Collection[int], barrier: PacketFilter) -> None:
         self._nodes = nodes
+        self._barrier = barrier
         self._exempt_ports = exempt_ports
 
     async def find(self, fault: str, links: Collection[Link]) -> list[str]:
         involved = {name for link in links for name in link}
         listings = await gather_all([_list_sockets(node) for node in self._nodes if node.name in involved])
-        filtered = {peer_host_and_port(node)[0] for node in self._nodes}
+        filtered = {peer_host_and_port(node)[0] for node in self._nodes} | self._barrier.ipv6_hosts
         found = []
         for connection in direct_connections([each for listing in listings for each in listing], links):
             if connection.server.port in self._exempt_ports:

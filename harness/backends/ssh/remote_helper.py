@@ -230,13 +230,28 @@ def reset_prefix(prefix: str) -> str:
 
 
 def remove_run_chains(prefix: str, tables: Iterable[str]) -> list[str]:
-    return [chain for table in tables for chain in remove_chains((prefix, reset_prefix(prefix)), table)]
+    prefixes = (prefix, reset_prefix(prefix))
+    chains = []
+    for table in tables:
+        chains += remove_chains(prefixes, table)
+        if has_ipv6_table(table):
+            chains += remove_chains(prefixes, table, "ip6tables")
+    return [*dict.fromkeys(chains)]
 
 
-def remove_chains(prefix: str | tuple[str, ...], table: str) -> list[str]:
-    if os.geteuid() != 0 or shutil.which("iptables") is None:
+def has_ipv6_table(table: str) -> bool:
+    """A kernel without IPv6 has no such table, and so no rules of a run in it."""
+    try:
+        iptables("-t", table, "-S", program="ip6tables")
+    except OSError:
+        return False
+    return True
+
+
+def remove_chains(prefix: str | tuple[str, ...], table: str, program: str = "iptables") -> list[str]:
+    if os.geteuid() != 0 or shutil.which(program) is None:
         return []
-    rules = [shlex.split(line) for line in iptables("-t", table, "-S").splitlines()]
+    rules = [shlex.split(line) for line in iptables("-t", table, "-S", program=program).splitlines()]
     chains = [arguments[1] for arguments in rules if arguments[0] == "-N" and arguments[1].startswith(prefix)]
     for arguments in rules:
         if (
@@ -245,18 +260,18 @@ def remove_chains(prefix: str | tuple[str, ...], table: str) -> list[str]:
             and arguments[-1] in chains
             and arguments[-2] in ("-j", "--jump")
         ):
-            iptables("-t", table, "-D", *arguments[1:])
+            iptables("-t", table, "-D", *arguments[1:], program=program)
     for chain in chains:
-        iptables("-t", table, "-F", chain)
+        iptables("-t", table, "-F", chain, program=program)
     for chain in chains:
-        iptables("-t", table, "-X", chain)
+        iptables("-t", table, "-X", chain, program=program)
     return chains
 
 
-def iptables(*arguments: str) -> str:
-    result = subprocess.run(["iptables", "-w", "5", *arguments], capture_output=True, text=True)
+def iptables(*arguments: str, program: str) -> str:
+    result = subprocess.run([program, "-w", "5", *arguments], capture_output=True, text=True)
     if result.returncode != 0:
-        raise OSError(f"iptables {' '.join(arguments)}: {result.stderr.strip()}")
+        raise OSError(f"{program} {' '.join(arguments)}: {result.stderr.strip()}")
     return result.stdout
 
 

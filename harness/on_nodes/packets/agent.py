@@ -13,12 +13,20 @@ import socket
 from collections.abc import Mapping
 from contextlib import suppress
 from heapq import heapify, heappop, heappush
+from ipaddress import ip_address
 from random import Random
 from time import monotonic_ns
 from typing import Any, Final, NamedTuple, Protocol
 
 from raftstorm.harness.on_nodes.link_impairment import Impairment
-from raftstorm.harness.on_nodes.packets.link_model import Delivery, LinkModel, flip_bit, tcp_ports
+from raftstorm.harness.on_nodes.packets.link_model import (
+    Delivery,
+    LinkModel,
+    flip_bit,
+    is_ipv6,
+    source_address,
+    tcp_ports,
+)
 from raftstorm.harness.on_nodes.packets.nfqueue import DEFAULT_QUEUE_NUMBER, Packet, Queue
 
 REQUEST_TIMEOUT_S: Final = 3.0
@@ -79,11 +87,11 @@ class PacketScheduler:
 
     def impair(self, impairments: ImpairmentsByPeer, now_ns: int) -> dict[str, dict[str, int]]:
         """Replaces the impairments, releases packets that are no longer affected, and returns each peer's counters."""
-        by_source = {socket.inet_aton(source): Impairment(**fields) for source, fields in impairments.items()}
+        by_source = {ip_address(source).packed: Impairment(**fields) for source, fields in impairments.items()}
         for source, impairment in by_source.items():
             link = self._links.setdefault(source, LinkModel(self._rng))
             link.impairment, link.selector = impairment, link.selector.following(impairment)
-        counts = {socket.inet_ntoa(source): link.counts.as_dict() for source, link in self._links.items()}
+        counts = {str(ip_address(source)): link.counts.as_dict() for source, link in self._links.items()}
         self._links = {source: self._links[source] for source in by_source}
         self._release_unimpaired(now_ns)
         held, self._held = self._held, []
@@ -92,7 +100,7 @@ class PacketScheduler:
         return counts
 
     def _hold_again(self, packet: Packet, now_ns: int) -> None:
-        link = self._links.get(packet.data[12:16])
+        link = self._links.get(source_address(packet.data))
         if link is not None and link.selector.holds(tcp_ports(packet.data)):
             self._held.append(packet)
         else:
@@ -101,7 +109,7 @@ class PacketScheduler:
     def enqueue(self, packet: Packet, now_ns: int) -> None:
         if self._due:
             self.release(now_ns)
-        source = packet.data[12:16]
+        source = source_address(packet.data)
         link = self._links.get(source)
         if link is not None and link.holds(packet.data):
             self._held.append(packet)
@@ -155,7 +163,20 @@ class Loopback:
 
     def __call__(self, data: bytes) -> None:
         with suppress(OSError):  # with full buffers, the duplicate is lost
-            self._socket.sendto(data, (socket.inet_ntoa(data[16:20]), 0))
+            if is_ipv6(data):
+                _inject_ipv6(data)
+            else:
+                self._socket.sendto(data, (socket.inet_ntoa(data[16:20]), 0))
+
+
+def _inject_ipv6(data: bytes) -> None:
+    """A link-local address is valid only with its interface, which /proc lists."""
+    destination = data[24:40]
+    with open("/proc/net/if_inet6") as lines:
+        interfaces = {row[0]: int(row[1], 16) for row in map(str.split, lines)}
+    with socket.socket(socket.AF_INET6, socket.SOCK_RAW, socket.IPPROTO_RAW) as raw:
+        raw.setblocking(False)
+        raw.sendto(data, (str(ip_address(destination)), 0, 0, interfaces.get(destination.hex(), 0)))
 
 
 class Agent:

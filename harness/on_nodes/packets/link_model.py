@@ -14,6 +14,7 @@ NS: Final = 1_000_000_000
 MAX_BACKLOG_NS: Final = NS
 """Packets that would wait longer than this for a narrow link are dropped, as by a router whose buffer is full."""
 MIN_TCP_HEADER_BYTES: Final = 20
+IPV6_HEADER_BYTES: Final = 40
 
 
 class Delivery(NamedTuple):
@@ -58,10 +59,10 @@ class LinkModel:
         """The time at which a bandwidth-limited link finishes its backlog."""
 
     def holds(self, packet: bytes) -> bool:
-        """Returns whether an IPv4 packet belongs to the connection that is held."""
-        if not self.impairment.connection or packet[9] != socket.IPPROTO_TCP:
+        """Returns whether a packet belongs to the connection that is held."""
+        if not self.impairment.connection or _protocol(packet) != socket.IPPROTO_TCP:
             return False
-        segment = packet[(packet[0] & 0x0F) * 4 :]
+        segment = packet[_header_bytes(packet) :]
         if len(segment) < MIN_TCP_HEADER_BYTES:
             return False
         ports = tcp_ports(packet)
@@ -121,14 +122,30 @@ class LinkModel:
         return self._last_ns
 
 
+def is_ipv6(packet: bytes) -> bool:
+    return packet[0] >> 4 == 6
+
+
+def source_address(packet: bytes) -> bytes:
+    return packet[8:24] if is_ipv6(packet) else packet[12:16]
+
+
+def _protocol(packet: bytes) -> int:
+    return packet[6] if is_ipv6(packet) else packet[9]
+
+
+def _header_bytes(packet: bytes) -> int:
+    return IPV6_HEADER_BYTES if is_ipv6(packet) else (packet[0] & 0x0F) * 4
+
+
 def tcp_ports(packet: bytes) -> tuple[int, ...]:
     """Returns the source and destination ports, which identify a connection between two given nodes."""
-    return struct.unpack_from("!HH", packet, (packet[0] & 0x0F) * 4)
+    return struct.unpack_from("!HH", packet, _header_bytes(packet))
 
 
 def flip_bit(packet: bytes, rng: Random) -> bytes:
-    """Flips one payload bit of an IPv4 packet. The header is kept, so that the packet is still routed."""
-    header = (packet[0] & 0x0F) * 4
+    """Flips one payload bit of a packet. The header is kept, so that the packet is still routed."""
+    header = _header_bytes(packet)
     if len(packet) <= header:
         return packet
     offset = rng.randrange(header, len(packet))

@@ -146,16 +146,17 @@ RULES = f"""\
 def test_only_the_runs_chains_are_removed(root: bool, table: str, monkeypatch: pytest.MonkeyPatch) -> None:
     requested: list[str] = []
 
-    def iptables(*words: str) -> str:
-        requested.append(" ".join(words))
+    def iptables(*words: str, program: str) -> str:
+        requested.append(" ".join([program, *words]))
         return RULES if words[2:] == ("-S",) else ""
 
     monkeypatch.setattr(remote_helper, "iptables", iptables)
     monkeypatch.setattr(shutil, "which", lambda name: name)
     monkeypatch.setattr(os, "geteuid", lambda: 0 if root else 1000)
-    assert remote_helper.remove_chains(CHAINS, table) == ([f"{CHAINS}f1"] if root else [])
+    assert remote_helper.remove_run_chains(CHAINS, [table]) == ([f"{CHAINS}f1"] if root else [])
     changes = [f"-D INPUT -j {CHAINS}f1", f"-F {CHAINS}f1", f"-X {CHAINS}f1"]
-    assert requested == ([f"-t {table} {change}" for change in ("-S", *changes)] if root else [])
+    expected = [f"{program} -t {table} {change}" for program in ("iptables", "ip6tables") for change in changes]
+    assert [line for line in requested if not line.endswith(" -S")] == (expected if root else [])
 
 
 @pytest.mark.parametrize(("packets", "tables"), [(None, 1), (False, 1), (True, 2)])
@@ -166,7 +167,9 @@ def test_raw_table_is_cleaned_after_packet_faults(
     looked: list[str] = []
     locked = True
 
-    def iptables(*words: str) -> str:
+    def iptables(*words: str, program: str) -> str:
+        if program == "ip6tables":
+            raise OSError("ip6tables -S: the kernel has no IPv6")
         looked.append(words[1])
         if locked and len(looked) == tables:
             raise OSError("iptables -S: another app is currently holding the xtables lock")
@@ -190,7 +193,7 @@ def test_raw_table_is_cleaned_after_packet_faults(
 @pytest.mark.parametrize("requested", [False, True])
 def test_devices_of_version_0_1_0_are_removed(base: str, requested: bool, monkeypatch: pytest.MonkeyPatch) -> None:
     """The run's own program removes them, and the claim is kept until it succeeds."""
-    monkeypatch.setattr(remote_helper, "iptables", lambda *words: "")
+    monkeypatch.setattr(remote_helper, "iptables", lambda *words, program: "")
     monkeypatch.setattr(shutil, "which", lambda name: name)
     monkeypatch.setattr(os, "geteuid", lambda: 0)
     interfaces = Path(base).parent / "interfaces"
@@ -218,7 +221,7 @@ def test_devices_of_version_0_1_0_are_removed(base: str, requested: bool, monkey
 
 
 def test_device_cleanup_is_skipped_without_devices(base: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(remote_helper, "iptables", lambda *words: "")
+    monkeypatch.setattr(remote_helper, "iptables", lambda *words, program: "")
     text = json.dumps(json.loads(claim_text(base)) | {"packets": True, "devices": DEVICES})
     assert remote_helper.claim(base, text) is None
     state = Path(under(f"{base}/r").state)
