@@ -76,7 +76,8 @@ class FakeMachine:
             return "" if self.pid is None else "T" if self.is_paused else "S"
         if command.startswith("node-disk "):
             ages_s = [time.monotonic() - at for at in self.failed_calls_s]
-            return json.dumps({"points": [], "ages_s": ages_s, "unsupported_ages_s": dict.fromkeys(self.refused, 0)})
+            refused = dict.fromkeys(self.refused, 0)
+            return json.dumps({"off": False, "points": [], "ages_s": ages_s, "unsupported_ages_s": refused})
         if first := re.search(rf"{EXITS_FILE} \| tail -n \+(\d+)", command):
             return "".join(self._exits[int(first[1]) - 1 :]) + str(time.monotonic())
         return ""

@@ -14,7 +14,6 @@ its symptom, such as a lost write, and its class of trigger, such as a power fai
 
 from __future__ import annotations
 
-import shutil
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
@@ -53,6 +52,7 @@ from raftstorm.harness.nemesis.targets import ALL
 from raftstorm.harness.schedules import Script
 from raftstorm.results.analysis import triggers
 from raftstorm.results.analysis.failure_signature import Harm, failure_title, harm_of
+from raftstorm.results.storage.comments import remove_unless_commented
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.store import BUG_REPORT, RunFolder
 
@@ -164,7 +164,7 @@ class Reducer:
         )
         template = self._template(run)
         folder = self.store.folder / FOLDER / str(len(self.reductions) + 1)
-        shutil.rmtree(folder, ignore_errors=True)  # a killed session may have left it
+        remove_unless_commented(folder)  # a killed session may have left it
 
         trials: Sequence[FinishedTrial] = ()
         with self._timed_phase(is_charged=not due.is_scenario):
@@ -325,4 +325,4 @@ class Reducer:
 def _remove_trials(folder: Path, keep: Path) -> None:
     for path in list(folder.glob("*")):
         if path != keep:
-            shutil.rmtree(path, ignore_errors=True)
+            remove_unless_commented(path)

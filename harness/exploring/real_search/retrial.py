@@ -9,7 +9,6 @@ from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from itertools import count
-from shutil import rmtree
 from typing import Any, Final
 
 import msgspec
@@ -46,6 +45,7 @@ from raftstorm.results.analysis.fix_evidence import Witness, missing_evidence
 from raftstorm.results.analysis.sent_requests import describe_forms
 from raftstorm.results.analysis.transcript import Standalone, standalone_of
 from raftstorm.results.nightly.journal_entry import ShortSchedule
+from raftstorm.results.storage.comments import remove_unless_commented
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.replay_command import explicit_options
 from raftstorm.results.storage.store import RunFolder
@@ -164,7 +164,7 @@ class Retrial:
                 if obstacle := missing_evidence(baseline, outcome.witness or Witness({})):
                     self.progress.echo(f"  that run does not count, since {obstacle}")
                 passed += not obstacle
-            rmtree(path, ignore_errors=True)
+            remove_unless_commented(path)
         return passed
 
     def _keep(self, trial: FinishedTrial, short: ShortSchedule, best_of: int, standalone: Standalone | None) -> None:

@@ -138,6 +138,8 @@ class RecoveryWait:
         self._has_client_bug = self._is_load_paused = False
         self._polled_ns: dict[str, int] = {}
         self._healed_ns = inf
+        self._ready_ns = 0
+        """When a wait last saw a leader."""
         self._observe_polls()
         recorder.subscribe(self._observe)
 
@@ -239,21 +241,17 @@ class RecoveryWait:
                     sent_ns[number] = now_ns
 
     async def with_requests(self, wait_for_leader: Coroutine[Any, Any, None]) -> None:
-        """Awaits a leader, and sends requests through every node if that takes a while.
-
-        Updates begin only after a quarter of the limit, because one may repair a replica before it has been read."""
+        """Awaits a leader, and sends requests through every node if that takes a while."""
         waiting = self._world.spawn(wait_for_leader, name="leader")
         began_ns = self._world.now()
 
         async def probe() -> bool:
             if waiting.done():
                 return False
-            may_update = self._world.now() > began_ns + self._terms.limit_s / 4 * NS
+            await self._wake_with_updates(began_ns)
             for route in self._probes.routes:
                 if await self._probes.prepare(route):
-                    is_update_due = may_update and route.sent % 2 == 0
-                    if not (is_update_due and self._probes.send_new(route, lambda kind: not kind.shows_data)):
-                        self._probes.send(route, [Service(route.node)], only_reads=True)
+                    self._probes.send(route, [Service(route.node)], only_reads=True)
             return True
 
         try:
@@ -265,6 +263,17 @@ class RecoveryWait:
             await waiting
         finally:
             waiting.cancel()
+
+    async def _wake_with_updates(self, waiting_since_ns: int) -> None:
+        """Makes every other probe an update once reads have brought no leader for a quarter of the limit.
+
+        They do not begin sooner, because an update may repair a replica before it has been read."""
+        if self._monitor.is_ready():
+            self._ready_ns = self._world.now()
+        if self._world.now() > max(waiting_since_ns, self._ready_ns) + self._terms.limit_s / 4 * NS:
+            for route in self._probes.routes:
+                if route.sent % 2 == 0 and await self._probes.prepare(route):
+                    self._probes.send_new(route, lambda kind: not kind.shows_data)
 
     async def write_once(self, node: str | None) -> bool:
         return await self._probes.write_once(node, SHORT_TIMEOUTS_S)
@@ -406,6 +415,8 @@ class RecoveryWait:
                 or self._world.now() > progress_ns + 2 * (call_timeout_s + 1) * NS
             ):
                 return False
+            if only_reads:
+                await self._wake_with_updates(began_ns)
             await self._probe(awaited, silent.keys() - excused, only_reads=only_reads)
             return True
 

@@ -1,9 +1,14 @@
 """Crashes, outages, suspicious logs and dying background tasks, in complete runs of a fake server."""
 
 import json
+from pathlib import Path
 
 import pytest
 
+from raftstorm.harness.backends.local.backend import LocalBackend
+from raftstorm.harness.plugins.node.capabilities import Capabilities, Evidence
+from raftstorm.harness.shell.process_faults import ShellProcesses
+from tests import virtual_time
 from tests.command import command_output
 from tests.harness.systems.custom.fake_file import QUIET, RUN, SYSTEM, checker, one_kill, verdict_of, write_fake
 
@@ -151,3 +156,51 @@ def test_a_server_that_may_crash_is_started_again_each_time(tmp_path):
     run = json.loads((tmp_path / "results/runs/it/run.json").read_text())
     assert ([each["code"] for each in run["exits"]], verdict["anomalies"]) == ([7, 7], [])
     assert verdict["promises"][0]["outcome"] == "held"
+
+
+def test_a_cas_that_returns_false_in_a_response_is_a_mismatch():
+    cas = """
+from raftstorm.client import Response
+def cas(self, key, expected, new):
+    if matches := self.read(key) == expected:
+        self.write(key, new)
+    return Response(value=matches)
+Store.cas = cas
+"""
+    write_fake(cas)
+    code, _, err = verdict_of(*RUN, *QUIET)
+    history = Path("results/runs/it/history.jsonl").read_text()
+    assert (code, '"mismatch"' in history) == (0, True), err
+
+
+@pytest.mark.parametrize(
+    ("failed_call", "expected"), [("", 1), ("machine.failed_calls_s.append(time.monotonic());", 0)]
+)
+def test_a_disk_fault_excuses_an_exit_only_if_it_failed_a_call(monkeypatch, failed_call, expected):
+    class FullDisks:
+        def __init__(self, processes, nodes):
+            self.processes, self.verify_healed, self.machine = processes, processes.verify_healed, nodes[0].control
+
+        async def fail(self, names, failure):
+            self.machine.is_full = True
+            return Evidence(effective=True, details={"n1": {"probe": {"write": "ENOSPC"}}})
+
+        async def repair(self, names):
+            self.machine.is_full = False
+            return await self.processes.restart(names)
+
+    def capabilities(cluster, world, system):
+        processes = ShellProcesses(world, cluster.nodes, system)
+        return Capabilities(processes=processes, disks=FullDisks(processes, cluster.nodes))
+
+    monkeypatch.setattr(virtual_time._FakeCluster, "capabilities", capabilities)
+    monkeypatch.setattr(LocalBackend, "capabilities", ("processes", "disks"))
+    monkeypatch.setattr(LocalBackend, "uses_faulty_disks", lambda *_: True)
+    write_fake(
+        on_boot="machine.memory, machine.is_full = machine.disk, False",
+        on_write=f"if machine.is_full: {failed_call} machine.exit(1, 'giving up')",
+    )
+    Path("full.toml").write_text('[[fault]]\nat = 1\nfor = 1\nkind = "disk"\nshape = "full"\nnodes = ["n1"]\n')
+    code, _, err = verdict_of(*RUN, "--schedule=full.toml", "--time-limit=5")
+    is_printed = "not counted as a crash, because its disk had failed one of its calls" in " ".join(err.split())
+    assert (code, is_printed) == (expected, not expected), err

@@ -352,3 +352,13 @@ def test_rewritten_file_is_not_repaired() -> None:
     disk.sync_file(inode)
     assert not repair(disk, done)
     assert content(disk, inode) == b"y" * 100
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_a_power_failure_can_lose_all_that_is_unsynced(seed: int) -> None:
+    disk = volume()
+    inode = durable(disk, b"log", b"synced")
+    disk.write(inode, 6, b" and not synced")
+    make(disk, b"new")
+    disk.lose_power(Random(seed), lose_all=True)
+    assert (content(disk, inode), [name for name, _ in disk.entries(ROOT)]) == (b"synced", [b"log"])

@@ -270,3 +270,38 @@ def test_each_call_has_the_whole_timeout_although_calls_share_a_timer() -> None:
 
     asyncio.run(main())
     release.set()
+
+
+@pytest.mark.parametrize("wrap", [lambda value: value, lambda value: Response(value=value, log_index=7)])
+@pytest.mark.parametrize(
+    ("method", "arguments", "result", "reason"),
+    [
+        ("cas", (1, 2), False, "mismatch"),
+        ("cas", (1, 2), 0, "mismatch"),
+        ("acquire", (), False, "held"),
+        ("release", (3,), False, "not-held"),
+        ("renew_for", (3, 1.0), False, "not-held"),
+        ("claim", (3,), False, "condition-failed"),
+    ],
+)
+def test_a_false_result_is_a_refusal(wrap: Any, method: str, arguments: Any, result: Any, reason: str) -> None:
+    others = dict.fromkeys(("acquire", "acquire_for", "release", "claim", "owners"), lambda *_, **__: 1)
+    with pytest.raises(Refused, match=f"^{reason}$"):
+        call(client(**others | {method: lambda *_: wrap(result)}), method, "k", *arguments)
+
+
+@pytest.mark.parametrize(
+    "response", [Response(log_index=7), Response(value=True), Response(value=1), Response(value=5, matched=False)]
+)
+def test_the_other_responses_of_a_cas_keep_their_meaning(response: Response) -> None:
+    assert call(client(cas=lambda *_: response), *CAS) == response
+
+
+def test_set_contains_must_return_a_truth_value() -> None:
+    def contains(result: Any) -> Any:
+        methods = {"set_add": lambda *_: None, "set_read": lambda *_: [], "set_contains": lambda *_: result}
+        return call(client(**methods), "set_contains", "k", 1, mode="stale").value
+
+    assert (contains(0), contains(Response(value=1))) == (False, True)
+    with pytest.raises(BadResult, match="True or False"):
+        contains(None)
