@@ -13,7 +13,7 @@ from typing import Any, Final
 import msgspec
 
 from raftstorm.harness.backends.search_cache import once_per_search
-from raftstorm.results.storage.masking import mask
+from raftstorm.results.storage.masking import known_secrets
 from raftstorm.results.storage.store import BUG_REPORT, DEFAULT_ROOT
 
 RESULTS: Final = Path(DEFAULT_ROOT).parts[0]
@@ -25,7 +25,8 @@ _SYSTEM_DIRECTORIES: Final = ("proc", "sys", "dev", "run")
 
 
 def digest_of(value: object) -> str:
-    return sha256(mask(msgspec.json.encode(value, order="sorted", enc_hook=str), foreign=True)).hexdigest()[:12]
+    encoded = msgspec.json.encode(value, order="sorted", enc_hook=str)
+    return sha256(known_secrets().mask_variables(encoded)).hexdigest()[:12]
 
 
 def digest_of_files(path: Path, *, is_build_context: bool = False) -> str:

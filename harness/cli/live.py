@@ -113,8 +113,8 @@ def _run_script(folder: Path, background_run: BackgroundRun | None) -> tuple[Map
     with ControlClient(folder) as client:
         if background_run is not None:
             signal.signal(signal.SIGINT, lambda number, frame: background_run.interrupt())
-            if background_run.is_virtual:  # in a simulation, failed commands do not affect the exit code
-                return SimulatorScript(client, []).execute(sys.stdin), []
+            if background_run.is_virtual:
+                return SimulatorScript(client, failed_commands).execute(sys.stdin), failed_commands
         end_event = LiveScript(client, failed_commands).execute(sys.stdin, stop_at_end=background_run is not None)
     return end_event, failed_commands
 

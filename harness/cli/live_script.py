@@ -128,7 +128,9 @@ class SimulatorScript(LiveScript):
             signal.signal(signal.SIGINT, previous_handler)
 
     def _stop(self) -> None:
+        failed_before = len(self._failed)
         self._execute_line("stop")
+        del self._failed[failed_before:]  # the run may have ended by itself, and this command is not the script's
 
     def _is_news(self, kind: str | None) -> bool:
         return kind not in (*REDUNDANT_EVENTS, None)

@@ -95,8 +95,8 @@ def nightly(
 
     Each finished run is journaled immediately, so --resume can continue after any interruption.
 
-    Exit codes: 0 passed, 1 unexpected failure, 2 inconclusive (a cell was not checked, or its expected failure or the
-    canary was not found), 3 could not run, 130 interrupted before anything failed.
+    Exit codes: 0 passed, 1 unexpected failure, 2 inconclusive (too few runs of a cell were checked, or its
+    expected failure or the canary was not found), 3 could not run, 130 interrupted before anything failed.
     """
     this_shard = parse_shard(shard)
     require_positive(jobs=jobs)

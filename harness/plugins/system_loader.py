@@ -14,6 +14,7 @@ from typing import Any, Final
 from zlib import crc32
 
 from raftstorm.harness.errors import BadInput
+from raftstorm.results.storage.masking import find_secrets, known_secrets
 
 IN_MEMORY: Final = "<object>"
 """Stands for the module of a system that other processes cannot import."""
@@ -83,7 +84,9 @@ def execute_file(name: str, path: Path) -> ModuleType:
     spec = spec_from_file_location(name, path, loader=SourceFileLoader(name, str(path)))
     assert spec is not None
     module = sys.modules[name] = module_from_spec(spec)  # dataclasses look their module up
-    exec(compile(path.read_bytes(), path, "exec", dont_inherit=True), vars(module))
+    source = path.read_bytes()
+    known_secrets().add_settings(find_secrets(source.decode(errors="replace"), is_code=True), public=str(path))
+    exec(compile(source, path, "exec", dont_inherit=True), vars(module))
     return module
 
 

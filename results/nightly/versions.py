@@ -38,7 +38,7 @@ def build_key(tested: Revision) -> Version | None:
     """Returns a value that is equal for identical builds, or None if the build is unknown.
 
     What was built from a clean checkout is identified by its sources, so that building it again changes nothing."""
-    digests = [tested.digest, tested.built]
+    digests = [tested.digest, tested.built, tested.mounted]
     if tested.commit and tested.clean is not False:
         digests = [] if tested.build else [tested.digest]
     source = tested.sources or (None if tested.digest else tested.commit)

@@ -13,9 +13,9 @@ import html
 import json
 import os
 import re
-from collections import Counter
 from collections.abc import Iterable, Mapping
 from functools import cache, partial
+from itertools import chain, count
 from typing import Any, AnyStr, Final, NamedTuple
 from urllib.parse import quote, quote_plus, unquote
 
@@ -35,6 +35,8 @@ _ACL_PASSWORD: Final = re.compile(r"""(?<=['"]>)(?!\$)[^'"]+|(?<=[ \t\\]>)(?![$/
 _URL_PASSWORD: Final = re.compile(r"://[^\s/:@]*:([^\s/@]+(?:@\w+)?)@")
 _ORDINARY: Final = re.compile(rb".{,7}|[A-Za-z][a-z_ -]{,14}|[\d.]{,19}")
 _PATH: Final = re.compile(r"\.{,2}(?:/[a-z0-9_.-]+)+/?")
+_DATA_KEY: Final = re.compile(r"(?!.*(API|SECRET|ACCESS|PRIVATE|MASTER)).*KEY", re.IGNORECASE)
+"""In code, a name such as LOCK_KEY names data, which a history must keep."""
 _MASK: Final = re.compile(r"\[masked ([\w.-]+)\]")
 _NAME: Final = r"[\w.-]{1,80}+"
 _VALUE: Final = re.compile(r"""(?P<quote>["'])?(?P<value>(?(quote)(?:\\.|(?!(?P=quote)).)|[^\s"'])+)""")
@@ -78,6 +80,8 @@ class Secrets:
         self._foreign: dict[bytes, bytes] = {}
         """The mask for each spelling of each secret, longest first."""
         self._distinctive: dict[bytes, bytes] = {}
+        self._spelled_out: set[bytes] = set()
+        """The keys of `_foreign` that the user's files contain, as opposed to those that come from variables."""
         self._after_names: dict[Setting, re.Pattern[bytes]] = {}
         """For each value that may not be masked by itself, a pattern that finds it after its name or in a URL."""
 
@@ -91,15 +95,20 @@ class Secrets:
 
     def add_settings(self, settings: Iterable[Setting], public: str = "") -> None:
         """Registers secrets that were found in a configuration. One that is part of the `public` text stays there."""
-        uses = Counter[str]()
+        known = set(self._foreign)
         for name, value in dict.fromkeys(settings):
             if not value.strip() or _NO_SECRET.match(value) or _PATH.fullmatch(value):
                 continue
             if _encode(value) not in self._foreign and value not in public:
-                uses[name] += 1  # a replay restores a value by its label, so two values cannot share one
-                self.add(name if uses[name] == 1 else f"{name}.{uses[name]}", value)
+                self.add(self._unused_label(name), value)
             if _encode(value) not in self._distinctive:
                 self._mask_after_name(Setting(name, value))
+        self._spelled_out |= self._foreign.keys() - known
+
+    def _unused_label(self, name: str) -> str:
+        """A replay restores a value by its label, so two values cannot share one."""
+        labels = chain([_label(name)], (_label(f"{name}.{number}") for number in count(2)))
+        return next(label for label in labels if label not in self._values)
 
     def _mask_after_name(self, setting: Setting) -> None:
         name, value = re.escape(_encode(setting.name)), re.escape(_encode(setting.value))
@@ -139,12 +148,15 @@ class Secrets:
         if not masks and not after_names:
             return text
         data = _encode(text) if isinstance(text, str) else text
-        if found := b"|".join(re.escape(key) for key in masks if key in data):
-            data = re.sub(found, lambda match: b"*" * len(match[0]) if keep_length else masks[match[0]], data)
+        data = _replace(data, masks, keep_length=keep_length)
         for setting, pattern in after_names.items():
             if _encode(setting.value) in data:
                 data = pattern.sub(rb"\1[masked %b]" % _label(setting.name).encode(), data)
         return data.decode("utf-8", "surrogatepass") if isinstance(text, str) else data
+
+    def mask_variables(self, data: bytes) -> bytes:
+        """Masks for a digest. A secret that a file spells out is part of that file, so changing it is a change."""
+        return _replace(data, {key: mask for key, mask in self._foreign.items() if key not in self._spelled_out})
 
     def reveal(self, text: str) -> str:
         """Restores the secrets in a stored option, for a replay. Raises StoreError if one is not known here."""
@@ -159,6 +171,12 @@ class Secrets:
     def _variable(self, name: str) -> str:
         """Unlike `_values`, this has short secrets too."""
         return os.environ.get(name, "") if looks_secret(name) else ""
+
+
+def _replace(data: bytes, masks: Mapping[bytes, bytes], *, keep_length: bool = False) -> bytes:
+    if found := b"|".join(re.escape(key) for key in masks if key in data):
+        return re.sub(found, lambda match: b"*" * len(match[0]) if keep_length else masks[match[0]], data)
+    return data
 
 
 def _mask_whole_values(text: str, found_values: dict[str, str]) -> str:
@@ -196,7 +214,8 @@ def find_secrets(text: str, *, is_code: bool = False, is_command: bool = False) 
     for password in _URL_PASSWORD.findall(text):
         found_values.setdefault(unquote(password), "password")
     # Several lines are a section with further settings, unless they are a block scalar of YAML.
-    return [Setting(name, value) for value, name in found_values.items() if "\n" not in value or value[0] in "|>"]
+    found = [Setting(name, value) for value, name in found_values.items() if "\n" not in value or value[0] in "|>"]
+    return [each for each in found if not (is_code and _DATA_KEY.fullmatch(each.name))]
 
 
 def _mask_values(text: str, found_values: dict[str, str], *, is_code: bool, is_command: bool) -> str:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from raftstorm.harness.plugins import system_loader
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.masking import Secrets
 
@@ -48,3 +49,11 @@ def test_a_stored_option_gets_todays_secret():
     assert secrets_of(TOKEN="made-up-2").reveal("token=[masked TOKEN]") == "token=made-up-2"
     with pytest.raises(StoreError, match="set TOKEN in the environment"):
         secrets_of().reveal("token=[masked TOKEN]")
+
+
+def test_the_secrets_in_a_client_are_masked_but_not_its_keys(tmp_path, monkeypatch):
+    secrets = Secrets()
+    monkeypatch.setattr(system_loader, "known_secrets", lambda: secrets)
+    (tmp_path / "client.py").write_text('TOKEN = "made-up-1"\nAPI_KEY = "made-up-2"\nLOCK_KEY = "locks/orders-1"\n')
+    system_loader.execute_file("client_with_secrets", tmp_path / "client.py")
+    assert secrets.mask("made-up-1 made-up-2 locks/orders-1") == "[masked TOKEN] [masked API_KEY] locks/orders-1"

@@ -1,7 +1,7 @@
 """Finds the secrets of a resolved compose file, so that whatever this process stores or prints has them masked.
 
 Compose has merged variables, overrides and includes by then, so it does not matter where a value was written. Every
-string of the file is searched, and so is every small file that it mounts.
+string of the file is searched, and so are its Dockerfiles and the small files that it mounts.
 """
 
 from __future__ import annotations
@@ -29,11 +29,15 @@ _PUBLIC_VARIABLE: Final = re.compile(r"(USER(NAME)?|DB|DATABASE|NAME)$", re.IGNO
 def register_secrets(config: Mapping[str, Any], files: Sequence[Path]) -> None:
     """`files` are the compose files. A run needs their paths and the names of the services, so those stay unmasked."""
     secrets, services = known_secrets(), config.get("services") or {}
+    text = " ".join(map(_read, files))
+    for service in services.values():  # values that the files lack come from an `env_file`
+        environment = (service.get("environment") or {}).items()
+        secrets.add_variables({name: str(value) for name, value in environment if str(value) not in text})
     for name, definition in (config.get("secrets") or {}).items():
         source = definition or {}
         secrets.add(source.get("environment", name), source.get("content") or _read(Path(source.get("file", ""))))
     found = [*_secrets_in(config)]
-    for path in _mounted_files(config):
+    for path in (*_mounted_files(config), *_dockerfiles(services)):
         found += find_secrets(_read(path), is_code=path.suffix in _CODE)
     images = [service.get("image", "") for service in services.values()]
     names = " ".join(["raftstorm", *map(str, files), *services, *images])
@@ -76,6 +80,12 @@ def _mounted_files(config: Mapping[str, Any]) -> Iterator[Path]:
         yield Path(source)
         paths = (Path(directory, name) for directory, _, names in os.walk(source) for name in sorted(names))
         yield from (path for path in islice(paths, MAX_FILES_PER_MOUNT) if _CONFIGURATION.fullmatch(path.suffix))
+
+
+def _dockerfiles(services: Mapping[str, Any]) -> Iterator[Path]:
+    for service in services.values():
+        if isinstance(build := service.get("build"), Mapping):
+            yield Path(build.get("context", "."), build.get("dockerfile", "Dockerfile"))
 
 
 def _public_words(services: Mapping[str, Any]) -> Iterator[str]:

@@ -15,7 +15,7 @@ from markdown_it import MarkdownIt
 from raftstorm.harness.cli.manual import with_tables
 from raftstorm.results.analysis.failure_signature import ObservedFailure
 from raftstorm.results.nightly import artifacts
-from raftstorm.results.nightly.comparison import AbsentFailure, CurrentFailure
+from raftstorm.results.nightly.comparison import AbsentFailure, CurrentFailure, UntestedFailure
 from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome, Revision, ShortSchedule
 from raftstorm.results.nightly.outputs import write_outputs
 from raftstorm.results.nightly.reader import JOURNAL, read_entries
@@ -183,7 +183,7 @@ def test_json_output(nights: tuple[Path, Path]) -> None:
     assert content["missing"][0]["failure"]["kind"] == "lost-write"
 
 
-@pytest.mark.parametrize("kind", [JournalEntry, CurrentFailure, AbsentFailure, Regression])
+@pytest.mark.parametrize("kind", [JournalEntry, CurrentFailure, AbsentFailure, UntestedFailure, Regression])
 def test_manual_documents_every_key(kind: type[msgspec.Struct]) -> None:
     formats = with_tables(manual_page("nightly-reference.md").read_text("utf-8")).partition("## Formats")[2]
     assert [field.name for field in msgspec.structs.fields(kind) if f"`{field.encode_name}`" not in formats] == []

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import base64
-from pathlib import Path
+import json
 
 import pytest
 
@@ -14,12 +14,15 @@ SECRET = "zq7-Made.up"
 
 
 @pytest.fixture
-def read(monkeypatch):
+def read(monkeypatch, tmp_path_factory):
     secrets = Secrets()
     monkeypatch.setattr(secret_values, "known_secrets", lambda: secrets)
 
     def register(service, **sections):
-        secret_values.register_secrets({"services": {"db-1": service}, **sections}, [Path("/stack/compose.yml")])
+        config = {"services": {"db-1": service}, **sections}
+        file = tmp_path_factory.mktemp("stack") / "compose.yml"
+        file.write_text(json.dumps(config))
+        secret_values.register_secrets(config, [file])
         return secrets
 
     return register
@@ -90,3 +93,13 @@ def test_a_replay_gets_back_each_of_two_values_with_one_name(read):
     secrets = read({"environment": {"PASSWORD": "zq7-First"}, "build": {"args": {"PASSWORD": "zq7-Second"}}})
     stored = secrets.mask("logins=zq7-First,zq7-Second")
     assert ("zq7" in stored, secrets.reveal(stored)) == (False, "logins=zq7-First,zq7-Second")
+
+
+def test_a_dockerfile_is_searched(read, tmp_path):
+    (tmp_path / "Dockerfile").write_text(f"FROM scratch\nENV DB_PASSWORD={SECRET}\n")
+    assert read({"build": {"context": str(tmp_path)}}).mask(SECRET) == "[masked DB_PASSWORD]"
+
+
+def test_the_digest_of_a_service_is_what_it_was_without_masking(read):
+    secrets = read({"command": ["redis-server", "--requirepass", SECRET]})
+    assert secrets.mask_variables(SECRET.encode()) == SECRET.encode()
