@@ -40,6 +40,7 @@ RULES = {
             # Capabilities of a backend or a system:
             "harness/backends/": {"membership", "packets", "power"},
             "harness/plugins/": {"membership", "power"},
+            "harness/run/config/default_disks.py": {"power"},
             "harness/systems/custom/system.py": {"membership"},
             "harness/exploring/real_search/summary.py": {"packets"},
             # A feature of a simulated Raft implementation:

@@ -79,7 +79,9 @@ def check_assertions(outputs: Iterable[Output], nemesis: Sequence[Event] = ()) -
     """Reports each failed assertion once. `details["covered"]` tells for each one that should hold whether it did.
 
     An assertion that only reports a disk error does not count on a node whose disk a fault has made fail."""
-    impaired = {node for each in downtimes(nemesis) if Effect.IMPAIRS_DISK in each.effects for node in each.targets}
+    disk_faults = [each for each in downtimes(nemesis) if Effect.IMPAIRS_DISK in each.effects]
+    impaired = {node for each in disk_faults for node in each.targets if each.may_make_quit(node)}
+    excused: dict[str, str] = {}
     failures: dict[str, list[tuple[Output, Record]]] = {}
     covered: dict[str, bool] = {}
     evaluated, unreadable = set[str](), list[str]()
@@ -88,7 +90,9 @@ def check_assertions(outputs: Iterable[Output], nemesis: Sequence[Event] = ()) -
         for record in _records(output, unreadable):
             if record.hit:
                 evaluated.add(record.label)
-            if record.failed and not (output.node in impaired and _DISK_ERROR.search(str(record.details))):
+            if record.failed and output.node in impaired and _DISK_ERROR.search(str(record.details)):
+                excused[record.label] = f"{record.label} failed on {output.node}, but only over an injected disk error."
+            elif record.failed:
                 failures.setdefault(record.label, []).append((output, record))
             if record.must_hit:
                 covered[record.label] = covered.get(record.label, False) or record.covered
@@ -103,7 +107,7 @@ def check_assertions(outputs: Iterable[Output], nemesis: Sequence[Event] = ()) -
         details={
             "promise": "No `always` assertion of a server fails, and no `unreachable` one is reached.",
             "covered": covered,
-            "warnings": [warning for warning in (_describe_buffering(outputs), summary) if warning],
+            "warnings": [warning for warning in (_describe_buffering(outputs), summary, *excused.values()) if warning],
         },
     )
 

@@ -27,7 +27,6 @@ from raftstorm.checkers.events import Event
 from raftstorm.checkers.fault_effects import Effect
 from raftstorm.checkers.promises import NO_CRASHES
 from raftstorm.checkers.servers.server_exits import (
-    MAKES_SERVERS_QUIT,
     Downtime,
     ServerExit,
     downtimes,
@@ -94,7 +93,7 @@ class _Excuses:
     @classmethod
     def find(cls, node: str, log: str, periods: Sequence[Downtime], exits: Sequence[ServerExit]) -> _Excuses:
         """A line has no time, so a fault covers all lines of the processes that it has affected."""
-        affecting = [period for period in periods if _has_affected(period, node)]
+        affecting = [period for period in periods if period.may_make_quit(node)]
         power_losses = [period for period in periods if Effect.LOSES_UNSYNCED_DATA in period.effects]
         has_io_errors = any(period.effects & _FAILS_IO for period in (*affecting, *power_losses))
         whole_log = range(1, len(log.splitlines()) + 1)
@@ -115,12 +114,6 @@ class _Excuses:
 
     def covers(self, line_number: int) -> bool:
         return any(line_number in each for each in self.lines)
-
-
-def _has_affected(period: Downtime, node: str) -> bool:
-    if period.is_mild or not period.effects & MAKES_SERVERS_QUIT:
-        return False
-    return node in period.damaged or node not in period.spared
 
 
 def _overlaps(period: Downtime, since_ns: float, until_ns: float) -> bool:

@@ -201,6 +201,12 @@ class Downtime:
         delay_ns = QUIT_DELAY_NS if self.effects & MAKES_SERVERS_QUIT or self.kills_child else 0
         return self.end is None or exited.earliest <= self.end + delay_ns
 
+    def may_make_quit(self, node: str) -> bool:
+        """Returns whether the fault may have given some process on a node a reason to exit, by its own record."""
+        if self.is_mild or node not in self.targets or not self.effects & MAKES_SERVERS_QUIT:
+            return False
+        return node in self.damaged or node not in self.spared
+
     def was_healing_at_start(self, exited: ServerExit) -> bool:
         """Returns whether the healing had begun by the time that the process started."""
         return self.healing is not None and exited.started > self.healing
@@ -393,7 +399,9 @@ def process_log(exited: ServerExit, exits: Sequence[ServerExit], log: str) -> li
 
 
 def check_exits(exits: Sequence[ServerExit], nemesis: Iterable[Event], logs: Mapping[str, str] | None = None) -> Result:
-    """Reports the crashes among a run's exits. If a disk was full without any fault, the verdict is only unknown."""
+    """Reports the crashes among a run's exits.
+
+    The verdict is only unknown if a disk was full without any fault, or a server failed during an undeclared fault."""
     events = list(nemesis)
     periods = downtimes(events)
     for period in periods:
@@ -417,6 +425,10 @@ def check_exits(exits: Sequence[ServerExit], nemesis: Iterable[Event], logs: Map
         elif all(cause.undeclared_kind for cause in causes):
             kind = str(causes[0].undeclared_kind)
             text = f"An exit of {exited.node} during a {kind} fault was not counted as a crash."
+            if exited.had_failed_call is not None and exited.code not in ORDERLY_CODES:
+                unknown_reason = (
+                    f"a {kind} fault declares no effects, and may or may not explain an exit {exited.describe()}"
+                )
             warnings.setdefault(kind, f"{text} {declaration_advice(kind)}")
         elif excuse := _excuse(exited, causes):
             text = f"An exit was not counted as a crash, because {excuse}, {exited.describe(log=log)}"

@@ -1,11 +1,14 @@
 """An excuse needs its record, covers only the process that the fault has affected, and is printed."""
 
+import json
+
 import msgspec
 import pytest
 
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.cluster.silences import RecoveryTerms, Service, Silences
 from raftstorm.checkers.history import History
+from raftstorm.checkers.servers.assertions import Output, check_assertions
 from raftstorm.checkers.servers.node_logs import NodeLogs
 from raftstorm.checkers.servers.server_exits import ServerExit, check_exits
 from tests.checkers.test_server_logs_and_exits import S, fault
@@ -101,3 +104,16 @@ def test_a_node_must_recover_once_the_damage_that_it_refused_is_undone(starts):
     for event in bit_flip(starts=starts):
         silences.observe(event)
     assert silences.excuse(Service("n1")) == ("a fault may have destroyed data on n1" if starts else None)
+
+
+@pytest.mark.parametrize(("code", "verdict"), [(137, "valid"), (143, "valid"), (1, "unknown"), (139, "unknown")])
+def test_a_fault_that_declares_no_effects_does_not_let_a_failed_server_pass(code, verdict):
+    assert check_exits([process(0, 12, code)], fault("compact", 10, 20, 22)).verdict == verdict
+
+
+@pytest.mark.parametrize(("nemesis", "verdict"), [(disk("slow", 0), "invalid"), (disk("full", 3), "valid")])
+def test_an_assertion_about_a_disk_error_needs_a_failed_call(nemesis, verdict):
+    record = {"assert_type": "always", "message": "stored", "condition": False, "hit": True, "must_hit": False}
+    text = json.dumps({"antithesis_assert": record | {"details": "ENOSPC"}}) + "\n"
+    result = check_assertions([Output("n1", 1, text)], nemesis)
+    assert (result.verdict, len(result.details["warnings"])) == (verdict, verdict == "valid")

@@ -113,6 +113,10 @@ class ComposeBackend(DockerBackend):
 
     def limitations(self) -> Mapping[str, Limitation]:
         reasons = self.project.unsupported_capabilities(traits(self.system).data_directory, self._image_volumes)
+        if "power" in reasons:  # a first run, as each in CI is, must not test less because its images are not here yet
+            assumed = self.project.unsupported_capabilities(traits(self.system).data_directory, self._assumed_volumes)
+            if "power" not in assumed:
+                del reasons["power"]
         if not traits(self.system).client_only:  # other systems reconfigure and start a joining server themselves
             reasons["membership"] = "it needs a client with members(), remove_member() and add_member()"
         limitations = {name: Limitation(_SUBJECT, reason) for name, reason in reasons.items()}
@@ -150,6 +154,11 @@ class ComposeBackend(DockerBackend):
         if name not in self._volumes_of_images:
             self._volumes_of_images[name] = local_image_volumes(self.project, name)
         return self._volumes_of_images[name]
+
+    def _assumed_volumes(self, name: str) -> list[str]:
+        """If an image turns out to have no VOLUME, the run says that a power failure was only a kill."""
+        volumes = self._image_volumes(name)
+        return ["/data"] if volumes is None else volumes
 
     async def create(self, spec: ClusterSpec) -> Cluster:
         from raftstorm.harness.backends.clock_setup import clock_setup

@@ -155,8 +155,8 @@ def read_plan(*layers: Mapping[str, Any]) -> Plan:
     options = _merge(layers)
     if options.get("param"):  # the parameters of a stored run have their secrets masked
         latest = {str(setting).partition("=")[0]: str(setting) for setting in options["param"]}
-        if options.get("compose") and any(map(has_mask, latest.values())):
-            _learn_secrets(options["compose"], options.get("compose-override", ()))
+        if any(map(has_mask, latest.values())):
+            _learn_secrets(_decode(options))
         options["param"] = [known_secrets().reveal(setting) for setting in latest.values()]
     is_system_given, given_settings = "system" in options, options.get("param", ())
     options["system"] = plugins.register_system(options.get("system", OPTIONS["system"].default))
@@ -182,12 +182,13 @@ def read_plan(*layers: Mapping[str, Any]) -> Plan:
     return _resolve(experiment, backend)
 
 
-def _learn_secrets(compose: str, overrides: Iterable[str]) -> None:
+def _learn_secrets(experiment: Experiment) -> None:
     """A masked parameter may have its value from the compose file, which the backend reads only later."""
     from raftstorm.harness.backends.compose.cli import resolve  # slow to import
 
-    with suppress(BadInput):  # the backend reports it
-        resolve(compose, overrides=tuple(overrides))
+    if experiment.compose is not None:
+        with suppress(BadInput):  # the backend reports it
+            resolve(experiment.compose, overrides=experiment.compose_override)
 
 
 def _merge(layers: Iterable[Mapping[str, Any]]) -> dict[str, Any]:
@@ -266,7 +267,7 @@ def _resolve(experiment: Experiment, backend: Backend) -> Plan:
 
     plan = create_plan(msgspec.structs.replace(experiment, nemesis=faults, swarm=swarm), script, backend=backend)
     check_faults(list(plan.kinds), experiment, backend, limitations)  # triggers add the kinds of their actions
-    if experiment.final_power_loss:
+    if plan.final_power_loss:
         check_faults([POWER.name], experiment, backend, limitations)
     check_promises(plan)
     if experiment.scenario:

@@ -89,7 +89,9 @@ class Plan:
 
     @property
     def final_power_loss(self) -> bool:
-        """Whether a final restart cuts the power, instead of only killing the servers."""
+        """Whether a final restart, if there is one, cuts the power, instead of only killing the servers."""
+        if self.experiment.final_restart is False:
+            return False
         if self.experiment.final_power_loss is not None:
             return self.experiment.final_power_loss
         if any_declares(self.kinds.values(), Effect.LOSES_UNSYNCED_DATA):

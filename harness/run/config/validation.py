@@ -90,8 +90,6 @@ def _check_backend(experiment: Experiment, backend: type[Backend], system: Syste
 def _check_choices(experiment: Experiment) -> None:
     if experiment.steered and experiment.runs > 1:
         raise BadInput("--interactive controls a single run, so it cannot be combined with --runs.")
-    if experiment.final_power_loss and experiment.final_restart is False:
-        raise BadInput("--final-power-loss is part of the final restart: leave out --no-final-restart.")
     for name in experiment.checker:
         plugins.load("checker", name)
     if experiment.expect is not None:

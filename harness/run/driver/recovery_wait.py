@@ -415,8 +415,7 @@ class RecoveryWait:
                 or self._world.now() > progress_ns + 2 * (call_timeout_s + 1) * NS
             ):
                 return False
-            if only_reads:
-                await self._wake_with_updates(began_ns)
+            await self._wake_with_updates(began_ns)
             await self._probe(awaited, silent.keys() - excused, only_reads=only_reads)
             return True
 

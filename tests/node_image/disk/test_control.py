@@ -638,3 +638,14 @@ def test_a_connection_carries_one_command_and_its_response(disk, monkeypatch, se
 def test_whole_files_are_at_risk_before_names_and_appends_are_not_listed(disk, change, at_risk):
     change(disk)
     assert disk.volume.at_risk() == at_risk
+
+
+def test_only_the_calls_that_a_fault_fails_are_recorded(disk):
+    disk.files.note_error(disk.log, errno.ENOENT)
+    disk.files.note_error(PROBE, errno.ENOSPC)
+    assert (disk.do("status").result["failed_calls"], disk.do("failures").result) == (0, {"ages_s": []})
+    disk.do("set", sync_fails=True)
+    disk.write(b"new")
+    disk.sync()
+    assert (disk.do("set").result["failed_calls"], len(disk.do("failures").result["ages_s"])) == (1, 1)
+    assert (disk.do("status").result["failed_calls"], len(disk.do("failures").result["ages_s"])) == (0, 1)
