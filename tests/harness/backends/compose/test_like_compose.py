@@ -265,7 +265,7 @@ def test_a_stack_sees_what_it_sees_under_compose(stack, tmp_path, name, node_ima
     [first, *_], _ = (write(stack, directory, node_image, name, listener) for directory in (theirs, ours))
     before = {path: path.is_file() and path.read_text() for path in ours.rglob("*")}
     assert under_compose(stack, theirs, name, engine) == stack.sees
-    assert under_raftstorm(stack, ours, name, node_image, first) == expected_here(stack)
+    assert under_raftstorm(stack, ours, name, node_image, first, block_outbound=False) == expected_here(stack)
     assert {path: path.is_file() and path.read_text() for path in ours.rglob("*")} == before
     for _, admission in stack.differs.values():
         assert admission in MANUAL.read_text()

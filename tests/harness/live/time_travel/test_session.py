@@ -141,6 +141,12 @@ def test_an_election_is_reported_once(tmp_path: Path) -> None:
 
 
 @pytest.mark.processes
+def test_a_script_with_a_refused_command_is_no_pass(tmp_path: Path) -> None:
+    done = live(tmp_path, "run 1s\nkill n9\nrun 2s\n", *SMALL, "--seed", "1", "--rate", "100")
+    assert (done.returncode, "1 command failed. `kill n9`" in done.stderr) == (3, True), done
+
+
+@pytest.mark.processes
 def test_ctrl_c_stops_gracefully(tmp_path: Path) -> None:
     started = [sys.executable, "-m", "raftstorm", "live", *SMALL, "--results", str(tmp_path)]
     with subprocess.Popen(started, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
