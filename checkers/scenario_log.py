@@ -2,16 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from enum import StrEnum
 from typing import Final, NamedTuple
 
 import msgspec
 
+from raftstorm.checkers.overload import OVERLOADED, SchedulingDelay, overload
+from raftstorm.checkers.promises import RAFT_INVARIANTS
 from raftstorm.checkers.raft_invariants import invariant_title
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 
 NAME: Final = "scenarios"
+SUSPICION: Final = "suspicion"
+OVERLOAD: Final = "overload"
+"""The names of the three results of `check_plays`."""
 NO_PROGRESS: Final = "no-progress"
 """The kind of anomaly for a `Stall`."""
 
@@ -19,12 +24,20 @@ NO_PROGRESS: Final = "no-progress"
 class Ending(StrEnum):
     PASSED = "passed"
     VIOLATED = "violated"
+    SUSPECTED = "suspected"
+    """A node seems to have broken a rule, but the records do not prove it, and no attempt has provoked the harm."""
     NOT_REACHED = "not reached"
     NOT_PLAYED = "not played"
     """The run ended before the scenario did."""
 
 
-SYMBOLS: Final = {Ending.PASSED: "✓", Ending.VIOLATED: "✗", Ending.NOT_REACHED: "?", Ending.NOT_PLAYED: "-"}
+SYMBOLS: Final = {
+    Ending.PASSED: "✓",
+    Ending.VIOLATED: "✗",
+    Ending.SUSPECTED: "!",
+    Ending.NOT_REACHED: "?",
+    Ending.NOT_PLAYED: "-",
+}
 
 
 class NodeState(NamedTuple):
@@ -54,6 +67,8 @@ class Stall(msgspec.Struct, frozen=True):
     since: int
     until: int
     text: str
+    away: str = ""
+    """The only node that was away, if the limit was that of the promise of failover."""
 
 
 class Play(msgspec.Struct, omit_defaults=True):
@@ -78,6 +93,10 @@ class Play(msgspec.Struct, omit_defaults=True):
     stall: Stall | None = None
     broken: str = ""
     """The id of the invariant whose violation has ended it."""
+    suspected: str = ""
+    """The id of the invariant that a node seems to have broken."""
+    is_overloaded: bool = False
+    """It was not reached, and the machine was overloaded however often it was repeated."""
     tolerated: list[str] = []
     """The invariants that were violated meanwhile, but are expected or have been listed under another scenario."""
     is_complete: bool = False
@@ -95,6 +114,16 @@ class Play(msgspec.Struct, omit_defaults=True):
         """The part that a search or a night keeps of a run."""
         return msgspec.structs.replace(self, steps=[], witness=[], progress=[], stall=None)
 
+    def unless_overloaded(self, delay: SchedulingDelay | None, limit_s: float) -> Play:
+        """Returns a play that was not reached, if this one ended at a stall that overload may explain."""
+        found = self.stall and overload(delay, self.stall.since, self.stall.until, limit_s=limit_s)
+        if not (self.stall and found):
+            return self
+        text = found.excuse(self.stall.text)
+        return msgspec.structs.replace(
+            self, outcome=Ending.NOT_REACHED, text=text, stall=None, broken="", is_overloaded=True
+        )
+
     def line(self) -> str:
         return f"{SYMBOLS[self.outcome]} {self.name} {self.outcome}{': ' if self.text else ''}{self.text}"
 
@@ -108,16 +137,8 @@ class ScenarioLog(msgspec.Struct):
     def end(self) -> int:
         return max((play.end for play in self.plays), default=0)
 
-    def without_excused_stalls(self, was_overloaded: Callable[[int, int], bool]) -> ScenarioLog:
-        plays = [
-            msgspec.structs.replace(
-                play, outcome=Ending.NOT_REACHED, text=f"{play.stall.text}, but the machine was overloaded", stall=None
-            )
-            if play.stall and was_overloaded(play.stall.since, play.stall.until)
-            else play
-            for play in self.plays
-        ]
-        return msgspec.structs.replace(self, plays=plays)
+    def without_excused_stalls(self, delay: SchedulingDelay | None, limit_s: float) -> ScenarioLog:
+        return msgspec.structs.replace(self, plays=[play.unless_overloaded(delay, limit_s) for play in self.plays])
 
     def quorum_at(self, time_ns: int) -> int:
         """Returns how many nodes a majority has at least."""
@@ -168,13 +189,30 @@ def reached_in(plays: Iterable[Play]) -> list[Play]:
     return [play for play in plays if play.outcome in (Ending.PASSED, Ending.VIOLATED)]
 
 
-def check_reached(plays: Sequence[Play]) -> Result:
-    """A run that reached none of its scenarios has not tested what it was asked to."""
+def suspected_in(plays: Iterable[Play]) -> list[Play]:
+    return [play for play in plays if play.outcome is Ending.SUSPECTED]
+
+
+def describe_suspicion(play: Play) -> str:
+    settled = f"If your system does this by design, add {play.suspected} to not_promised"
+    return f"{play.name}: {play.text}. No attempt showed its harm, so the records prove no violation. {settled}"
+
+
+def check_plays(plays: Sequence[Play]) -> Iterator[Result]:
+    """A run has not tested what it was asked to if a scenario has left a doubt, or if none was reached."""
+    suspected = suspected_in(plays)
+    overloaded = [play for play in plays if play.is_overloaded]
+    if suspected:
+        reason = describe_suspicion(suspected[0])
+        yield Result(checker=SUSPICION, verdict=Verdict.UNKNOWN, reason=reason, promises=(RAFT_INVARIANTS,))
+    if overloaded:
+        reason, details = f"{overloaded[0].name}: {overloaded[0].text}", {OVERLOADED: True}
+        yield Result(checker=OVERLOAD, verdict=Verdict.UNKNOWN, reason=reason, details=details, promises=())
     if reached := len(reached_in(plays)):
-        details = {"unit": "scenario"}
-        return Result(checker=NAME, verdict=Verdict.VALID, operations=reached, details=details, promises=())
-    reason = next((f" ({play.name}: {play.text})" for play in plays if play.text), "")
-    return Result(checker=NAME, verdict=Verdict.UNKNOWN, reason=f"no scenario was reached{reason}", promises=())
+        yield Result(checker=NAME, verdict=Verdict.VALID, operations=reached, details={"unit": "scenario"}, promises=())
+    elif not (suspected or overloaded):
+        reason = next((f" ({play.name}: {play.text})" for play in plays if play.text), "")
+        yield Result(checker=NAME, verdict=Verdict.UNKNOWN, reason=f"no scenario was reached{reason}", promises=())
 
 
 def remaining(plays: Sequence[Play]) -> tuple[str, ...]:
@@ -184,8 +222,9 @@ def remaining(plays: Sequence[Play]) -> tuple[str, ...]:
 
 
 def best_known(plays: Iterable[Play]) -> list[Play]:
-    """Returns one play of each scenario: a violation, or else the one that got furthest."""
-    order, best = (Ending.VIOLATED, Ending.PASSED, Ending.NOT_REACHED, Ending.NOT_PLAYED), dict[str, Play]()
+    """Returns one play of each scenario: a violation, a suspicion, or else the one that got furthest."""
+    order = (Ending.VIOLATED, Ending.SUSPECTED, Ending.PASSED, Ending.NOT_REACHED, Ending.NOT_PLAYED)
+    best = dict[str, Play]()
     for play in plays:
         best[play.name] = min(best.get(play.name, play), play, key=lambda each: order.index(each.outcome))
     return listed_once(best.values())
@@ -223,7 +262,7 @@ def tally(plays: Sequence[Play]) -> str:
     """Returns a text such as "19 passed; 1 violated (figure-8)"."""
     plays = [play for play in plays if not play.member_needs] or plays
     names = {outcome: [play.name for play in plays if play.outcome is outcome] for outcome in Ending}
-    listed = (Ending.VIOLATED, Ending.NOT_REACHED)
+    listed = (Ending.VIOLATED, Ending.SUSPECTED, Ending.NOT_REACHED)
     return "; ".join(
         f"{len(own)} {outcome}" + (f" ({', '.join(dict.fromkeys(own))})" if outcome in listed else "")
         for outcome, own in names.items()

@@ -42,6 +42,7 @@ from raftstorm.checkers.invariants.final_recovery import track_silences
 from raftstorm.checkers.invariants.outages import NS, longest_gap
 from raftstorm.checkers.invariants.recovery_time import load_pauses
 from raftstorm.checkers.operations.key_access import read_keys, written_keys
+from raftstorm.checkers.overload import LATE_TIMERS, overload
 from raftstorm.checkers.promises import CONVERGENCE, FAILOVER, NODE_RECOVERY, is_promised, withdrawal_line
 from raftstorm.checkers.replica_agreement import convergence_time_s
 from raftstorm.checkers.verdict import Gap
@@ -83,18 +84,21 @@ def assess_run(recording: Recording, run: RunOutline) -> Iterator[CoverageNote]:
         yield from _failovers(recording, run)
     yield from assess_changes(recording.history.nemesis)
     yield from _outage(recording, run, is_overdue)
-    delay = run.delay
-    if delay is not None and delay.overloaded:
-        subject, advice = "The machine was overloaded: the harness", "Stop other jobs or lower --rate."
-        if delay.is_self_inflicted:
-            subject = "The harness was overloaded by its own CPU time, which includes the clients': it"
-            advice = "Lower --rate."
-        yield Gap(
-            "overload",
-            f"{subject} was kept waiting for {delay.total_s:.1f} s of "
-            f"{delay.measured_s:.0f} s, up to {delay.max_s:.2f} s at once. Timeouts and outages may not be the "
-            f"system's fault. {advice}",
-        )
+    yield from _overload(recording.history, run)
+
+
+def _overload(history: History, run: RunOutline) -> Iterator[Gap]:
+    """Warns about a busy machine. A run that stood still for much of its main phase has tested too little."""
+    found = run.overload_of_run(max(run.main[1], history.events[-1].time if history.events else 0))
+    if found is None or run.delay is None:
+        return
+    subject, advice, is_harmless = "The machine was overloaded", "Stop other jobs or lower --rate.", True
+    if found.wait == LATE_TIMERS and run.delay.is_self_inflicted:
+        subject, advice = "The harness was overloaded by its own CPU time, which includes the clients'", "Lower --rate."
+    elif not run.scenarios_end_ns and (of_main := overload(run.delay, *run.main)):  # scenarios repeat themselves
+        is_harmless = of_main.waited_s < LONG_OUTAGE_S or run.delay.by_second is None
+    effect = "Timeouts and outages may not be the system's fault" if is_harmless else "The run tested too little"
+    yield Gap("overload", f"{subject}: {found}. {effect}. {advice}", is_harmless)
 
 
 def _planned_steps(history: History, run: RunOutline) -> Iterator[CoverageNote]:
@@ -452,7 +456,7 @@ def _outage(recording: Recording, run: RunOutline, is_overdue: bool) -> Iterator
         text, is_fatal = f"{text}, and for {total[0]:.1f} s in all", True
     if run.simulated or is_overdue or not is_fatal:
         yield Gap("outage", f"{text}.")
-    elif run.was_overloaded(*outage):
+    elif overload(run.delay, *outage):
         yield Gap("outage", f"{text}, so the run tested little. Repeat it on an idle machine.", harmless=False)
     elif run.chosen_faults and follows_fault:
         yield Gap("outage", f"{text}. That would make the run unknown if you had not chosen the faults.")

@@ -28,6 +28,7 @@ from raftstorm.checkers.promises import (
     promise_of,
 )
 from raftstorm.checkers.raft_invariants import INVARIANTS
+from raftstorm.checkers.scenario_log import NO_PROGRESS
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 
 _OF_REAL_NODES: Final = (promises.RECOVERY, promises.NODE_RECOVERY, promises.FAILOVER, promises.REPLICATION)
@@ -80,6 +81,8 @@ class PromiseAssessment(CheckedRun):
                 self._anomalies.setdefault(promise_of(each, result), []).append(each)
                 if each.promise == promises.DURABILITY and (own := judged_by(result)[0]) not in self._terms.withdrawn:
                     self._anomalies.setdefault(own, []).append(each)  # the workload has lost that data too
+                if each.kind == NO_PROGRESS and promises.AWAY in each.details:  # a scenario has waited for a failover
+                    self._anomalies.setdefault(promises.FAILOVER, []).append(each)
 
     def records(self) -> list[PromiseRecord]:
         judged = (name for result in self.results for name in judged_by(result))

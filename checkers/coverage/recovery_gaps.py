@@ -118,7 +118,8 @@ def _lasting_errors(recording: Recording, run: RunOutline, silences: Silences) -
     if not faults:
         return
     ignored = {error_code(event.error) for event in history.events if run.main[0] <= event.time < faults[0].time}
-    ignored |= {CLIENT_BUG, *(TIMEOUTS if run.has_short_timeout or run.overloaded else ())}
+    may_time_out = run.has_short_timeout or run.overload_of_run(history.events[-1].time)
+    ignored |= {CLIENT_BUG, *(TIMEOUTS if may_time_out else ())}
     restart = [event.time for event in faults if event.f == FINAL_RESTART]
     ends_ns = [event.time for event in faults if event.fault is not None]
     periods = [(ends_ns[-1], min(restart, default=history.events[-1].time))] if ends_ns else []

@@ -7,40 +7,11 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Final
 
 import msgspec
 
 from raftstorm.checkers.cluster.silences import Owners, RecoveryTerms
-
-MAX_LATE_SHARE: Final = 0.2
-"""An idle machine wakes the harness about 3% late."""
-MAX_DELAY_S: Final = 1.0
-
-
-class SchedulingDelay(msgspec.Struct):
-    """How late the harness woke from short sleeps, in total and at most, during `measured_s` of a run."""
-
-    measured_s: float = 0.0
-    total_s: float = 0.0
-    max_s: float = 0.0
-    by_second: list[tuple[int, float]] | None = None
-    """The delay in each second of the run that had much of it. Releases before 0.9 did not record that."""
-    own_s: float = 0.0
-    """The part of `total_s` in which the harness itself was computing. Releases up to 0.10 did not record it."""
-    own_max_s: float = 0.0
-    """The same part of `max_s`."""
-
-    @property
-    def overloaded(self) -> bool:
-        return self.total_s > MAX_LATE_SHARE * max(self.measured_s, MAX_DELAY_S) or self.max_s > MAX_DELAY_S
-
-    @property
-    def is_self_inflicted(self) -> bool:
-        """True if the harness's own CPU time accounts for most of what makes the run `overloaded`."""
-        if self.total_s > MAX_LATE_SHARE * self.measured_s:
-            return self.own_s > self.total_s / 2
-        return self.own_max_s > self.max_s / 2
+from raftstorm.checkers.overload import MAX_DELAY_S, Overload, SchedulingDelay, overload
 
 
 class PlannedStep(msgspec.Struct, omit_defaults=True):
@@ -88,17 +59,10 @@ class RunOutline:
     """True if requests of the main phase gave up so soon that their timeouts cannot tell a stuck from a slow node."""
 
     @property
-    def overloaded(self) -> bool:
-        return self.delay is not None and self.delay.overloaded
-
-    @property
     def withdrawn(self) -> Mapping[str, str]:
         return self.recovery.withdrawn if self.recovery else {}
 
-    def was_overloaded(self, from_ns: int, until_ns: int) -> bool:
-        """Returns whether overload may explain what did not happen in this period."""
-        if self.delay is None or self.delay.by_second is None or not self.overloaded:
-            return self.overloaded
-        from_s, until_s = from_ns / 1e9, until_ns / 1e9
-        late_s = sum(late for second, late in self.delay.by_second if from_s - 1 < second and second - late < until_s)
-        return late_s > MAX_LATE_SHARE * (until_s - from_s)
+    def overload_of_run(self, end_ns: int) -> Overload | None:
+        """Returns the waits that deserve a warning, in a run that ended at this time."""
+        begin_ns = max(0, end_ns - round(self.delay.measured_s * 1e9)) if self.delay else 0
+        return overload(self.delay, min(begin_ns, self.main[0]), end_ns, stall_s=MAX_DELAY_S)

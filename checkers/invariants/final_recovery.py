@@ -45,7 +45,7 @@ from raftstorm.checkers.events import FINAL_RESTART, Event, EventType
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.invariants.outages import NS
-from raftstorm.checkers.promises import AWAY, CONVERGENCE, FAILOVER, NODE_RECOVERY, RECOVERY, RECOVERY_LIMIT, judged_by
+from raftstorm.checkers.promises import AWAY, CONVERGENCE, FAILOVER, NODE_RECOVERY, RECOVERY, RECOVERY_LIMIT
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 
 Polls = Sequence[Mapping[str, Any]]
@@ -65,7 +65,7 @@ POLL_GAP_S: Final = 1.5
 def check_final_recovery(
     recording: Recording, run: RunOutline, max_recovery_s: float | None = None, crashed: Collection[str] = ()
 ) -> Result | None:
-    """Returns a result only if something did not recover. On an overloaded machine, its verdict is unknown.
+    """Returns a result only if something did not recover.
 
     `max_recovery_s` is the user's limit. The `crashed` nodes have been reported already, and are left out.
     """
@@ -81,18 +81,11 @@ def check_final_recovery(
     if not anomalies:
         return None
     whole_run = {"time": 0, "until": recording.history.events[-1].time}
-    periods = [whole_run | anomaly.details for anomaly in anomalies]
-    for anomaly, period in zip(anomalies, periods, strict=True):
-        anomaly.details = anomaly.details | _leadership(recording.statuses, period)
-    proven = [
-        each for each, at in zip(anomalies, periods, strict=True) if not run.was_overloaded(at["time"], at["until"])
-    ]
-    if not proven:
-        reason = f"{anomalies[0].text}, but the machine was overloaded"
-        return Result(checker=NAME, verdict=Verdict.UNKNOWN, reason=reason, promises=PROMISES)
+    for anomaly in anomalies:
+        anomaly.details = anomaly.details | _leadership(recording.statuses, whole_run | anomaly.details)
     promise = "Whatever worked before the faults works again after them, within the recovery limit."
     return Result(
-        checker=NAME, verdict=Verdict.INVALID, anomalies=proven, details={"promise": promise}, promises=PROMISES
+        checker=NAME, verdict=Verdict.INVALID, anomalies=anomalies, details={"promise": promise}, promises=PROMISES
     )
 
 
@@ -396,16 +389,6 @@ def _describe_roles(polls: Polls) -> str:
 
 def _last_polls(polls: Polls) -> dict[str, Mapping[str, Any]]:
     return {poll["node"]: poll for poll in polls}
-
-
-def excuse_slow_recovery(result: Result) -> Result:
-    """For a run on an overloaded machine, makes a result unknown if all that it found is slow recoveries."""
-    if {anomaly.kind for anomaly in result.anomalies} != {"slow-recovery"}:
-        return result
-    reason = f"{result.anomalies[0].text}, but the machine was overloaded"
-    return msgspec.structs.replace(
-        result, verdict=Verdict.UNKNOWN, anomalies=[], reason=reason, promises=(*judged_by(result), RECOVERY)
-    )
 
 
 def without_endless_recoveries(result: Result) -> Result:

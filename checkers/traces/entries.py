@@ -139,7 +139,7 @@ def logs_behind_snapshots(traces: Polls) -> Iterator[Anomaly]:
             if poll.last_term is None or not 0 < poll.last_term < term:
                 sound, first = poll, None
                 continue
-            first = first or poll
+            first = poll if poll.paused else first or poll
             if sound and sound.pid == poll.pid and poll.sent - first.polled >= DISCARD_NS:
                 yield Anomaly(
                     kind="log-behind-snapshot",

@@ -17,7 +17,7 @@ from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.counterexample import join_and
 from raftstorm.checkers.fault_effects import Effect, declaration_advice
 from raftstorm.checkers.member_changes import periods
-from raftstorm.checkers.promises import DURABILITY, RAFT_INVARIANTS, RECOVERY
+from raftstorm.checkers.promises import AWAY, DURABILITY, RAFT_INVARIANTS, RECOVERY
 from raftstorm.checkers.scenario_log import NO_PROGRESS, Ending, Play, ScenarioLog
 from raftstorm.checkers.servers.server_exits import Downtime
 from raftstorm.checkers.traces import configurations, elections, entries, quorums, state_hashes
@@ -201,6 +201,8 @@ class PolledInvariants:
     withdrawn: Collection[str] = ()
     name: str = NAME
     scenarios: ScenarioLog | None = None
+    stalls: Sequence[tuple[int, int]] = ()
+    """The periods in which the machine stood still. A status that follows one may be from before it."""
     judges = (RAFT_INVARIANTS,)
 
     def check(self, recording: Recording, budget: Budget) -> Result:
@@ -240,7 +242,7 @@ class PolledInvariants:
 
     def _groups(self, recording: Recording) -> tuple[Mapping[str, Polls], Downtime | None]:
         loss = first_loss(recording, is_durable=DURABILITY not in self.withdrawn)
-        return poll_traces(recording, inf if loss is None else loss.begin, self.scenarios), loss
+        return poll_traces(recording, inf if loss is None else loss.begin, self.scenarios, self.stalls), loss
 
     @property
     def _plays(self) -> Sequence[Play]:
@@ -271,6 +273,8 @@ class PolledInvariants:
             if own and (stall.rule != CATCH_UP or (own[-1].commit, own[-1].applied) != (None, None)):
                 first = next((poll for poll in own if poll.polled >= stall.since), own[-1])
                 details = {"node": stall.node, "index": own[-1].reached, "time": begin, POLLS: [first, own[-1]]}
+                if stall.away:
+                    details[AWAY] = stall.away
                 yield stall.rule, Anomaly(kind=NO_PROGRESS, text=stall.text, details=details)
 
     def _rules(self) -> dict[str, Rule]:

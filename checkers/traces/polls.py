@@ -19,6 +19,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import accumulate, pairwise
 from math import inf
+from operator import itemgetter
 from typing import Any, Final
 
 import msgspec
@@ -168,7 +169,12 @@ def first_loss(recording: Recording, *, is_durable: bool) -> Downtime | None:
     return min(periods, key=lambda each: each.begin, default=None)
 
 
-def poll_traces(recording: Recording, until_ns: float = inf, scenarios: ScenarioLog | None = None) -> dict[str, Polls]:
+def poll_traces(
+    recording: Recording,
+    until_ns: float = inf,
+    scenarios: ScenarioLog | None = None,
+    stalls: Sequence[tuple[int, int]] = (),
+) -> dict[str, Polls]:
     """Returns the traces of each replication group. Raises ValidationError for a malformed poll."""
     nemesis = recording.history.nemesis
     faults = _Faults(_disturbances(nemesis), recording.exits)
@@ -201,6 +207,7 @@ def poll_traces(recording: Recording, until_ns: float = inf, scenarios: Scenario
         _forget_foreign_names(polls)
         _mark_settled(polls, changes, faults, is_sharded=len(traces) > 1)
         if scenarios is not None:
+            _mark_pauses(polls, faults, stalls)
             _mark_quorums(
                 polls, scenarios, faults, min(changes[0].begin if changes else inf, _first_seen_change(polls))
             )
@@ -237,12 +244,21 @@ def _first_seen_change(polls: Polls) -> float:
     return min((old.polled for old, new in pairs if old.members != new.members), default=inf)
 
 
+def _mark_pauses(polls: Polls, faults: _Faults, stalls: Sequence[tuple[int, int]]) -> None:
+    """To a server, a machine that stands still is the same as a pause."""
+    by_end = sorted(stalls, key=itemgetter(1))
+    for _, poll in records(polls):
+        poll.paused = faults.paused_since(poll.node, poll.sent - LAG_NS, poll.polled)
+        at = bisect_right(by_end, poll.sent - LAG_NS, key=itemgetter(1))
+        if at < len(by_end) and by_end[at][0] < poll.polled:
+            poll.paused = max(poll.paused, by_end[at][0])
+
+
 def _mark_quorums(polls: Polls, scenarios: ScenarioLog, faults: _Faults, first_change_ns: float) -> None:
     """Until the first change, the voters are the nodes that have campaigned. After it, a leader must report them."""
     for _, poll in records(polls):
         has_changed = poll.polled >= first_change_ns or faults.had(None, _MAY_EMPTY, 0, poll.polled)
         poll.quorum = 0 if has_changed else scenarios.quorum_at(poll.polled)
-        poll.paused = faults.paused_since(poll.node, poll.sent - LAG_NS, poll.polled)
     for trace in polls.values():
         mark_own_quorums(trace, first_change_ns)
     mark_deciding_votes(polls)

@@ -9,7 +9,7 @@ import msgspec
 
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.history import History, decode
-from raftstorm.checkers.scenario_log import check_reached, judged
+from raftstorm.checkers.scenario_log import check_plays, judged
 from raftstorm.checkers.traces.polled_invariants import PolledInvariants
 from raftstorm.checkers.verdict import Result
 from raftstorm.harness.run.checking.stored_run import incomplete_run_results, run_checkers
@@ -36,7 +36,7 @@ def check_simulated(simulated: Simulated, history: History) -> list[Result]:
     results = run_checkers(experiment, recording, simulation, CHECKER_LIMIT_S, 1)
     if simulated.scenarios is not None:
         results.append(PolledInvariants(scenarios=simulated.scenarios).check(recording, Budget()))
-        results.append(check_reached(judged(simulated.scenarios.plays, results)))
+        results += [*check_plays(judged(simulated.scenarios.plays, results))]
     return results if simulated.states is None else [*results, compare_states(simulated.states)]
 
 

@@ -9,7 +9,9 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from raftstorm.checkers.coverage.fault_coverage import FaultCoverage
+from raftstorm.checkers.overload import OVERLOADED
 from raftstorm.checkers.promises import were_checked
+from raftstorm.checkers.scenario_log import suspected_in
 from raftstorm.checkers.servers import assertions
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.execution.batch.machine_load import CpuUse
@@ -25,11 +27,9 @@ from raftstorm.results.analysis.triggers import circumstances_of, narrowest
 from raftstorm.results.nightly.journal_entry import BUILD, JournalEntry, Outcome, ShortSchedule
 from raftstorm.results.nightly.reproductions import separate_expected
 from raftstorm.results.storage.store import RunFolder
-from raftstorm.results.storage.stored_verdict import AVAILABILITY, StoredVerdict, decode_verdict
+from raftstorm.results.storage.stored_verdict import StoredVerdict, decode_verdict
 from raftstorm.results.storage.untrusted_values import plain
 
-STARVED_MS: Final = 100.0
-"""Above this scheduling lag a run is *starved*: timings mean nothing, and the nodes are not to blame for timeouts."""
 MAX_REASON_LENGTH: Final = 1200
 START_FAILURES: Final = {"build": "build-fails", "start": "server-does-not-start", "ready": "server-is-not-ready"}
 """The kind of failure for each stage of `StartFailed`."""
@@ -37,8 +37,6 @@ START_FAILURES: Final = {"build": "build-fails", "start": "server-does-not-start
 
 class RunResult(NamedTuple):
     entry: JournalEntry
-    lag_ms: float = 0.0
-    """The 99th percentile of how late an idle process woke up during the run."""
     cpu: CpuUse | None = None
     outcomes: tuple[trial.Outcome, ...] = ()
     """The new runs of a search."""
@@ -57,17 +55,14 @@ def verdict_entry(
     verdict: Mapping[str, Any],
     folder: RunFolder | None = None,
     *,
-    lag_ms: float = 0.0,
     error: str = "",
 ) -> JournalEntry:
     """Creates the entry for a checked run. Only one on real nodes has a `folder`. Raises StoreError.
 
     `error` describes a harness error that occurred during it."""
-    starved = lag_ms > STARVED_MS
-    outcome = _classify(verdict, starved, error)
-    reasons = [f"processes woke {lag_ms:.0f} ms late"] if outcome is Outcome.STARVED else []
+    outcome, reasons = _classify(verdict, error), []
     if outcome not in (Outcome.VALID, Outcome.INVALID):
-        reasons += [error] if error else _why_unknown(verdict)
+        reasons = [error] if error and outcome is not Outcome.STARVED else _why_unknown(verdict)
 
     metadata = {"options": {"system": run.tested.system}}
     stored = decode_verdict(verdict)
@@ -89,7 +84,7 @@ def verdict_entry(
         recurred=bool(same) if run.schedule else None,
         may_hide_it=run.schedule is not None and not same and _may_hide(run.schedule, stored, witness),
         circumstances=tuple(dict.fromkeys(circumstances)),
-        figures={} if starved or run.schedule or run.search else extract_metrics(verdict),
+        figures={} if _was_overloaded(verdict) or run.schedule or run.search else extract_metrics(verdict),
         assertions=next((each["details"]["covered"] for each in verdict["checkers"] if _has_assertions(each)), {}),
     )
     if folder:
@@ -118,14 +113,19 @@ def _missing_faults(verdict: Mapping[str, Any]) -> tuple[str, ...]:
     return ()
 
 
-def _classify(verdict: Mapping[str, Any], starved: bool, error: str) -> Outcome:
+def _was_overloaded(verdict: Mapping[str, Any]) -> bool:
+    has_excuse = any(OVERLOADED in each.get("details", ()) for each in verdict["checkers"])
+    return has_excuse or any(gap["kind"] == "overload" for gap in verdict.get("gaps", ()))
+
+
+def _classify(verdict: Mapping[str, Any], error: str) -> Outcome:
+    """The run's own check has already made unknown what overload may explain."""
     match Verdict(verdict["verdict"]):
         case Verdict.VALID:
             return Outcome.VALID
         case Verdict.INVALID:
-            only_timing = all(anomaly.get("checker") == AVAILABILITY for anomaly in verdict["anomalies"])
-            return Outcome.STARVED if starved and only_timing else Outcome.INVALID
-        case _ if starved:
+            return Outcome.INVALID
+        case _ if _was_overloaded(verdict) and not suspected_in(decode_verdict(verdict).scenarios):
             return Outcome.STARVED
         case _:
             return Outcome.HARNESS if error else Outcome.UNKNOWN

@@ -6,8 +6,6 @@ A run has one entry: its verdict, or else a system that does not start, or else 
    the bugs that are still there (`Search.known`).
 2. Let the child resume that search.
 3. Keep the runs that show its failures, each with an entry. Without such runs, one entry stands for the whole search.
-
-The *lag* of a child is how late this process woke up while it waited, which shows whether the machine was overloaded.
 """
 
 from __future__ import annotations
@@ -47,7 +45,6 @@ from raftstorm.harness.exploring.search_store import SearchSettings, create_sear
 from raftstorm.harness.nightly.journal_entries import (
     MAX_REASON_LENGTH,
     START_FAILURES,
-    STARVED_MS,
     RunResult,
     build_failure_entry,
     error_entry,
@@ -59,9 +56,11 @@ from raftstorm.harness.nightly.search_entries import FURTHER_RUNS, KeptRun, entr
 from raftstorm.harness.plugins.system_loader import is_location
 from raftstorm.harness.run.config.experiment import OPTIONS, option_flags, to_flags
 from raftstorm.harness.run.config.plugin_selection import NONE
+from raftstorm.harness.world.load_meter import PERIOD_S, LoadMeter
 from raftstorm.python_child import python_argv
 from raftstorm.results.analysis.fix_evidence import Witness
 from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome
+from raftstorm.results.storage.comments import remove_unless_commented
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.masking import secret_parameters
 from raftstorm.results.storage.replay_command import explicit_options, replay_command
@@ -70,7 +69,8 @@ from raftstorm.results.storage.untrusted_values import mapping, plain
 from raftstorm.results.views.contained import contained
 from raftstorm.results.views.survey_table import SurveyTable
 
-POLL_INTERVAL_S: Final = 0.05
+START_UP_NS: Final = 30 * 10**9
+"""The part of a child's time, before its end, in which servers that did not become ready should have."""
 TIMEOUT_MARGIN_S: Final = 900.0
 """Added to twice the main phase, for building the node image and for checking."""
 SCENARIO_S: Final = 120.0
@@ -93,7 +93,9 @@ class ChildResult(NamedTuple):
     """None if the command was aborted."""
     last_output: str
     last_error: str
-    lag_ms: float
+    was_overloaded: bool = False
+    """True if the machine was overloaded before its end. A run that did not get to its load has no such record."""
+    lag_ms: float = 0.0
 
 
 def execute_real_run(run: PlannedRun) -> RunResult:
@@ -111,11 +113,11 @@ def execute_real_run(run: PlannedRun) -> RunResult:
         once = ["--runs=1", "--jobs=1"] if run.experiment.scenario else []
         child = run_child(["run", *to_flags(run.experiment), *once], should_abort)
         first, *further = _read_entries(run, child)
-        result = RunResult(first, child.lag_ms, further=tuple(further))
+        result = RunResult(first, further=tuple(further))
 
     is_kept = run.keep_valid if result.entry.outcome is Outcome.VALID else run.keep_failing
     if not is_kept and not result.further:
-        shutil.rmtree(run.folder, ignore_errors=True)
+        remove_unless_commented(run.folder)
     stored = run.relative_folder if run.folder.exists() else None
     entry = msgspec.structs.replace(result.entry, run=stored, seconds=round(time.monotonic() - started_s, 3))
     return result._replace(entry=entry, cpu=meter.read())
@@ -135,24 +137,24 @@ def secret_flags(stored_options: Mapping[str, Any], run: PlannedRun) -> list[str
 
 
 def run_child(arguments: Sequence[str], should_abort: Callable[[], bool]) -> ChildResult:
-    """Runs a raftstorm command with --json, measuring this machine's scheduling lag while waiting for it."""
+    """Runs a raftstorm command with --json, measuring this machine's load while waiting for it."""
     command = python_argv("-m", "raftstorm.harness.cli.child_process", *arguments, "--json")
     environment = {**os.environ, BUILDS_VARIABLE: _notes_of_builds()}
-    lags_ms = [0.0]
+    meter = LoadMeter(time.monotonic_ns)
     with TemporaryFile() as stdout, TemporaryFile() as stderr:
         # The new session keeps Ctrl-C away from the child: the parent decides when it stops.
         process = subprocess.Popen(
             command, stdin=subprocess.DEVNULL, stdout=stdout, stderr=stderr, start_new_session=True, env=environment
         )
+        meter.start()
         while (exit_code := process.poll()) is None:
             if should_abort():
                 _abort(process)
                 break
-            wake_s = time.monotonic() + POLL_INTERVAL_S
-            time.sleep(POLL_INTERVAL_S)
-            lags_ms.append(1000 * (time.monotonic() - wake_s))
-        lag_p99_ms = sorted(lags_ms)[int(0.99 * len(lags_ms))]
-        return ChildResult(exit_code, _last_line(stdout), _last_line(stderr), lag_p99_ms)
+            time.sleep(PERIOD_S)
+            meter.sample()
+        began_ns = time.monotonic_ns() - min(START_UP_NS, round(meter.delay.measured_s * 1e9))
+        return ChildResult(exit_code, _last_line(stdout), _last_line(stderr), bool(meter.overload_since(began_ns)))
 
 
 @cache
@@ -188,20 +190,20 @@ def _read_entries(run: PlannedRun, child: ChildResult) -> list[JournalEntry]:
     if child.exit_code not in VERDICT_EXIT_CODES:
         with suppress(StoreError):  # it may be only a run of the remaining scenarios that went wrong
             first = RunFolder(run.folder).verdict() if len(run.experiment.scenario) > 1 else None
-            if first and (entry := stored_entry(run, first, child.lag_ms)).failures:
+            if first and (entry := stored_entry(run, first)).failures:
                 return [entry]
         return [_entry_without_verdict(run, child)]
     try:
         verdict = msgspec.json.decode(child.last_output, type=dict[str, Any])
         if "runs" not in verdict:
-            return [stored_entry(run, verdict, child.lag_ms)]
+            return [stored_entry(run, verdict)]
         # A violation has left the other scenarios to further runs, which are stored like those of a search.
         paths = [run.folder]
         for position, further in enumerate(verdict["runs"][1:], start=1):
             make_folder(run.folder / FURTHER_RUNS)
             paths.append(Path(further["run"]).rename(run.folder / FURTHER_RUNS / str(position)))
         kept = paths if run.keep_failing and not run.schedule else paths[:1]
-        return [stored_entry(run, RunFolder(path).verdict() or {}, child.lag_ms, path) for path in kept]
+        return [stored_entry(run, RunFolder(path).verdict() or {}, path) for path in kept]
     except (msgspec.MsgspecError, StoreError, OSError) as error:
         return [error_entry(run, f"the verdict cannot be read: {error}")]
 
@@ -228,7 +230,7 @@ def _start_failure_entry(run: PlannedRun, child: ChildResult) -> JournalEntry | 
     with suppress(StoreError):
         metadata = RunFolder(run.folder).info()
         stage, message = metadata.start_failure, str(metadata.trouble)
-        is_starved = stage == "ready" and child.lag_ms > STARVED_MS
+        is_starved = stage == "ready" and child.was_overloaded
         is_machine_to_blame = is_starved or MACHINE_PROBLEM.search(message)
         if stage in START_FAILURES and not is_machine_to_blame:
             run = _with_recorded_version(run, metadata.tested)
@@ -236,15 +238,13 @@ def _start_failure_entry(run: PlannedRun, child: ChildResult) -> JournalEntry | 
     return None
 
 
-def stored_entry(
-    run: PlannedRun, verdict: Mapping[str, Any], lag_ms: float = 0.0, path: Path | None = None
-) -> JournalEntry:
+def stored_entry(run: PlannedRun, verdict: Mapping[str, Any], path: Path | None = None) -> JournalEntry:
     """Creates the entry for a checked run in its directory, or in `path`. Raises StoreError."""
     folder = RunFolder(path or run.folder)
     metadata = folder.info()
     # After a crash loop or a violation, `trouble` describes the system's failure, and not an error of the harness.
     error = "" if metadata.crash_loop or metadata.violated else plain(metadata.trouble or "", 600)
-    return verdict_entry(_with_recorded_version(run, metadata.tested), verdict, folder, lag_ms=lag_ms, error=error)
+    return verdict_entry(_with_recorded_version(run, metadata.tested), verdict, folder, error=error)
 
 
 def _with_recorded_version(run: PlannedRun, tested: Mapping[str, Any]) -> PlannedRun:
@@ -262,7 +262,7 @@ def _execute_search(run: PlannedRun, search: Search, should_abort: Callable[[], 
         outcomes = tuple(journal.read())[len(search.record or ()) :]  # without those of earlier nights
     page = _search_page(run)
     if child.exit_code is None:
-        return RunResult(_entry_without_verdict(run, child), child.lag_ms, outcomes=outcomes, search_page=page)
+        return RunResult(_entry_without_verdict(run, child), outcomes=outcomes, search_page=page)
     try:
         entries = _search_entries(run, search, child, outcomes)
         entries[0] = msgspec.structs.replace(entries[0], survey=_survey(child))
@@ -275,7 +275,7 @@ def _execute_search(run: PlannedRun, search: Search, should_abort: Callable[[], 
         entries = [error_entry(run, f"the search cannot be read: {error}")]
     finally:
         shutil.rmtree(_search_folder(run), ignore_errors=True)
-    return RunResult(entries[0], child.lag_ms, outcomes=outcomes, search_page=page, further=tuple(entries[1:]))
+    return RunResult(entries[0], outcomes=outcomes, search_page=page, further=tuple(entries[1:]))
 
 
 def _survey(child: ChildResult) -> SurveyTable | None:
@@ -348,7 +348,7 @@ def _search_entries(
     with contained("the failures of this search", errors.append):
         kept = kept_runs(open_search(_search_folder(run)), outcomes)
     if kept:
-        return [msgspec.structs.replace(each, **whole_search) for each in _store_kept_runs(run, kept, child.lag_ms)]
+        return [msgspec.structs.replace(each, **whole_search) for each in _store_kept_runs(run, kept)]
     checkers = [{"checker": "search", "reason": totals.inconclusive_reason}]
     verdict = {"verdict": totals.verdict.value, "checkers": checkers, "anomalies": []}  # as in a run's verdict.json
     entry = verdict_entry(_with_recorded_version(run, mapping(summary.get("tested"))), verdict)
@@ -356,7 +356,7 @@ def _search_entries(
     return [msgspec.structs.replace(entry, command=command, reason=reason, **whole_search)]
 
 
-def _store_kept_runs(run: PlannedRun, kept: Sequence[KeptRun], lag_ms: float) -> list[JournalEntry]:
+def _store_kept_runs(run: PlannedRun, kept: Sequence[KeptRun]) -> list[JournalEntry]:
     """Stores the first kept run as `run.folder`, and the others inside it.
 
     Every entry names `run.folder` until runners.py moves those others to directories of their own."""
@@ -364,7 +364,7 @@ def _store_kept_runs(run: PlannedRun, kept: Sequence[KeptRun], lag_ms: float) ->
     for position, kept_run in enumerate(kept):
         destination = run.folder if position == 0 else run.folder / FURTHER_RUNS / str(position)
         shutil.copytree(kept_run.path, destination, copy_function=os.link)
-        stored = stored_entry(run, RunFolder(destination).verdict() or {}, lag_ms, destination)
+        stored = stored_entry(run, RunFolder(destination).verdict() or {}, destination)
         entries.append(msgspec.structs.replace(entry_of(kept_run, stored), command=replay_command(run.folder)))
     return entries
 

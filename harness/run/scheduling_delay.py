@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from typing import Final
 
-from raftstorm.checkers.coverage.run_outline import MAX_LATE_SHARE, SchedulingDelay
+from raftstorm.checkers.overload import MAX_LATE_SHARE, SchedulingDelay
 from raftstorm.harness.world import World
 
 PERIOD_S: Final = 0.05

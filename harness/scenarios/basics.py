@@ -10,8 +10,15 @@ from raftstorm.checkers.counterexample import join_and
 from raftstorm.checkers.scenario_log import Stall
 from raftstorm.checkers.traces.polled_invariants import CATCH_UP, LEADER_STAYS, MAJORITY, PARTIAL_PARTITION, SERVES
 from raftstorm.checkers.traces.records import Poll
-from raftstorm.harness.scenarios.observer import NotReached, Suspicious, Unsupported, campaigns
-from raftstorm.harness.scenarios.progress import Stalled, commit_in_time, settle, wake_up, writing
+from raftstorm.harness.scenarios.observer import NotReached, Suspicious, Unsupported
+from raftstorm.harness.scenarios.progress import (
+    Stalled,
+    awaited_followers,
+    commit_among,
+    commit_in_time,
+    settle,
+    writing,
+)
 from raftstorm.harness.scenarios.scenario import Witness, situation
 from raftstorm.harness.scenarios.stage import Nodes, Stage
 
@@ -24,7 +31,13 @@ MIN_LEADERS: Final = 5
 async def healthy_cluster_commits(stage: Stage) -> Witness:
     """A write is acknowledged, and reaches every node."""
     leader = await commit_in_time(stage, stage.requests.new_key(), SERVES)
-    return Witness(leader, f"{leader} acknowledged a write, and the other nodes caught up", [stage[leader]])
+    text, followers = f"{leader} acknowledged a write", awaited_followers(stage, leader)
+    if not followers:
+        if not stage.promises(SERVES):
+            raise Unsupported("needs a follower that promises to catch up")
+        return Witness(leader, f"{text}, and no follower promises to catch up", [stage[leader]], rules=[SERVES])
+    who = "the other nodes" if len(followers) == len(stage.nodes) - 1 else join_and(followers)
+    return Witness(leader, f"{text}, and {who} caught up", [stage[leader]])
 
 
 @situation(MAJORITY, is_basic=True)
@@ -37,15 +50,10 @@ async def each_majority_commits(stage: Stage) -> Witness:
             with suppress(NotReached):
                 await stage.lead(stage.others(*remaining[0])[0])
             await settle(stage)
-        old, began_ns = await stage.elect(), stage.now()
+        old = await stage.elect()
         remaining.remove(majority := min(remaining, key=lambda each: old in each))
         await stage.connect(majority)
-        try:
-            polls.append(stage[await commit_in_time(stage, key, MAJORITY, majority)])
-        except Stalled as stalled:
-            if stage.attempt or all(any(map(campaigns, stage.since(began_ns, node))) for node in majority):
-                raise
-            raise NotReached(f"{stalled}, but some of these nodes may not have been voters yet") from None
+        polls.append(stage[await commit_among(stage, key, majority)])
     return Witness(polls[-1].node, f"each of the {len(polls)} bare majorities committed a write on its own", polls)
 
 
@@ -89,19 +97,24 @@ async def leader_stays(stage: Stage) -> Witness:
 
 async def _lasting_leader(stage: Stage, term_s: float, load: str) -> list[Poll]:
     began_ns, first, limit_s = stage.now(), dict[int, Poll](), max(stage.recovery_s, 4 * term_s)
+    calm_terms = set[int]()
 
     def lasting() -> list[Poll]:
         leader = stage.observer.leader(stage.nodes)  # one that ignores candidates may outlast its term
         if leader is None or (poll := stage[leader]).sent < began_ns:
             return []
-        return [first[poll.term], poll] if poll.sent - first.setdefault(poll.term, poll).polled > term_s * 1e9 else []
+        if poll.term not in first:
+            if not stage.overload_since(first[max(first)].sent if first else began_ns):  # or else that deposed the last
+                calm_terms.add(poll.term)
+            first[poll.term] = poll
+        return [first[poll.term], poll] if poll.sent - first[poll.term].polled > term_s * 1e9 else []
 
     stage.say(f"wait until a leader has lasted {term_s:.3g} s {load}")
     if span := await stage.within(limit_s, lasting):
         return span
     text = f"without a fault and {load}, {len(first)} terms had a leader in {limit_s:.3g} s"
     text += f", and none was seen to last {term_s:.3g} s"
-    if len(first) < MIN_LEADERS:
+    if len(calm_terms) < MIN_LEADERS:
         raise NotReached(text)
     raise Stalled(Stall(LEADER_STAYS, first[max(first)].node, began_ns, stage.now(), text))
 
@@ -136,8 +149,8 @@ async def _stalled_since(stage: Stage, majority: Nodes, limit_s: float) -> int |
             await stage.sleep(stage.election_s / 2)
             if (count := sum(each.is_ok for each in writes)) > acknowledged:
                 since_ns, acknowledged = stage.now(), count
-            elif stage.now() > since_ns + limit_s * 1e9:
+            elif stage.is_overdue(since_ns, limit_s):
                 return since_ns
             elif not stage.observer.leader(majority):
-                wake_up(stage, majority, key)
+                stage.wake_up(majority, key)
     return None

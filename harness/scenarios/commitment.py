@@ -8,12 +8,14 @@ from typing import Final
 from raftstorm.checkers.counterexample import join_and
 from raftstorm.checkers.traces.records import Poll
 from raftstorm.harness.scenarios.faults import KILL, PACKETS, PAUSE
-from raftstorm.harness.scenarios.observer import FOLLOWERS_LOG, LostRace, NotReached, Unsupported
+from raftstorm.harness.scenarios.observer import FOLLOWERS_LOG, LostRace, NotReached, Suspicious, Unsupported
 from raftstorm.harness.scenarios.requests import Request
 from raftstorm.harness.scenarios.scenario import Witness, scenario
 from raftstorm.harness.scenarios.stage import FIVE_NODES, LONE_START, READS, Stage
 
 READ_INTERVAL_NS: Final = 25_000_000
+STOP_NS: Final = 40_000_000
+"""A commit index has stopped if it stays the same for this long, just after it rose by several entries at once."""
 
 
 @scenario("own-term-is-counted", needs=("commit", "last_index", "last_term", PACKETS))
@@ -44,16 +46,42 @@ async def figure_8(stage: Stage) -> Witness:
     def has_copied() -> bool:
         return all(old_copy(node) or stage[node].end >= old.end for node in near)
 
-    await stage.wait(has_copied, f"{leader} did not copy its old entries")
-    await stage.observer.refresh(leader)
-    leading, copies = stage[leader], [*filter(None, map(old_copy, near))]
-    stage.say(f"{leader} has begun to copy its entries of term {old.term}")
-    await stage.look()
+    with stage.polling_closely(leader):
+        await stage.wait(has_copied, f"{leader} did not copy its old entries")
+        await stage.observer.refresh(leader)
+        leading, copies = stage[leader], [*filter(None, map(old_copy, near))]
+        stage.say(f"{leader} has begun to copy its entries of term {old.term}")
+        await stage.look()
+        if not copies:  # its first commit may still tell
+            await stage.within(2 * stage.election_s, lambda: stage[leader].reached > old.reached)
+            await stage.glance()
+    if stop := _stop_at_old_entry(stage, old, began_ns):
+        text = f"{leader} led term {stop.term}, and its commit index stopped at entry {stop.commit} of term {old.term}"
+        raise Suspicious(f"{text}, which only an entry of its own term may commit")
     if not copies:
         reason = f"no poll showed the {old.uncommitted} old entries of {leader} on a follower without a newer one"
         raise NotReached(reason)
     text = f"in term {leading.term}, {leader} copied entries of term {old.term} to {join_and(sorted(near))}"
     return Witness(leader, f"{text}, and left them uncommitted meanwhile", [old, *copies, leading])
+
+
+def _stop_at_old_entry(stage: Stage, old: Poll, began_ns: int) -> Poll | None:
+    """Returns a poll in which the leader's commit index rests among the entries that it had appended alone.
+
+    By the rule, it jumps over them. If it shows the progress of the state machine, it passes through without a stop."""
+    polls = stage.since(began_ns, old.node)
+    others = stage.since(old.polled, *(node for node in stage.nodes if node != old.node))
+    if any(poll.role == "leader" for poll in others):
+        return None
+    inherited = max(poll.reached for poll in stage.since(old.polled, old.node) if poll.term == old.term)
+    on_all_nodes = min(stage[node].end for node in stage.nodes)  # section 5.4.2 allows it to commit these
+    for before, poll in pairwise(polls):
+        commit = poll.commit or 0
+        has_jumped = max(before.reached + 1, inherited, on_all_nodes) < commit <= old.end
+        same = [each for each in polls if (each.role, each.term, each.commit) == ("leader", poll.term, commit)]
+        if has_jumped and poll.term > old.term and same and same[-1].sent - same[0].polled >= STOP_NS:
+            return same[-1]
+    return None
 
 
 @scenario("commits-follow-the-match", needs=("last_index", PACKETS, KILL, LONE_START))

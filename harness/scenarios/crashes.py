@@ -39,7 +39,8 @@ async def restart_with_log(stage: Stage, crash: Fault, before: Poll) -> Poll:
     after = await restart_alone(stage, crash)
     if after.last_index is not None and after.end < before.reached:
         raise Suspicious(
-            f"{after.node} had committed entry {before.reached}, and came back with a log up to {after.end}"
+            f"{after.node} had committed entry {before.reached}, and came back with a log up to {after.end}",
+            "what-is-durable-stays",
         )
     return after
 
@@ -83,11 +84,21 @@ async def crash_after_vote(stage: Stage) -> Witness:
 @situation("terms-are-kept", needs=(CRASHES, LONE_START))
 async def crash_after_election(stage: Stage) -> Witness:
     """A new leader crashes before it gets a write, which might store its term."""
-    await stage.connect(rest := stage.others(await stage.elect()))
-    before = stage[await stage.elect(*rest)]
+    leader = await stage.elect()
+    await stage.equal_logs()
+    await stage.connect(rest := stage.others(leader))
+    end = stage[leader].end
+    winner = await stage.elect(*rest)
+    if not stage.reports("last_index"):  # only a commit would show an entry of its term
+        await stage.look()
+    before = stage[winner]
     after = await restart_alone(stage, await stage.crash(before.node))
     if after.term != before.term:
         raise NotReached(f"{before.node} led term {before.term}, and was in term {after.term} at its next poll")
+    is_logged = after.last_term == before.term if after.last_term is not None else max(before.end, after.end) > end
+    if is_logged:
+        reason = f"{before.node} had an entry of term {before.term}, from which it could have restored that term"
+        raise NotReached(reason, is_final=stage.attempt > 0)
     text = f"{before.node} won term {before.term}, {_crashed(stage)} before any write, and came back in that term"
     return Witness(before.node, text, [before, after])
 
@@ -216,6 +227,8 @@ async def crash_around_snapshot(stage: Stage) -> Witness:
         await stage.connect(majority := [old.node, leader, *(node for node in rest if node != leader)][: stage.quorum])
         await stage.commit(*majority)
     before, after = await _crash_at_rest(stage, old.node)
+    if after.end < before.end and not stage.attempt:
+        raise NotReached(f"{old.node} lost a snapshot that it may not have acknowledged")
     if (before.snapshot_index or 0) > (installed.snapshot_index or installed.reached):
         raise NotReached(f"{old.node} had taken a snapshot of its own before it crashed")
     text = f"{old.node} got a snapshot that covers entry {index}, {_crashed(stage)}, and came back with it"

@@ -2,13 +2,22 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from itertools import product
 from typing import Final
 
 from raftstorm.checkers.counterexample import join_and
-from raftstorm.harness.scenarios.campaigns import campaign, lose_leader, open_ballot, respond_once, star, stop_before
-from raftstorm.harness.scenarios.faults import KILL, PAUSE
-from raftstorm.harness.scenarios.observer import NotReached, Unsupported, campaigns
+from raftstorm.harness.scenarios.campaigns import (
+    campaign,
+    lose_leader,
+    open_ballot,
+    pass_pre_vote,
+    respond_once,
+    star,
+    stop_before,
+)
+from raftstorm.harness.scenarios.faults import KILL, PACKETS, PAUSE
+from raftstorm.harness.scenarios.observer import NotReached, Suspicious, Unsupported, campaigns
 from raftstorm.harness.scenarios.progress import settle
 from raftstorm.harness.scenarios.scenario import Witness, scenario
 from raftstorm.harness.scenarios.stage import LONE_START, Stage
@@ -159,19 +168,50 @@ async def candidate_after_append(stage: Stage) -> Witness:
         after = await stage.see([voter], lambda poll: poll.reached > winner.reached, f"{voter} accepted no append")
         text = f"{voter} still had its vote of term {winner.term} after it had accepted entries from {winner.node}"
         return Witness(voter, text, [before[voter], winner, after])
-    cleared = f"{voter} elected {winner.node} in term {winner.term}, but then reported no vote, which looks wrong"
+    cleared = f"{voter} elected {winner.node} in term {winner.term}, but then reported no vote"
     if stage.has_pre_vote:
-        raise NotReached(cleared, is_final=True)
+        for _ in range(RACES):
+            with suppress(NotReached):
+                await _ask_after_append(stage)
+                break
+        raise Suspicious(cleared, is_final=True)
     pause = await stop_before(stage, rival, winner.term, pause)
     await stage.connect(majority, *star(rival, voters))
     await stage.undo(pause)
     asking = await stage.see([rival], lambda poll: poll.term >= winner.term, f"{rival} began no election")
     if not await stage.within(3 * stage.election_s, lambda: stage[rival].role == "leader"):
         reason = f"{voter} refused {rival} also in later terms, so its vote of term {winner.term} decided nothing"
-        raise NotReached(cleared, is_final=True) if has_votes else Unsupported(f"needs vote: {reason}")
+        raise Suspicious(cleared, is_final=True) if has_votes else Unsupported(f"needs vote: {reason}")
     await stage.observer.refresh()
     text = f"{voter} followed {winner.node} in term {winner.term}, and elected {rival} only in a later term"
     return Witness(voter, text, [before[voter], winner, asking, stage[voter]])
+
+
+async def _ask_after_append(stage: Stage) -> None:
+    """Provokes a second vote in spite of pre-vote. The rival passes its pre-vote first, and its request comes late."""
+    await settle(stage)
+    rival, *_ = stage.others(leader := await stage.elect())
+    await stage.equal_logs()
+    helpers, (voter, *_) = stage.halves(rival, leader)
+    await stage.connect()
+    await lose_leader(stage, leader, stage.nodes)
+    holds, held = [], []
+    if PACKETS in stage.faults.kinds:  # a cut keeps the request only if TCP resends it
+        held = [(rival, voter)]
+        await stage.connect(one_way=held)
+        holds = [await stage.hold([rival], [voter])]
+    asking = await pass_pre_vote(stage, rival, helpers, held)
+    await stage.sleep(stage.election_s)  # the helpers have just reset their timers, so the voter would win
+    await stage.connect([voter, *helpers], one_way=held)
+    winner = await stage.elect(voter, *helpers)
+    if winner == voter or stage[winner].term != asking.term:
+        raise NotReached(f"{voter} did not elect another node in term {asking.term}")
+    await stage.look()
+    await stage.connect(one_way=held)
+    await lose_leader(stage, winner, [voter])
+    await stage.connect(one_way=[(rival, voter)])
+    await stage.undo(*holds)
+    await stage.look()
 
 
 @scenario("elected-by-a-quorum", needs=(PAUSE,))

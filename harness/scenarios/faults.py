@@ -45,6 +45,8 @@ class Fault:
     stops: Sequence[str]
     """The nodes that may not respond while it lasts."""
     is_torn: bool
+    places: Sequence[Sequence[str]]
+    """Each node or link on which it acts, unless it is a partition."""
     result: Event | None = None
     """The completion of its injection."""
     ending: Event | None = None
@@ -80,7 +82,8 @@ class Faults:
         command = Begin(f"s{next(self._numbers)}", kind, exact=details, once=True)
         lifecycle = self._nemesis.create(self.kinds[kind], command)
         stops = details["nodes"] if kind in (PAUSE, KILL, POWER) or details.get("shape") in FAILURES else ()
-        self.active.append(Fault(kind, lifecycle, self._nemesis.start(lifecycle), stops, "torn" in details))
+        places = details.get("links") or [[node] for node in details.get("nodes", ())]
+        self.active.append(Fault(kind, lifecycle, self._nemesis.start(lifecycle), stops, "torn" in details, places))
         return self.active[-1]
 
     async def confirm(self, fault: Fault) -> Fault:
@@ -92,6 +95,18 @@ class Faults:
 
     async def inject(self, kind: str, **details: Any) -> Fault:
         return await self.confirm(self.begin(kind, **details))
+
+    def may_hinder(self, group: Sequence[str]) -> bool:
+        """Returns True if a fault may keep these running nodes from committing, though their links are open."""
+        for fault in self.active:
+            is_in_place = fault.result is not None and fault.result.type is EventType.OK
+            if not is_in_place or fault.kind not in (PARTITION, PACKETS, PAUSE, KILL, POWER, DISK):
+                return True
+            if fault.kind == DISK and fault.stops:  # its server may still run, and lead
+                return True
+            if fault.kind != PARTITION and any({*place} <= {*group} for place in fault.places):
+                return True
+        return False
 
     def is_applied(self, cut: Fault) -> bool:
         """Returns True once all rules of a cut are in place, which is before it is verified."""

@@ -79,7 +79,7 @@ async def _release_to_deciding_copy(stage: Stage, hold: Fault, leader: Poll, nod
     before, after = await _release(stage, hold, node)
     await stage.connect([node, *far])
     await stage.commit(node, *far)
-    if after.end < before.end:
+    if after.last_index is not None and after.end < before.end:  # a commit index may fall
         raise Suspicious(f"the log of {node} shrank to entry {after.end}")
     await stage.connect(stage.nodes)  # the end of a hold is slow to verify on a link that is cut
     await _confirm_release(stage, hold, leader, after)

@@ -15,7 +15,7 @@ from raftstorm.checkers.counterexample import join_and
 from raftstorm.checkers.member_changes import RESULTS, Change, ChangeKind, Standing
 from raftstorm.checkers.scenario_log import Stall
 from raftstorm.checkers.traces.configurations import STEADY_NS
-from raftstorm.checkers.traces.polled_invariants import RECOVERS
+from raftstorm.checkers.traces.polled_invariants import AGREES, RECOVERS
 from raftstorm.checkers.traces.records import LAG_NS, Poll
 from raftstorm.harness.nemesis.catch_up import MAX_LIMITS
 from raftstorm.harness.scenarios.faults import KILL, MEMBERSHIP, NotHealed
@@ -29,9 +29,9 @@ from raftstorm.harness.scenarios.observer import (
     Unsupported,
     campaigns,
 )
-from raftstorm.harness.scenarios.progress import WAKE_UP_S, Stalled, settle, wake_up
+from raftstorm.harness.scenarios.progress import Stalled, settle
 from raftstorm.harness.scenarios.scenario import Scenario, Steps, Witness, scenario
-from raftstorm.harness.scenarios.stage import MEMBER_CHANGES, RETRY_S, Nodes, Stage
+from raftstorm.harness.scenarios.stage import MEMBER_CHANGES, RETRY_S, WAKE_UP_S, Nodes, Stage
 
 COMMON_NEEDS: Final = ("voters", MEMBER_CHANGES, MEMBERSHIP, KILL)
 MAX_FAILED_ELECTIONS: Final = 20
@@ -245,14 +245,14 @@ async def serve_among(stage: Stage, nodes: Nodes, rule: str, why: str) -> str:
     began_ns = rose_ns = stage.now()
     first = highest = max(stage[node].term for node in nodes)
     key, limit_ns, failed = stage.requests.new_key(), stage.recovery_s * 1e9, 0
-    while stage.now() < began_ns + limit_ns or (stage.now() < rose_ns + limit_ns and failed < MAX_FAILED_ELECTIONS):
+    while not stage.is_overdue(rose_ns if failed < MAX_FAILED_ELECTIONS else began_ns, stage.recovery_s):
         for leader in [node for node in nodes if stage[node].role == "leader"]:
             if await stage.responses(leader, [stage.requests.write(leader, key)]):
                 stage.progress.add(rule)
                 stage.say(f"{leader} commits a write in term {stage[leader].term}")
                 return leader
         if stage.now() > began_ns + WAKE_UP_S * 1e9 and all(stage[node].role != "leader" for node in nodes):
-            wake_up(stage, nodes, key)
+            stage.wake_up(nodes, key)
         if stage.now() > began_ns + MAX_LIMITS * limit_ns:
             raise NotReached(f"{join_and(sorted(nodes))} were still holding elections", is_final=True)
         await stage.sleep(2 * RETRY_S)
@@ -316,7 +316,7 @@ async def agree(stage: Stage) -> list[Poll]:
 
     if not await stage.within(AGREEMENT_S, is_agreed):
         used = join_and([f"{node} used {stage[node].members}" for node in stage.members if stage[node].members])
-        raise Suspicious(f"after the changes {used}")
+        raise Suspicious(f"after the changes {used}", AGREES)
     stage.say(f"all members use {stage[await stage.elect()].members}")
     return [stage[node] for node in stage.members]
 

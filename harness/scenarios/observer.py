@@ -33,10 +33,13 @@ class Unsupported(NotReached):
 
 
 class Suspicious(NotReached):
-    """The node under test seems to have broken its rule, but the polls cannot prove it. No later attempt may pass."""
+    """A node seems to have broken a rule, but the records cannot prove it. That makes the command unknown, so it is
+    only for what no correct library does."""
 
-    def __init__(self, what: str) -> None:
-        super().__init__(f"{what}, which looks wrong, but the records prove no violation")
+    def __init__(self, what: str, rule: str = "", *, is_final: bool = False) -> None:
+        super().__init__(what, is_final=is_final)
+        self.rule = rule
+        """The id of the invariant, unless that is the scenario's first."""
 
 
 class LostRace(NotReached):

@@ -20,6 +20,7 @@ from raftstorm.harness.scenarios.scenario import Records
 
 def require_occasion(rule: str, records: Records) -> None:
     records.require(len(records.own) > 1, "reacted")
+    records.rule = rule
     OCCASIONS[rule](records)
 
 
@@ -35,8 +36,13 @@ def _refused_older_log(records: Records) -> None:
     later = records.after(candidate)
     has_begun_term = any(campaigns(new) and new.term > old.term for old, new in pairwise([candidate, *later]))
     has_passed_pre_vote = candidate.term <= before.term and has_begun_term
-    has_won = any(poll.role == "leader" for poll in later)
-    records.suspect(has_passed_pre_vote or has_won, f"supported {candidate.node}, whose log was older")
+    won = next((poll for poll in later if poll.role == "leader"), None)
+    # A leader in between may have given it the entries that it lacked.
+    leaders = (poll for poll in records.polls if poll.role == "leader" and poll.term > before.term)
+    has_won = won and all(poll.term >= won.term for poll in leaders)
+    records.suspect(has_won, f"elected {candidate.node}, whose log was older")
+    # Some libraries compare the logs only in the vote itself.
+    records.require(not (has_passed_pre_vote or won), f"refused {candidate.node} because of its log")
     records.require(after.term >= candidate.term, f"got the request of {candidate.node}")
 
 
@@ -72,7 +78,8 @@ def _waited_for_own_term(records: Records) -> None:
     records.require(leader.role == "leader" and has_copies, "led while a majority had only its older entries")
     old = records.own[0]
     has_committed = any(old.reached < (poll.commit or 0) <= old.end for poll in records.after(old))
-    records.suspect(has_committed, "committed an older entry before one of its own term")
+    # A commit index that shows the progress of the state machine passes through the older entries.
+    records.require(not has_committed, "left the older entries uncommitted until one of its own term was")
 
 
 def _bounded_commit(records: Records) -> None:

@@ -7,20 +7,20 @@ follower learn that the first is committed. Some state is used only by a leader,
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from functools import partial
 from typing import Final
 
 from raftstorm.checkers.counterexample import join_and
+from raftstorm.checkers.promises import FAILOVER
 from raftstorm.checkers.scenario_log import Stall
-from raftstorm.checkers.traces.polled_invariants import CATCH_UP, RECOVERS, SERVES
+from raftstorm.checkers.traces.polled_invariants import CATCH_UP, MAJORITY, RECOVERS, SERVES
 from raftstorm.checkers.traces.records import LAG_NS
 from raftstorm.harness.nemesis.catch_up import MAX_LIMITS, Lag, wait_caught_up
 from raftstorm.harness.scenarios.observer import WAIT_INTERVAL_S, NotReached
 from raftstorm.harness.scenarios.requests import Request
-from raftstorm.harness.scenarios.stage import CONCURRENT_REQUESTS, RETRY_S, Nodes, Stage
+from raftstorm.harness.scenarios.stage import CONCURRENT_REQUESTS, RETRY_S, WAKE_UP_S, Nodes, Stage
 
-WAKE_UP_S: Final = 2.0
 HEARTBEATS_PER_ELECTION: Final = 3
 
 
@@ -45,43 +45,104 @@ async def settle(stage: Stage) -> None:
         return [Lag(each.node, f"{each.node} was at entry {each.reached}", each.reached, goal, term) for each in short]
 
     pause, write = partial(stage.sleep, WAIT_INTERVAL_S), partial(commit_in_time, stage, key)
-    # A leader may back up by one entry with each heartbeat, and meanwhile its follower shows no progress.
-    first = max(stage[leader].snapshot_index or 0, min(stage[node].reached for node in stage.members))
     world, limit_s = stage.observer.world, stage.recovery_s
-    backing_up_s = min((goal - first) * stage.election_s / HEARTBEATS_PER_ELECTION, MAX_LIMITS * limit_s)
-    if behind := await wait_caught_up(
-        world, lagging, pause, limit_s, write=write, write_after_s=0, first_advance_s=backing_up_s
-    ):
+    wait = partial(wait_caught_up, world, lagging, pause, limit_s, write_after_s=0)
+    first = max(stage[leader].snapshot_index or 0, min(stage[node].reached for node in stage.members))
+    behind = await wait(write=write, first_advance_s=_backing_up_s(stage, goal - first))
+    since_ns = behind.still_since_ns if behind else 0
+    while behind and behind.is_stalled and not stage.is_overdue(since_ns, limit_s):
+        stuck = behind.lags
+        behind = await wait(write=write)
+        since_ns = behind.still_since_ns if behind and behind.lags != stuck else since_ns
+    if behind:
         text = f"entry {goal} was committed after the last fault, but {behind}"
         if not behind.is_stalled:
             raise NotReached(f"{text}, and advanced too slowly to wait for")
-        text += f", and did not advance for {max(limit_s, (stage.now() - behind.still_since_ns) // 10**9):g} s"
-        raise Stalled(Stall(CATCH_UP, behind.lags[0].node, behind.still_since_ns, stage.now(), text))
-    stage.progress.update((RECOVERS, CATCH_UP))
-    stage.say(f"the nodes have caught up with entry {goal}")
+        text += f", and did not advance for {max(limit_s, (stage.now() - since_ns) // 10**9):g} s"
+        raise Stalled(Stall(CATCH_UP, behind.lags[0].node, since_ns, stage.now(), text))
+    stage.progress.add(RECOVERS)
+    if followers := awaited_followers(stage, leader):
+        stage.progress.add(CATCH_UP)
+        who = "the nodes" if len(followers) == len(stage.members) - 1 else join_and([leader, *followers])
+        stage.say(f"{who} have caught up with entry {goal}")
 
 
-async def commit_in_time(stage: Stage, key: str, rule: str = RECOVERS, among: Nodes = ()) -> str:
-    began_ns = stage.now()
-    while stage.now() < began_ns + stage.recovery_s * 1e9:
-        with suppress(NotReached):
-            if await stage.within(WAKE_UP_S, lambda: stage.observer.leader(among or stage.nodes)):
-                return await stage.commit(*among, key=key)
-            wake_up(stage, among or stage.members, key)
+def awaited_followers(stage: Stage, leader: str) -> list[str]:
+    return [node for node in stage.members if node != leader and node not in stage.unawaited]
+
+
+def _backing_up_s(stage: Stage, entries: int) -> float:
+    """A leader may back up by one entry with each heartbeat, and meanwhile its follower shows no progress."""
+    return min(entries * stage.election_s / HEARTBEATS_PER_ELECTION, MAX_LIMITS * stage.recovery_s)
+
+
+async def require_majority(stage: Stage, since_ns: int) -> None:
+    """Follows each wait that has timed out. If a majority is connected, it must serve before any fault is healed.
+
+    Requests have failed since `since_ns`."""
+    majority = stage.connected_majority()
+    is_everyone = len(majority) == len(stage.nodes)
+    if not (majority and stage.promises(RECOVERS if is_everyone else MAJORITY)):
+        return
+    key = stage.requests.new_key()
+    if is_everyone:
+        await commit_in_time(stage, key, since_ns=since_ns)
+    else:
+        await commit_among(stage, key, majority, since_ns=since_ns)
+
+
+async def commit_among(stage: Stage, key: str, majority: Nodes, *, since_ns: int = 0) -> str:
+    """A node may become a voter only a while after it has joined, so one that never campaigned gets more time."""
+    try:
+        return await commit_in_time(stage, key, MAJORITY, majority, since_ns=since_ns)
+    except Stalled as stalled:
+        if stage.attempt or all(node in stage.voters for node in majority):
+            raise
+        raise NotReached(f"{stalled}, but some of these nodes may not have been voters yet") from None
+
+
+async def commit_in_time(stage: Stage, key: str, rule: str = RECOVERS, among: Nodes = (), *, since_ns: int = 0) -> str:
+    """Requires a write within the limit, if requests have failed since `since_ns`, or else from now on.
+
+    The limit begins once TCP has resent what a cut has dropped, and a leader can have filled its followers' logs."""
+    since_ns, nodes, wake_ups = since_ns or stage.now(), among or stage.members, list[Request]()
+    limit_s, away = _limit_for(stage, among)
+    positions = sorted(stage[node].reached for node in nodes)
+    missing = max(stage[node].end for node in nodes) - positions[-min(stage.quorum, len(nodes))]
+    counted_ns = max(since_ns, stage.links.usable_ns) + round(_backing_up_s(stage, missing) * 1e9)
+    while True:
+        leader = await stage.within(WAKE_UP_S, lambda: stage.observer.leader(nodes))
+        if leader is None:
+            wake_ups += stage.wake_up(nodes, key)
+        elif await stage.write_through(leader, [key]):
+            await stage.tell_commit(leader, 1)
+            return leader
+        else:
+            await stage.sleep(RETRY_S)
+        if stage.is_overdue(counted_ns, limit_s):
+            break
+    if any(each.is_ok for each in wake_ups):
+        raise NotReached("a write was acknowledged, but no node was seen to lead")
+    node = stage.observer.leader(among or stage.nodes) or (among or stage.nodes)[0]
+    raise Stalled(Stall(rule, node, counted_ns, stage.now(), _describe_outage(stage, among, since_ns), away))
+
+
+def _limit_for(stage: Stage, among: Nodes) -> tuple[float, str]:
+    """Returns the limit that the system states for these nodes, and the node that is away if it is that of failover."""
+    away = [node for node in stage.nodes if node not in among]
+    if stage.failover_s and len(away) == 1 and stage.promises(f"{FAILOVER}@{away[0]}"):
+        return stage.failover_s, away[0]
+    return max(stage.recovery_s, stage.failover_s or 0) if among else stage.recovery_s, ""
+
+
+def _describe_outage(stage: Stage, among: Nodes, since_ns: int) -> str:
     leader = stage.observer.leader(among or stage.nodes)
-    when = f"while {join_and(among)} were connected to each other" if among else "without a fault"
+    when = f"while {join_and(sorted(among))} were connected to each other" if among else "without a fault"
     who = leader or ("none of them" if among else "no node")
-    text = f"no write was acknowledged for {stage.recovery_s:g} s {when}, and {who} then led"
-    if (failed := stage.requests.last_failed.get(leader or "")) and (failed.invocation.time or 0) >= began_ns:
+    text = f"no write was acknowledged for {(stage.now() - since_ns) // 10**9} s {when}, and {who} then led"
+    if (failed := stage.requests.last_failed.get(leader or "")) and (failed.invocation.time or 0) >= since_ns:
         text += f" (its last error: {_error_of(failed)})"
-    raise Stalled(Stall(rule, leader or (among or stage.nodes)[0], began_ns, stage.now(), text))
-
-
-def wake_up(stage: Stage, nodes: Nodes, key: str) -> None:
-    """Some systems stop their timers while they are idle, and elect a leader only once a request arrives."""
-    waiting = {each.invocation.node for each in stage.requests.pending if each.key == key}
-    for node in (each for each in nodes if each not in waiting):
-        stage.requests.write(node, key)
+    return text
 
 
 @contextmanager
@@ -134,7 +195,8 @@ async def _succeed(stage: Stage, leader: str, rule: str, send: Callable[[str, st
         await stage.observer.refresh(leader)
         if (stage[leader].role, stage[leader].term) != ("leader", term):
             raise NotReached(f"{leader} lost its leadership before it had served")
-        if (waited_s := (stage.now() - began_ns) / 1e9) > stage.recovery_s:
+        waited_s = (stage.now() - began_ns) / 1e9
+        if stage.is_overdue(began_ns, stage.recovery_s):
             text = (
                 f"{leader} led term {term} and was connected to a majority, but for {stage.recovery_s:g} s each "
                 f"{failed[0].invocation.f} of {keys[0]} failed ({_error_of(failed[0])})"

@@ -41,6 +41,8 @@ class Records:
 
     def __post_init__(self) -> None:
         self.node = self.witness.node
+        self.rule = ""
+        """The rule for which an occasion is being looked for."""
         cited = sorted({id(poll): poll for poll in self.witness.polls}.values(), key=lambda poll: poll.polled)
         self.own = [poll for poll in cited if poll.node == self.node]
         self.others = [poll for poll in cited if poll.node != self.node]
@@ -51,7 +53,7 @@ class Records:
 
     def suspect(self, seems_wrong: object, what: str) -> None:
         if seems_wrong:
-            raise Suspicious(f"{self.node} {what}")
+            raise Suspicious(f"{self.node} {what}", self.rule)
 
     def require_log_ends(self) -> None:
         if any(poll.last_index is None for poll in self.own):

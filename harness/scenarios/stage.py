@@ -11,22 +11,31 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from itertools import groupby, permutations, product
 from random import Random
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 from raftstorm.checkers.counterexample import join_and
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.member_changes import ChangeKind
+from raftstorm.checkers.overload import Overload
 from raftstorm.checkers.scenario_log import NodeState, Step
 from raftstorm.checkers.traces.records import LAG_NS, Poll
 from raftstorm.harness.nemesis.catch_up import MAX_RETRANSMISSION_S
 from raftstorm.harness.scenarios.faults import DISK, KILL, KINDS, PACKETS, PARTITION, PAUSE, POWER, Fault, Faults
+from raftstorm.harness.scenarios.links import Links
 from raftstorm.harness.scenarios.member_requests import MemberRequests
-from raftstorm.harness.scenarios.observer import NotReached, Observer, TimedOut, Unsupported, campaigns
+from raftstorm.harness.scenarios.observer import WAIT_INTERVAL_S, NotReached, Observer, TimedOut, Unsupported, campaigns
 from raftstorm.harness.scenarios.requests import Request, Requests
+from raftstorm.harness.world.load_meter import LoadMeter
 
+T = TypeVar("T")
 Nodes = Sequence[str]
 CONCURRENT_REQUESTS: Final = 12
 RETRY_S: Final = 0.05
+WAKE_UP_S: Final = 2.0
+"""Nodes that have been without a leader for this long, and for three elections, get requests."""
+OVERLOADED_LIMITS: Final = 4
+"""On an overloaded machine, a wait for progress takes up to this many times its limit."""
+MIN_STALL_S: Final = 0.15
 ARMING_S: Final = 0.25
 """How long it usually takes until a disk waits for the sync in which it is to lose power."""
 SNAPSHOT_WRITES: Final = (24, 12, 24, 60, 120, 360)
@@ -72,6 +81,13 @@ class Stage:
     """The longest outage that is promised while one node is faulty."""
     seed: int | None
     """It chooses the steps of a scenario that has many. With None, all are played."""
+    meter: LoadMeter
+    promises: Callable[[str], bool]
+    """Takes what `not_promised` does, such as the id of an invariant."""
+    voters: Collection[str]
+    """The nodes that have campaigned or led."""
+    on_timeout: Callable[[Stage, int], Awaitable[None]]
+    """Called before a wait gives up, with the time since which its requests have failed. See `require_majority`."""
     member_requests: MemberRequests | None = None
     attempt: int = 0
     election_s: float = 0.0
@@ -90,9 +106,9 @@ class Stage:
 
     def __post_init__(self) -> None:
         self.nodes, self.now = self.observer.nodes, self.observer.world.now
-        self.wait, self.within, self.since = self.observer.wait, self.observer.within, self.observer.since
+        self.within, self.since = self.observer.within, self.observer.since
         self._cut: Fault | None = None
-        self._open: set[tuple[str, str]] = set()
+        self.links = Links(self.nodes)
         self._write_s = RETRY_S
         self._kept_entries = 10
         """How many of the entries that its snapshot covers a leader is assumed to keep."""
@@ -154,6 +170,66 @@ class Stage:
         latest = {poll.node: poll for poll in self.observer.polls if poll.polled <= time_ns}
         return {node: _state_of(latest[node]) if node in latest else None for node in self.nodes}
 
+    def connected_majority(self) -> list[str]:
+        """Returns a majority that nothing keeps from committing, or an empty list."""
+        running = [node for node in self.nodes if node not in self.observer.stopped]
+        group = self.links.closed_group(running, self.quorum)
+        return [] if self.observer.absent or self.faults.may_hinder(group) else group
+
+    def overload_since(self, time_ns: int) -> Overload | None:
+        """A stall of half an election is enough to change the leader, or the order of two messages."""
+        return self.meter.overload_since(time_ns, stall_s=max(MIN_STALL_S, self.election_s / 2))
+
+    def is_overdue(self, since_ns: int, limit_s: float) -> bool:
+        """Returns True once a wait for progress should end. It goes on while overload may be the reason."""
+        waited_s = (self.now() - since_ns) / 1e9
+        if waited_s <= limit_s:
+            return False
+        return waited_s > OVERLOADED_LIMITS * limit_s or not self.meter.overload_since(since_ns, limit_s=limit_s)
+
+    # Waiting
+
+    async def wait(self, condition: Callable[[], T | None], otherwise: str, seconds: float | None = None) -> T:
+        return await self._wait_with_requests(condition, otherwise, seconds, self.connected_majority())
+
+    async def _wait_with_requests(
+        self, condition: Callable[[], T | None], otherwise: str, seconds: float | None, electors: Nodes
+    ) -> T:
+        """Some systems stop their timers while they are idle, and elect a leader only once a request arrives."""
+        seconds = seconds or self.observer.limit_s
+        deadline_ns, led_ns = self.now() + seconds * 1e9, self.now()
+        idle_ns = max(WAKE_UP_S, 3 * self.election_s) * 1e9
+        requests = list[Request]()
+        while not (result := await self.within(min(WAKE_UP_S / 4, (deadline_ns - self.now()) / 1e9), condition)):
+            if self.now() >= deadline_ns:
+                await self.on_timeout(self, (requests[0].invocation.time or 0) if requests else self.now())
+                raise TimedOut(otherwise, seconds)
+            if not electors or self.observer.leader(electors) or any(each.is_ok for each in requests):
+                led_ns, requests = self.now(), []
+            elif self.now() > led_ns + idle_ns:
+                requests += self.wake_up(electors, requests[0].key if requests else self.requests.new_key())
+        return result
+
+    def wake_up(self, nodes: Nodes, key: str) -> list[Request]:
+        """Sends a write to each of these nodes that runs, unless it has not answered the last one."""
+        busy = {each.invocation.node for each in self.requests.pending if each.key == key} | self.observer.stopped
+        return [self.requests.write(node, key) for node in nodes if node not in busy]
+
+    @contextmanager
+    def polling_closely(self, node: str) -> Iterator[None]:
+        """Meanwhile, each poll of this node is recorded, even if it has no news."""
+
+        async def hasten() -> None:
+            while True:
+                self.observer.hasten(node)
+                await self.observer.world.sleep(WAIT_INTERVAL_S)
+
+        task = self.observer.world.spawn(hasten(), name="polls")
+        try:
+            yield
+        finally:
+            task.cancel()
+
     async def sleep(self, seconds: float) -> None:
         await self.within(seconds, bool)
 
@@ -193,7 +269,9 @@ class Stage:
     async def elect(self, *among: str) -> str:
         """Waits until one of these nodes leads."""
         among = among or tuple(self.nodes)
-        return await self.wait(lambda: self.observer.leader(among), f"{join_and(sorted(among))} elected no leader")
+        otherwise = f"{join_and(sorted(among))} elected no leader"
+        electors = [node for node in among if node not in self.observer.absent]
+        return await self._wait_with_requests(lambda: self.observer.leader(among), otherwise, None, electors)
 
     async def follow(self, node: str) -> str:
         """Waits until a node is in the term of a leader, and returns that leader."""
@@ -211,7 +289,8 @@ class Stage:
         await self.replace_cut(self.begin_cut(groups, [*one_way]), groups)
 
     def begin_cut(self, groups: Sequence[Nodes], one_way: Sequence[tuple[str, str]] = ()) -> Fault | None:
-        kept = self._open = {*one_way, *(link for group in groups for link in permutations(group, 2))}
+        kept = {*one_way, *(link for group in groups for link in permutations(group, 2))}
+        self.links.leave_open(kept, self.now())
         sides = [*map(sorted, groups), *([node] for node in self.nodes if all(node not in group for group in groups))]
         if not (links := [link for link in permutations(self.nodes, 2) if link not in kept]):
             return None
@@ -223,7 +302,7 @@ class Stage:
         self._cut = cut
         connected = "; ".join(join_and(sorted(group)) for group in groups)
         text = f"connect {f'only {connected}' if cut else 'all nodes'}" if groups else "disconnect all nodes"
-        one_way = [f"{sender} to {to}" for sender, to in sorted(self._open) if (to, sender) not in self._open]
+        one_way = [f"{sender} to {to}" for sender, to in sorted(self.links.open) if (to, sender) not in self.links.open]
         self.say(f"{text}, but let messages pass from {join_and(one_way)}" if one_way else text)
 
     async def inject(self, text: str, kind: str, **details: Any) -> Fault:
@@ -276,8 +355,8 @@ class Stage:
         seconds = self.delay_s(share)
         links = [link for link in product(senders, receivers) if link[0] != link[1]]
         text = f"delay the messages from {join_and([f'{one} to {to}' for one, to in links])} by {seconds * 1000:.0f} ms"
-        if self._cut is not None and self._open.isdisjoint(links):  # a fault can be verified only on an open link
-            links += sorted(self._open)[:1]
+        if self._cut is not None and self.links.open.isdisjoint(links):  # a fault can be verified only on an open link
+            links += sorted(self.links.open)[:1]
         return await self.inject(text, PACKETS, links=links, delay_s=seconds)
 
     async def hold(self, senders: Nodes, receivers: Nodes) -> Fault:
@@ -287,7 +366,7 @@ class Stage:
 
     async def undo(self, *faults: Fault) -> None:
         crashed = [node for fault in faults if fault.result and fault.result.f in (KILL, POWER) for node in fault.stops]
-        is_alone = bool(crashed) and self._cut is not None and all(link[0] not in crashed for link in self._open)
+        is_alone = bool(crashed) and self._cut is not None and all(link[0] not in crashed for link in self.links.open)
         if is_alone:
             self.needs(LONE_START)
         for result in (fault.result for fault in faults if fault.result and not fault.stops):
@@ -324,6 +403,7 @@ class Stage:
             await self.faults.undo(*first)
             await self.faults.undo(*self.faults.active)
             self.say("heal all faults")
+        self.links.open_all(self.now())
         self._cut = None
 
     async def wait_for_tcp(self) -> None:
@@ -335,6 +415,7 @@ class Stage:
             deadline_ns = self.now() + MAX_RETRANSMISSION_S * 1e9
             while self.now() < deadline_ns and await self.is_backing_off():
                 await self.sleep(10 * RETRY_S)
+        self.links.forget_cuts()
 
     # Requests
 
@@ -353,18 +434,29 @@ class Stage:
         Unless they go `together`, each has its own key, and tells the followers that the previous one is committed."""
         key, remaining, progress_ns = key or self.requests.new_key(), count, self.now()
         while remaining:
-            leader, began_ns = await self.elect(*among), self.now()
+            leader = await self.elect(*among)
             keys = [key] * min(remaining, CONCURRENT_REQUESTS) if together else [self.requests.new_key()]
-            writes = [self.requests.write(leader, each) for each in keys]
-            if done := await self.responses(leader, writes):
-                remaining, progress_ns, self._write_s = remaining - done, self.now(), (self.now() - began_ns) / 1e9
+            if done := await self.write_through(leader, keys):
+                remaining, progress_ns = remaining - done, self.now()
             elif self.now() > progress_ns + self.observer.limit_s * 1e9:
+                await self.on_timeout(self, progress_ns)
                 raise TimedOut(f"{leader} led, but acknowledged no write", self.observer.limit_s)
             else:
                 await self.sleep(RETRY_S)
+        await self.tell_commit(leader, count)
+        return leader
+
+    async def write_through(self, leader: str, keys: Sequence[str]) -> int:
+        """Writes these keys at the same time. Returns how many writes have succeeded."""
+        began_ns = self.now()
+        done = await self.responses(leader, [self.requests.write(leader, key) for key in keys])
+        if done:
+            self._write_s = (self.now() - began_ns) / 1e9
+        return done
+
+    async def tell_commit(self, leader: str, count: int) -> None:
         await self.observer.refresh(leader)
         self.say(f"{leader} commits {plural(count, 'write')} in term {self[leader].term}")
-        return leader
 
     async def connect_clients(self, leader: str, count: int) -> None:
         """Connecting may take a request, which a node that is paused or cut off would not serve."""
@@ -417,7 +509,7 @@ class Stage:
     def _appended_alone(self, leader: str, term: int, began_ns: int) -> Poll:
         """Returns a leader's longest log, which must end with an entry that the nodes behind the cut lack."""
         longest = max(self.since(began_ns, leader), key=lambda poll: (poll.end, poll.reached))
-        cut_off = [node for node in self.nodes if node != leader and (leader, node) not in self._open]
+        cut_off = [node for node in self.nodes if node != leader and (leader, node) not in self.links.open]
         is_copied = any(self[node].last_term == term and self[node].end >= longest.end for node in cut_off)
         if is_copied or not longest.uncommitted or longest.last_term not in (None, term):
             raise NotReached(f"{leader} appended no entry once it was cut off")

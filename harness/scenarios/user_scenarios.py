@@ -16,6 +16,7 @@ from raftstorm.harness import plugins
 from raftstorm.harness.errors import CannotRun, PluginError
 from raftstorm.harness.scenarios.faults import KINDS, Fault, NotHealed
 from raftstorm.harness.scenarios.observer import NotReached, Stopped
+from raftstorm.harness.scenarios.progress import Stalled
 from raftstorm.harness.scenarios.requests import Request
 from raftstorm.harness.scenarios.scenario import Scenario, Witness
 from raftstorm.harness.scenarios.stage import FIVE_NODES, SNAPSHOTS, Stage
@@ -167,7 +168,7 @@ def user_scenario(
             try:
                 async with stage.observer.world.timeout(LIMIT_S):
                     witness = await function(own := UserStage(stage))
-            except (NotReached, NotHealed, Stopped, CannotRun, Cancelled, KeyboardInterrupt, GeneratorExit):
+            except (NotReached, NotHealed, Stalled, Stopped, CannotRun, Cancelled, KeyboardInterrupt, GeneratorExit):
                 raise
             except BaseException as error:  # also sys.exit() and pytest.fail()
                 if isinstance(error, TimeoutError) and isinstance(error.__context__, Cancelled):

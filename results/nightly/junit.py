@@ -96,6 +96,8 @@ def _add_scenario_cases(
         case = _add_case(suite, cell, f"scenario {play.name}", (play.end - play.begin) / 1e9)
         if play.name in violated:
             SubElement(case, "failure", type="scenario", message=clean(play.text))
+        elif play.outcome is Ending.SUSPECTED:
+            SubElement(case, "error", type="suspicion", message=clean(play.text))
         elif play.outcome is Ending.PASSED:
             SubElement(case, "system-out").text = clean(play.text)
         else:

@@ -14,7 +14,7 @@ import msgspec
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.promises import CATALOGUE, checked_in_any, never_checked
 from raftstorm.checkers.raft_invariants import INVARIANTS
-from raftstorm.checkers.scenario_log import Ending, Play, best_known, tally
+from raftstorm.checkers.scenario_log import Ending, Play, best_known, describe_suspicion, suspected_in, tally
 from raftstorm.checkers.servers.assertions import describe_uncovered
 from raftstorm.results.nightly.journal_entry import Bisection, JournalEntry, Outcome, is_checked, run_id
 from raftstorm.results.nightly.reproductions import Reproduction, find_reproduction
@@ -136,12 +136,14 @@ class NightlyResult:
         return bool(own) and not any(own) and any(run.is_expected for run in runs)
 
     def scenario_gaps(self) -> list[str]:
-        """Names the scenarios that can no longer be played, and the cells whose scenarios have tested nothing."""
+        """Names the scenarios that can no longer be played or left a doubt, and the cells that they did not test."""
         gaps = []
         for cell, runs in self.by_cell().items():
             plays = [play for run in runs for play in run.scenarios]
             lost = [play for play in not_reached(runs, is_unsupported=True) if (cell, play.name) in self.passed_before]
             gaps += [f"the scenario {play.name} of cell {cell} passed before, but now {play.text}" for play in lost]
+            best = best_known(plays)
+            gaps += [f"cell {cell} has a suspicion ({describe_suspicion(play)})" for play in suspected_in(best)]
             is_requested = plays and cell not in self.expectations and "scenario" in (runs[0].options or ())
             has_failed = any(run.failures and not run.is_expected for run in runs)
             if is_requested and is_checked(runs) and not has_failed and Ending.PASSED not in {p.outcome for p in plays}:

@@ -17,7 +17,14 @@ from msgspec.structs import replace
 from raftstorm.checkers.coverage.gaps import list_names
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.promises import FAILOVER, REPLICATION, Outcome, PromiseRecord
-from raftstorm.checkers.scenario_log import five_node_advice, member_advice, tally
+from raftstorm.checkers.scenario_log import (
+    SUSPICION,
+    describe_suspicion,
+    five_node_advice,
+    member_advice,
+    suspected_in,
+    tally,
+)
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.results.analysis.read_consistency import Mode, modes
 from raftstorm.results.analysis.sent_requests import forms_by_use, forms_of
@@ -115,7 +122,10 @@ def _leading_fields(verdict: StoredVerdict, run: RunInfo, *, verbose: bool) -> l
         advice = f"{five_node_advice(verdict.scenarios)} {member_advice(verdict.scenarios)}".strip()
         texts = tally(verdict.scenarios), advice
         fields.append(Field("Scenarios", plain(". ".join(filter(None, texts)), 2000)))
-    fields += [*_findings(verdict, verbose=verbose), *_remarks(verdict, verbose=verbose)]
+    fields += _findings(verdict, verbose=verbose)
+    for play in suspected_in(verdict.scenarios):
+        fields.append(Field("Suspicion", plain(f"{describe_suspicion(play)}.", 2000)))
+    fields += _remarks(verdict, verbose=verbose)
     build = f"{tested_build(run)}.".lstrip(".")
     facts = verdict.tested if verbose or not verdict.anomalies else []
     if tested := plain(" ".join([build, *facts]).strip(), 2000):
@@ -173,7 +183,7 @@ def _findings(verdict: StoredVerdict, *, verbose: bool = False) -> Iterator[Fiel
 def _checker_problems(verdict: StoredVerdict) -> Iterator[Field]:
     labels = {Verdict.INVALID.value: "Failed", Verdict.UNKNOWN.value: "Inconclusive", NOT_PROVEN: "Not proven"}
     for outcome, label in labels.items():
-        results = [result for result in verdict.checkers if result.outcome == outcome]
+        results = [result for result in verdict.checkers if result.outcome == outcome and result.checker != SUSPICION]
         results.sort(key=lambda result: result.checker in _LISTED_FIRST, reverse=True)
         for rank, result in enumerate(results[:MAX_FAILURES]):
             reason = plain(result.reason or result.algorithm or "no reason was given", 2000)

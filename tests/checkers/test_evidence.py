@@ -6,9 +6,10 @@ from raftstorm.checkers.checker import Recording
 from raftstorm.checkers.cluster.silences import RecoveryTerms
 from raftstorm.checkers.coverage.evidence import assess_run
 from raftstorm.checkers.coverage.gaps import assess_file
-from raftstorm.checkers.coverage.run_outline import PlannedStep, RunOutline, SchedulingDelay
+from raftstorm.checkers.coverage.run_outline import PlannedStep, RunOutline
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.history import History
+from raftstorm.checkers.overload import SchedulingDelay
 from raftstorm.checkers.verdict import Gap
 
 NS = 10**9
@@ -165,6 +166,8 @@ def test_a_leader_that_outlasts_all_faults_is_stated(faults, later, expected):
         (6, {"chosen_faults": True, "delay": OVERLOADED}, [("outage", False, None), ("overload", True, None)]),
         (30, {"delay": OVERLOADED}, [("overload", True, None)]),
         (30, {"delay": SchedulingDelay(measured_s=30, total_s=3, max_s=2)}, [("overload", True, None)]),
+        (30, {"delay": SchedulingDelay(by_second=[(20, 3)])}, [("overload", True, None)]),
+        (30, {"delay": SchedulingDelay(by_second=[(10, 6), (20, 6)])}, [("overload", False, None)]),
         (30, {"delay": SchedulingDelay(measured_s=30, total_s=1, max_s=0.1)}, []),
     ],
 )

@@ -20,8 +20,9 @@ from raftstorm.checkers.cluster.replica_values import ReplicaReads
 from raftstorm.checkers.cluster.silences import RecoveryTerms
 from raftstorm.checkers.cold_data import ColdData
 from raftstorm.checkers.coverage.form_coverage import FormCoverage
-from raftstorm.checkers.coverage.run_outline import PlannedStep, RunOutline, SchedulingDelay
+from raftstorm.checkers.coverage.run_outline import PlannedStep, RunOutline
 from raftstorm.checkers.limits import Limit, SettingsReading
+from raftstorm.checkers.overload import SchedulingDelay
 from raftstorm.checkers.scenario_log import ScenarioLog
 from raftstorm.checkers.servers.server_exits import ServerExit
 from raftstorm.checkers.verdict import Result, Verdict

@@ -178,8 +178,6 @@ class ProgressCheck:
         """Returns why a stall proves nothing about the system's progress, if there is such a reason."""
         if has_crashed:
             return "a server had crashed"
-        if self.run.was_overloaded(stall.details["time"], stall.details["until"]):
-            return "the machine was overloaded"
         return track_silences(self.recording, self.run).excuse(
             Service(stall.details.get("node")), stall.details["until"]
         )

@@ -11,6 +11,7 @@ import json
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass, replace
+from math import inf
 from typing import Any
 
 import msgspec
@@ -23,6 +24,7 @@ from raftstorm.checkers.cluster.version_changes import describe_changes, version
 from raftstorm.checkers.cold_data import COLD_DATA, check_cold_data
 from raftstorm.checkers.coverage.evidence import assess_run
 from raftstorm.checkers.coverage.fault_coverage import FaultCoverage
+from raftstorm.checkers.coverage.liveness import without_overloaded
 from raftstorm.checkers.coverage.promise_records import PromiseAssessment, without_withdrawn
 from raftstorm.checkers.coverage.run_outline import RunOutline
 from raftstorm.checkers.coverage.stats import waive_minimums
@@ -35,12 +37,11 @@ from raftstorm.checkers.invariants import Availability, UnhandledExceptions
 from raftstorm.checkers.invariants.final_recovery import PROMISES as RECOVERY_PROMISES
 from raftstorm.checkers.invariants.final_recovery import (
     check_final_recovery,
-    excuse_slow_recovery,
     without_endless_recoveries,
 )
 from raftstorm.checkers.promises import CONVERGENCE, DURABILITY, NO_CRASHES, RAFT_INVARIANTS, is_promised, own_promise
 from raftstorm.checkers.replica_agreement import ReplicaAgreement, check_replica_reads
-from raftstorm.checkers.scenario_log import ScenarioLog, check_reached, judged
+from raftstorm.checkers.scenario_log import ScenarioLog, check_plays, judged
 from raftstorm.checkers.servers.assertions import check_assertions
 from raftstorm.checkers.servers.server_exits import NAME as EXITS
 from raftstorm.checkers.servers.server_exits import ServerExit, check_exits, exit_advice
@@ -190,7 +191,7 @@ def _check(stored: _StoredRun, time_limit_s: float, jobs: int | None) -> tuple[l
         without_withdrawn(result, metadata.recovery.withdrawn if metadata.recovery else ()) for result in results
     ]
     if real_run is not None:
-        results = _without_consequences([*map(excuse_slow_recovery, results)] if real_run.overloaded else results)
+        results = _without_consequences([without_overloaded(each, trusted.history, real_run) for each in results])
     results += _check_scenarios(stored, results)
 
     ended_early = incomplete_run_results(metadata.trouble, metadata.interrupted)
@@ -203,18 +204,20 @@ def _check_polls(stored: _StoredRun, trusted: Recording) -> Iterator[Result]:
     """What the system stated when the run was made decides, since only then were its polls extended."""
     terms, scenarios = stored.metadata.recovery, _scenarios_of(stored)
     if scenarios or (stored.metadata.system.get("implements_raft") and terms):
-        checker = PolledInvariants(terms.withdrawn if terms else (), scenarios=scenarios)
+        delay = stored.metadata.scheduling_delay
+        stalls = delay.stalls() if delay else ()
+        checker = PolledInvariants(terms.withdrawn if terms else (), scenarios=scenarios, stalls=stalls)
         yield runner.run_checker(checker, trusted, Budget(), time.monotonic)
 
 
 def _scenarios_of(stored: _StoredRun) -> ScenarioLog | None:
-    log, outline = stored.metadata.scenarios, stored.metadata.outline(stored.experiment)
-    return log.without_excused_stalls(outline.was_overloaded) if log and outline else log
+    log, terms = stored.metadata.scenarios, stored.metadata.recovery
+    return log and log.without_excused_stalls(stored.metadata.scheduling_delay, terms.limit_s if terms else inf)
 
 
 def _check_scenarios(stored: _StoredRun, results: Sequence[Result]) -> list[Result]:
     log = _scenarios_of(stored)
-    return [check_reached(judged(log.plays, results))] if log and stored.experiment.scenario else []
+    return [*check_plays(judged(log.plays, results))] if log and stored.experiment.scenario else []
 
 
 def _check_cold_data(stored: _StoredRun) -> Iterator[Result]:

@@ -20,6 +20,7 @@ from raftstorm.harness.run.driver.recorder import Recorder
 from raftstorm.harness.run.driver.status_monitor import Monitor
 from raftstorm.harness.run.driver.workload_mix import WorkloadMix
 from raftstorm.harness.world import World
+from raftstorm.harness.world.load_meter import LoadMeter
 
 log = logging.getLogger("raftstorm")
 
@@ -54,6 +55,9 @@ class Parts:
         options = replace(experiment.workload_options(traits(plan.system)), convergent_mode=convergent_mode(plan))
         if not simulated:
             options = replace(options, nodes=plan.topology.client_nodes)
+        self.meter = LoadMeter(self.world.now, has_local_servers=experiment.inventory is None)
+        if not simulated:
+            recorder.subscribe(self.meter.observe)
         self.mix = WorkloadMix(plan.workloads, experiment, options, plan.script)
         self.nemesis = Nemesis(
             self.world,

@@ -14,6 +14,7 @@ from typing import Any, Final, NoReturn
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.events import NEMESIS, NOTE, Event, EventType
 from raftstorm.checkers.history import History
+from raftstorm.checkers.overload import MAX_DELAY_S, Overload
 from raftstorm.checkers.promises import DURABILITY, FAILOVER, own_promise
 from raftstorm.checkers.runner import run_checkers
 from raftstorm.checkers.scenario_log import Ending, Play, ScenarioLog, Step, describe, ended_by, quote_rules
@@ -31,28 +32,26 @@ from raftstorm.harness.run.config.scenario_options import scenario_workload, sce
 from raftstorm.harness.run.config.stated_promises import withdrawals
 from raftstorm.harness.run.driver.parts import Parts
 from raftstorm.harness.run.driver.recovery_wait import recovery_terms
-from raftstorm.harness.run.driver.scenario_violations import Finding, judge
+from raftstorm.harness.run.driver.scenario_violations import Finding, is_expected, judge
 from raftstorm.harness.run.shared_scenarios import Learnt, ListState
+from raftstorm.harness.scenarios.attempts import ATTEMPTS, Attempts
 from raftstorm.harness.scenarios.faults import Faults, NotHealed, NotRestarted
 from raftstorm.harness.scenarios.member_requests import MemberRequests
 from raftstorm.harness.scenarios.observer import (
-    LostRace,
     NotReached,
     Observer,
     Stopped,
     Suspicious,
-    TimedOut,
     Unsupported,
     campaigns,
 )
 from raftstorm.harness.scenarios.occasions import require_occasion
-from raftstorm.harness.scenarios.progress import Stalled, read_back, serve, settle
+from raftstorm.harness.scenarios.progress import Stalled, read_back, require_majority, serve, settle
 from raftstorm.harness.scenarios.requests import Requests
 from raftstorm.harness.scenarios.scenario import Records, Witness
-from raftstorm.harness.scenarios.stage import FIVE_NODES, MEMBER_NEEDS, SNAPSHOTS, Stage
+from raftstorm.harness.scenarios.stage import FIVE_NODES, MEMBER_NEEDS, MIN_STALL_S, SNAPSHOTS, Stage
 from raftstorm.results.storage.masking import mask
 
-ATTEMPTS: Final = 3
 CHECK_INTERVAL_NS: Final = 2_000_000_000
 HISTORY_CHECK_S: Final = 5.0
 MIN_STEP_S: Final = 6.0
@@ -64,6 +63,19 @@ class ScenarioViolated(CannotRun):
     def __init__(self, scenario: str, anomaly: Anomaly) -> None:
         super().__init__(f"The run ended early, because of a violation during the scenario {scenario}.")
         self.anomaly = anomaly
+
+
+class Mistimed(NotReached):
+    """A stall has spoilt steps that seemed to succeed."""
+
+    def __init__(self, text: str, overload: Overload) -> None:
+        super().__init__(text)
+        self.overload = overload
+
+
+def _has_left(poll: Poll, term: int) -> bool:
+    """Returns True if a follower has given up on the leader of this term."""
+    return campaigns(poll) or poll.term > term
 
 
 class ScenarioPlayer:
@@ -87,8 +99,6 @@ class ScenarioPlayer:
         self._listed: Mapping[str, str] = {}
         self._tolerated: list[Finding] = []
         self._next_check_ns, self._first_step = 0, 0
-        self._is_patient = False
-        """True once a step has timed out. The next attempt then gives each step the whole recovery limit."""
 
         workload, options = scenario_workload(plan), plan.experiment.workload_options(traits(system))
         promised = [each for each in scenario_workloads(plan) if own_promise(each.name) not in self._withdrawn]
@@ -121,6 +131,10 @@ class ScenarioPlayer:
             not plan.backend.simulated,
             None if FAILOVER in self._withdrawn else recovery_terms(plan, recovery_s).failover_s,
             plan.experiment.seed if len(plan.experiment.scenario) > 1 else None,
+            parts.meter,
+            PolledInvariants(self._withdrawn).promises,
+            self.log.voters,
+            require_majority,
         )
         stage, membership, processes = self._stage, parts.capabilities.membership, parts.capabilities.processes
         if isinstance(membership, RequestsChanges) and processes is not None:
@@ -172,7 +186,7 @@ class ScenarioPlayer:
         for records in (self._observer.polls, stage.requests.keys, stage.progress):
             records.clear()
         stage.rng = self._world.random(f"scenario-{play.name}")
-        play.rules = [*filter(PolledInvariants(self._withdrawn).promises, self._scenarios[play.name].rules)]
+        play.rules = [*filter(stage.promises, self._scenarios[play.name].rules)]
         play.is_users = self._scenarios[play.name].is_users
         self._note(f"scenario {play.name}")
         self._exchange_lessons()
@@ -202,55 +216,80 @@ class ScenarioPlayer:
 
     async def _attempt_until_reached(self, play: Play) -> None:
         try:
-            witness = await self._find_witness(play)
+            attempts = await self._make_attempts(play)
         except Stalled as stalled:
-            play.stall = stalled.stall
+            play.stall, play.text = stalled.stall, str(stalled)
+            excused = play.unless_overloaded(self._parts.meter.delay, self._stage.recovery_s)
+            play.stall, play.text, play.is_overloaded = excused.stall, excused.text, excused.is_overloaded
             self._check(with_history=True)
-            play.outcome, play.text = Ending.NOT_REACHED, str(stalled)  # that progress is not promised
+            play.outcome = Ending.NOT_REACHED  # that progress is not promised, or the machine was overloaded
             raise
         self._check(with_history=True)
-        play.outcome = Ending.PASSED if witness else Ending.NOT_REACHED
+        witness = attempts.witness
         if not self._tolerated:
             play.steps = play.steps[self._first_step :]
         elif not witness and not play.is_unsupported:  # the violation may be why
             self._end_at(self._tolerated[0])
         if witness:
+            play.outcome = Ending.PASSED
             play.rules = [rule for rule in play.rules if rule in (witness.rules or play.rules)]
             play.text = f"{quote_rules(play.rules)}: {witness.text}" if play.rules else witness.text
             play.witness = [(poll.node, poll.polled) for poll in witness.polls]
+        else:
+            self._explain_miss(play, attempts)
 
-    async def _find_witness(self, play: Play) -> Witness | None:
-        stage, lucky, suspicion, attempts = self._stage, None, "", ATTEMPTS
-        stage.attempt, self._is_patient = 0, False
-        while stage.attempt < attempts + bool(lucky):
-            self._first_step, play.is_complete = len(play.steps), False
+    def _explain_miss(self, play: Play, attempts: Attempts) -> None:
+        """`play.text` has the reason of the last attempt."""
+        play.outcome = Ending.NOT_REACHED
+        if attempts.suspicion:
+            self._report_suspicion(play, attempts.suspicion)
+        elif attempts.overload:
+            play.text, play.is_overloaded, play.is_unsupported = attempts.overload.excuse(play.text), True, False
+        elif attempts.was_lucky:
+            play.text = f"it was reached only once, which may have been luck: later, {play.text}"
+
+    def _report_suspicion(self, play: Play, suspicion: Suspicious) -> None:
+        rule = suspicion.rule or play.rules[0]
+        play.text, play.is_unsupported = f"{quote_rules([rule])}: {suspicion}", False
+        if not self._stage.promises(rule):
+            play.text += ", but that rule is not promised"
+        elif is_expected(rule, self._parts.plan.experiment.expected):
+            play.text += ", as is expected"
+        else:
+            play.outcome, play.suspected = Ending.SUSPECTED, rule
+
+    async def _make_attempts(self, play: Play) -> Attempts:
+        stage, attempts = self._stage, Attempts()
+        while not attempts.is_over:
+            stage.attempt, self._first_step, play.is_complete = attempts.number, len(play.steps), False
+            began_ns, lessons = stage.now(), (stage.has_step_down, stage.starts_alone, stage.no_snapshots)
             try:
-                witness = await self._attempt(play)
-                if suspicion:
-                    break
-                if lucky or not witness.may_be_luck:
-                    return witness
-                lucky = witness
-                stage.say("play it again, since a race may have hidden a mistake")
+                attempts.add_witness(await self._attempt(play, is_patient=attempts.is_patient))
+                again = "play it again, since a race may have hidden a mistake"
             except NotReached as reason:
                 play.text, play.is_unsupported = str(reason), isinstance(reason, Unsupported)
                 play.member_needs = [each for each in getattr(reason, "missing", ()) if each in MEMBER_NEEDS]
-                suspicion = play.text if isinstance(reason, Suspicious) else suspicion
+                if overload := self._overload_behind(reason, began_ns):
+                    stage.has_step_down, stage.starts_alone, stage.no_snapshots = lessons
+                    attempts.add_spoilt(overload)
+                    again = f"repeat the attempt, because {overload.excuse(play.text)}"
+                else:
+                    attempts.add_miss(reason)
+                    again = f"try again, because {reason}"
                 await self._clean_up()
-                if reason.is_final or (isinstance(reason, TimedOut) and self._is_patient):
-                    break
-                self._is_patient |= isinstance(reason, TimedOut)
-                stage.attempt += 1
-                attempts = min(attempts + isinstance(reason, LostRace), 2 * ATTEMPTS)
-                if stage.attempt < attempts + bool(lucky):
-                    stage.say(f"try again, because {reason}")
-        if suspicion:
-            play.text, play.is_unsupported = suspicion, False
-        elif lucky:
-            play.text = f"it was reached only once, which may have been luck: later, {play.text}"
-        return None
+            if not attempts.is_over:
+                stage.say(again)
+        return attempts
 
-    async def _attempt(self, play: Play) -> Witness:
+    def _overload_behind(self, reason: NotReached, began_ns: int) -> Overload | None:
+        if isinstance(reason, Mistimed):
+            return reason.overload
+        has_played = bool(self._play.steps[self._first_step :])
+        if isinstance(reason, Unsupported) and not has_played:
+            return None
+        return self._stage.overload_since(began_ns)
+
+    async def _attempt(self, play: Play, *, is_patient: bool) -> Witness:
         stage, scenario = self._stage, self._scenarios[play.name]
         await self._require_one_group()
         if scenario.rules and not play.rules:
@@ -262,11 +301,13 @@ class ScenarioPlayer:
             await self._measure_elections()
             del play.steps[self._first_step :]
         step_s = max(MIN_STEP_S, ELECTIONS_PER_STEP * stage.election_s)
-        self._observer.limit_s = max(step_s, stage.recovery_s) if self._is_patient else step_s
+        self._observer.limit_s = max(step_s, stage.recovery_s) if is_patient else step_s
         if SNAPSHOTS in scenario.needs:
             await stage.await_snapshots()
         first_poll, first_crash = len(self._observer.polls), len(stage.faults.crashes)
+        began_ns = stage.now()
         witness = await scenario.steps(stage)
+        overload = self._parts.meter.overload_since(began_ns, stall_s=max(MAX_DELAY_S, stage.election_s))
         stage.say(f"the situation is over: all nodes must now catch up, and {witness.node} must lead and serve")
         polls, crashes = self._observer.polls[first_poll:], stage.faults.crashes[first_crash:]
         records = Records(witness, polls, crashes, stage.quorum, stage.starts_alone)
@@ -280,6 +321,8 @@ class ScenarioPlayer:
             except NotReached:
                 if not remaining:
                     raise
+        if overload:  # the witness proves the situation, but not each race in which a mistake would have shown
+            raise Mistimed("its steps showed no mistake", overload)
         play.is_complete = True
         for rule in () if scenario.checks_witness else play.rules:
             require_occasion(rule, records)
@@ -312,22 +355,32 @@ class ScenarioPlayer:
         stage = self._stage
         with self._learnt() as learnt:
             election_s = learnt.election_s
+        first_ns = stage.now()
         leader = await stage.commit()
         rest, began_ns = stage.others(leader), stage.now()
         if not election_s:
             term = max(stage[node].term for node in rest)
             await stage.connect(rest)
             first = await stage.see(rest, lambda poll: poll.term > term, "no node began an election", began_ns)
-            election_s, leader = (first.polled - began_ns) / 1e9, await stage.elect(*rest)
+            election_s = (first.polled - began_ns) / 1e9
+            self._require_calm(first_ns, election_s)
+            leader = await stage.elect(*rest)
         term, followers = stage[leader].term, [node for node in rest if node != leader]
         await stage.connect()
-        await stage.within(3 * election_s, lambda: all(campaigns(stage[n]) or stage[n].term > term for n in followers))
+        cut_ns = stage.now()
+        if not await stage.within(3 * election_s, lambda: all(_has_left(stage[node], term) for node in followers)):
+            self._require_calm(cut_ns, election_s)
         await stage.look()
         with self._learnt() as learnt:
             if not learnt.election_s:
                 learnt.election_s, learnt.has_pre_vote = election_s, all(stage[n].term <= term for n in followers)
         stage.election_s, stage.has_pre_vote = learnt.election_s, learnt.has_pre_vote
         await settle(stage)
+
+    def _require_calm(self, since_ns: int, election_s: float) -> None:
+        """All later steps are timed by this measurement."""
+        if overload := self._parts.meter.overload_since(since_ns, stall_s=max(MIN_STALL_S, election_s / 3)):
+            raise Mistimed("an election was timed", overload)
 
     @contextmanager
     def _learnt(self) -> Iterator[Learnt]:
@@ -363,7 +416,9 @@ class ScenarioPlayer:
         recording = Recording(History(self._events), statuses=lines, exits=self.exits())
         # Only recent lines are kept, and a node that has been down for longer may belong to any majority.
         voters = self.log.voters if self._nodes.keys() <= {line["node"] for line in lines if RAFT in line} else {}
-        found = PolledInvariants(self._withdrawn, scenarios=ScenarioLog([play], voters)).violations(recording)
+        stalls = self._parts.meter.delay.stalls()
+        checker = PolledInvariants(self._withdrawn, scenarios=ScenarioLog([play], voters), stalls=stalls)
+        found = checker.violations(recording)
         findings = [*map(Finding.of, found)]
         if with_history:
             budget = Budget(lambda: HISTORY_CHECK_S - (self._world.now() - began_ns) / 1e9)

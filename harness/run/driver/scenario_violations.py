@@ -27,6 +27,10 @@ class Finding(NamedTuple):
         return cls(anomaly, Failure("", workload, checker, anomaly.kind, anomaly.details.get("rule", "")))
 
 
+def is_expected(rule: str, expected: Sequence[str]) -> bool:
+    return may_be_expected(Failure("", "", RAFT_POLLS, "", rule), expected)
+
+
 class Judgement(NamedTuple):
     tolerated: list[Finding]
     ending: Finding | None

@@ -6,12 +6,14 @@ import pytest
 
 from raftstorm.checkers.checker import Recording
 from raftstorm.checkers.cluster.silences import RecoveryTerms
+from raftstorm.checkers.coverage.liveness import without_overloaded
 from raftstorm.checkers.coverage.recovery_gaps import assess_recovery
-from raftstorm.checkers.coverage.run_outline import RunOutline, SchedulingDelay
+from raftstorm.checkers.coverage.run_outline import RunOutline
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.history import History
-from raftstorm.checkers.invariants.final_recovery import check_final_recovery, excuse_slow_recovery, track_silences
-from raftstorm.checkers.verdict import Anomaly, Result, Verdict
+from raftstorm.checkers.invariants.final_recovery import check_final_recovery, track_silences
+from raftstorm.checkers.overload import SchedulingDelay
+from raftstorm.checkers.verdict import Verdict
 
 NS = 10**9
 ROLES = {"L": "leader", "f": "follower", "u": "unavailable", "r": "ready"}
@@ -73,7 +75,7 @@ def test_anomalies(before, after, kinds):
 def test_an_overloaded_machine_is_not_blamed_on_the_cluster():
     run = replace(RUN, delay=SchedulingDelay(measured_s=30, total_s=12))
     for evidence in (recording("Lff", ("uuu", 20)), recording("Lff", ("Lff", 20), requests=[("ooo", 10), ("oxo", 20)])):
-        result = check_final_recovery(evidence, run)
+        result = without_overloaded(check_final_recovery(evidence, run), evidence.history, run)
         assert (result.verdict, list(result.anomalies)) == (Verdict.UNKNOWN, [])
 
 
@@ -142,17 +144,6 @@ def test_a_stuck_node_is_described_with_its_evidence():
         "n1 served nothing in the 22 s after 8.0 s, when no fault was active: 23 requests failed (timeout), and it "
         "still answered polls (follower); the limit is 15 s"
     )
-
-
-def test_only_a_slow_recovery_is_excused_on_an_overloaded_machine():
-    def verdict(*kinds):
-        anomalies = [Anomaly(kind=kind, text="late") for kind in kinds]
-        return excuse_slow_recovery(
-            Result(checker="availability", verdict=Verdict.INVALID, anomalies=anomalies)
-        ).verdict
-
-    assert verdict("slow-recovery") is Verdict.UNKNOWN
-    assert verdict("slow-recovery", "long-gap") is Verdict.INVALID
 
 
 @pytest.mark.parametrize(

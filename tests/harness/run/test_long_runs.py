@@ -15,7 +15,6 @@ from benchmarks.generated_run import generate
 from benchmarks.long_run import observe
 from raftstorm.checkers import history
 from raftstorm.checkers.cluster.period_index import PeriodIndex
-from raftstorm.checkers.coverage.run_outline import SchedulingDelay
 from raftstorm.checkers.history import HistoryError, decode, read_whole
 from raftstorm.checkers.invariants import Availability
 from raftstorm.harness import serve
@@ -31,7 +30,7 @@ from raftstorm.harness.run.checking.time_budgets import TIME_LIMIT_S, budgets
 from raftstorm.harness.run.config.loading import read_plan
 from raftstorm.harness.run.driver.workload_mix import WorkloadMix
 from raftstorm.harness.run.progress import PlainDisplay, Progress
-from raftstorm.harness.run.scheduling_delay import measure_delay
+from raftstorm.harness.world.load_meter import LoadMeter
 from raftstorm.harness.world.real import RealWorld
 from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.views.report import excerpt
@@ -139,14 +138,15 @@ def test_a_check_without_enough_memory_names_the_command(tmp_path, monkeypatch):
 @pytest.mark.parametrize(("cpu_clock", "is_own"), [(time.monotonic, True), (lambda: 0.0, False)])
 def test_a_delay_is_the_harnesss_own_if_it_was_computing(monkeypatch, cpu_clock, is_own):
     async def block() -> None:
-        task = asyncio.create_task(measure_delay(RealWorld(0), delay))
+        task = asyncio.create_task(meter.run(RealWorld(0)))
         await asyncio.sleep(0)
         time.sleep(0.1)  # noqa: ASYNC251
         while not delay.total_s:  # noqa: ASYNC110
             await asyncio.sleep(0)
         task.cancel()
 
-    delay = SchedulingDelay()
+    meter = LoadMeter(time.monotonic_ns)
+    delay = meter.delay
     monkeypatch.setattr(time, "process_time", cpu_clock)
     asyncio.run(block())
     assert delay.is_self_inflicted == is_own

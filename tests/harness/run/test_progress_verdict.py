@@ -8,9 +8,11 @@ import pytest
 from raftstorm.checkers.checker import Recording
 from raftstorm.checkers.cluster.progress import NS
 from raftstorm.checkers.cluster.silences import RecoveryTerms
-from raftstorm.checkers.coverage.run_outline import PlannedStep, RunOutline, SchedulingDelay
+from raftstorm.checkers.coverage.liveness import without_overloaded
+from raftstorm.checkers.coverage.run_outline import PlannedStep, RunOutline
 from raftstorm.checkers.events import FINAL_RESTART, NEMESIS, Event, EventType
 from raftstorm.checkers.history import History
+from raftstorm.checkers.overload import SchedulingDelay
 from raftstorm.harness.run.checking.progress import ProgressCheck
 from raftstorm.harness.run.driver.coordinator import FINAL_READS
 from raftstorm.results.analysis.cause.evidence import Evidence
@@ -52,6 +54,7 @@ def check(jobs, *others, end=25, finished=True, limit_s=10, settings=(), polls=(
 def outcome(progress, has_crashed=False):
     if (result := progress.result(has_crashed=has_crashed)) is None:
         return "valid", ""
+    result = without_overloaded(result, progress.recording.history, progress.run)
     texts = [*(anomaly.text for anomaly in result.anomalies), result.reason, *result.details.get("warnings", ())]
     return result.verdict, " ".join(filter(None, texts))
 

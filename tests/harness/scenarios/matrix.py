@@ -2,7 +2,7 @@
 
     python -m tests.harness.scenarios.matrix SEEDS [SCENARIO ...] [--first 0] [--verbose]
 
-It counts the plays that passed a mistake, that accused a correct server, and that were reached on a correct one.
+It counts the plays by their outcome: a mistake must not pass, and a correct server is neither violated nor suspected.
 """
 
 import argparse

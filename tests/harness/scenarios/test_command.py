@@ -174,16 +174,6 @@ def test_a_node_that_leaves_out_its_position_is_not_behind():
     assert verdict["scenarios"][0]["text"] == "needs term, and commit or applied, from every node"
 
 
-def test_a_stall_on_an_overloaded_machine_is_no_violation(monkeypatch):
-    async def measure(world, delay):
-        delay.max_s = 2
-
-    monkeypatch.setattr("raftstorm.harness.execution.real_runner.measure_delay", measure)
-    verdict = run("short-log-campaigns", mistake="no-back-up")
-    assert (verdict["verdict"], outcomes(verdict)) == ("unknown", {"short-log-campaigns": "not reached"})
-    assert verdict["scenarios"][0]["text"].endswith("but the machine was overloaded")
-
-
 def test_a_rule_can_be_withdrawn():
     verdict = run("figure-8,short-stale-log", "--not-promised=own-term-is-counted", mistake="commit-old-terms")
     assert (verdict["verdict"], outcomes(verdict)["figure-8"]) == ("valid", "not reached")

@@ -53,15 +53,6 @@ def test_a_system_may_move_its_leader_to_a_preferred_node(monkeypatch):
     assert play("leader-stays", 1, "none", (3, ["first-entry"], [])).outcome is Ending.PASSED
 
 
-def test_elections_on_an_overloaded_machine_are_no_violation(monkeypatch):
-    async def measure(world, delay):
-        delay.max_s = 2
-
-    monkeypatch.setattr("raftstorm.harness.execution.real_runner.measure_delay", measure)
-    [played] = run("leader-stays", "no-heartbeats")["scenarios"]
-    assert (played["outcome"], played["text"].endswith("the machine was overloaded")) == ("not reached", True)
-
-
 def test_a_stall_during_a_partial_partition_is_a_violation_only_if_failover_is_promised():
     note, promised = (
         play("partial-partition-lasts", 1, "none", (3, STICKY + each, [])) for each in ([], ["promises-failover"])

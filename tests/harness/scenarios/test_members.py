@@ -134,7 +134,7 @@ def test_a_candidate_that_cannot_win_may_stay_ahead_of_one_that_can(monkeypatch)
 
 
 @pytest.mark.heavy
-@pytest.mark.parametrize(("commits", "reason"), [(0, "still led when entry"), (1, "looks wrong")])
+@pytest.mark.parametrize(("commits", "reason"), [(0, "still led when entry"), (1, "without a majority")])
 def test_a_copy_that_a_leader_had_no_time_to_count_proves_nothing(commits, reason, monkeypatch):
     """The polls show a leader that has committed too little, and a learner with more than that."""
 
@@ -148,7 +148,8 @@ def test_a_copy_that_a_leader_had_no_time_to_count_proves_nothing(commits, reaso
 
     monkeypatch.setitem(OCCASIONS, ONLY_VOTERS, ignored_copy)
     played = play("learner-gets-entry", 1, "none", (3, ["on-append", "eager"], []))
-    assert (played.outcome, reason in played.text) == (Ending.NOT_REACHED, True), played.text
+    outcome = Ending.SUSPECTED if commits else Ending.NOT_REACHED
+    assert (played.outcome, reason in played.text) == (outcome, True), played.text
 
 
 @pytest.mark.heavy

@@ -24,7 +24,7 @@ CASES = [(*each, seed) for seed in range(100, 104) for each in Random(seed).samp
 def test_no_variation_passes_a_mistake_or_is_accused_without_it(case):
     scenario, mistake, seed = case
     assert play(scenario, seed, mistake).outcome is not Ending.PASSED, sample(scenario, seed)
-    assert play(scenario, seed).outcome is not Ending.VIOLATED, sample(scenario, seed)
+    assert play(scenario, seed).outcome not in (Ending.VIOLATED, Ending.SUSPECTED), sample(scenario, seed)
 
 
 @pytest.mark.parametrize("scenario", ["crash-after-commit", "deposed-leader-is-asked"])
@@ -95,7 +95,7 @@ def test_no_attempt_passes_after_one_that_looked_wrong(monkeypatch):
     restarts = {}
     monkeypatch.setattr(VariedRaft, "_recover_wrongly", recover)
     played = play("crash-around-truncation", 1, "replaced-entries-return", (3, ["no-log", "no-snapshots"], []))
-    assert (played.outcome, "which looks wrong" in played.text) == (Ending.NOT_REACHED, True), played.text
+    assert (played.outcome, played.suspected) == (Ending.SUSPECTED, "what-is-durable-stays"), played.text
 
 
 def run(scenario, mistake, variations=(), left_out=(), nodes=3):

@@ -7,9 +7,9 @@ from xml.etree import ElementTree
 
 import pytest
 
-from raftstorm.checkers.coverage.run_outline import SchedulingDelay
+from raftstorm.checkers.overload import SchedulingDelay
 from raftstorm.harness.run.checking.stored_run import check_run
-from raftstorm.harness.run.scheduling_delay import measure_delay
+from raftstorm.harness.world.load_meter import LoadMeter
 from raftstorm.harness.world.real import RealWorld
 from raftstorm.results.storage.store import create
 from raftstorm.results.views.summary import summary
@@ -67,12 +67,13 @@ def test_a_pass_states_its_evidence_and_excuses_nodes_without_clients(tmp_path):
 
 def test_a_blocked_event_loop_counts_as_scheduling_delay():
     async def block() -> SchedulingDelay:
-        delay = SchedulingDelay()
-        task = asyncio.create_task(measure_delay(RealWorld(0), delay))
+        world = RealWorld(0)
+        meter = LoadMeter(world.now)
+        task = asyncio.create_task(meter.run(world))
         await asyncio.sleep(0)
         time.sleep(0.3)  # noqa: ASYNC251
         await asyncio.sleep(0.01)
         task.cancel()
-        return delay
+        return meter.delay
 
     assert asyncio.run(block()).max_s > 0.2
