@@ -124,18 +124,21 @@ async def block(
     reply_ports: Mapping[str, int] | None = None,
     probes: ProbePorts = DEFAULT_PROBE_PORTS,
 ) -> None:
-    """Drops packets from `sources`, except those on `exempt_ports` or from each source's reply port. Idempotent.
-
-    `sources` maps each address to the name of its node."""
+    """Drops packets from `sources`, except those on `exempt_ports` or from each source's reply port. Idempotent."""
     rules = hook.neighbour_discovery
     rules += [f"-p tcp --{end} {port} -j RETURN" for port in exempt_ports for end in ("sport", "dport")]
-    for address, name in sources.items():
+    for name, address in sources.items():
         if reply_ports and name in reply_ports:
             rules.append(f"-s {address} -p tcp --sport {reply_ports[name]} -j RETURN")
         rules += [f"-s {address} -p tcp --{end} {probes.iptables_range} -j DROP" for end in ("sport", "dport")]
         rules += [f"-s {address} -p {hook.icmp} -j DROP", f"-s {address} -j DROP"]
     # A command with input would need a new SSH channel.
     await run(node, f"{hook.restore_command(chain, rules)} && {hook.jump(chain)}")
+
+
+async def remove_chain(node: Node, chain: str, *, with_ipv6: bool = False) -> None:
+    """Removes a chain if it exists. Use `leftovers` to verify the result."""
+    await run(node, "; ".join(hook.removal(chain) for hook in INPUT_CHAIN.families(with_ipv6=with_ipv6)))
 
 
 def queue_rules(
@@ -195,6 +198,12 @@ def packet_counts(listing: str) -> list[int]:
         return []
     rows = (line.split() for line in listing.splitlines())
     return [int(row[0]) for row in rows if len(row) > 2 and row[2] in ("DROP", "NFQUEUE")]
+
+
+async def leftovers(node: Node, *, with_ipv6: bool = False) -> list[str]:
+    """Returns the names of the partition chains of all runs on the node."""
+    listings = [hook.listing for hook in INPUT_CHAIN.families(with_ipv6=with_ipv6)]
+    return parse_chain_names(await run(node, " && ".join(listings)))
 
 
 def parse_chain_names(rules: str) -> list[str]:

@@ -3,12 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from functools import partial
 from typing import Protocol
 
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.shell import firewall
-from raftstorm.harness.shell.execution import run
 from raftstorm.harness.shell.firewall import INPUT_CHAIN, BuiltInChain, Chains, Traffic
 from raftstorm.harness.shell.ipv6 import Ipv6Addresses
 from raftstorm.harness.shell.reachability_probe import REACHED, peer_host_and_port, probe, probe_addresses
@@ -55,40 +53,39 @@ class PacketFilter:
         self._ipv6 = Ipv6Addresses()
 
     async def block(self, node: Node, fault: str, sources: Mapping[str, Node]) -> None:
-        reply_ports = (
-            {name: peer_host_and_port(source)[1] for name, source in sources.items()} if self._allow_replies else {}
-        )
-        block = partial(
-            firewall.block,
+        ipv4 = {peer_host_and_port(source)[0]: source for source in sources.values()}
+        await self._block_addresses(node, fault, ipv4, INPUT_CHAIN)
+        if names := await self._ipv6.of(sources.values(), seen_by=node):
+            ipv6 = {address: sources[name] for address, name in names.items()}
+            await self._block_addresses(node, fault, ipv6, INPUT_CHAIN.ipv6)
+
+    async def _block_addresses(self, node: Node, fault: str, senders: Mapping[str, Node], hook: BuiltInChain) -> None:
+        """`senders` maps each address to its node."""
+        reply_ports = {address: peer_host_and_port(sender)[1] for address, sender in senders.items()}
+        await firewall.block(
             node,
             self._chains.of(fault),
+            {address: address for address in senders},
+            hook=hook,
             exempt_ports=self._chains.exempt_ports,
-            reply_ports=reply_ports,
+            reply_ports=reply_ports if self._allow_replies else None,
             probes=self._chains.probes,
         )
-        await block({peer_host_and_port(source)[0]: name for name, source in sources.items()})
-        if addresses := await self._ipv6.of(sources.values(), seen_by=node):
-            await block(addresses, hook=INPUT_CHAIN.ipv6)
 
     @property
     def ipv6_hosts(self) -> set[str]:
         """The IPv6 addresses that the rules cover."""
         return self._ipv6.known
 
-    @property
-    def _hooks(self) -> list[BuiltInChain]:
-        return INPUT_CHAIN.families(with_ipv6=bool(self.ipv6_hosts))
-
     async def unblock(self, node: Node, fault: str) -> None:
-        await run(node, "; ".join(hook.removal(self._chains.of(fault)) for hook in self._hooks))
+        await firewall.remove_chain(node, self._chains.of(fault), with_ipv6=bool(self.ipv6_hosts))
 
     async def held(self, node: Node, fault: str, sources: Mapping[str, Node]) -> Mapping[str, Traffic]:
         addresses = await self._ipv6.of(sources.values(), seen_by=node)
         return await firewall.count_both_families(node, INPUT_CHAIN, self._chains.of(fault), [*sources], addresses)
 
     async def leftovers(self, node: Node) -> list[str]:
-        rules = await run(node, " && ".join(hook.listing for hook in self._hooks))
-        return self._chains.among(firewall.parse_chain_names(rules))
+        return self._chains.among(await firewall.leftovers(node, with_ipv6=bool(self.ipv6_hosts)))
 
     async def open_over_ipv6(self, source: Node, targets: Mapping[str, Node], *, timeout_s: float) -> list[str]:
         """Describes each IPv6 address of the targets that responds to the source."""

@@ -60,10 +60,15 @@ def test_commands_and_options(stored: Path, released: Any) -> None:
     assert removed(released, describe.command_options()) == []
 
 
+CHANGED_DEFAULTS = {"block-outbound": None}
+"""The defaults that a later release has changed on purpose. upgrading.md has a row for each."""
+
+
 @recorded("experiment")
 def test_experiment_defaults(stored: Path, released: Any) -> None:
     current = msgspec.json.decode(msgspec.json.encode(Experiment()))
-    assert {name: current.get(name, "removed") for name in released} == released
+    expected = {name: CHANGED_DEFAULTS.get(name, default) for name, default in released.items()}
+    assert {name: current.get(name, "removed") for name in released} == expected
 
 
 @recorded("entry_points")
