@@ -33,7 +33,7 @@ from raftstorm.harness.shell.process_faults import ShellProcesses
 from raftstorm.harness.shell.server import EXITS_FILE, LOG
 from raftstorm.harness.shell.user_defined_faults import ShellCommands
 from raftstorm.harness.systems.custom.client_thread import ClientThread, Job, Outcome
-from raftstorm.harness.world import Unreachable
+from raftstorm.harness.world import Unreachable, load_meter
 from raftstorm.harness.world.real import RealWorld
 from tests.command import command_output
 
@@ -164,6 +164,7 @@ def _replace_clock(patch):
 
     patch(selectors, "DefaultSelector", Selector)
     patch(asyncio, "to_thread", to_thread)
+    patch(load_meter, "pressure_s", lambda resource: 0.0)
     patch(time, "monotonic_ns", read_ns)
     patch(time, "monotonic", lambda: read_ns() / 1e9)
     patch(time, "time_ns", lambda: read_ns() + wall_offset_ns)
@@ -223,7 +224,7 @@ def _replace_child_processes(patch):
 
     def run_child(arguments, should_abort):
         code, *outputs = command_output(*arguments, "--json")
-        return real_run.ChildResult(code, *(text.strip().rpartition("\n")[2] for text in outputs), lag_ms=0.0)
+        return real_run.ChildResult(code, *(text.strip().rpartition("\n")[2] for text in outputs))
 
     for executor in (ThreadExecutor, ProcessExecutor):
         patch(executor, "__init__", lambda executor, jobs=None: None)

@@ -29,7 +29,6 @@ import msgspec
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.cluster.progress import is_update
 from raftstorm.checkers.coverage.fault_coverage import coverage, impossible_faults
-from raftstorm.checkers.coverage.run_outline import SchedulingDelay
 from raftstorm.checkers.events import NEMESIS, Event
 from raftstorm.checkers.fault_effects import CRASHES, Effect
 from raftstorm.checkers.fault_outcomes import Obstacle
@@ -97,7 +96,6 @@ from raftstorm.harness.run.driver.status_monitor import Monitor
 from raftstorm.harness.run.driver.turns import has_turns, require_playable
 from raftstorm.harness.run.progress import REFRESH_S, Display, Progress
 from raftstorm.harness.run.provenance import describe_run, with_images
-from raftstorm.harness.run.scheduling_delay import measure_delay
 from raftstorm.harness.run.steering.controller import Controller
 from raftstorm.harness.schedules import write_script
 from raftstorm.harness.shell.disk_faults import sync_command
@@ -653,8 +651,8 @@ class Runner:
 
     async def _run_coordinator(self, coordinator: Coordinator, servers: _Servers) -> None:
         """Runs the clients and the faults, with measurements in the background."""
-        world, cluster, delay = servers.world, servers.cluster, SchedulingDelay()
-        background = [world.spawn(measure_delay(world, delay), name="delay")]
+        world, cluster, meter = servers.world, servers.cluster, coordinator.parts.meter
+        background = [world.spawn(meter.run(world), name="delay")]
         background.append(world.spawn(self._end_at_violation(servers), name="invariants"))
         background.append(world.spawn(servers.settings.watch(), name="settings"))
         if self._plan.backend.provides_servers and self._plan.topology.supporting_nodes:
@@ -671,7 +669,7 @@ class Runner:
         finally:
             for task in background:
                 task.cancel()
-            self._run_file.save(scheduling_delay=msgspec.to_builtins(delay))
+            self._run_file.save(scheduling_delay=msgspec.to_builtins(meter.delay))
             self._save_results_of(coordinator)
 
     async def _end_at_violation(self, servers: _Servers) -> None:

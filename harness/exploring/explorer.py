@@ -10,7 +10,7 @@ from itertools import count, islice
 from typing import Any, Final, Protocol
 
 from raftstorm.checkers.formatting.plural import plural
-from raftstorm.checkers.scenario_log import Ending
+from raftstorm.checkers.scenario_log import Ending, describe_suspicion, suspected_in
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.execution.batch.progress import BatchProgress
@@ -106,7 +106,10 @@ class SearchTotals:
             return f"{plural(len(self.errors), 'run')} hit a harness error (seed {first.seed}: {last_line})"
         if not self.faults and any(outcome.choices.get("nemesis") for outcome in self.real):
             return "no fault took effect"
-        endings = {play.outcome for run in self.scenario_runs for play in run.scenarios}
+        plays = [play for run in self.scenario_runs for play in run.scenarios]
+        if suspected := suspected_in(plays):
+            return f"a scenario left a suspicion ({describe_suspicion(suspected[0])})"
+        endings = {play.outcome for play in plays}
         if endings and not self.real and endings.isdisjoint((Ending.PASSED, Ending.VIOLATED)):
             return "no scenario was reached"
         if is_conclusive(self.runs - self.unknown, self.runs, MIN_CONCLUSIVE_SHARE):
