@@ -220,7 +220,9 @@ async def _deploy(deployment: Deployment, system: System) -> AsyncIterator[Clust
     except CannotRun as error:
         if isinstance(error, StartFailed):
             await _add_blocked_connections(error, cluster)
-        may_be_disk = isinstance(error, DiskUnusable) or (cluster.nodes and not isinstance(error, WrongGuess))
+        has_reached_servers = bool(cluster.nodes) or plan.backend.provides_servers
+        is_about_cluster = isinstance(error, WrongGuess | NameTaken)
+        may_be_disk = isinstance(error, DiskUnusable) or (has_reached_servers and not is_about_cluster)
         if may_be_disk and deployment.may_drop_disks and has_default_disks(plan):
             keep = False  # the next attempt needs the name
             raise DiskUnusable(str(error)) from error

@@ -18,12 +18,18 @@ async def wait_leader(
     deadline = (since_ns or began) + int(seconds * 1e9)
     while not monitor.is_ready():
         monitor.raise_error()
-        if world.now() > deadline:
+        if world.now() > deadline and not _has_outdated_status(monitor):
             began_late = (since_ns or began) < began
             raise StartFailed(_describe_not_ready(monitor, seconds, began_late=began_late), "ready")
         if or_until():
             return
         await monitor.wait_for_polls(began)
+
+
+def _has_outdated_status(monitor: Monitor) -> bool:
+    """After a stall of the harness, a node seems not to answer until its next poll has ended."""
+    view = monitor.view()
+    return any(sample.status is not None and view[name] is None for name, sample in monitor.samples.items())
 
 
 def _describe_not_ready(monitor: Monitor, seconds: float, *, began_late: bool) -> str:

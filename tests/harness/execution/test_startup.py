@@ -5,9 +5,11 @@ from types import SimpleNamespace
 
 import pytest
 
+from raftstorm.harness.errors import StartFailed
 from raftstorm.harness.execution.startup import wait_whole
 from raftstorm.harness.plugins.system import Status
-from raftstorm.harness.run.driver.status_monitor import Monitor
+from raftstorm.harness.run.driver.readiness import wait_leader
+from raftstorm.harness.run.driver.status_monitor import MAX_SAMPLE_AGE_NS, Monitor, StatusSample
 from raftstorm.harness.world.real import RealWorld
 
 
@@ -41,3 +43,21 @@ def test_a_joining_node_is_awaited(first, second):
 
 def test_a_node_that_never_joins_is_named():
     assert wait({"n1": ["leader"], "n2": ["unavailable"]}, 0.2).startswith("n2 does not serve requests")
+
+
+def test_a_wait_that_ends_in_a_stall_describes_the_next_polls():
+    async def status(world, node, *, timeout_s):
+        return Status(role="candidate")
+
+    async def run():
+        world, node = RealWorld(0), SimpleNamespace(name="n1", layout=SimpleNamespace(supporting_ports=None))
+        monitor = Monitor(world, SimpleNamespace(name="test", status=status), [node], len, wall_base_ns=0)
+        monitor._samples["n1"] = StatusSample(status=Status(role="candidate"), time=-2 * MAX_SAMPLE_AGE_NS)
+        monitor.start()
+        try:
+            await wait_leader(world, monitor, 0)
+        finally:
+            monitor.stop()
+
+    with pytest.raises(StartFailed, match="n1 is candidate"):
+        asyncio.run(run())
