@@ -6,11 +6,14 @@ from uuid import uuid4
 
 import pytest
 
+from raftstorm.harness.backends.ssh.cluster import HostsCluster
+from raftstorm.harness.backends.ssh.inventory import read_inventory
 from raftstorm.harness.on_nodes.link_impairment import Impairment
 from raftstorm.harness.plugins.node.capabilities import Link
 from raftstorm.harness.world.real import RealWorld
 from tests.end_to_end.conformance.sites import failure_reason, verified
 from tests.harness.backends.compose.test_cluster import HttpSystem, create_cluster
+from tests.hosts import hosts
 
 pytestmark = [pytest.mark.docker, pytest.mark.usefixtures("compose_installed")]
 
@@ -112,3 +115,25 @@ def test_faults_reach_ipv6(node_image, tmp_path):
             await cluster.down()
 
     asyncio.run(run())
+
+
+@pytest.mark.slow
+def test_ssh_hosts_are_cut_over_ipv6_and_left_without_rules(node_image, tmp_path):
+    settings = {f"net.ipv6.conf.{scope}.disable_ipv6": "0" for scope in ("all", "default")}
+    with hosts(("n1", "n2"), node_image, tmp_path, settings) as machines:
+        before = machines.states()
+        cluster = HostsCluster(f"test-ipv6-{uuid4().hex[:8]}", read_inventory(machines.inventory()), needs=["network"])
+
+        async def run():
+            try:
+                await cluster.up()
+                for number, node in enumerate(cluster.nodes, 1):
+                    await output(node, "ip", "address", "add", f"fd00:1::{number}/64", "dev", "eth0")
+                network = cluster.capabilities(RealWorld(1), HttpSystem()).network
+                await check_partitions(network, *cluster.nodes)
+                verified(await network.cut("f5", LINK))  # the cleanup must remove it
+            finally:
+                await cluster.down()
+
+        asyncio.run(run())
+        assert machines.changes(before) == []
