@@ -25,6 +25,7 @@ from raftstorm.checkers.cluster.silences import Kind, Service, Silence, Silences
 from raftstorm.checkers.coverage.gaps import CoverageNote
 from raftstorm.checkers.coverage.run_outline import RunOutline
 from raftstorm.checkers.events import FINAL_RESTART, Event
+from raftstorm.checkers.fault_effects import declaration_advice, declared_effects
 from raftstorm.checkers.history import History
 from raftstorm.checkers.invariants.final_recovery import describe_outage, name_kinds, outages
 from raftstorm.checkers.promises import RECOVERY
@@ -90,7 +91,10 @@ def _unrecovered(recording: Recording, run: RunOutline, silences: Silences, sinc
     for outage in outages(failed, failed):
         text, node = describe_outage(outage, recording.statuses), outage.service.node
         text = text if node else text[0].upper() + text[1:]
-        if excuse := silences.excuse(outage.service):
+        excuse = silences.excuse(outage.service)
+        if excuse and (undeclared := _undeclared_kind(recording.history)):  # nothing records that it did damage
+            yield Gap(UNRECOVERED, f"{text}. {declaration_advice(undeclared)}", harmless=False, count=1)
+        elif excuse:
             yield Gap(UNRECOVERED, f"{text}. That is no anomaly, because {excuse}.", harmless=bool(node), count=1)
         elif not silences.is_any_overdue:
             advice = f"Replay it to see whether {node or 'the system'} is stuck or only slow."
@@ -98,6 +102,11 @@ def _unrecovered(recording: Recording, run: RunOutline, silences: Silences, sinc
     terms = run.recovery
     if not failed and not silences.is_any_overdue and terms and terms.probed and RECOVERY not in terms.withdrawn:
         yield from _worked_again(silences, silences.quiet.since_ns or 0)
+
+
+def _undeclared_kind(history: History) -> str:
+    faults = (event for event in history.nemesis if event.fault is not None)
+    return next((event.f for event in faults if declared_effects(event) is None), "")
 
 
 def _worked_again(silences: Silences, quiet_ns: int) -> Iterator[CoverageNote]:

@@ -138,6 +138,13 @@ def test_a_failed_healing_is_not_blamed_on_the_cluster():
     assert found(recording("Lff", ("uuu", 20), requests=[("ooo", 5), ("xxx", 26)], healing="fail")) == []
 
 
+@pytest.mark.parametrize(("effects", "is_harmless"), [(["damages-files"], True), (["undeclared"], False)])
+def test_only_a_declared_effect_excuses_a_stuck_node(effects, is_harmless):
+    evidence = recording("Lff", ("Lff", 20), requests=[("ooo", 5), ("oxo", 26)], effects=effects)
+    notes = assess_recovery(evidence, RUN, track_silences(evidence, RUN))
+    assert [each.harmless for each in notes if getattr(each, "kind", "") == "unrecovered-node"] == [is_harmless]
+
+
 def test_a_stuck_node_is_described_with_its_evidence():
     result = check_final_recovery(recording("Lff", ("Lff", 20), requests=[("ooo", 5), ("oxo", 26)]), RUN)
     assert result.anomalies[0].text == (
