@@ -95,7 +95,6 @@ class ChildResult(NamedTuple):
     last_error: str
     was_overloaded: bool = False
     """True if the machine was overloaded before its end. A run that did not get to its load has no such record."""
-    lag_ms: float = 0.0
 
 
 def execute_real_run(run: PlannedRun) -> RunResult:

@@ -356,6 +356,15 @@ def check_polled(claim, run):
         yield f"the poll of that time has {groups}"
 
 
+def check_member_change(claim, run):
+    events = (each for each in run.events if each["f"] == "member-change" and each["time"] == claim["time"])
+    requests = [each for each in events if each["value"]["via"] == claim["node"]]
+    if not any(each["value"]["node"] in claim["text"] for each in requests):
+        yield "that node got no such request then"
+    elif "acknowledged" in claim["text"] and all(each["type"] != "ok" for each in requests):
+        yield "the request was not acknowledged"
+
+
 FACTS = {
     **dict.fromkeys(("", "operation", "returned", "missed", "last-seen", "logged"), nothing_more),
     **dict.fromkeys(("applied-twice", "refused-but-applied", "never-applied"), check_hypothesis),
@@ -371,6 +380,7 @@ FACTS = {
     "failure": check_failure,
     "reduced": check_reduced,
     "polled": check_polled,
+    "member-change": check_member_change,
 }
 """The times, the durations, the operation and the log line of every claim are checked as well."""
 

@@ -195,3 +195,15 @@ def test_a_term_that_the_log_has_too_shows_nothing_about_its_persistence(left_ou
     combinations = ((3, variations, [*left_out.split()]) for variations in (["first-entry"], []))
     with_entry, without = (play("crash-after-election", 1, "none", each).outcome for each in combinations)
     assert (with_entry, without) == (Ending.NOT_REACHED, Ending.PASSED)
+
+
+@pytest.mark.heavy
+def test_a_pre_vote_that_ignores_the_logs_is_no_suspicion_unless_the_vote_does_too(monkeypatch):
+    combination = 3, ["pre-vote", "sticky", "eager", "retransmits"], []
+    assert play("short-log-campaigns", 701, "vote-without-log-check", combination).outcome is Ending.VIOLATED
+
+    def is_fit(raft, message, is_fit=LibraryRaft._is_fit):
+        return message["kind"] == "pre_vote" or is_fit(raft, message)
+
+    monkeypatch.setattr(LibraryRaft, "_is_fit", is_fit)
+    assert play("short-log-campaigns", 701, "none", combination).outcome is Ending.NOT_REACHED
