@@ -6,6 +6,7 @@ import sys
 
 import pytest
 
+from raftstorm.harness.backends.local import faulty_disk
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.execution.replay.planning import plan_replay
 from raftstorm.harness.run.config.loading import read_plan
@@ -116,12 +117,13 @@ def test_a_version_that_ignores_the_old_data_is_invalid(tmp_path):
 @pytest.mark.parametrize(
     ("nemesis", "kinds"),
     [
-        ("usual", ("clock", "kill", "partition", "pause", "upgrade")),
+        ("usual", ("clock", "kill", "partition", "pause", "power", "upgrade")),
         ("downgrade", ("downgrade", "upgrade")),
         ("none", ()),
     ],
 )
-def test_the_option_adds_the_fault(nemesis, kinds):
+def test_the_option_adds_the_fault(monkeypatch, nemesis, kinds):
+    monkeypatch.setattr(faulty_disk, "unavailable_reason", lambda: None)
     assert read_plan(OPTIONS, {"nemesis": nemesis}).experiment.nemesis == kinds
 
 
