@@ -212,7 +212,7 @@ class ShellResets:
         for link, source_port, target_port, host in connections:
             peer = f"[{host}]" if ":" in host else host
             filters.setdefault(link, []).append(f"( dst {peer} and dport = {source_port} and sport = {target_port} )")
-        commands = {link.label: run(self._nodes[link.target], _destroy_command(filters[link])) for link in filters}
+        commands = {link.label: run(self._nodes[link.target], self._destroy_command(filters[link])) for link in filters}
         destroyed = await gather(self._world, commands, name="reset")
         if any(destroyed.values()):
             return Counter({label: len(listing.splitlines()) for label, listing in destroyed.items()})
@@ -236,6 +236,5 @@ class ShellResets:
         except FaultError as error:
             raise FaultError(f"the kernel lacks CONFIG_INET_DIAG_DESTROY, and the firewall failed: {error}") from error
 
-
-def _destroy_command(filters: Sequence[str]) -> str:
-    return f"ss -HKtn state established '{' or '.join(filters)}'"
+    def _destroy_command(self, filters: Sequence[str]) -> str:
+        return f"ss -HKtn state established '{' or '.join(filters)}'"
