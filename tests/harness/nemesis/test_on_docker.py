@@ -23,7 +23,7 @@ from raftstorm.harness.nemesis.partition import FAULT as PARTITION
 from raftstorm.harness.nemesis.process import KILL, PAUSE
 from raftstorm.harness.plugins.fault import Injection
 from raftstorm.harness.plugins.node.capabilities import Evidence
-from raftstorm.harness.shell import connection_faults
+from raftstorm.harness.shell.connection_faults import ShellResets
 from raftstorm.harness.shell.firewall import INPUT_CHAIN
 from tests.end_to_end.conformance.checks import off_by_s
 from tests.end_to_end.conformance.sites import FAULT, NAMES, Check, Site, on_one, verified
@@ -125,7 +125,7 @@ async def connections(site: Site) -> None:
         injection = RESET.from_schedule(details, site.view)
         with pytest.MonkeyPatch.context() as patch:
             if details is without_socket_destroy:
-                patch.setattr(connection_faults, "_destroy_command", lambda *_: "true")
+                patch.setattr(ShellResets, "_destroy_command", lambda *_: "true")
             verified(await injection.begin(f"r{number}", site.capabilities))
         verified(await injection.end(f"r{number}", site.capabilities))
         seen = await site.shell("n1", "touch /tmp/go; until [ -s /tmp/seen ]; do sleep 0.02; done; cat /tmp/seen")
