@@ -87,7 +87,7 @@ class Stage:
     voters: Collection[str]
     """The nodes that have campaigned or led."""
     on_timeout: Callable[[Stage, int], Awaitable[None]]
-    """Called before a wait gives up, with the time since which its requests have failed. See `require_majority`."""
+    """Called before a wait gives up, with the time since which the connected majority has failed requests."""
     member_requests: MemberRequests | None = None
     attempt: int = 0
     election_s: float = 0.0
@@ -202,7 +202,8 @@ class Stage:
         requests = list[Request]()
         while not (result := await self.within(min(WAKE_UP_S / 4, (deadline_ns - self.now()) / 1e9), condition)):
             if self.now() >= deadline_ns:
-                await self.on_timeout(self, (requests[0].invocation.time or 0) if requests else self.now())
+                has_asked = requests and {*electors} == {*self.connected_majority()}
+                await self.on_timeout(self, (requests[0].invocation.time or 0) if has_asked else self.now())
                 raise TimedOut(otherwise, seconds)
             if not electors or self.observer.leader(electors) or any(each.is_ok for each in requests):
                 led_ns, requests = self.now(), []
@@ -439,7 +440,7 @@ class Stage:
             if done := await self.write_through(leader, keys):
                 remaining, progress_ns = remaining - done, self.now()
             elif self.now() > progress_ns + self.observer.limit_s * 1e9:
-                await self.on_timeout(self, progress_ns)
+                await self.on_timeout(self, self.now())  # those writes may have gone to a leader that is cut off
                 raise TimedOut(f"{leader} led, but acknowledged no write", self.observer.limit_s)
             else:
                 await self.sleep(RETRY_S)

@@ -114,6 +114,14 @@ def test_a_server_that_elects_only_on_demand_passes(own_scenario, monkeypatch):
     hold_timer(monkeypatch, lambda raft: raft.term and raft.now() > getattr(raft, "asked_s", 0) + 1)
     assert play(own_scenario, 1, "none", (3, [], [])).outcome is Ending.PASSED
 
+    async def old_leader_is_asked(stage):
+        leader = await stage.commit()
+        await stage.connect(stage.others(leader))
+        return Witness(await stage.commit(leader), "it committed alone")
+
+    monkeypatch.setitem(SCENARIOS, own_scenario, user_scenario()(old_leader_is_asked)._replace(name=own_scenario))
+    assert play(own_scenario, 1, "none", (3, [], [])).outcome is Ending.NOT_REACHED
+
 
 @pytest.mark.heavy
 def test_a_cleared_vote_is_provoked_in_spite_of_pre_vote():
