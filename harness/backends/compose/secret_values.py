@@ -18,9 +18,12 @@ from raftstorm.results.storage.masking import Setting, find_secrets, is_secret_s
 
 MAX_FILE_BYTES: Final = 1 << 20
 MAX_FILES_PER_MOUNT: Final = 200
+MAX_NAMES_PER_MOUNT: Final = 20_000
 _CODE: Final = (".py", ".js", ".ts", ".rb", ".go", ".java", ".php", ".c", ".rs", ".lua", ".html")
 """In these files, only a quoted value can be a secret."""
-_CONFIGURATION: Final = re.compile(r"\.(conf|cnf|cfg|ini|ya?ml|toml|properties|env|acl|sql|sh)")
+_CONFIGURATION: Final = re.compile(
+    r".*\.(conf|cnf|cfg|ini|ya?ml|toml|json|hcl|xml|properties|env|acl|sql|sh)|\.env\..*"
+)
 """The files that are searched in a mounted directory, which may also hold a whole checkout."""
 _ARGUMENT: Final = re.compile(r"-{,2}([\w.-]+)=(.+)", re.DOTALL)
 _PUBLIC_VARIABLE: Final = re.compile(r"(USER(NAME)?|DB|DATABASE|NAME)$", re.IGNORECASE)
@@ -79,7 +82,8 @@ def _mounted_files(config: Mapping[str, Any]) -> Iterator[Path]:
     for source in dict.fromkeys(filter(os.path.isabs, sources)):
         yield Path(source)
         paths = (Path(directory, name) for directory, _, names in os.walk(source) for name in sorted(names))
-        yield from (path for path in islice(paths, MAX_FILES_PER_MOUNT) if _CONFIGURATION.fullmatch(path.suffix))
+        configurations = (path for path in islice(paths, MAX_NAMES_PER_MOUNT) if _CONFIGURATION.fullmatch(path.name))
+        yield from islice(configurations, MAX_FILES_PER_MOUNT)
 
 
 def _dockerfiles(services: Mapping[str, Any]) -> Iterator[Path]:

@@ -62,6 +62,23 @@ def test_configs_and_mounted_files_are_searched(read, tmp_path):
     assert secrets.mask("zq7-Mounted zq7-Inline app-user-1") == "[masked requirepass] [masked password] app-user-1"
 
 
+@pytest.mark.parametrize(
+    ("name", "text"),
+    [
+        ("server.json", '{"acl": {"token": "zq7-Mounted"}}'),
+        ("server.hcl", 'storage "postgresql" {\n  password = "zq7-Mounted"\n}'),
+        ("users.xml", "<default><password>zq7-Mounted</password></default>"),
+        (".env", "DB_PASSWORD=zq7-Mounted"),
+        (".env.test", "DB_PASSWORD=zq7-Mounted"),
+    ],
+)
+def test_each_kind_of_configuration_in_a_mounted_directory_is_searched(read, tmp_path, name, text):
+    for number in range(250):
+        (tmp_path / f"-{number}.txt").touch()
+    (tmp_path / name).write_text(text)
+    assert "masked" in read({"volumes": [{"type": "bind", "source": str(tmp_path)}]}).mask("zq7-Mounted")
+
+
 def test_an_argument_with_spaces_is_one_secret(read):
     assert read({"command": ["server", "--password", "zq7 and More"]}).mask("zq7 and More") == "[masked password]"
 
