@@ -53,6 +53,8 @@ class Needs(msgspec.Struct, frozen=True):
     """False in a record of release 0.14, some of whose scenarios have been split since."""
     read_mode: str = ""
     """How the clients were told to read, or "default". Releases before 0.16 did not record it."""
+    needs_power_loss: bool = False
+    """True if it needs the final restart, and that cut the power."""
 
     def may_recur_as(self, seen: ObservedFailure) -> bool:
         return any(each.may_recur_as(seen) for each in (self.sighting, *self.consequences))
@@ -75,6 +77,8 @@ class Witness(msgspec.Struct, frozen=True, omit_defaults=True):
     """Whether each promise that was made was checked. It is None in the incomplete records of releases before 0.13."""
     withdrawn: tuple[str, ...] = ()
     skipped_restart: bool = False
+    cut_power: bool | None = None
+    """Whether its final restart was a power loss, if that is known."""
     forms: tuple[str, ...] = ()
     """The client's forms that it tested."""
     overtaken: tuple[tuple[int, int], ...] = ()
@@ -140,6 +144,8 @@ def missing_evidence(needs: Needs, run: Witness) -> str:
         return "a slow response changed the order of the requests"
     if run.skipped_restart and needs.needs_restart:
         return "the final restart was skipped"
+    if needs.needs_power_loss and run.cut_power is False:
+        return "the final restart did not cut the power"
     withdrawn = {entry.partition("@")[0] for entry in run.withdrawn if entry not in needs.withdrawn}
     for name in needs.promises_among(run.promises):
         if name in withdrawn or not run.has_checked(name, needs):

@@ -53,12 +53,17 @@ def witness_of(verdict: AnyVerdict, folder: RunFolder | None) -> Witness:
         promises=were_checked(stored.promises),
         withdrawn=tuple(entry for each in stored.promises for entry in each.withdrawn),
         skipped_restart=any(each.get("name") == final_restart.READS_PHASE and not each.get("done") for each in steps),
+        cut_power=_has_cut_power(folder) if folder and run.phase(final_restart.PHASE) else None,
         forms=tuple(run.tested_forms),
         overtaken=overtaken,
         works_at_end=is_complete and all(gap.kind != UNRECOVERED for gap in stored.gaps),
         scenarios=tuple(play.brief for play in stored.scenarios if are_scenarios_the_test),
         read_mode=str(run.options.get("read-mode") or "default") if folder else "",
     )
+
+
+def _has_cut_power(folder: RunFolder) -> bool:
+    return final_restart.recorded_loss(folder.history().nemesis) is not final_restart.Loss.NOTHING
 
 
 def needs_of(sighting: ObservedFailure, verdict: AnyVerdict, run: Witness) -> Needs:
@@ -69,12 +74,14 @@ def needs_of(sighting: ObservedFailure, verdict: AnyVerdict, run: Witness) -> Ne
     restart_ns = next((phase.begin for phase in stored.phases if phase.name == final_restart.PHASE), None)
     failed_ns = [whole(each.details.get(FAILED_BY)) for each in anomalies]
     names_forms = harm_of(sighting.failure) is Harm.WRONG_DATA and any(FORMS in each.details for each in anomalies)
+    needs_restart = restart_ns is not None and not any(time and time < restart_ns for time in failed_ns)
     needs = Needs(
         sighting,
         run.faults,
         promises=tuple(sorted({each.promise for each in anomalies if each.promise})),
         withdrawn=run.withdrawn,
-        needs_restart=restart_ns is not None and not any(time and time < restart_ns for time in failed_ns),
+        needs_restart=needs_restart,
+        needs_power_loss=needs_restart and bool(run.cut_power),
         forms=() if names_forms else run.forms,
         overtaken=run.overtaken,
         consequences=consequences(sighting, stored),
