@@ -89,14 +89,16 @@ def assess_run(recording: Recording, run: RunOutline) -> Iterator[CoverageNote]:
 
 def _overload(history: History, run: RunOutline) -> Iterator[Gap]:
     """Warns about a busy machine. A run that stood still for much of its main phase has tested too little."""
-    found = run.overload_of_run(max(run.main[1], history.events[-1].time if history.events else 0))
+    end_ns = max(run.main[1], history.events[-1].time if history.events else 0)
+    of_main = None if run.scenarios_end_ns else overload(run.delay, *run.main)  # scenarios repeat their attempts
+    found = of_main or run.overload_of_run(end_ns)
     if found is None or run.delay is None:
         return
     subject, advice, is_harmless = "The machine was overloaded", "Stop other jobs or lower --rate.", True
     if found.wait == LATE_TIMERS and run.delay.is_self_inflicted:
         subject, advice = "The harness was overloaded by its own CPU time, which includes the clients'", "Lower --rate."
-    elif not run.scenarios_end_ns and (of_main := overload(run.delay, *run.main)):  # scenarios repeat themselves
-        is_harmless = of_main.waited_s < LONG_OUTAGE_S or run.delay.by_second is None
+    elif of_main and run.delay.by_second is not None:
+        is_harmless = of_main.waited_s < LONG_OUTAGE_S
     effect = "Timeouts and outages may not be the system's fault" if is_harmless else "The run tested too little"
     yield Gap("overload", f"{subject}: {found}. {effect}. {advice}", is_harmless)
 

@@ -23,6 +23,7 @@ from typing import Any, Final
 import msgspec
 
 from raftstorm.checkers.checker import Budget, Recording
+from raftstorm.checkers.cluster.fault_intervals import KILLED
 from raftstorm.checkers.events import Event
 from raftstorm.checkers.fault_effects import Effect
 from raftstorm.checkers.promises import NO_CRASHES
@@ -80,6 +81,9 @@ _ABORT_LINES: Final = 10
 """How many lines after an error may still be about the abort that it caused."""
 _LAST_LINES: Final = 100
 """How many lines a server may log between the loss of its disk's power and its own end."""
+_DYING_LINES: Final = 3
+"""A server that was killed may have been about to abort with its very last lines."""
+_FAILED_CALL: Final = re.compile(r"input/output error|I/O error|\bEIO\b|bus error|\bSIGBUS\b", re.IGNORECASE)
 
 
 @dataclass(frozen=True)
@@ -105,7 +109,7 @@ class _Excuses:
             if any(_overlaps(period, since_ns, exited.time) for period in affecting):
                 excused.append(range(before + 1, end + 1))
             elif any(period.covers(exited) and not period.was_healing_at_start(exited) for period in power_losses):
-                excused.append(range(max(before, end - _LAST_LINES) + 1, end + 1))
+                excused.append(range(end - _lines_after_power_loss(exited, lines) + 1, end + 1))
             if lines:  # otherwise its end was not found, and its lines count for the next process
                 since_ns = exited.earliest
         if any(_overlaps(period, since_ns, inf) for period in affecting):
@@ -114,6 +118,15 @@ class _Excuses:
 
     def covers(self, line_number: int) -> bool:
         return any(line_number in each for each in self.lines)
+
+
+def _lines_after_power_loss(exited: ServerExit, lines: Sequence[str]) -> int:
+    """Returns how many of a process's last lines may be about the loss of its disk."""
+    last = lines[-_LAST_LINES:]
+    if exited.code not in (None, KILLED):  # it aborted by itself
+        return len(last)
+    first_error = next((at for at, line in enumerate(last) if _FAILED_CALL.search(line)), None)
+    return min(len(last), _DYING_LINES if first_error is None else len(last) - first_error + _ABORT_LINES)
 
 
 def _overlaps(period: Downtime, since_ns: float, until_ns: float) -> bool:

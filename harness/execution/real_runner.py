@@ -179,6 +179,8 @@ class _Servers:
         self.nemesis: list[Event] = []
         self.client_errors: set[str] = set()
         self._has_written = False
+        self._has_crashed_early = False
+        """True after a crash before the first write."""
         self.accidents = AccidentDetector(self.cluster, self.world.now, faulty_disks=self.plan.faulty_disks)
         """Its checks raise if one of the harness's own helpers has failed, so that no server gets the blame."""
         self.watcher = ExitWatcher(
@@ -202,6 +204,8 @@ class _Servers:
 
     def on_probed(self, problem: str | None) -> None:
         """Raises DiskUnusable if the servers do not work on disks that the run can do without."""
+        if problem and self._has_crashed_early:  # `on_crash` decides
+            return
         if problem and self.deployment.may_drop_disks:
             raise DiskUnusable(problem)
         self.deployment.may_drop_disks = False
@@ -247,8 +251,10 @@ class _Servers:
         if self.plan.faulty_disks:
             await self.accidents.check_unsupported_calls(crash, await self.read_log(crash.node) or "")
         text = await self.watcher.describe(crash)
-        if self.deployment.may_drop_disks and not self._has_written:
-            raise DiskUnusable(f"A server crashed before its first write, {text}")
+        may_be_disk = self.deployment.may_drop_disks and not self._has_written
+        if may_be_disk and self._has_crashed_early:  # a disk that lacks something makes a server crash every time
+            raise DiskUnusable(f"A server again crashed before its first write, {text}")
+        self._has_crashed_early |= may_be_disk
         log.error("%s", text)
         self.echo(f"server crashed {text}")
         self.control.publish({"event": "crash", "at_s": round(crash.time / 1e9, 3), "text": text})
@@ -261,7 +267,8 @@ class _Servers:
             self.run_file.save(crash_loop=crash.node)
             raise CannotRun(f"The run ended early, because {crash.node} keeps crashing.")
         self._crashed.add(crash.node)
-        end_main_phase()
+        if not may_be_disk:  # otherwise only further writes can tell
+            end_main_phase()
         await self._restart(crash.node)
 
     async def _restart(self, name: str) -> None:

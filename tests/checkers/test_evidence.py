@@ -167,6 +167,7 @@ def test_a_leader_that_outlasts_all_faults_is_stated(faults, later, expected):
         (30, {"delay": OVERLOADED}, [("overload", True, None)]),
         (30, {"delay": SchedulingDelay(measured_s=30, total_s=3, max_s=2)}, [("overload", True, None)]),
         (30, {"delay": SchedulingDelay(by_second=[(20, 3)])}, [("overload", True, None)]),
+        (30, {"delay": SchedulingDelay(by_second=[(at, 0.9) for at in range(9, 16)])}, [("overload", False, None)]),
         (30, {"delay": SchedulingDelay(by_second=[(10, 6), (20, 6)])}, [("overload", False, None)]),
         (30, {"delay": SchedulingDelay(measured_s=30, total_s=1, max_s=0.1)}, []),
     ],

@@ -88,6 +88,8 @@ def test_exits(nemesis, exited, expected):
         (disk("full", 3), ["a", PANIC], [(0, 40, "a")], False),  # that process started after it
         (POWER, [PANIC, "a"], [(0, 11, "a")], True),
         (POWER, [PANIC, *"b" * 200, "a"], [(0, 11, "a")], False),
+        (POWER, [PANIC, *"b" * 5, "a"], [(0, 11, "a")], False),  # nothing shows that the disk was already gone
+        (POWER, ["write: Input/output error", PANIC, *"b" * 50, "a"], [(0, 11, "a")], True),
         (POWER, ["a", PANIC], [(0, 11, "a")], False),  # a server must recover from a power loss
     ],
 )

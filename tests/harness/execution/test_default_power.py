@@ -6,6 +6,9 @@ from pathlib import Path
 
 import pytest
 
+from raftstorm.harness.execution.replay.witnesses import needs_of, witness_of
+from raftstorm.results.analysis.fix_evidence import missing_evidence
+from raftstorm.results.analysis.same_failure import sightings_in
 from raftstorm.results.storage.store import RunFolder
 from tests.command import command_output
 from tests.harness.execution import page_cache
@@ -82,6 +85,33 @@ def test_a_server_that_cannot_use_the_faulty_disk_gets_its_run_without_it(monkey
     [(because, kinds)] = FOLDER.run()["omitted_faults"].items()
     assert (reason in because, kinds, FOLDER.run()["options"]["nemesis"]) == (True, ["power"], ["kill", "pause"])
     assert "power" in json.loads((FOLDER.path / "on-faulty-disk/run.json").read_text())["options"]["nemesis"]
+
+
+def test_a_single_crash_at_the_first_write_is_not_blamed_on_the_disk(monkeypatch):
+    def write(client, key, value, write=page_cache.Store.write):
+        if client.machine().starts == 1:
+            client.machine().exit(139, "Segmentation fault")
+            raise ConnectionError
+        write(client, key, value)
+
+    use_faulty_disks(monkeypatch)
+    Path("once.py").write_text("from tests.harness.execution.page_cache import SYSTEM\n")
+    monkeypatch.setattr(page_cache.Store, "write", write)
+    code, verdict, _ = verdict_of(*RUN, "--system=once.py")
+    assert (code, verdict["anomalies"][0]["promise"]) == (1, "no-crashes")
+
+
+def test_a_kill_is_no_evidence_against_a_failure_that_a_power_loss_has_shown(monkeypatch):
+    options = NEVER_SYNCS, "--nemesis=pause", "--final-restart"
+    use_faulty_disks(monkeypatch)
+    failed = verdict_of(*RUN, *options)[1]
+    needs = needs_of(next(iter(sightings_in(failed))), failed, witness_of(failed, FOLDER))
+    for name, more, missing in (
+        ("killed", "--no-final-power-loss", "the final restart did not cut the power"),
+        ("fixed", "--param=quirk=none", ""),
+    ):
+        verdict = verdict_of(*RUN, *options, more, f"--name={name}")[1]
+        assert missing_evidence(needs, witness_of(verdict, RunFolder(Path("results/runs", name)))) == missing
 
 
 def test_a_refused_call_does_not_hide_a_crash_that_has_another_reason(monkeypatch):
