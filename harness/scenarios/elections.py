@@ -94,9 +94,9 @@ async def _learn_term(stage: Stage, candidate: str, leader: str, voters: list[st
 async def _break_tie(stage: Stage, candidate: str, voters: list[str]) -> None:
     """Helps a candidate that has passed the pre-vote at the same time as a voter, so that the harm can show.
 
-    A timer that counts ticks stands still in a pause, and one that reads a clock expires. So both are tried. But first
-    the voters restart, which resets their timers and loses their own pre-votes."""
-    if KILL in stage.faults.kinds and stage.attempt % 2 == 0:
+    A timer that counts ticks stands still in a pause, and one that reads a clock expires. So both are tried. In a later
+    attempt, the voters first restart, which resets their timers and loses their own pre-votes."""
+    if KILL in stage.faults.kinds and stage.attempt:
         await stage.undo(await stage.kill(*voters))
         if await stage.within(3 * stage.election_s, lambda: stage.observer.leader([candidate, *voters])):
             return

@@ -112,6 +112,9 @@ async def commit_in_time(stage: Stage, key: str, rule: str = RECOVERS, among: No
     counted_ns = max(since_ns, stage.links.usable_ns) + round(_backing_up_s(stage, missing) * 1e9)
     while True:
         leader = await stage.within(WAKE_UP_S, lambda: stage.observer.leader(nodes))
+        claimants = [stage[node] for node in nodes if stage[node].role == "leader"]
+        if leader is None and claimants and any(each.is_ok for each in wake_ups):
+            return max(claimants, key=lambda poll: poll.term).node  # the node in a later term reaches nobody
         if leader is None:
             wake_ups += stage.wake_up(nodes, key)
         elif await stage.write_through(leader, [key]):

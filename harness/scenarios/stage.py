@@ -434,13 +434,15 @@ class Stage:
 
         Unless they go `together`, each has its own key, and tells the followers that the previous one is committed."""
         key, remaining, progress_ns = key or self.requests.new_key(), count, self.now()
+        asked_ns = 0  # since when the leader of a connected majority has failed each write
         while remaining:
             leader = await self.elect(*among)
+            asked_ns = (asked_ns or self.now()) if leader in self.connected_majority() else 0
             keys = [key] * min(remaining, CONCURRENT_REQUESTS) if together else [self.requests.new_key()]
             if done := await self.write_through(leader, keys):
-                remaining, progress_ns = remaining - done, self.now()
+                remaining, progress_ns, asked_ns = remaining - done, self.now(), 0
             elif self.now() > progress_ns + self.observer.limit_s * 1e9:
-                await self.on_timeout(self, self.now())  # those writes may have gone to a leader that is cut off
+                await self.on_timeout(self, asked_ns or self.now())
                 raise TimedOut(f"{leader} led, but acknowledged no write", self.observer.limit_s)
             else:
                 await self.sleep(RETRY_S)

@@ -112,9 +112,9 @@ class ShellResets:
 
     async def begin(self, fault: str, links: Collection[Link], every_s: float) -> Evidence:
         resets = self._resets[fault] = Counter({link.label: 0 for link in sorted(links)})
-        if not (connections := await self._wait_for_connections(links)):
-            return _no_connection(links)
         try:
+            if not (connections := await self._wait_for_connections(links)):
+                return _no_connection(links)
             resets.update(await self._reset(fault, connections))
         except FaultError as error:
             return evidence({}, [str(error)])
@@ -124,10 +124,13 @@ class ShellResets:
         return evidence({"resets": dict(resets)}, [])
 
     async def silence(self, fault: str, links: Collection[Link]) -> Evidence:
-        if not (connections := await self._wait_for_connections(links)):
-            return _no_connection(links)
+        try:
+            if not (connections := await self._wait_for_connections(links)):
+                return _no_connection(links)
+            ends = {name: _by_family(own) for name, own in (await self._ends(connections)).items()}
+        except FaultError as error:
+            return evidence({}, [str(error)])
         chain = self._chain_name(f"silent-{fault}")
-        ends = {name: _by_family(own) for name, own in (await self._ends(connections)).items()}
         self._silenced[fault] = {name: [*families] for name, families in ends.items()}
         self._incomplete.add(fault)
         try:

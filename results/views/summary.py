@@ -273,7 +273,9 @@ def _violated(records: Sequence[PromiseRecord]) -> Field:
 
 
 def _qualifier(held: PromiseRecord) -> str:
-    return ", ".join(filter(None, [held.limit, "" if held.inconclusive else held.reason]))
+    """The reason of an inconclusive record is about the run, and has a line of its own."""
+    caveat = held.witness.caveat if held.witness else ""
+    return ", ".join(filter(None, [held.limit, caveat if held.inconclusive else held.reason]))
 
 
 def _grouped(notes: Sequence[tuple[str, str]]) -> str:

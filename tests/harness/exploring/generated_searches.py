@@ -163,7 +163,7 @@ def store_night(store):
     """Stores the search as the only cell of a night, and returns the night's directory."""
     night = store.folder.parent.parent / "nights/one"
     run = PlannedRun("c", 0, Experiment(seed=0, results=str(night / "runs"), name="c-0"), tested=Revision(system="it"))
-    entries = _store_kept_runs(run, kept_runs(store, [*store.journal.read()]), 0.0)
+    entries = _store_kept_runs(run, kept_runs(store, [*store.journal.read()]))
     night.mkdir(parents=True, exist_ok=True)
     numbered = (replace(each, number=number, ended="2027-01-01T03:00:00Z") for number, each in enumerate(entries))
     Path(night, JOURNAL).write_bytes(msgspec.json.Encoder().encode_lines(numbered))

@@ -154,7 +154,7 @@ def test_a_node_that_stores_no_entries_after_a_disk_error_does_not_pass(monkeypa
 
     monkeypatch.setattr(LibraryRaft, "_write", write)
     played = play("follower-cannot-store", 900, "none")
-    assert (played.outcome, "came back with a log up to" in played.text) == (Ending.NOT_REACHED, True), played.text
+    assert (played.outcome, "came back with a log up to" in played.text) == (Ending.SUSPECTED, True), played.text
 
 
 def test_a_forwarded_write_that_never_outlasts_the_long_isolation_says_so(monkeypatch):

@@ -64,6 +64,7 @@ QUICK = (
 )
 """One or two of each family are in the default tests."""
 NEVER_PASS = {
+    "crash-after-election": "had an entry of term",
     "late-response-to-read": "stepped down before",
     "follower-commit-bound": "never backed up so far",
     "short-stale-log-gets-snapshot": "needs delete()",

@@ -95,9 +95,7 @@ def test_a_step_that_timed_out_gets_the_recovery_limit(monkeypatch):
     monkeypatch.setattr(Raft, "request", request)
     assert play("short-stale-log", 1, "none", (3, ["first-entry", "no-snapshots"], [])).outcome is Ending.PASSED
     monkeypatch.setattr("tests.harness.scenarios.virtual_textbook.Textbook.recovery_timeout_s", 7)
-    assert play("short-stale-log", 1, "none", (3, ["first-entry"], [])).text.endswith(
-        "acknowledged no write within 7 s"
-    )
+    assert play("short-stale-log", 1, "none", (3, ["first-entry"], [])).broken == "a-majority-is-enough"
 
 
 def test_a_violation_keeps_the_steps_of_all_attempts_and_marks_its_own():
