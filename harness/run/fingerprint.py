@@ -59,7 +59,7 @@ class Fingerprint(msgspec.Struct, frozen=True, omit_defaults=True):
             "the build": differs("program") or has_new_sources,
             "a setting": differs("settings"),
             "the client": differs("client"),
-            "a service's configuration or mounted files": differs("services"),
+            "a service's configuration or a mounted file": differs("services"),
         }
         return [name for name, has_changed in changes.items() if has_changed]
 

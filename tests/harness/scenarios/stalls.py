@@ -10,6 +10,7 @@ import asyncio
 import contextlib
 import json
 import tempfile
+import threading
 import time
 from collections import Counter
 from functools import partial
@@ -68,7 +69,8 @@ def stalling(burst):
 
     def run(handle):
         is_harness = isinstance(getattr(handle._callback, "__self__", None), asyncio.Task)
-        if is_harness and burst.who != SERVERS and is_stalled():
+        is_virtual = threading.current_thread() is threading.main_thread()  # the control socket's loop has real time
+        if is_harness and is_virtual and burst.who != SERVERS and is_stalled():
             deferred.append(partial(run_handle, handle))
         else:
             run_handle(handle)
