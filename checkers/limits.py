@@ -40,6 +40,8 @@ class Limit(msgspec.Struct, frozen=True):
 
     def __str__(self) -> str:
         effect = "accept that" if self.withdrawal else "stop all checks of that data"
+        if self.withdrawal.startswith("--expected"):  # a single run stays invalid
+            effect = "let a search or a night go past that"
         text = f"On {', '.join(self.nodes)}: {self.text}" if self.nodes else self.text
         return f"{text} To {effect}, pass {self.option}" if self.promises else text
 
