@@ -254,7 +254,7 @@ async def restarts_report_their_kills(site: Site) -> None:
     assert [kill["nodes"] for kill in result["kills"]] == [list(storm.targets)] * len(storm.kills)
     rolling = Rolling((*site.names[2:], *site.names[:2]))
     result = await sustained(site, rolling, lambda: len(rolling.kills) == len(site.names))
-    assert result["kills"] == [{"nodes": [name]} for name in rolling.targets]
+    assert [(kill["nodes"], kill.get("trouble")) for kill in result["kills"]] == [([n], None) for n in rolling.targets]
     await site.verify()
 
 

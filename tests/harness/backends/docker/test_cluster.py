@@ -170,7 +170,7 @@ def test_next_run_removes_a_dead_harness_cluster(
         cluster = DockerCluster(name, ["n1"], image=node_image, keep=True)
         await cluster.up()
         assert not clean_crashed(client)
-        assert name in cleanup._in_use(client)
+        assert name in {labels[cleanup.RUN_LABEL] for labels in cleanup._labels_of_containers(client)}
         assert name not in cleanup.leftovers(client)
 
         monkeypatch.setattr(cleanup, "alive", lambda owner: False)
