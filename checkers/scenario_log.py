@@ -81,7 +81,7 @@ class Play(msgspec.Struct, omit_defaults=True):
     begin: int = 0
     end: int = 0
     steps: list[Step] = []
-    """Those of the last attempt, or of all attempts after a violation."""
+    """Those of the last attempt, or of all attempts after a violation or a suspicion."""
     rules: list[str] = []
     """The ids of the invariants that it tests. If it has passed, each had an occasion to fail."""
     fields: list[str] = []

@@ -226,9 +226,9 @@ class ScenarioPlayer:
             raise
         self._check(with_history=True)
         witness = attempts.witness
-        if not self._tolerated:
+        if not (self._tolerated or attempts.suspicion):
             play.steps = play.steps[self._first_step :]
-        elif not witness and not play.is_unsupported:  # the violation may be why
+        if self._tolerated and not witness and not play.is_unsupported:  # the violation may be why
             self._end_at(self._tolerated[0])
         if witness:
             play.outcome = Ending.PASSED
