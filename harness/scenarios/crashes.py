@@ -86,7 +86,8 @@ async def crash_after_election(stage: Stage) -> Witness:
     """A new leader crashes before it gets a write, which might store its term."""
     leader = await stage.elect()
     await stage.equal_logs()
-    await stage.connect(rest := stage.others(leader))
+    rest = stage.others(leader)
+    await stage.connect(rest)
     end = stage[leader].end
     winner = await stage.elect(*rest)
     if not stage.reports("last_index"):  # only a commit would show an entry of its term

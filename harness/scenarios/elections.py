@@ -195,7 +195,8 @@ async def candidate_after_append(stage: Stage) -> Witness:
 async def _ask_after_append(stage: Stage) -> None:
     """Provokes a second vote in spite of pre-vote. The rival passes its pre-vote first, and its request comes late."""
     await settle(stage)
-    rival, *_ = stage.others(leader := await stage.elect())
+    leader = await stage.elect()
+    rival = stage.others(leader)[0]
     await stage.equal_logs()
     helpers, (voter, *_) = stage.halves(rival, leader)
     await stage.connect()

@@ -183,7 +183,8 @@ def _mask_whole_values(text: str, found_values: dict[str, str]) -> str:
     """In a file, a value extends to the end of its line, and over the more indented lines after it."""
     parts, position = [], 0
     for setting in _LINE_SETTING.finditer(text):
-        if setting.start() >= position and is_secret_setting(name := setting["name"]):
+        name = setting["name"]
+        if setting.start() >= position and is_secret_setting(name):
             value = re.compile(rf".*(?:\n+{setting['indent']}[ \t].*|(?<=\\)\n.*)*").match(text, setting.end())
             if value and not _NO_SECRET.match(bare := value[0].strip(" \t\r\n,;\"'")):
                 parts += [text[position : value.start()], f"[masked {name}]"]

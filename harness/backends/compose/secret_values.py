@@ -88,7 +88,8 @@ def _mounted_files(config: Mapping[str, Any]) -> Iterator[Path]:
 
 def _dockerfiles(services: Mapping[str, Any]) -> Iterator[Path]:
     for service in services.values():
-        if isinstance(build := service.get("build"), Mapping):
+        build = service.get("build")
+        if isinstance(build, Mapping):
             yield Path(build.get("context", "."), build.get("dockerfile", "Dockerfile"))
 
 
