@@ -11,7 +11,6 @@ import click
 import pytest
 
 from raftstorm.harness.cli.app import cli
-from raftstorm.harness.run.config.experiment import OPTIONS
 from tests.paths import ROOT, manual_page
 
 PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]
@@ -20,7 +19,7 @@ SHOWN = re.compile(r"^(?:\$ |.*&& )?raftstorm (.*?)(?:  .*)?$", re.MULTILINE)
 """A command in a block. Two spaces separate it from a remark."""
 MENTIONED = re.compile(r"`raftstorm ([^`]*)`")
 OPTION = re.compile(r"--[a-z][a-z-]*")
-EARLIER_FLAGS = {f"--{key}" for key, option in OPTIONS.items() if key != option.name}
+
 """These still work, but the manual uses the current names."""
 
 HISTORY = ROOT / "tests" / "released" / "version_0_1_0" / "runs" / "valid" / "history.jsonl"
@@ -43,7 +42,7 @@ def options(line: str) -> set[str]:
     assert command is not None
     if command.context_settings.get("ignore_unknown_options"):
         return {*OPTION.findall(line)}  # live commands, which tests/harness/live covers
-    return {name for each in command.params for name in (*each.opts, *each.secondary_opts)} - EARLIER_FLAGS | {"--help"}
+    return {name for each in command.params for name in (*each.opts, *each.secondary_opts)} | {"--help"}
 
 
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: page.stem)

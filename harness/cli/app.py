@@ -142,8 +142,6 @@ def main(arguments: list[str] | None = None) -> None:
         code = exit_.exit_code
     except (click.Abort, KeyboardInterrupt):
         code = _report_error("interrupted.", debug, EXIT_INTERRUPTED)
-    except click.NoSuchOption as error:
-        code = _report_error(_describe_unknown_option(error), debug, EXIT_CANNOT_RUN)
     except click.ClickException as error:
         code = _report_error(error.format_message(), debug, EXIT_CANNOT_RUN)
     except UntrustedCode as error:
@@ -158,17 +156,6 @@ def main(arguments: list[str] | None = None) -> None:
     except Exception as error:
         code = _report_error(_describe_unexpected(error), debug, EXIT_CANNOT_RUN)
     sys.exit(code or 0)
-
-
-def _describe_unknown_option(error: click.NoSuchOption) -> str:
-    """Suggests documented names only: click also offers an option's earlier names, which follow the first."""
-    parameters = error.ctx.command.params if error.ctx else []
-    earlier: list[str] = []
-    for parameter in parameters:
-        long_names = [name for name in parameter.opts if name.startswith("--")]
-        earlier += long_names[1:]
-    names = [name for name in error.possibilities or () if name not in earlier]
-    return click.NoSuchOption(error.option_name, possibilities=names).format_message()
 
 
 def _escape_unencodable_output() -> None:

@@ -78,8 +78,6 @@ def _positive(context: click.Context, parameter: click.Parameter, value: float) 
 @click.option("--initial", help="The object's initial value, as JSON.  [default: depends on the model]")
 @click.option(
     "--guarantee",
-    "--expect",
-    "expect",
     metavar="LEVEL",
     help="The isolation level that transactions must satisfy. For a run's history.jsonl, also at-least-once, "
     "exactly-once or lease-ttl=SECONDS, separated by commas.  [default: the run's level, or strict-serializable]",
@@ -222,7 +220,7 @@ def _check(
             time_limit_s=options.time_limit_s,
             jobs=options.jobs,
             checkers=checkers,
-            expect=options.expect,
+            guarantee=options.guarantee,
             system=system,
             plugin=plugin,
         )

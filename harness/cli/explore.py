@@ -48,9 +48,9 @@ REAL_NODE_OPTIONS: Final = frozenset({"system", "compose", "cluster", "server", 
 OWN_OPTIONS: Final = ("seed", "runs", "name", "results")
 """The options of a run that apply to the search as a whole."""
 NOT_OFFERED: Final = frozenset(
-    {*OWN_OPTIONS, "schedule", "keep", "steered", "unattended", "opens", "fork", "focus", "simulator-version"}
+    {*OWN_OPTIONS, "schedule", "keep", "interactive", "idle-timeout", "opens", "fork", "focus", "simulator-version"}
 )
-"""The options that the user cannot pass on to the runs, by their stored keys: "steered" is --interactive, and so on."""
+"""The options that the user cannot pass on to the runs."""
 VARIES: Final = "varies between runs"
 USUAL_OPTIONS: Final = (
     *("compose", "system", "minutes", "keep-going", "expected", "param"),
@@ -95,8 +95,8 @@ class _SearchOptions(NamedTuple):
         **{key: f"{OPTIONS[key].default:g}; varies on real nodes" for key in ("keys", "ops-per-key")},
         **dict.fromkeys(("load-shape", "sync-delay"), "none; varies on real nodes"),
         "call-timeout": "3s; measured on real nodes",
-        "judge-time-limit": "300s; 10s on real nodes",
-        "longest-recovery": "none; on real nodes, the time allowed for start-up, unless recovery_timeout_s is set",
+        "check-timeout": "300s; 10s on real nodes",
+        "max-recovery": "none; on real nodes, the time allowed for start-up, unless recovery_timeout_s is set",
         "nemesis-interval": "as for `run`; on real nodes, no pause between episodes",
         "workload": "all",
         "nemesis": "all",
@@ -240,7 +240,7 @@ def _simulated_session(given: Mapping[str, Any], search: _SearchOptions, resumed
     if not experiment.simulated:
         raise BadInput("This search is of the simulator, so it needs --cluster sim.")
     if refused := NOT_OFFERED.intersection(given) - {"simulator-version"}:  # a resumed search has stored that option
-        raise BadInput(f"A search cannot use the option {OPTIONS[min(refused)].name!r}.")
+        raise BadInput(f"A search cannot use the option {min(refused)!r}.")
     check_expected(experiment.expected)
     plan = create_plan(experiment)
     plan.system.check(plan.system_options)

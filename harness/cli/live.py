@@ -24,17 +24,17 @@ from raftstorm.harness.execution import dispatch
 from raftstorm.harness.live.background_run import BackgroundRun
 from raftstorm.harness.live.control_client import ControlClient, select_run
 from raftstorm.harness.live.time_travel.reopen_at_anomaly import reopen_request
-from raftstorm.harness.run.config.experiment import OPTIONS, STEERED_DEFAULTS, STEERED_SIM_DEFAULTS
+from raftstorm.harness.run.config.experiment import INTERACTIVE_DEFAULTS, INTERACTIVE_SIM_DEFAULTS, OPTIONS
 from raftstorm.harness.run.config.loading import load_file, override
 from raftstorm.results.storage.store import DEFAULT_ROOT, find
 
 _SHOWN_DEFAULTS: Final = {
-    **STEERED_DEFAULTS,
-    "time-limit": format_duration(STEERED_DEFAULTS["time-limit"]),
-    "rate": f"{OPTIONS['rate'].default:g}; {STEERED_SIM_DEFAULTS['rate']:g} in the simulator",
+    **INTERACTIVE_DEFAULTS,
+    "time-limit": format_duration(INTERACTIVE_DEFAULTS["time-limit"]),
+    "rate": f"{OPTIONS['rate'].default:g}; {INTERACTIVE_SIM_DEFAULTS['rate']:g} in the simulator",
 }
 
-REOPEN_OPTIONS: Final = {"results", "name", "unattended", "node-command", "node-source", "system"}
+REOPEN_OPTIONS: Final = {"results", "name", "idle-timeout", "node-command", "node-source", "system"}
 """The only options allowed with a stored run, which supplies all others."""
 USUAL_OPTIONS: Final = ("compose", "system", "param", "workload", "nemesis", "rate", "cluster", "nodes", "name", "join")
 
@@ -42,7 +42,7 @@ USUAL_OPTIONS: Final = ("compose", "system", "param", "workload", "nemesis", "ra
 @click.command(cls=RunCommand, usual=USUAL_OPTIONS)
 @click.argument("experiment", metavar="[EXPERIMENT.toml | RUN]", required=False)
 @click.option("--join", metavar="NAME", help="Connect to the run in progress with this name.")
-@run_options(OPTIONS.keys() - {"runs", "steered", "keep"}, _SHOWN_DEFAULTS)
+@run_options(OPTIONS.keys() - {"runs", "interactive", "keep"}, _SHOWN_DEFAULTS)
 @debug_option
 def live(experiment: str | None, join: str | None, **given: Any) -> None:
     """Start a cluster, inject faults interactively, and check the history.
@@ -63,7 +63,7 @@ def live(experiment: str | None, join: str | None, **given: Any) -> None:
         options = reopen_options(experiment, options)
     elif experiment:
         options = override(load_file(experiment), options)
-    options |= {"steered": True}  # the stored key of --interactive
+    options |= {"interactive": True}
     plan, notice = dispatch.prepare_plan(options)
     if notice:
         echo(notice, err=True)
@@ -138,7 +138,7 @@ def reopen_options(run: str, options: Mapping[str, Any]) -> dict[str, Any]:
     """Returns the options that reopen a stored run. Raises BadInput or StoreError."""
     folder = find(Path(options.get("results", DEFAULT_ROOT)), run)
     if others := sorted(options.keys() - REOPEN_OPTIONS - {"cluster"}):
-        raise BadInput(f"{folder.name} is replayed with its recorded options: remove --{OPTIONS[others[0]].name}.")
+        raise BadInput(f"{folder.name} is replayed with its recorded options: remove --{others[0]}.")
     # Only the seed of this request is used, so its new directory and its command do not matter.
     seed = reopen_request(folder, into=folder, command="", named=options).experiment.seed
     return {**options, "cluster": "sim", "opens": str(folder.path), "seed": seed}

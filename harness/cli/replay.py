@@ -23,7 +23,7 @@ from raftstorm.results.storage.store import DEFAULT_ROOT
 
 _OWN_OPTIONS: Final = {"name", "results", "keep"}
 """These belong to the new run, and are never taken from the recording."""
-_OVERRIDES: Final = OPTIONS.keys() - {*_OWN_OPTIONS, "runs", "steered", "unattended", "opens"}
+_OVERRIDES: Final = OPTIONS.keys() - {*_OWN_OPTIONS, "runs", "interactive", "idle-timeout", "opens"}
 """These replace a recorded option. They are hidden from --help, because their usual defaults do not apply here."""
 
 

@@ -86,8 +86,8 @@ def run_options(
     A flag that is not given is None, so that it does not override an experiment file."""
 
     def decorate(command: Command) -> Command:
-        for option in reversed([option for option in OPTIONS.values() if option.key in keys]):
-            default = defaults.get(option.key, option.shown_default or option.default)
+        for option in reversed([option for option in OPTIONS.values() if option.name in keys]):
+            default = defaults.get(option.name, option.shown_default or option.default)
             command = _flag(option, default, hidden or option.heading is None)(command)
         return command
 
@@ -114,8 +114,7 @@ def _flag(option: Option, default: Any, hidden: bool) -> Callable[[Command], Com
         settings |= {"multiple": True, "callback": split_names}
     elif option.type is not tuple:
         settings["type"] = option.type
-    earlier = [] if option.key == option.name else [f"--{option.key}"]  # the flag of earlier releases
-    return click.option(flag, *earlier, option.attribute, cls=_Flag, heading=option.heading, **settings)
+    return click.option(flag, option.attribute, cls=_Flag, heading=option.heading, **settings)
 
 
 def _default_text(option: Option, default: Any) -> str:

@@ -33,8 +33,8 @@ LEFT_OUT: Final = (
     "name",
     "results",
     "keep",
-    "steered",
-    "unattended",
+    "interactive",
+    "idle-timeout",
 )
 """Options that a replay does not copy: the schedule replaces the first five, the others belong to the new run."""
 

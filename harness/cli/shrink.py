@@ -60,7 +60,7 @@ TRIALS: Final = "trials"
 _OVERRIDES: Final = OPTIONS.keys() - {
     *BOOKKEEPING_OPTIONS,
     *("nemesis", "nemesis-interval", "schedule", "schedule-shape", "time-limit"),
-    *("steered", "unattended", "opens", "node-command"),
+    *("interactive", "idle-timeout", "opens", "node-command"),
 }
 """These replace a recorded option, as in `raftstorm replay`, and are hidden from --help. Shrinking chooses the rest."""
 

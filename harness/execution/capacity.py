@@ -34,7 +34,7 @@ def available_memory() -> float:
 
 def capacity_warnings(experiment: Experiment) -> Iterator[str]:
     """A live run has no planned length, and an unlimited rate no planned number of operations."""
-    operations = 0 if experiment.steered else experiment.rate * experiment.time_limit
+    operations = 0 if experiment.interactive else experiment.rate * experiment.time_limit
     needs = {"memory for its check": (MEMORY_PER_OPERATION, available_memory())}
     results = Path(experiment.results).absolute()
     with suppress(OSError):

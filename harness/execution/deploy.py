@@ -191,7 +191,7 @@ async def _deploy(deployment: Deployment, system: System) -> AsyncIterator[Clust
     plan = deployment.plan
     for reason, kinds in skipped_faults(plan).items():
         deployment.display.echo(f"without {' and '.join(kinds)} faults: {reason}")
-    is_interactive = plan.experiment.steered
+    is_interactive = plan.experiment.interactive
     may_upgrade = is_interactive or any_declares(plan.kinds.values(), Effect.CHANGES_VERSION)
     if plan.experiment.upgrade_to is not None and not may_upgrade:
         deployment.display.echo("warning: no fault of this run upgrades a node, so --upgrade-to has no effect")

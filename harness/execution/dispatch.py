@@ -136,8 +136,8 @@ def execute(
     """Records and checks one run. Returns its verdict and whether the user interrupted it.
 
     With `keep_data`, the cluster stays up during the check, so that only a failed run pays for copying its files."""
-    # An interactive run ("steered") needs a control socket, unless it replays recorded commands.
-    awaits_commands = plan.experiment.steered and plan.commands is None
+    # An interactive run ("interactive") needs a control socket, unless it replays recorded commands.
+    awaits_commands = plan.experiment.interactive and plan.commands is None
     if plan.backend.simulated and not awaits_commands:
         with folder.mark_in_progress(), node_loader.use_node_source(plan.experiment):
             return _simulate_and_check(plan, folder, progress, display)
@@ -267,7 +267,7 @@ def record_simulation(plan: Plan, folder: RunFolder, tick: Tick = lambda phase, 
     """Simulates a plan with its recorded commands, if any, and stores it. Its node source must be loaded.
 
     `tick` is called regularly, and stops the run by returning True."""
-    if plan.experiment.steered:
+    if plan.experiment.interactive:
         from raftstorm.harness.live.time_travel.playback import play_back
 
         play_back(plan, folder, tick)

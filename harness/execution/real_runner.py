@@ -11,7 +11,7 @@
 
 If the run has faulty disks only by default, an error is `DiskUnusable` until the servers have worked on them.
 
-*Steering* is the control of a run with `raftstorm do`. The option `steered` is --interactive.
+*Steering* is the control of a run with `raftstorm do`.
 """
 
 from __future__ import annotations
@@ -605,7 +605,7 @@ class Runner:
 
     async def _run_watching_exits(self, coordinator: Coordinator, servers: _Servers) -> None:
         def end_main_phase() -> None:
-            if not self._plan.experiment.steered:
+            if not self._plan.experiment.interactive:
                 coordinator.main.end()
 
         servers.watcher.on_failed_restart = partial(servers.on_failed_restart, end_main_phase=end_main_phase)
@@ -628,7 +628,7 @@ class Runner:
         experiment = self._plan.experiment
         if servers.accidents.refusal and servers.deployment.may_drop_disks:
             raise DiskUnusable(servers.accidents.refusal)
-        if not (experiment.steered or experiment.keep or self._plan.shared_list):  # those cannot begin again
+        if not (experiment.interactive or experiment.keep or self._plan.shared_list):  # those cannot begin again
             self.refusal_by_default_disk = servers.accidents.refusal
         if POWER.name in experiment.required_faults and _was_disk_unused(servers.nemesis):
             reason = Obstacle.NOTHING_WRITTEN.text
@@ -666,7 +666,7 @@ class Runner:
             background.append(world.spawn(self._watch_connections(world, cluster), name="connections"))
         try:
             await self._verify_drift(world, cluster)
-            if self._plan.experiment.steered and coordinator.main.steering is not None:
+            if self._plan.experiment.interactive and coordinator.main.steering is not None:
                 background.append(world.spawn(self._stop_when_idle(coordinator.main.steering), name="idle"))
                 background.append(world.spawn(run_online_checker(self._folder, self._control.publish), name="checker"))
             elif self._plan.experiment.time_limit >= LONG_RUN_S:
@@ -690,7 +690,7 @@ class Runner:
         experiment = self._plan.experiment
         failure = Failure(experiment.system, "", checker.name, found.kind, found.details["rule"])
         is_expected = may_be_expected(failure, experiment.expected)
-        if self._cutoff is not None and not (experiment.steered or experiment.keep or is_expected):
+        if self._cutoff is not None and not (experiment.interactive or experiment.keep or is_expected):
             self._run_file.save(violated=found.details["rule"])
             self._cutoff.reschedule(asyncio.get_running_loop().time())
 
@@ -722,7 +722,7 @@ class Runner:
 
     async def _stop_when_idle(self, steering: Controller) -> None:
         """Ends the main phase once no control client has been connected for `--idle-timeout` seconds."""
-        timeout_s = self._plan.experiment.unattended
+        timeout_s = self._plan.experiment.idle_timeout
         await wait_until_idle(self._control, timeout_s)
         self._display.echo(f"no control client connected for {timeout_s:g} s: stopping")
         steering.finish()

@@ -27,7 +27,7 @@ def load_plan(folder: RunFolder, overrides: Mapping[str, Any]) -> Plan:
         return load_simulation_plan(folder, overrides.get("node-command"))
     with TemporaryDirectory(prefix="raftstorm-plan-") as scratch:
         plan, _ = plan_replay(folder, overrides, Path(scratch))
-    if plan.backend.simulated and plan.experiment.steered:
+    if plan.backend.simulated and plan.experiment.interactive:
         raise _interactive(folder)
     return plan
 

@@ -293,7 +293,7 @@ def _read_settings(file: TomlFile) -> Settings:
 
 def _read_table(table: Mapping[str, Any], used_names: Set[str]) -> tuple[str, dict[str, Any], CellSettings]:
     """Returns a table's name, its run options and its own settings, without loading anything that they name."""
-    _check_keys(table, [*_OPTION_NAMES, *CELL_SETTINGS], "a cell")
+    check_names(table, [*_OPTION_NAMES, *CELL_SETTINGS], "a cell")
     options = _normalize_options({key: value for key, value in table.items() if key not in CELL_SETTINGS})
     name = options.pop("name", None)
     if name is None:
@@ -303,11 +303,6 @@ def _read_table(table: Mapping[str, Any], used_names: Set[str]) -> tuple[str, di
     if name in used_names:
         raise BadInput(f"the 'name' {name!r} is already in use")
     return name, options, msgspec.convert(table, CellSettings)
-
-
-def _check_keys(table: Mapping[str, Any], allowed: Sequence[str], what: str) -> None:
-    documented_names = [OPTIONS[key].name if key in OPTIONS else key for key in table]
-    check_names(dict.fromkeys(documented_names), allowed, what)
 
 
 def _normalize_options(options: Mapping[str, Any]) -> dict[str, Any]:
@@ -366,7 +361,7 @@ def _read_canary(file: TomlFile, folder: Path) -> list[Cell]:
     with _errors_at(file, f"[{CANARY}]"):
         if not isinstance(table, dict) or "bug" not in table:
             raise BadInput("the canary needs a 'bug' to detect: `raftstorm bugs` lists them")
-        _check_keys(table, [name for name in _OPTION_NAMES if name != "name"], "the canary")
+        check_names(table, [name for name in _OPTION_NAMES if name != "name"], "the canary")
         options = {"cluster": "sim", **_normalize_options(table)}
         runs = CANARY_RUNS if is_simulator(options["cluster"]) else REAL_CANARY_RUNS
         return [*expand_cells(CANARY, options, folder, runs, canary=True)]

@@ -42,7 +42,7 @@ PARAM: Final = "param"
 UNSUPPORTED_OPTIONS: Final[Mapping[str, str]] = {
     "results": "runs are stored in the nightly result directory",
     "keep": "unattended runs must not leave clusters behind",
-    **dict.fromkeys(("steered", "unattended", "opens"), "it only applies to interactive runs"),
+    **dict.fromkeys(("interactive", "idle-timeout", "opens"), "it only applies to interactive runs"),
 }
 MIN_SIMULATION_S: Final = 1.0
 RATE_PER_WORKLOAD: Final = 20.0
@@ -143,7 +143,7 @@ def search_cell(name: str, table: Mapping[str, Any], folder: Path, seconds: floa
 def _describe(table: Mapping[str, Any]) -> dict[str, str]:
     """Gives each parameter an entry of its own. Of a path it keeps only the name, since CI checkouts move."""
     options = _without(table, PARAM, "seed", "expected", *BOOKKEEPING_OPTIONS)
-    texts = {OPTIONS[name].name: re.sub(r"""[^\s'"]*/""", "", str(value)) for name, value in options.items()}
+    texts = {name: re.sub(r"""[^\s'"]*/""", "", str(value)) for name, value in options.items()}
     settings = (str(axis[0]) for axis in _parameter_axes(table.get(PARAM, ())))
     return texts | {f"{PARAM} {each.partition('=')[0]}": mask(each).partition("=")[2] for each in settings}
 
@@ -186,7 +186,7 @@ def _parse_names(option: str, value: Any) -> list[str]:
 
 def _create_cell(name: str, table: Mapping[str, Any], folder: Path, canary: bool) -> Cell:
     if unsupported := next((option for option in table if option in UNSUPPORTED_OPTIONS), None):
-        raise BadInput(f"{OPTIONS[unsupported].name!r} is not allowed in a cell: {UNSUPPORTED_OPTIONS[unsupported]}")
+        raise BadInput(f"{unsupported!r} is not allowed in a cell: {UNSUPPORTED_OPTIONS[unsupported]}")
     options = dict(DEFAULTS) if is_simulator(table.get("cluster")) or "node-command" in table else {}
     options |= {option: _resolve_path(folder, option, value) for option, value in table.items()}
     seed, runs = options.pop("seed", None), options.pop("runs")

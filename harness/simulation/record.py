@@ -75,7 +75,7 @@ def position_saver(plan: Plan, folder: RunFolder) -> Callable[[int], None]:
 
     Write errors are left for the end of the run to report."""
     run = {**describe_run(plan, folder.name), "phases": []}
-    commands = (plan.commands or ()) if plan.experiment.steered else ()
+    commands = (plan.commands or ()) if plan.experiment.interactive else ()
     if plan.script is not None:
         with suppress(StoreError):
             folder.save_schedule(write_script(plan.script))

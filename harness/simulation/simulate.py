@@ -122,7 +122,7 @@ def simulate(
 class Simulation:
     """A simulated run that can be inspected while it executes. `run` closes the implementation.
 
-    A custom `world` must have the experiment's seed and forks. With `steered`, the user can inject further faults.
+    A custom `world` must have the experiment's seed and forks. With `interactive`, the user can inject further faults.
     """
 
     def __init__(
@@ -131,11 +131,11 @@ class Simulation:
         observer: ClusterObserver | None = None,
         tick: Tick = lambda phase, time: False,
         world: VirtualWorld | None = None,
-        steered: bool = False,
+        interactive: bool = False,
         implementation: Implementation | None = None,
     ) -> None:
         self._tick = tick
-        self._steered = steered
+        self._interactive = interactive
         self.coordinator: Coordinator | None = None
         """Set from the main phase on."""
         self.tracks_windows = False
@@ -254,7 +254,7 @@ class Simulation:
             world, system, cluster.nodes, capabilities(cluster, self._busy_nodes if has_triggers else None)
         )
         manual_kinds = None
-        if self._steered:
+        if self._interactive:
             available = kinds_for(environment.capabilities)
             manual_kinds = swarm.simulated(supported_kinds(available, cluster.implementation.features))
         self.coordinator = coordinator = Coordinator(

@@ -16,30 +16,14 @@ from typing import Any, Final
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.store import RunFolder
 
-NOT_REPLAYED: Final = frozenset({"name", "results", "runs", "keep", "schedule", "opens", "unattended"})
+NOT_REPLAYED: Final = frozenset({"name", "results", "runs", "keep", "schedule", "opens", "idle-timeout"})
 """Options that a replay does not inherit."""
 _DATA_OPTIONS: Final = frozenset(
-    {"cluster", "concurrency", "fork", "read-mode", "judge-reads", "schedule-shape", "services", "node-settings"}
-    | {"param", "expect", "expected", "focus", "load-shape", "not-promised", "forms", "scenario"}
+    {"cluster", "concurrency", "fork", "read-mode", "check-reads-as", "schedule-shape", "services", "node-settings"}
+    | {"param", "guarantee", "expected", "focus", "load-shape", "not-promised", "forms", "scenario"}
 )
 _NAME_OPTIONS: Final = frozenset({"system", "workload", "nemesis", "checker", "bug"})
 """Options that are safe when they select something installed by its plain name, rather than a file or a module."""
-_DOCUMENTED_NAMES: Final = {
-    "expect": "guarantee",
-    "judge-reads": "check-reads-as",
-    "judge-time-limit": "check-timeout",
-    "least-served": "min-availability",
-    "longest-gap": "max-outage",
-    "longest-recovery": "max-recovery",
-    "steered": "interactive",
-    "unattended": "idle-timeout",
-}
-"""Repeats the names that `Experiment` declares, which this package cannot import. A test compares them."""
-
-
-def documented_options(options: Mapping[str, Any]) -> dict[str, Any]:
-    """Returns run.json's options under the names of their flags."""
-    return {_DOCUMENTED_NAMES.get(key, key): value for key, value in options.items()}
 
 
 def replay_command(directory: Path, *, command: str = "replay", file: str = "") -> str:

@@ -32,6 +32,7 @@ from raftstorm.results.storage.comments import remove_unless_commented
 from raftstorm.results.storage.errors import StoreError, TooNew
 from raftstorm.results.storage.format_versions import unsupported_format
 from raftstorm.results.storage.masking import mask
+from raftstorm.results.storage.migration.runs import FORMAT, migrate_run
 from raftstorm.results.storage.sanitize import to_json
 from raftstorm.results.storage.untrusted_values import mapping, mappings
 
@@ -41,8 +42,6 @@ if TYPE_CHECKING:
 
 DEFAULT_ROOT: Final = Path("results/runs")
 LATEST: Final = "latest"
-FORMAT: Final = 1
-"""The format version of run directories (see format_versions.py)."""
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,79}")
 _BEFORE_BLOCKING: Final = re.compile(r"0\.(\d|1[0-5])\.")
 """The releases that stored `block-outbound = false` although the user had not chosen it."""
@@ -96,6 +95,7 @@ class RunFolder:
         run = _read_object(self.path / "run.json")
         if message := unsupported_format(f"The run {self.name}", run.get("format"), FORMAT, run.get("version")):
             raise TooNew(message)
+        run = migrate_run(run)
         if isinstance(run.get("options"), dict):
             run["options"] = self.implied_options(run.get("version")) | run["options"]
             if run["options"].get("block-outbound") is False and _BEFORE_BLOCKING.match(str(run.get("version"))):

@@ -217,7 +217,7 @@ class Store(System):
 
 def run(restart, store=Store, **options):
     case = Case(restart.seed, restart.shape, (restart.workload,), faults=(), concurrency=3)
-    options = {"nemesis": (), "expect": restart.level, "time_limit": 3, "rate": 50, **options}
+    options = {"nemesis": (), "guarantee": restart.level, "time_limit": 3, "rate": 50, **options}
     read_mode = None if restart.mode == "linearizable" and restart.workload != "follower-reads" else restart.mode
     return run_case(case, lambda case, world: store(case, world, restart), read_mode=read_mode, **options)
 

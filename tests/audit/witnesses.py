@@ -211,7 +211,7 @@ def availability(witness, requests, promise, run):
     return {
         "so many requests were served": len(load) <= witness["count"] <= answered,
         "the outage is within the limit": witness["seconds"]
-        <= (run.run["options"].get("longest-gap") or witness["seconds"]),
+        <= (run.run["options"].get("max-outage") or witness["seconds"]),
     }
 
 

@@ -65,7 +65,7 @@ def finished_run(machines: Hosts, tmp_path_factory: pytest.TempPathFactory) -> F
     name = f"test-{uuid4().hex[:8]}"
     folder = base / "results" / "runs" / name
     before = machines.states()
-    process = start(base, *on(machines.inventory(user=SUDOER), name, "--steered", "--tcpdump", "--json"))
+    process = start(base, *on(machines.inventory(user=SUDOER), name, "--interactive", "--tcpdump", "--json"))
     wait(lambda: lines(folder / "history.jsonl") > 400, "400 events", process)
     elsewhere, *itself = (End(first.address, port) for port in range(45678, 45683))
     hellos = [(second.address, elsewhere), *((first.address, end) for end in itself)]

@@ -139,7 +139,7 @@ def _background(command: str) -> Iterator[subprocess.Popen[str]]:
 def control_fields() -> dict[str, set[str]]:
     """Drives a simulated live run through its raw socket and returns the fields of each response and event."""
     fields: dict[str, set[str]] = {}
-    run = "run --cluster sim --nodes 3 --seed 1 --rate 50 --steered --results . --name controlled"
+    run = "run --cluster sim --nodes 3 --seed 1 --rate 50 --interactive --results . --name controlled"
     with _background(run) as process, socket.socket(socket.AF_UNIX) as connection:
         while connection.connect_ex("controlled/door"):
             assert process.poll() is None

@@ -9,7 +9,8 @@ from pathlib import Path
 import pytest
 
 from raftstorm.results.storage.errors import StoreError
-from raftstorm.results.storage.store import FORMAT, RunFolder, create, find, list_runs, write_atomically
+from raftstorm.results.storage.migration.runs import FORMAT
+from raftstorm.results.storage.store import RunFolder, create, find, list_runs, write_atomically
 
 LINE = b'{"index":0,"time":1,"process":0,"type":"invoke","f":"read","key":"x","value":null}\n'
 

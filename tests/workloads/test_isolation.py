@@ -118,11 +118,11 @@ def test_the_summary_names_the_strongest_level(readers, exit_code, line, tmp_pat
     recorded = history(replace(txn, steps=[[f, keys[key], value] for f, key, value in txn.steps]) for txn in skew)
     path, report = tmp_path / "history.jsonl", tmp_path / "report.html"
     path.write_bytes(b"".join(map(encode, recorded.events)))
-    assert command("check", str(path), "--expect", "READ COMMITTED", "--out", str(report)) == exit_code
+    assert command("check", str(path), "--guarantee", "READ COMMITTED", "--out", str(report)) == exit_code
     assert f"Isolation append: {line}" in " ".join(capsys.readouterr().out.split())
     assert line in report.read_text()
-    assert command("check", str(path), "--expect", "serializable") == 1
-    assert command("check", str(path), "--expect", "serialisable") == 3
+    assert command("check", str(path), "--guarantee", "serializable") == 1
+    assert command("check", str(path), "--guarantee", "serialisable") == 3
 
 
 @pytest.mark.heavy
@@ -135,9 +135,9 @@ def test_a_run_stores_its_level_and_can_be_checked_at_another(
 
     results = ["--results", str(tmp_path), "--json"]
     options = ["--cluster", "sim", "--nodes", "3", "--nemesis", "none", "--time-limit", "1"]
-    assert command("run", *options, "--workload", "append,bank", "--expect", "causal", *results) == 0
+    assert command("run", *options, "--workload", "append,bank", "--guarantee", "causal", *results) == 0
     assert levels() == {"causal"}
-    assert command("check", "latest", "--expect", "PL-3", *results) == 0
+    assert command("check", "latest", "--guarantee", "PL-3", *results) == 0
     assert levels() == {"serializable"}
     stored = json.loads((tmp_path / "latest/verdict.json").read_text())["checkers"]
     assert {checker["details"]["promised"] for checker in stored if "held" in checker["details"]} == {"causal"}
@@ -148,7 +148,7 @@ def test_a_run_stores_its_level_and_can_be_checked_at_another(
 def test_an_unused_level_is_noted(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     path = tmp_path / "history.jsonl"
     Run(counter.WORKLOAD, tmp_path, seconds=1.0)
-    assert command("check", str(path), "--expect", "causal", "--json") == 0
+    assert command("check", str(path), "--guarantee", "causal", "--json") == 0
     assert "causal did not apply" in json.loads(capsys.readouterr().out)["remark"]
 
 
@@ -165,8 +165,8 @@ def test_a_client_class_declares_the_default_level(tmp_path: Path) -> None:
         def read_together(self, keys): ...
 
     options = {"system": Database, "compose": str(compose), "nemesis": "none"}
-    assert read_plan(options).experiment.expect == "read-committed"
-    assert read_plan(options, {"expect": "serializable"}).experiment.expect == "serializable"
+    assert read_plan(options).experiment.guarantee == "read-committed"
+    assert read_plan(options, {"guarantee": "serializable"}).experiment.guarantee == "serializable"
     Database.isolation = "read-comitted"
     with pytest.raises(BadInput, match="did you mean 'read-committed'"):
         read_plan(options | {"system": type("Misspelled", (Database,), {})})

@@ -121,8 +121,8 @@ class ComposeBackend(DockerBackend):
             reasons["membership"] = "it needs a client with members(), remove_member() and add_member()"
         limitations = {name: Limitation(_SUBJECT, reason) for name, reason in reasons.items()}
         # The test of disk sharing starts a container. So do it now only if the run may use any fault that is
-        # available: with --interactive (the option "steered"), or with --nemesis all.
-        may_use_any_fault = self.options["steered"] or "all" in self.options["nemesis"]
+        # available: with --interactive or with --nemesis all.
+        may_use_any_fault = self.options["interactive"] or "all" in self.options["nemesis"]
         disks = DISK_CAPABILITIES.difference(limitations, self.unavailable())
         if may_use_any_fault and disks:
             with suppress(CannotRun):  # creating the cluster reports it

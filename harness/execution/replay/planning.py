@@ -5,8 +5,6 @@
    a. A simulation that stays in the simulator repeats exactly, given its options, seed, schedule and commands.
    b. No other replay is exact, so the faults that the run had become a schedule. A `Script` is a parsed schedule.
 3. Apply the `overrides`, which are the options that the user gives for the replay.
-
-The option "steered" is the stored key of --interactive.
 """
 
 from __future__ import annotations
@@ -50,7 +48,7 @@ from raftstorm.results.storage.untrusted_values import mapping
 
 SCHEDULE: Final = "schedule.toml"
 SLOWER_MACHINE_FACTOR: Final = 4
-_SIMULATOR_OPTIONS: Final = frozenset({"steered", *SIMULATOR_OPTIONS})
+_SIMULATOR_OPTIONS: Final = frozenset({"interactive", *SIMULATOR_OPTIONS})
 _RANDOM_FAULT_OPTIONS: Final = frozenset({"nemesis-interval", "schedule-shape"})
 _STOP: Final = ("stop",)
 _RECOVERY_NS: Final = 5 * NS
@@ -101,7 +99,7 @@ class _StoredRun:
         self.experiment = parse_options(self.metadata)
         if not self.metadata.options:
             raise BadInput(f"{folder.name} cannot be replayed: its run.json does not contain the options.")
-        has_option = self.metadata.options.get("steered")  # a reopened simulation lacks it
+        has_option = self.metadata.options.get("interactive")  # a reopened simulation lacks it
         has_commands = self.metadata.simulation and self.metadata.simulation.by_hand
         self.was_interactive = bool(has_option or has_commands)
 
@@ -158,7 +156,7 @@ def _read_simulation_inputs(source: _StoredRun, overrides: Mapping[str, Any]) ->
     commands = _commands(simulation, source)
     if "time-limit" in overrides:  # the user's limit replaces the recorded stop
         commands = tuple(command for command in commands if command.words != _STOP)
-    return _Recording(requested, options | {"steered": source.was_interactive}, script, commands)
+    return _Recording(requested, options | {"interactive": source.was_interactive}, script, commands)
 
 
 def _simulation_record(folder: RunFolder, run: RunMetadata) -> _SimulationRecord:
@@ -193,7 +191,7 @@ def _read_faults(source: _StoredRun, inherited: Mapping[str, Any]) -> _Recording
     options = {name: value for name, value in inherited.items() if name not in _SIMULATOR_OPTIONS}
     violated = violated_in(decode_verdict(source.folder.verdict()).scenarios) if source.metadata.scenarios else ()
     if names := violated or source.experiment.scenario:  # their faults depend on what the nodes do
-        if source.experiment.steered:
+        if source.experiment.interactive:
             options = {name: value for name, value in options.items() if name not in ("nemesis", "time-limit")}
         is_split = any(play.rules for play in decode_verdict(source.folder.verdict()).scenarios)
         return _Recording(
@@ -293,8 +291,10 @@ def _create_plan(
     options: Mapping[str, Any], overrides: Mapping[str, Any], commands: tuple[RecordedCommand, ...] | None
 ) -> tuple[Plan, str]:
     # Validation refuses --interactive with --runs, which a replay may combine. So --interactive is set afterwards.
-    plan, notice = prepare_plan({**options, "steered": False})
+    plan, notice = prepare_plan({**options, "interactive": False})
     # A recorded schedule is named by its copy in the new run's directory, instead of the temporary file.
     schedule = overrides.get("schedule", SCHEDULE if plan.experiment.schedule else None)
-    experiment = msgspec.structs.replace(plan.experiment, steered=options.get("steered", False), schedule=schedule)
+    experiment = msgspec.structs.replace(
+        plan.experiment, interactive=options.get("interactive", False), schedule=schedule
+    )
     return replace(plan, experiment=experiment, commands=commands, same_seed="seed" not in overrides), notice

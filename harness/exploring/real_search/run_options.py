@@ -107,14 +107,14 @@ def choose_load(space: SearchSpace, number: int, timing: Timing, rng: Random) ->
 def choose_limits(space: SearchSpace, number: int, timing: Timing, rng: Random) -> dict[str, Any]:
     """A stated recovery limit is too short for --max-recovery, which includes the wait for requests that still hang."""
     declared = traits(space.plan.system)
-    recovery = {"longest-recovery": max(LEADER_AFTER_HEAL_S, declared.startup_timeout_s)}
+    recovery = {"max-recovery": max(LEADER_AFTER_HEAL_S, declared.startup_timeout_s)}
     may_crash = space.is_durable and any(effects_of_kind(kind) & CRASHES for kind in space.kinds.values())
     return {
         "call-timeout": _call_timeout_s(timing, _in_turn(TIMEOUT_FACTORS, number)),
         "ops-per-key": _in_turn(OPS_PER_KEY, number),
         "final-restart": may_crash and rng.random() < QUICK_FAILOVER_S / timing.failover_s,
         **({} if declared.recovery_timeout_s else recovery),
-        "judge-time-limit": CHECK_TIMEOUT_S,
+        "check-timeout": CHECK_TIMEOUT_S,
     }
 
 

@@ -32,7 +32,6 @@ from raftstorm.harness.plugins.node.trigger_steps import CALL_ACTIONS
 from raftstorm.harness.plugins.session import Claims, Counters, Transactions
 from raftstorm.harness.plugins.system import Registers, System, traits
 from raftstorm.harness.plugins.topology import AssignsRoles
-from raftstorm.harness.run.config.experiment import OPTIONS
 from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.run.config.plugin_selection import ALL, NONE, resolve_workloads
 from raftstorm.harness.run.config.scenario_options import resolve_scenarios, scenarios_of, why_no_scenarios
@@ -42,7 +41,7 @@ from raftstorm.results.analysis.expected_patterns import split_pattern
 
 UNSUPPORTED: Final = {
     **dict.fromkeys(("schedule", "schedule-shape"), "it writes a schedule for each run"),
-    **dict.fromkeys(("steered", "unattended", "opens"), "its runs are not interactive"),
+    **dict.fromkeys(("interactive", "idle-timeout", "opens"), "its runs are not interactive"),
     "keep": "it removes each run's cluster",
 }
 """The options that a search refuses, each with the reason."""
@@ -94,7 +93,7 @@ class SearchSpace:
     def transactional_workloads(self) -> list[str]:
         """It is empty unless the test states an isolation level."""
         needs = {name: getattr(plugins.load("workload", name), "needs", ()) for name in self.workloads}
-        return [name for name in needs if self.plan.experiment.expect and {Transactions, Claims} & {*needs[name]}]
+        return [name for name in needs if self.plan.experiment.guarantee and {Transactions, Claims} & {*needs[name]}]
 
     @cached_property
     def maintenance_kinds(self) -> list[str]:
@@ -246,7 +245,7 @@ def _scenarios(plan: Plan, requested: Sequence[str] | None) -> tuple[str, ...]:
 def _check_options(options: Mapping[str, Any]) -> None:
     for key, reason in UNSUPPORTED.items():
         if key in options:
-            raise BadInput(f"A search cannot use the option {OPTIONS[key].name!r}, because {reason}.")
+            raise BadInput(f"A search cannot use the option {key!r}, because {reason}.")
     for pattern in options.get("expected", ()):
         required_text = split_pattern(pattern)[1]  # None for a pattern without "containing"
         if required_text == "":

@@ -207,4 +207,4 @@ def _option_lines(experiment: Experiment) -> Iterator[str]:
         may_be_path = isinstance(value, str) and (OPTIONS[key].is_path or key == "system")
         if may_be_path and Path(value).is_absolute():
             value = str(portable_path(Path(value)))
-        yield f"{OPTIONS[key].name} = {toml(value)}\n"
+        yield f"{key} = {toml(value)}\n"

@@ -47,7 +47,7 @@ class Debugger:
         self._save = save
         self._world = SteppingWorld(experiment.seed, experiment.forks, self._before_event)
         self.messages_in_flight = InFlightMessages()
-        self.simulation = Simulation(plan, self.messages_in_flight, world=self._world, steered=True)
+        self.simulation = Simulation(plan, self.messages_in_flight, world=self._world, interactive=True)
         self._client = InteractiveClient(self.simulation.cluster, plan.workloads)
         self._observer = Observer(self.simulation, self.messages_in_flight, self._client)
         self._stepper = Stepper(self._world, self._observer, self._status, channel.has_input)

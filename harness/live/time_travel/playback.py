@@ -39,7 +39,7 @@ class _Playback:
         self.executed: list[RecordedCommand] = []
         self.errors: list[str] = []
         self.messages = InFlightMessages()
-        self.simulation = Simulation(plan, self.messages, tick, world=self._world, steered=True)
+        self.simulation = Simulation(plan, self.messages, tick, world=self._world, interactive=True)
         self._client = InteractiveClient(self.simulation.cluster, plan.workloads)
 
     def _before_event(self) -> None:

@@ -170,7 +170,7 @@ class VirtualSession:
             return await self._request(list(words))
 
     async def _stop_when_unattended(self) -> None:
-        timeout_s = self._plan.experiment.unattended
+        timeout_s = self._plan.experiment.idle_timeout
         await wait_until_idle(self._control, timeout_s)
         self._display.echo(f"no control client for {timeout_s:g} s: stopping")
         with suppress(OSError):

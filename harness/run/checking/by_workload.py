@@ -76,9 +76,9 @@ LEFT_OUT: Final = "Only the run's directory allows the checks of logs, traces, c
 
 
 def check_by_workload(
-    source: str, history: History, time_limit_s: float, jobs: int | None, expect: str | None = None
+    source: str, history: History, time_limit_s: float, jobs: int | None, guarantees: str | None = None
 ) -> list[Result]:
-    """Checks the history of the file `source`. `expect` is the value of --guarantee. Raises BadInput."""
+    """Checks the history of the file `source`. `guarantees` is the value of --guarantee. Raises BadInput."""
     workloads: list[Workload] = [plugins.load("workload", name) for name in plugins.names("workload")]
     used = [workload for workload in workloads if any(map(workload.owns, history.operations))]
     if not used:
@@ -86,13 +86,13 @@ def check_by_workload(
             f"{source} has no operations of a known workload ({', '.join(plugins.names('workload'))}); use "
             "--model to specify the data type to check against."
         )
-    known_options = _implied_options(history) | _parse_guarantees(expect)
+    known_options = _implied_options(history) | _parse_guarantees(guarantees)
     if "abandon-delivery" in history.functions and not known_options["at_least_once"]:
         raise BadInput(f"{source} has abandoned deliveries, so --guarantee exactly-once does not apply.")
     results = []
     with budgets(time_limit_s, len(history.operations), jobs) as budget:
         for workload in used:
-            results += _check_guarantees(workload, history, budget, known_options, expect)
+            results += _check_guarantees(workload, history, budget, known_options, guarantees)
         results += _common_results(history, budget)
     remarks = [unused_level_remark(known_options.get("isolation"), results), LEFT_OUT if history.nemesis else None]
     if any(workload.name == "leases" for workload in used):
@@ -117,10 +117,10 @@ def _implied_options(history: History) -> dict[str, Any]:
     return options
 
 
-def _parse_guarantees(expect: str | None) -> dict[str, Any]:
+def _parse_guarantees(guarantees: str | None) -> dict[str, Any]:
     """Parses --guarantee into fields of WorkloadOptions. Raises BadInput."""
     options: dict[str, Any] = {}
-    for entry in () if expect is None else expect.split(","):
+    for entry in () if guarantees is None else guarantees.split(","):
         if entry in ("exactly-once", "at-least-once"):
             options["at_least_once"] = entry == "at-least-once"
         elif lease := re.fullmatch(r"lease-ttl=(\d+\.?\d*)s?", entry):
@@ -132,7 +132,7 @@ def _parse_guarantees(expect: str | None) -> dict[str, Any]:
 
 
 def _check_guarantees(
-    workload: Workload, history: History, budget: Budgets, known_options: Mapping[str, Any], expect: str | None
+    workload: Workload, history: History, budget: Budgets, known_options: Mapping[str, Any], guarantees: str | None
 ) -> list[Result]:
     """Checks one workload, and withholds the verdict if it depends on a guarantee that is not in `known_options`."""
     options = WorkloadOptions(**known_options)
@@ -149,15 +149,15 @@ def _check_guarantees(
         if verdict_of(weakest_results) is not verdict:
             # The question is asked only once, in place of the first result that did not pass.
             first_failed = [result for result in results if result.verdict is not Verdict.VALID][:1]
-            return withhold(first_failed or results, _ask_for_guarantee(guarantee, results, expect))
+            return withhold(first_failed or results, _ask_for_guarantee(guarantee, results, guarantees))
         if verdict is Verdict.INVALID:
             results = weakest_results  # only these anomalies hold whatever the system guarantees
     return results
 
 
-def _ask_for_guarantee(guarantee: Guarantee, results: list[Result], expect: str | None) -> str:
+def _ask_for_guarantee(guarantee: Guarantee, results: list[Result], guarantees: str | None) -> str:
     """Says which options would settle the verdict. `results` are those under the guarantee's default."""
-    option = f"--guarantee {expect}," if expect else "--guarantee "
+    option = f"--guarantee {guarantees}," if guarantees else "--guarantee "
     kinds = ", ".join(dict.fromkeys(anomaly.kind for result in results for anomaly in result.anomalies))
     outcome = f"{verdict_of(results)}: {kinds}" if kinds else f"{verdict_of(results)}"
     return (

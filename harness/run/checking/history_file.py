@@ -38,7 +38,7 @@ class CheckOptions:
     model: str | None = None
     format: str = AUTO
     initial: Any = library.DEFAULT
-    expect: str | None = None
+    guarantee: str | None = None
     ignore_nil_reads: bool | None = None
     keyed: bool | None = None
     order: str | None = None
@@ -73,7 +73,7 @@ def check_file(
     try:
         model = None if options.model is None else load_model(options.model)
         if model is not None:  # report bad options before reading a large file
-            library.checker_for(model, initial=options.initial, expect=options.expect)
+            library.checker_for(model, initial=options.initial, expect=options.guarantee)
         history, format_ = library.load(
             data,
             model,
@@ -122,7 +122,7 @@ def _file_verdict(results: list[Result], history: History, data: bytes | Mapping
 
 def _check(history: History, model: Model, options: CheckOptions) -> list[Result]:
     with budgets(options.time_limit_s, len(history.operations), options.jobs) as budget:
-        return library.check_all(history, model, options.initial, options.expect, budget, time.monotonic)
+        return library.check_all(history, model, options.initial, options.guarantee, budget, time.monotonic)
 
 
 def _belongs_to_workloads(history: History) -> bool:
@@ -144,5 +144,5 @@ def _check_by_workload(source: str, history: History, options: CheckOptions) -> 
     options.reject_model_options()
     validate_transactions(history)
     return check_every_reading(
-        history, lambda each: check_by_workload(source, each, options.time_limit_s, options.jobs, options.expect)
+        history, lambda each: check_by_workload(source, each, options.time_limit_s, options.jobs, options.guarantee)
     )

@@ -118,13 +118,13 @@ def check_run(
     jobs: int | None = None,
     run: Mapping[str, Any] | None = None,
     checkers: Sequence[str] = (),
-    expect: str | None = None,
+    guarantee: str | None = None,
     system: str | None = None,
     plugin: Sequence[str] = (),
 ) -> dict[str, Any]:
     """Checks a run, stores the verdict and returns it. If it cannot be stored, its `not_kept` field says why.
 
-    `time_limit_s` overrides the run's time limit per checker, and `expect` its isolation level. `run` is the content
+    `time_limit_s` overrides the run's time limit per checker, and `guarantee` its isolation level. `run` is the content
     of run.json, for callers that could not write it. `checkers` names additional checkers.
 
     The user's own files are imported only if `system` and `plugin` name them. Otherwise their checks are left out, and
@@ -133,15 +133,15 @@ def check_run(
     began = time.monotonic()
     metadata = parse_metadata(folder.run() if run is None else run)
     experiment = stored_experiment(metadata, system, plugin, checkers)
-    is_other_level = expect is not None and expect != experiment.expect
+    is_other_level = guarantee is not None and guarantee != experiment.guarantee
     if is_other_level:
-        experiment = msgspec.structs.replace(experiment, expect=expect)
+        experiment = msgspec.structs.replace(experiment, guarantee=guarantee)
     history, damage = _history(folder, metadata)
     statuses, exits = folder.statuses(), metadata.records("exits")
     recording = Recording(history, folder.traces(), folder.logs(), experiment.required_faults, statuses, exits)
     stored = _StoredRun(folder, metadata, experiment, recording=recording, damage=damage)
 
-    results, progress = _check(stored, experiment.judge_time_limit if time_limit_s is None else time_limit_s, jobs)
+    results, progress = _check(stored, experiment.check_timeout if time_limit_s is None else time_limit_s, jobs)
     verdict = _explain(stored, results, _build_verdict(stored, results, progress, began))
     if reason := _why_keep_earlier_verdict(folder, results, is_other_level):
         return verdict | {"not_kept": f"{reason}, so the run keeps its earlier verdict."}
@@ -186,7 +186,7 @@ def _check(stored: _StoredRun, time_limit_s: float, jobs: int | None) -> tuple[l
     if assertions := [output for output in stored.folder.assertions() if output.node != failed_disk]:
         results.append(check_assertions(assertions, trusted.history.nemesis))
     if real_run is not None:
-        results = _with_recovery(results, trusted, real_run, progress, stored.experiment.longest_recovery)
+        results = _with_recovery(results, trusted, real_run, progress, stored.experiment.max_recovery)
     results = [
         without_withdrawn(result, metadata.recovery.withdrawn if metadata.recovery else ()) for result in results
     ]
@@ -337,8 +337,8 @@ def _build_verdict(
         recording=stored.recording,
         run=outline or RunOutline(main=(0, 0), simulated=metadata.simulation is not None, recovery=metadata.recovery),
         workloads=experiment.workload,
-        has_availability_limit=(experiment.least_served, experiment.longest_gap) != (None, None),
-        max_recovery_s=experiment.longest_recovery,
+        has_availability_limit=(experiment.min_availability, experiment.max_outage) != (None, None),
+        max_recovery_s=experiment.max_recovery,
         lag=progress.lag if progress else ReplicaLag(0),
     ).records()
     return verdict_object(results, stored.recording.history, experiment.required_faults, findings, promises) | {
@@ -366,7 +366,7 @@ def _explain(stored: _StoredRun, results: Sequence[Result], verdict: dict[str, A
             )
     if any("out_of_memory" in result.details for result in results):
         remarks.append(check_elsewhere(stored.folder.path))
-    if unused_level := unused_level_remark(experiment.expect, results):
+    if unused_level := unused_level_remark(experiment.guarantee, results):
         remarks.append(unused_level)
     related = () if experiment.simulated else intervals(decode_verdict(verdict).anomalies, evidence)
     verdict = with_causes(verdict, evidence, related)
@@ -527,9 +527,9 @@ def run_checkers(
         UnhandledExceptions(),
         Availability(
             {workload.name: workload.owns for workload in workloads},
-            min_share=None if experiment.least_served is None else experiment.least_served / 100,
-            longest_gap_s=experiment.longest_gap,
-            max_recovery_s=experiment.longest_recovery,
+            min_share=None if experiment.min_availability is None else experiment.min_availability / 100,
+            longest_gap_s=experiment.max_outage,
+            max_recovery_s=experiment.max_recovery,
             load_s=experiment.time_limit,
         ),
         *(each for each in plugins.contributed(system, "checker") if each.name not in experiment.checker),
@@ -575,8 +575,8 @@ def simulation_result(simulation: Mapping[str, Any]) -> Result:
 def workload_results(
     workloads: Sequence[Workload], experiment: Experiment, recording: Recording, budget: Budgets
 ) -> Iterator[Result]:
-    if experiment.expect is not None:
-        check_isolation_level(experiment.expect)
+    if experiment.guarantee is not None:
+        check_isolation_level(experiment.guarantee)
     options = experiment.workload_options(traits(experiment.select_system()))
     for workload in workloads:
         yield from check_workload(workload, options, recording, budget)
@@ -591,12 +591,14 @@ def check_workload(workload: Workload, options: WorkloadOptions, recording: Reco
     return results
 
 
-def unused_level_remark(expect: str | None, results: Sequence[Result]) -> str | None:
+def unused_level_remark(guarantee: str | None, results: Sequence[Result]) -> str | None:
     """Returns a note if an isolation level is expected, but no checker has used it."""
     # A checker that uses the level records it as "promised". One with an unknown verdict may not have got that far.
-    if expect is None or any("promised" in result.details or result.verdict is Verdict.UNKNOWN for result in results):
+    if guarantee is None or any(
+        "promised" in result.details or result.verdict is Verdict.UNKNOWN for result in results
+    ):
         return None
-    return f"The isolation level {expect} did not apply: no workload of this history is checked against a level."
+    return f"The isolation level {guarantee} did not apply: no workload of this history is checked against a level."
 
 
 def filter_history(history: History, is_selected: Callable[[Operation], bool]) -> History:

@@ -37,10 +37,7 @@ SCENARIO_SETTINGS: Final = {
 
 
 class Experiment(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_fields=True, rename="kebab"):
-    """The options of `raftstorm run`. `loading.read_plan` validates them and resolves keywords such as "all".
-
-    Fields are named as in run.json, which keeps the names of the first release. Where the flag has been renamed since,
-    the option's `name` has the current one: `steered` is --interactive, and `expect` is --guarantee."""
+    """The options of `raftstorm run`. `loading.read_plan` validates them and resolves keywords such as "all"."""
 
     # fmt: off
     workload: Annotated[tuple[str, ...], Option(
@@ -79,14 +76,14 @@ class Experiment(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_field
         LOAD, "How clients read: linearizable, lease, sequential or stale.",
         metavar="MODE", shown_default="depends on the workload", choices=("read mode", READ_MODES),
     )] = None
-    judge_reads: Annotated[str | None, Option(
+    check_reads_as: Annotated[str | None, Option(
         CHECKS, "Check all reads against the guarantee of this read mode.",
-        name="check-reads-as", metavar="MODE", shown_default="the mode that each read used",
+        metavar="MODE", shown_default="the mode that each read used",
         choices=("read mode", READ_MODES),
     )] = None
-    expect: Annotated[str | None, Option(
+    guarantee: Annotated[str | None, Option(
         CHECKS, "The isolation level that transactions must satisfy, such as read-committed.",
-        name="guarantee", metavar="LEVEL", shown_default="the system's `isolation`, or strict-serializable",
+        metavar="LEVEL", shown_default="the system's `isolation`, or strict-serializable",
     )] = None
     cluster: Annotated[str, Option(
         COMMON, "The backend: docker, local (processes), ssh (hosts) or sim (simulator).",
@@ -187,16 +184,16 @@ class Experiment(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_field
         FAULTS, "How long every sync takes throughout the run, such as 10ms. It puts the nodes' data on faulty disks.",
         metavar=DURATION, limits=Limits(0, 1, "s"),
     )] = None
-    least_served: Annotated[float | None, Option(
+    min_availability: Annotated[float | None, Option(
         CHECKS, "Fail the run if a smaller share of a workload's operations is served.",
-        name="min-availability", metavar="PERCENT", limits=Limits(0, 100, "percent"),
+        metavar="PERCENT", limits=Limits(0, 100, "percent"),
     )] = None
-    longest_gap: Annotated[float | None, Option(
-        CHECKS, "Fail the run if an outage lasts longer.", name="max-outage", metavar=DURATION, limits=seconds(),
+    max_outage: Annotated[float | None, Option(
+        CHECKS, "Fail the run if an outage lasts longer.", metavar=DURATION, limits=seconds(),
     )] = None
-    longest_recovery: Annotated[float | None, Option(
+    max_recovery: Annotated[float | None, Option(
         CHECKS, "Fail the run if service takes longer to resume after a fault ends.",
-        name="max-recovery", metavar=DURATION, limits=seconds(),
+        metavar=DURATION, limits=seconds(),
     )] = None
     failover_timeout: Annotated[float | None, Option(
         CHECKS, "Fail the run if writes stop for longer while one node is away; 0 for the recovery limit.",
@@ -206,9 +203,9 @@ class Experiment(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_field
         CHECKS, "Promises that the system does not make, comma-separated: NAME, NAME@NODE or NAME@ROLE.",
         metavar="NAMES", repeatable=True,
     )] = ()
-    judge_time_limit: Annotated[float, Option(
+    check_timeout: Annotated[float, Option(
         CHECKS, "How long each checker may take before its verdict is unknown. The default is per 100,000 operations.",
-        name="check-timeout", metavar=DURATION, limits=seconds(0.05),
+        metavar=DURATION, limits=seconds(0.05),
     )] = TIME_LIMIT_S
     checker: Annotated[tuple[str, ...], Option(
         CHECKS, "Additional checkers to run, comma-separated.", metavar="NAMES", repeatable=True,
@@ -251,13 +248,12 @@ class Experiment(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_field
     tcpdump: Annotated[bool, Option(
         OUTPUT, "Capture the nodes' network traffic (Docker and SSH backends only).",
     )] = False
-    steered: Annotated[bool, Option(
+    interactive: Annotated[bool, Option(
         SESSION, "Control the run with `raftstorm do`. By default it then has no random faults and no time limit.",
-        name="interactive",
     )] = False
-    unattended: Annotated[float, Option(
+    idle_timeout: Annotated[float, Option(
         SESSION, "End an interactive run after this long without a control client.",
-        name="idle-timeout", metavar=DURATION,
+        metavar=DURATION,
     )] = 600.0
     opens: Annotated[str | None, Option(
         None, "A stored simulated run to reopen just before its first anomaly. Its options replace all others.",
@@ -333,8 +329,8 @@ class Experiment(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_field
         """Returns the options for the workloads, on a system that declares these traits."""
         return WorkloadOptions(
             read_mode=self.read_mode,
-            check_reads_as=self.judge_reads,
-            isolation=self.expect,
+            check_reads_as=self.check_reads_as,
+            isolation=self.guarantee,
             keys=self.keys,
             ops_per_key=self.ops_per_key,
             call_timeout_s=self.call_timeout,
@@ -355,9 +351,9 @@ class Experiment(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_field
         )
 
 
-STEERED_DEFAULTS: Final[Mapping[str, Any]] = {"nemesis": [NONE], "time-limit": 86_400}
+INTERACTIVE_DEFAULTS: Final[Mapping[str, Any]] = {"nemesis": [NONE], "time-limit": 86_400}
 """Option defaults of an interactive run."""
-STEERED_SIM_DEFAULTS: Final[Mapping[str, Any]] = {**STEERED_DEFAULTS, "rate": 10.0}
+INTERACTIVE_SIM_DEFAULTS: Final[Mapping[str, Any]] = {**INTERACTIVE_DEFAULTS, "rate": 10.0}
 """Option defaults of an interactive simulation. The rate is low so that users can follow single messages."""
 STORED_DEFAULTS: Final[Mapping[str, Any]] = {"simulator-version": 1}
 """The values of options that an earlier release did not store with its simulations."""
@@ -371,8 +367,8 @@ OPTION_NAMES: Final = tuple(OPTIONS)
 def to_flags(experiment: Experiment, left_out: Sequence[str] = ()) -> list[str]:
     """Returns the `raftstorm run` flags for all options that differ from their defaults."""
     given, defaults = msgspec.to_builtins(experiment), msgspec.to_builtins(Experiment())
-    if experiment.steered and "steered" not in left_out:
-        defaults |= STEERED_SIM_DEFAULTS if experiment.simulated else STEERED_DEFAULTS
+    if experiment.interactive and "interactive" not in left_out:
+        defaults |= INTERACTIVE_SIM_DEFAULTS if experiment.simulated else INTERACTIVE_DEFAULTS
     return [
         word
         for name, value in given.items()

@@ -7,8 +7,7 @@ options file uses the names of the flags:
     nemesis = ["partition", "clock"]
     time-limit = "2m"
 
-An option's *key* is what run.json calls it, and may differ from its flag: "steered" is --interactive, and "expect" is
---guarantee. A plug-in's *location* is a reference such as FILE.py:NAME.
+A plug-in's *location* is a reference such as FILE.py:NAME.
 """
 
 from __future__ import annotations
@@ -36,7 +35,7 @@ from raftstorm.harness.plugins.forms import ops_per_key, select_forms
 from raftstorm.harness.plugins.system import System, traits
 from raftstorm.harness.plugins.topology import Topology
 from raftstorm.harness.plugins.workload import owner
-from raftstorm.harness.run.config.experiment import OPTIONS, STEERED_DEFAULTS, STEERED_SIM_DEFAULTS, Experiment
+from raftstorm.harness.run.config.experiment import INTERACTIVE_DEFAULTS, INTERACTIVE_SIM_DEFAULTS, OPTIONS, Experiment
 from raftstorm.harness.run.config.option import Option
 from raftstorm.harness.run.config.plan import Plan, create_plan, find_limitations, read_topology
 from raftstorm.harness.run.config.plugin_selection import (
@@ -115,10 +114,10 @@ def _implied_failover(file: TomlFile, path: Path) -> dict[str, Any]:
 
 
 def normalize(options: Mapping[str, Any]) -> dict[str, Any]:
-    """Returns the options by key, with shorthands converted. Each may be given by flag or by key. Raises BadInput."""
+    """Returns the options with dashes in their names, and with shorthands converted. Raises BadInput."""
     names: dict[str, str] = {}
     for name in options:
-        key = _find_option(name).key
+        key = _find_option(name).name
         if names.setdefault(key, name) != name:
             raise BadInput(f"{names[key]!r} and {name!r} are the same option: give only one of them.")
     return {key: OPTIONS[key].convert(options[name]) for key, name in names.items()}
@@ -126,9 +125,8 @@ def normalize(options: Mapping[str, Any]) -> dict[str, Any]:
 
 def _find_option(name: str) -> Option:
     kebab = name.replace("_", "-")
-    for option in OPTIONS.values():
-        if kebab in (option.name, option.key):
-            return option
+    if kebab in OPTIONS:
+        return OPTIONS[kebab]
     names = [option.name for option in OPTIONS.values() if option.heading]
     nearest = get_close_matches(kebab, names, n=1)
     hint = f"did you mean {nearest[0]!r}?" if nearest else f"there are: {', '.join(names)}."
@@ -139,10 +137,7 @@ def _decode(options: Mapping[str, Any], source: str = "The experiment") -> Exper
     try:
         return msgspec.convert(options, Experiment)
     except msgspec.ValidationError as error:
-        reason = describe_validation_error(error)
-        for option in OPTIONS.values():
-            reason = reason.replace(repr(option.key), repr(option.name))
-        raise BadInput(f"{source} is invalid: {reason}.") from error
+        raise BadInput(f"{source} is invalid: {describe_validation_error(error)}.") from error
 
 
 def build_experiment(*layers: Mapping[str, Any]) -> Experiment:
@@ -193,10 +188,10 @@ def _learn_secrets(experiment: Experiment) -> None:
 
 def _merge(layers: Iterable[Mapping[str, Any]]) -> dict[str, Any]:
     merged: dict[str, Any] = reduce(override, map(normalize, layers), {})
-    is_interactive = merged.get("steered")
+    is_interactive = merged.get("interactive")
     if not is_interactive:
         return merged
-    defaults = STEERED_SIM_DEFAULTS if is_simulator(merged.get("cluster")) else STEERED_DEFAULTS
+    defaults = INTERACTIVE_SIM_DEFAULTS if is_simulator(merged.get("cluster")) else INTERACTIVE_DEFAULTS
     return {**defaults, **merged}
 
 
@@ -230,7 +225,7 @@ def _defaults_of(system: System, options: Mapping[str, Any]) -> dict[str, Any]:
     defaults: dict[str, Any] = {"ops-per-key": ops_per_key(system, OPTIONS["ops-per-key"].default)}
     if "workload" not in options and (workloads := default_workloads(system, options.get("read-mode"))):
         defaults["workload"] = workloads
-    return defaults | {"read-mode": default_read_mode(system), "expect": traits(system).isolation}
+    return defaults | {"read-mode": default_read_mode(system), "guarantee": traits(system).isolation}
 
 
 def _resolve(experiment: Experiment, backend: Backend) -> Plan:

@@ -73,8 +73,6 @@ class Option:
     """None hides the option."""
     help: str
     _: KW_ONLY
-    name: str = ""
-    """The documented name, if it is not `key`. The key is then an earlier name, which is still accepted."""
     metavar: str | None = None
     shown_default: str | None = None
     """Describes a default that depends on other options."""
@@ -88,15 +86,15 @@ class Option:
     settings: bool = False
     """Whether the texts are NAME=VALUE pairs, which override earlier ones of the same name."""
 
-    key: str = ""
-    """The name in run.json and in option dictionaries. `declared_options` takes it and the rest from the field."""
+    name: str = ""
+    """The flag without its dashes, which is also the key in files. It and the rest come from the field."""
     type: Any = None
     """bool, int, float, str or tuple."""
     default: Any = None
 
     @property
     def attribute(self) -> str:
-        return self.key.replace("-", "_")
+        return self.name.replace("-", "_")
 
     @property
     def is_path(self) -> bool:
@@ -129,14 +127,12 @@ class Option:
 
 
 def declared_options(struct: type[msgspec.Struct]) -> dict[str, Option]:
-    """Returns the options with which a struct's fields are annotated, by key."""
+    """Returns the options with which a struct's fields are annotated, by name."""
     options = {}
     for field in msgspec.structs.fields(struct):
         annotation, option = get_args(field.type)
-        key = field.encode_name
-        options[key] = replace(
-            option, key=key, name=option.name or key, type=_base_type(annotation), default=field.default
-        )
+        name = field.encode_name
+        options[name] = replace(option, name=name, type=_base_type(annotation), default=field.default)
     return options
 
 

@@ -208,7 +208,7 @@ def supported_variants(backend: Backend, *, faulty_disks: bool) -> Mapping[str, 
 
 def optional_capabilities(experiment: Experiment, backend: Backend, limitations: Collection[str]) -> set[str]:
     """Returns the capabilities to prepare because the user of an interactive run may ask for them."""
-    return set(backend.capabilities).difference(limitations) if experiment.steered else set()
+    return set(backend.capabilities).difference(limitations) if experiment.interactive else set()
 
 
 def node_names(experiment: Experiment) -> list[str]:

@@ -107,7 +107,7 @@ def why_no_scenarios(plan: Plan, kinds: Collection[str]) -> str:
 
 def check_scenarios(plan: Plan) -> None:
     experiment = plan.experiment
-    conflicts = {"schedule": experiment.schedule, "interactive": experiment.steered, "swarm": experiment.swarm}
+    conflicts = {"schedule": experiment.schedule, "interactive": experiment.interactive, "swarm": experiment.swarm}
     for name, value in (conflicts | {"upgrade-to": experiment.upgrade_to}).items():
         if value:
             raise BadInput(f"--scenario chooses its own faults, so it cannot be combined with --{name}.")

@@ -88,12 +88,12 @@ def _check_backend(experiment: Experiment, backend: type[Backend], system: Syste
 
 
 def _check_choices(experiment: Experiment) -> None:
-    if experiment.steered and experiment.runs > 1:
+    if experiment.interactive and experiment.runs > 1:
         raise BadInput("--interactive controls a single run, so it cannot be combined with --runs.")
     for name in experiment.checker:
         plugins.load("checker", name)
-    if experiment.expect is not None:
-        check_isolation_level(experiment.expect)
+    if experiment.guarantee is not None:
+        check_isolation_level(experiment.guarantee)
     if experiment.node_source is not None and not Path(experiment.node_source).is_dir():
         raise BadInput(f"--node-source {experiment.node_source} is not a directory.")
 

@@ -1,6 +1,6 @@
 """The main phase of a run: clients apply load, while a schedule or a user sends commands to the nemesis.
 
-A run is *steered* if a user can inject faults while it executes (`--interactive`).
+In an interactive run, a user can inject faults while it executes.
 """
 
 from __future__ import annotations
@@ -89,7 +89,7 @@ class MainPhase:
     def manual_scenarios(self) -> ScenarioPlayer:
         """Returns the player of the scenarios that a user requests. Raises BadInput."""
         plan = self._plan
-        if not plan.experiment.steered:
+        if not plan.experiment.interactive:
             raise BadInput("Scenarios can be requested only in a run that `raftstorm live` has started.")
         if self.scenarios is None:
             kinds = manual_scenario_faults(plan, self._manual_faults)
@@ -104,7 +104,7 @@ class MainPhase:
             self._parts.monitor,
             put=self._put_manual,
             give_up=self._parts.nemesis.give_up,
-            finish=self._end_steered_run,
+            finish=self._end_interactive_run,
             load=self._plan.experiment.rate or None,
             drawn=bool(self._plan.kinds),
             plan=self._plan,
@@ -119,15 +119,15 @@ class MainPhase:
         elif event.fault is not None:
             self._parts.mix.observe_fault(event)
 
-    def _end_steered_run(self) -> None:
+    def _end_interactive_run(self) -> None:
         if self.stopped_after_s is None:
             self.stopped_after_s = self.elapsed_s
             self._parts.interpreter.stop()
 
     def stop(self) -> None:
         """Ends the main phase gracefully. Healing and final reads still follow."""
-        if self._plan.experiment.steered:  # a steered run has no planned length, so this is no interruption
-            self._end_steered_run()
+        if self._plan.experiment.interactive:  # it has no planned length, so this is no interruption
+            self._end_interactive_run()
             return
         is_early = self._elapsed_ns() < int(self._plan.experiment.time_limit * 1e9)
         is_early |= self.player is not None and self.player.is_holding and not self.is_over
@@ -197,7 +197,7 @@ class MainPhase:
 
     async def _play_to_end(self, play: Step) -> None:
         await play(self)
-        if not self._plan.experiment.steered:
+        if not self._plan.experiment.interactive:
             self._parts.interpreter.stop()
 
     def operations(self) -> Generator:
@@ -210,7 +210,7 @@ class MainPhase:
     def may_add_faults(self) -> bool:
         is_switched_on = self.steering is None or self.steering.drawn
         is_random = self._plan.script is None and not self._plan.experiment.scenario
-        return is_random and is_switched_on and not (self._plan.experiment.steered or self.is_stopped())
+        return is_random and is_switched_on and not (self._plan.experiment.interactive or self.is_stopped())
 
     def _has_bursts(self) -> bool:
         """Returns True if bursts of load must be generated.

@@ -104,14 +104,14 @@ class RealSteps:
 
     async def _end_at_outage(self, main: MainPhase) -> None:
         """An outage beyond the limit decides the run. A schedule with conditions looks for that by itself."""
-        while not (self._plan.experiment.steered or main.player or main.is_over):
+        while not (self._plan.experiment.interactive or main.player or main.is_over):
             if self.recovery.is_outage_due and not await self.recovery.between_faults():
                 main.end()
             await self._world.sleep(1)
 
     async def play_with_conditions(self, main: MainPhase) -> None:
         # A user who steers the run may inject faults of which the schedule knows nothing.
-        waits = not self._plan.experiment.steered
+        waits = not self._plan.experiment.interactive
         has_episodes = any(fault.episode for fault in (self._plan.script or Script()).faults)
         main.player = ConditionalSchedule(
             self._world,

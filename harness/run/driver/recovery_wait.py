@@ -68,7 +68,7 @@ def recovery_terms(plan: Plan, min_limit_s: float) -> RecoveryTerms:
     limits = {
         "startup_timeout_s": 0 if plan.loses_setup else declared.startup_timeout_s or 0,
         "convergence_timeout_s": getattr(system, "convergence_timeout_s", 0),
-        "--max-recovery": plan.experiment.longest_recovery or 0,
+        "--max-recovery": plan.experiment.max_recovery or 0,
         "the default": min_limit_s,
     }
     if declared.recovery_timeout_s:

@@ -14,7 +14,6 @@ from raftstorm.results.analysis.metrics import THROUGHPUT, extract_metrics
 from raftstorm.results.analysis.same_failure import failure_groups
 from raftstorm.results.model.fault_intervals import Fault, pair
 from raftstorm.results.storage.errors import StoreError
-from raftstorm.results.storage.replay_command import documented_options
 from raftstorm.results.storage.run_info import RunInfo
 from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.stored_verdict import Recovery, StoredVerdict, decode_verdict
@@ -138,9 +137,7 @@ def _outcomes(side: ComparedRun) -> dict[str, str]:
 
 def _options(sides: Sides) -> Iterable[Row]:
     yield from _differing("seed", _both(sides, lambda side: option(side.run.seed)))
-    yield from _differing_fields(
-        _both(sides, lambda side: documented_options(side.run.options)), ignore=("seed", "name")
-    )
+    yield from _differing_fields(_both(sides, lambda side: side.run.options), ignore=("seed", "name"))
 
 
 def _versions(sides: Sides) -> Iterable[Row]:

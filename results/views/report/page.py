@@ -32,7 +32,6 @@ from raftstorm.results.model.fault_intervals import kind_colours, note_text
 from raftstorm.results.model.run_data import RunData, from_history, load_run
 from raftstorm.results.storage.claims import Claim
 from raftstorm.results.storage.recorded_cluster import recorded_backend, system_name, tested_build
-from raftstorm.results.storage.replay_command import documented_options
 from raftstorm.results.storage.store import write_atomically
 from raftstorm.results.storage.stored_verdict import Availability, decode_verdict
 from raftstorm.results.storage.untrusted_values import (
@@ -177,7 +176,7 @@ def _template_variables(data: RunData) -> dict[str, Any]:
         "fault_table": verdict.faults,
         "latencies": verdict.latencies,
         "end_ns": model.end_ns,
-        "options": documented_options(model.info.options),
+        "options": model.info.options,
         "nodes": data.nodes,
         "node_names": data.node_names,
         "simulated": recorded_backend(model.info).simulated,

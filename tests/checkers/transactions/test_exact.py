@@ -228,7 +228,7 @@ def test_unfinished_search_is_not_proven(
     monkeypatch.setattr(decide, "STEPS_PER_NODE", 0)
     path, report = tmp_path / "history.jsonl", tmp_path / "report.html"
     path.write_bytes(b"".join(map(encode, history(parse(NO_FORCED_ORDER)).events)))
-    options = ["--model", "rw-register", "--expect", "serializable", "--json", "--out", str(report)]
+    options = ["--model", "rw-register", "--guarantee", "serializable", "--json", "--out", str(report)]
     assert command("check", str(path), *options) == 0
     output = capsys.readouterr()
     verdict = json.loads(output.out)

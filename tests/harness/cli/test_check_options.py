@@ -85,7 +85,7 @@ def test_the_cases_cover_every_option_format_and_model() -> None:
         "format",
         "map_",
         "initial",
-        "expect",
+        "guarantee",
         "keyed",
         "nil_reads",
         "order",
@@ -155,8 +155,8 @@ def test_used_or_rejected(
         assert run(text, "--map", "key=absent") == 3
         ambiguous = model == "rw-register"  # its initial value is also written, which makes the verdict unknown
         assert run(text, "--initial", initial) == (2 if ambiguous else 1 - plain) or run.rejected("--initial")
-        assert run(text, "--expect", "serializable") == 1 - plain or run.rejected("--guarantee")
-        assert run(text, "--expect", "serializable", "--initial", initial) == (2 if ambiguous else 3)
+        assert run(text, "--guarantee", "serializable") == 1 - plain or run.rejected("--guarantee")
+        assert run(text, "--guarantee", "serializable", "--initial", initial) == (2 if ambiguous else 3)
         run(text, "--keyed")
         assert run.rejected("--keyed") or all(op.key == "1" for op in run.history.operations)
         check_order(run, write, calls, format_)

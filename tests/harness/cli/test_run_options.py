@@ -17,17 +17,17 @@ from raftstorm.harness.run.config.experiment import OPTIONS, to_flags
 from raftstorm.harness.run.config.loading import build_experiment, load_file
 from raftstorm.harness.run.config.option import DURATION
 from raftstorm.harness.schedules import Bounds, read_script
-from raftstorm.results.storage.replay_command import documented_options
+from raftstorm.results.storage.migration.options import RENAMED_OPTIONS
 from raftstorm.testing import _flags
 from tests.command import command
 
-RENAMED = [
-    ("judge-reads", "check-reads-as", "stale", "stale"),
-    ("judge-time-limit", "check-timeout", "2m", 120),
-    ("least-served", "min-availability", 90, 90),
-    ("longest-gap", "max-outage", "500ms", 0.5),
-    ("longest-recovery", "max-recovery", 4, 4),
-    ("unattended", "idle-timeout", "1h30m", 5400),
+EXAMPLES = [
+    ("check-reads-as", "stale", "stale"),
+    ("check-timeout", "2m", 120),
+    ("min-availability", 90, 90),
+    ("max-outage", "500ms", 0.5),
+    ("max-recovery", 4, 4),
+    ("idle-timeout", "1h30m", 5400),
 ]
 
 
@@ -41,59 +41,62 @@ def help_of(capsys, *arguments):
     return capsys.readouterr().out
 
 
-@pytest.mark.parametrize(("stored", "documented", "given", "expected"), RENAMED)
-def test_both_names_set_the_stored_option(stored, documented, given, expected, tmp_path):
-    for name in (stored, documented):
-        for user in ("run", "live", *(["replay"] if stored != "unattended" else [])):
-            assert parse(user, f"--{name}={given}")[stored] == expected
-        (path := tmp_path / "experiment.toml").write_text(f"{name} = {given!r}")
-        experiment = build_experiment({"cluster": "sim"}, load_file(str(path)))
-        assert experiment.stored_options()[stored] == expected
-        assert f"--{documented}" in to_flags(experiment)
+@pytest.mark.parametrize(("name", "given", "expected"), EXAMPLES)
+def test_an_option_has_one_name_as_a_flag_in_a_file_and_in_a_stored_run(name, given, expected, tmp_path):
+    for user in ("run", "live", *(["replay"] if name != "idle-timeout" else [])):
+        assert parse(user, f"--{name}={given}")[name] == expected
+    path = tmp_path / "experiment.toml"
+    path.write_text(f"{name} = {given!r}")
+    experiment = build_experiment({"cluster": "sim"}, load_file(str(path)))
+    assert experiment.stored_options()[name] == expected
+    assert f"--{name}" in to_flags(experiment)
 
 
-def test_reports_show_the_documented_names():
-    assert list(documented_options(OPTIONS)) == [option.name for option in OPTIONS.values()]
+@pytest.mark.parametrize("name", RENAMED_OPTIONS)
+def test_a_removed_name_is_an_unknown_option(name, capsys):
+    assert command("run", f"--{name}", "1") == 3
+    assert "No such option" in capsys.readouterr().err
+    with pytest.raises(BadInput, match=f"unknown option '{name}'"):
+        build_experiment({name: 1})
 
 
 def test_a_pytest_marker_turns_off_what_is_on_by_default():
-    flags = _flags({"final_restart": False, "keep": False, "max_outage": "2s", "least_served": 5})
-    assert [*flags] == ["--no-final-restart", "--max-outage=2s", "--least-served=5"]
+    flags = _flags({"final_restart": False, "keep": False, "max_outage": "2s", "min_availability": 5})
+    assert [*flags] == ["--no-final-restart", "--max-outage=2s", "--min-availability=5"]
 
 
-def test_interactive_has_both_names():
-    assert parse("run", "--steered")["steered"] is parse("run", "--interactive")["steered"] is True
+def test_an_interactive_run_has_no_faults_by_default():
     assert build_experiment({"cluster": "sim", "interactive": True}).nemesis == ()
 
 
 def test_an_option_cannot_be_given_under_two_names():
-    with pytest.raises(BadInput, match="'longest-gap' and 'max_outage' are the same option"):
-        build_experiment({"longest-gap": 1, "max_outage": 2})
+    with pytest.raises(BadInput, match="'max-outage' and 'max_outage' are the same option"):
+        build_experiment({"max-outage": 1, "max_outage": 2})
 
 
-def test_errors_use_the_documented_name():
+def test_errors_name_the_option():
     with pytest.raises(BadInput, match="'min-availability' must be a number, not a string"):
-        build_experiment({"least-served": "most"})
+        build_experiment({"min-availability": "most"})
     with pytest.raises(BadInput, match="'soon' is not a duration"):
         build_experiment({"time-limit": "soon"})
 
 
-def test_a_nightly_cell_takes_both_names_and_durations(tmp_path):
+def test_a_nightly_cell_takes_durations(tmp_path):
     (path := tmp_path / "nightly.toml").write_text(
-        '[[cell]]\nname = "a"\ncluster = "sim"\ntime-limit = "1m"\nmax-outage = "2s"\nleast-served = 50\n'
+        '[[cell]]\nname = "a"\ncluster = "sim"\ntime-limit = "1m"\nmax-outage = "2s"\nmin-availability = 50\n'
     )
     experiment = read_config(str(path)).cells[0].experiment
-    assert (experiment.time_limit, experiment.longest_gap, experiment.least_served) == (60, 2, 50)
+    assert (experiment.time_limit, experiment.max_outage, experiment.min_availability) == (60, 2, 50)
 
 
 @pytest.mark.heavy
-def test_the_python_api_takes_both_names_and_durations(tmp_path):
+def test_the_python_api_takes_durations(tmp_path):
     run = raftstorm.run(
-        cluster="sim", seed=1, nemesis="none", rate=20, time_limit="1s", check_timeout="1m", longest_gap=9,
+        cluster="sim", seed=1, nemesis="none", rate=20, time_limit="1s", check_timeout="1m", max_outage=9,
         results=str(tmp_path),
     )  # fmt: skip
     options = run.run()["options"]
-    assert (options["time-limit"], options["judge-time-limit"], options["longest-gap"]) == (1, 60, 9)
+    assert (options["time-limit"], options["check-timeout"], options["max-outage"]) == (1, 60, 9)
 
 
 @pytest.mark.parametrize("key", [key for key, option in OPTIONS.items() if option.metavar == DURATION])
@@ -106,7 +109,7 @@ def test_no_command_takes_a_time_as_a_plain_number():
     commands = [cli.get_command(context, name) for name in COMMANDS]
     commands.append(cli.get_command(context, "bugs").get_command(context, "hunt"))
     numbers = {p.name for c in commands for p in c.params if isinstance(p.type, click.types.FloatParamType)}
-    assert numbers == {"rate", "drift", "drift_bound", "least_served"}
+    assert numbers == {"rate", "drift", "drift_bound", "min_availability"}
 
 
 def test_minutes_take_units():

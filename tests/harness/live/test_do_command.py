@@ -64,7 +64,7 @@ class Session:
 @pytest.fixture
 def session(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> Iterator[Session]:
     """A run in its main phase."""
-    process = start(tmp_path, "run", "--cluster", "local", *CLUSTER, "--steered", "--name", "session")
+    process = start(tmp_path, "run", "--cluster", "local", *CLUSTER, "--interactive", "--name", "session")
     session = Session(tmp_path, process, capsys)
     wait(lambda: bool(session.status()), "the main phase", session.process)
     yield session
@@ -122,7 +122,7 @@ def test_a_manual_run_is_checked_and_exported(session: Session) -> None:
 @pytest.fixture
 def screen(tmp_path: Path, name: str) -> Popen[str]:
     """`raftstorm live` without a terminal, and clients that begin to work."""
-    screen = start(tmp_path, "live", "--cluster", "local", *CLUSTER, "--unattended", "1", "--name", name)
+    screen = start(tmp_path, "live", "--cluster", "local", *CLUSTER, "--idle-timeout", "1", "--name", name)
     wait_for_lines(tmp_path, name, 20, screen)
     return screen
 

@@ -20,8 +20,8 @@ def test_it_has_no_main_phase(monkeypatch: pytest.MonkeyPatch) -> None:
         await run(coordinator, *arguments)
 
     monkeypatch.setattr(Coordinator, "run", stopped)
-    plan, _ = dispatch.prepare_plan({"cluster": "sim", "steered": True, "seed": 1, "nemesis": "none"})
-    simulation = Simulation(plan, steered=True)
+    plan, _ = dispatch.prepare_plan({"cluster": "sim", "interactive": True, "seed": 1, "nemesis": "none"})
+    simulation = Simulation(plan, interactive=True)
     simulation.run()
     assert simulation.coordinator is not None
     assert simulation.coordinator.main.stopped_after_s == 0

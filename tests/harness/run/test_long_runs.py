@@ -161,7 +161,7 @@ def test_a_long_run_announces_its_first_anomaly_during_the_main_phase(tmp_path):
                 progress.is_out_of_time = True
 
     options = {"cluster": "local", "nodes": 3, "nemesis": "none", "final-restart": False, "workload": "register"}
-    stale = {"read-mode": "stale", "judge-reads": "linearizable"}
+    stale = {"read-mode": "stale", "check-reads-as": "linearizable"}
     plan, _ = prepare_plan(options | stale | {"time-limit": LONG_RUN_S, "results": str(tmp_path)})
     progress, phases = Progress(), []
     verdict, _ = execute(*create_run(plan), progress, StopAtAnomaly(progress, None))

@@ -70,7 +70,17 @@ def test_valid_under_each_fault(tmp_path: Path, command: list[str], name: str, e
 
 @pytest.mark.slow
 def test_stale_reads_are_not_linearizable(tmp_path: Path, command: list[str]) -> None:
-    stale = ["--workload", "register", "--keys", "1", "--read-mode", "stale", "--judge-reads", "linearizable", "--json"]
+    stale = [
+        "--workload",
+        "register",
+        "--keys",
+        "1",
+        "--read-mode",
+        "stale",
+        "--check-reads-as",
+        "linearizable",
+        "--json",
+    ]
     code, out, err = run(tmp_path, *command, *stale, "--call-timeout", "0.5", *schedule(tmp_path, ["partition"], 5))
     assert code == 1, out + err
     assert "stale-read" in {anomaly["kind"] for anomaly in json.loads(out.splitlines()[-1])["anomalies"]}

@@ -79,7 +79,7 @@ def test_an_override_verifies_a_fix(failing: RunFolder, replay: Replay) -> None:
 
 @pytest.mark.heavy
 def test_another_failure_is_not_a_reproduction(failing: RunFolder, replay: Replay) -> None:
-    result = replay(failing, "--bug", "none", "--longest-gap", "0.1")
+    result = replay(failing, "--bug", "none", "--max-outage", "0.1")
     assert (result["code"], result["reproduced"], len(result["new_failures"])) == (1, False, 1)
 
 
@@ -219,7 +219,7 @@ def test_real_faults_keep_the_roles_and_names_that_the_user_gave(tmp_path: Path)
     assert plan.script is not None
     details = [fault.exact for fault in plan.script.faults]
     assert details == [{"nodes": ["n2"]}, {"groups": [["leader"]]}, {"nodes": ["leader"]}]
-    assert not plan.experiment.steered
+    assert not plan.experiment.interactive
     assert plan.experiment.time_limit < 600
 
 

@@ -61,7 +61,7 @@ def test_a_request_that_hangs_until_its_timeout_does_not_use_up_a_stated_recover
     plan = cluster().space.plan
     system = Overridden(plan.system, recovery_timeout_s=stated_s, startup_timeout_s=90)
     limits = run_options.choose_limits(cluster(plan=Overridden(plan, system=system)).space, 0, TIMING, FixedRandom(0))
-    assert limits.get("longest-recovery") == max_recovery_s
+    assert limits.get("max-recovery") == max_recovery_s
 
 
 @pytest.mark.parametrize(

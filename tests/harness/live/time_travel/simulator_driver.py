@@ -52,7 +52,9 @@ class Player:
 @contextmanager
 def player(folder: Path, **options: Any) -> Iterator[Player]:
     RunFolder(folder).save_run({})
-    experiment = build_experiment({"cluster": "sim", "steered": True, "seed": 3, "name": "played", **_named(options)})
+    experiment = build_experiment(
+        {"cluster": "sim", "interactive": True, "seed": 3, "name": "played", **_named(options)}
+    )
     ours, theirs = socket.socketpair()
     with theirs:
         process = subprocess.Popen([sys.executable, "-m", "raftstorm.harness.live.time_travel"], stdin=theirs)

@@ -215,7 +215,7 @@ def test_another_client_can_stop_the_run(tmp_path: Path, capsys: pytest.CaptureF
 
 @pytest.mark.processes
 def test_a_killed_run_leaves_no_process_and_reopens(tmp_path: Path) -> None:
-    options = {"cluster": "sim", "steered": True, "results": str(tmp_path), "rate": 60}
+    options = {"cluster": "sim", "interactive": True, "results": str(tmp_path), "rate": 60}
     session = BackgroundRun(dispatch.with_seed_and_name(build_experiment(options)))
     with session.connect() as connect:
         connect.request(["watch"])

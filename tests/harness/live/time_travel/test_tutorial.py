@@ -73,7 +73,7 @@ def test_typing_the_tutorial_ends_in_a_valid_run(tmp_path: Path) -> None:
     page = PAGE.read_text()
     options = page.partition(SESSION)[2].partition("\n")[0].split()
     run = RunFolder(tmp_path / "results" / "runs" / "tutorial")
-    process = start(tmp_path, "run", "--steered", "--cluster", "sim", "--name", run.name, *options)
+    process = start(tmp_path, "run", "--interactive", "--cluster", "sim", "--name", run.name, *options)
     try:
         wait((run.path / "door").exists, "the control socket", process)
         asyncio.run(type_tutorial(run.path, page))

@@ -27,7 +27,7 @@ WORKLOADS = plugins.names("workload")
 
 def file_verdict(path, guarantees):
     """Returns the verdict with the run's guarantees. Without them it must be the same, or ask for them."""
-    bare, stated = (check_file("f", path.read_bytes(), CheckOptions(expect=each))[0] for each in (None, guarantees))
+    bare, stated = (check_file("f", path.read_bytes(), CheckOptions(guarantee=each))[0] for each in (None, guarantees))
     if bare["verdict"] != stated["verdict"]:
         assert bare["verdict"] == "unknown"
         assert any("pass --guarantee" in (checker["reason"] or "") for checker in bare["checkers"])
@@ -46,7 +46,7 @@ def test_any_system(name, seed, tmp_path):
         workload=(name,),
         nemesis=("none",),
         read_mode=rng.choice([None, "sequential", "stale"]),
-        expect=rng.choice(["strict-serializable", "snapshot-isolation", "read-committed"]),
+        guarantee=rng.choice(["strict-serializable", "snapshot-isolation", "read-committed"]),
         lease_ttl=rng.choice([0.1, 1.0]),
         keys=3,
     )
@@ -56,7 +56,7 @@ def test_any_system(name, seed, tmp_path):
     run = Run(workload, tmp_path, options=options, seed=seed, bug=bug, crashes=rng.random() < 0.3, seconds=1.5)
     verdict = verdict_of(run_checkers(experiment, Recording(run.history), None, 60, 1))
     delivery = "at-least-once" if system.at_least_once else "exactly-once"
-    guarantees = f"{delivery},{experiment.expect},lease-ttl={experiment.lease_ttl}"
+    guarantees = f"{delivery},{experiment.guarantee},lease-ttl={experiment.lease_ttl}"
     assert file_verdict(tmp_path / "history.jsonl", guarantees) == verdict
 
 
@@ -67,9 +67,9 @@ def test_stored_simulations(name, tmp_path):
     assert file_verdict(folder.history_path, "exactly-once,strict-serializable") == folder.verdict()["verdict"]
 
 
-def checked(*steps, expect=None):
+def checked(*steps, guarantee=None):
     data = b"".join(map(encode, history(*steps).events))
-    return check_file("f", data, CheckOptions(expect=expect))[0]
+    return check_file("f", data, CheckOptions(guarantee=guarantee))[0]
 
 
 def queue(*dequeued):
@@ -93,7 +93,7 @@ RAISED = [call(2, "enqueue", 99, "queue0"), Completion(2, EventType.INFO, None, 
     ],
 )
 def test_the_delivery_guarantee(steps, verdicts):
-    assert [checked(steps, expect=each)["verdict"] for each in (None, "exactly-once", "at-least-once")] == verdicts
+    assert [checked(steps, guarantee=each)["verdict"] for each in (None, "exactly-once", "at-least-once")] == verdicts
 
 
 def test_only_anomalies_under_every_guarantee_are_reported():
@@ -103,7 +103,7 @@ def test_only_anomalies_under_every_guarantee_are_reported():
 def test_an_abandoned_delivery_implies_redelivery():
     assert checked(ABANDONED, queue(*range(12), 3))["verdict"] == "valid"
     with pytest.raises(BadInput, match="abandon"):
-        checked(ABANDONED, queue(*range(12), 3), expect="exactly-once")
+        checked(ABANDONED, queue(*range(12), 3), guarantee="exactly-once")
 
 
 def test_a_checker_that_is_left_out_is_named():

@@ -172,7 +172,7 @@ def test_a_run_that_checked_no_promise_is_not_valid():
 def test_the_summary_gives_the_limit_and_its_source():
     slow = type("Slow", (System,), {"startup_timeout_s": 20, "convergence_timeout_s": 30})
     assert "node-recovery (limit 30 s, from convergence_timeout_s)" in printed(
-        run_case(HEALTHY, slow, longest_recovery=20).verdict
+        run_case(HEALTHY, slow, max_recovery=20).verdict
     )
 
 
@@ -328,8 +328,8 @@ def test_without_durability_random_faults_spare_one_node():
 @pytest.mark.heavy
 def test_waiting_for_a_node_that_is_away_is_no_outage_and_a_cause_names_no_later_fault():
     case = replace(HEALTHY, faults=(Fault("pause", "n1", 4, 9),), final_restart=True)
-    assert "availability" in named(run_case(case, longest_gap=1, time_limit=7.6).verdict, "held")
-    cause = run_case(replace(case, shape="one node"), longest_gap=1, explain=True).verdict["cause"]["text"]
+    assert "availability" in named(run_case(case, max_outage=1, time_limit=7.6).verdict, "held")
+    cause = run_case(replace(case, shape="one node"), max_outage=1, explain=True).verdict["cause"]["text"]
     assert ("paused" in cause, "final restart" in cause) == (True, False)
 
 

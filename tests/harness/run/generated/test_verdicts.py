@@ -310,4 +310,4 @@ def test_a_load_whose_writers_ask_only_standbys_proves_no_outage(monkeypatch):
 @pytest.mark.parametrize(("ends", "kind"), [("never", "no-recovery"), ("in time", "slow-recovery")])
 def test_a_recovery_is_either_slow_or_missing(ends, kind):
     case = replace(HEALTHY, misbehaviour=replace(READ_ONLY, ends=ends))
-    assert [each["kind"] for each in run_case(case, time_limit=12, longest_recovery=3).verdict["anomalies"]] == [kind]
+    assert [each["kind"] for each in run_case(case, time_limit=12, max_recovery=3).verdict["anomalies"]] == [kind]

@@ -85,7 +85,7 @@ def test_etcd_keeps_its_guarantees(tmp_path: Path, run: Run) -> None:
 def test_serializable_reads_are_not_linearizable(tmp_path: Path, run: Run) -> None:
     """An isolated follower keeps serving them."""
     (tmp_path / "story.toml").write_text(CUT_OFF)
-    reads = ["--read-mode", "stale", "--judge-reads", "linearizable", "--workload", "register"]
+    reads = ["--read-mode", "stale", "--check-reads-as", "linearizable", "--workload", "register"]
     code, verdict = run(*reads, "--schedule", "story.toml", "--time-limit", "180")
     assert (code, verdict["verdict"]) == (1, "invalid")
     stale = [anomaly for anomaly in verdict["anomalies"] if anomaly["kind"] == "stale-read"]
