@@ -5,20 +5,33 @@ Hatch's `sources` option could move the directories too, but it rules out editab
 """
 
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Any
 
 from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 
 PACKAGES = ("checkers", "harness", "node_image", "results", "workloads")
+FORGET_EDITABLE_MODULE = 'import sys; sys.modules.pop("_editable_impl_raftstorm", None)\n'
+"""An editable install imports that module at start-up. pytest then warns that it cannot rewrite this part of a plug-in,
+which stops every project whose warnings are errors. An ordinary wheel has neither the module nor this line."""
 
 
 class SubpackagesHook(BuildHookInterface):
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
-        for package in PACKAGES:
-            if version == "editable":
-                self._restore_link(package)
-            else:
+        if version != "editable":
+            for package in PACKAGES:
                 build_data["force_include"].update(self._files(package))
+            return
+        for package in PACKAGES:
+            self._restore_link(package)
+        self._scratch = TemporaryDirectory()
+        start_up_file = Path(self._scratch.name, "raftstorm_editable.pth")
+        start_up_file.write_text(FORGET_EDITABLE_MODULE)
+        build_data["force_include_editable"][str(start_up_file)] = start_up_file.name
+
+    def finalize(self, version: str, build_data: dict[str, Any], artifact_path: str) -> None:
+        if version == "editable":
+            self._scratch.cleanup()
 
     def _restore_link(self, package: str) -> None:
         link = Path(self.root, "raftstorm", package)

@@ -2,8 +2,7 @@
 
     python -m benchmarks.startup
 
-It also measures what old_names.pth costs every other program in the environment. Each figure is the minimum of several
-runs.
+Each figure is the minimum of several runs.
 """
 
 from __future__ import annotations
@@ -12,7 +11,6 @@ import resource
 import subprocess
 import sys
 import tempfile
-import timeit
 from pathlib import Path
 from typing import Final
 
@@ -36,19 +34,9 @@ def _once(arguments: tuple[str, ...]) -> float:
     return after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime
 
 
-def hook_costs_s() -> tuple[float, float]:
-    """Returns the time to run old_names.pth, and that of its finder for each import that no other finder resolves."""
-    source = (Path(__file__).parents[1] / "raftstorm" / "old_names.pth").read_text()
-    start_up = min(timeit.repeat(lambda: exec(source, {}), number=1, repeat=TIMES))
-    finder = sys.meta_path[-1]
-    return start_up, min(timeit.repeat(lambda: finder.find_spec("missing", None), number=1000, repeat=TIMES)) / 1000
-
-
 def main() -> None:
     nothing = cpu_s("-c", "pass")
     print(f"Empty Python program: {1000 * nothing:.0f} ms CPU")
-    start_up, lookup = hook_costs_s()
-    print(f"old_names.pth: {1e3 * start_up:.2f} ms at start-up, and {1e6 * lookup:.2f} µs per failed import")
     with tempfile.TemporaryDirectory() as name:
         path = Path(name) / "small.edn"
         path.write_text(HISTORY)

@@ -12,8 +12,9 @@ from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager
 from functools import lru_cache
 from importlib import import_module
+from importlib.abc import Loader
 from importlib.machinery import SOURCE_SUFFIXES, FileFinder, ModuleSpec, SourceFileLoader
-from importlib.util import spec_from_file_location
+from importlib.util import find_spec, spec_from_file_location
 from pathlib import Path
 from types import CodeType, ModuleType
 from typing import Final, NoReturn
@@ -22,7 +23,6 @@ from raftstorm.harness.errors import BadInput
 from raftstorm.harness.plugins.node.bundle import node_files
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.config.plan import create_plan
-from raftstorm.old_names import same_module
 
 NODE: Final = "raftstorm.node_image"
 DEPLOYED_NAME: Final = "node_image"
@@ -111,7 +111,7 @@ class _Finder:
         self, name: str, path: Sequence[str] | None = None, target: ModuleType | None = None
     ) -> ModuleSpec | None:
         if _within(name, DEPLOYED_NAME):
-            return same_module(name, f"raftstorm.{name}")  # no aliases: a copy of an older release has its own layout
+            return _deployed_name(name)
         if name == NODE:
             return self._package()
         if _within(name, NODE) and path:
@@ -126,6 +126,21 @@ class _Finder:
         spec = ModuleSpec(NODE, None, is_package=True)
         spec.submodule_search_locations = folders
         return spec
+
+
+def _deployed_name(name: str) -> ModuleSpec | None:
+    target = find_spec(f"raftstorm.{name}")
+    if target is None:
+        return None
+    return ModuleSpec(name, _DeployedNameLoader(), is_package=target.submodule_search_locations is not None)
+
+
+class _DeployedNameLoader(Loader):
+    """Makes `node_image.X` the same module as `raftstorm.node_image.X`, so that no class of the copy exists twice."""
+
+    def exec_module(self, module: ModuleType) -> None:
+        # An import returns whatever is in sys.modules afterwards, so the empty placeholder is discarded.
+        sys.modules[module.__name__] = import_module(f"raftstorm.{module.__name__}")
 
 
 class _SourceOnlyLoader(SourceFileLoader):

@@ -13,14 +13,12 @@ this module is cheap, because each function imports what it needs.
 
 from __future__ import annotations
 
-import sys
 from os import PathLike
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-    from importlib.machinery import ModuleSpec
+    from collections.abc import Callable
 
     from raftstorm.checkers.library import AnyModel
     from raftstorm.checkers.verdict import Result
@@ -127,22 +125,3 @@ def read_run(name: str = "latest", results: str | PathLike[str] = "results/runs"
     from raftstorm.results.storage.store import find
 
     return find(Path(results), name)
-
-
-class _CompatibilityFinder:
-    """Routes imports through the compatibility layer, which is not loaded until one of these packages is needed."""
-
-    PACKAGES = ("checkers", "harness", "node_image", "results", "workloads")
-
-    def find_spec(self, name: str, path: Sequence[str] | None = None, target: object = None) -> ModuleSpec | None:
-        # The first release had no prefix, as in `import checkers`. Such a name counts as ours only if old_names.pth has
-        # already loaded the compatibility layer.
-        ours = name.startswith("raftstorm.") or "raftstorm.old_names" in sys.modules
-        if not ours or name.removeprefix("raftstorm.").partition(".")[0] not in self.PACKAGES:
-            return None
-        from raftstorm.old_names import find_spec
-
-        return find_spec(name, path)
-
-
-sys.meta_path.insert(0, _CompatibilityFinder())

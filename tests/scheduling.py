@@ -16,8 +16,6 @@ IO_BOUND: Final = (
     "tests/harness/nightly/test_five_nights.py",
     "tests/harness/backends/compose/test_like_compose.py",
     "tests/clients/test_setups.py",
-    "tests/released/test_examples.py",
-    "tests/released/test_interface.py",
     "tests/harness/backends/compose/test_etcd_example.py",
     "tests/harness/backends/ssh/test_hosts.py",
     "tests/end_to_end/server_processes/test_systemd.py",

@@ -9,7 +9,7 @@ from tests.paths import ROOT
 pytestmark = pytest.mark.heavy
 
 MAX_DECISION_POINTS = 25
-PACKAGES = ("checkers", "harness", "node_image", "results", "workloads", "raftstorm/old_names")
+PACKAGES = ("checkers", "harness", "node_image", "results", "workloads")
 BRANCHES = (ast.If, ast.IfExp, ast.For, ast.AsyncFor, ast.While, ast.ExceptHandler, ast.match_case)
 
 

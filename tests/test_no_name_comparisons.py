@@ -32,7 +32,6 @@ RULES = {
         owners=(
             "harness/nemesis/",
             # The compatibility layer:
-            "raftstorm/old_names/",
             "checkers/fault_effects.py",
             "harness/simulation/legacy_swarm.py",
         ),
@@ -76,7 +75,7 @@ RULES = {
     ),
     "backends": Rule(
         frozenset(plugins.names("backend")),
-        owners=("harness/backends/", "raftstorm/old_names/", "results/storage/recorded_cluster.py"),
+        owners=("harness/backends/", "results/storage/recorded_cluster.py"),
         homonyms={
             # The option --compose:
             "harness/cli/explore.py": {"compose"},

@@ -1,8 +1,7 @@
-"""Tests the installed package, including programs and plug-ins that use the first release's top-level names."""
+"""Tests the wheel: how it is built, what it contains, and that it works beside a user's own packages."""
 
 from __future__ import annotations
 
-import hashlib
 import os
 import shutil
 import subprocess
@@ -22,78 +21,9 @@ from tests.paths import ROOT
 
 pytestmark = pytest.mark.processes
 
-FAULT = ROOT / "tests" / "released" / "version_0_1_0" / "fault_plug_in.py"
 PACKAGES = ("checkers", "harness", "node_image", "results", "workloads")
 
 SMALL = ("--nodes", "3", "--rate", "60", "--seed", "1")
-
-PROGRAM = """
-from checkers.checker import Recording
-from checkers.events import Event, EventType
-from checkers.history import decode
-from checkers.library import MODELS, check, check_bytes
-from checkers.verdict import Verdict
-from harness import generator as gen
-from harness.capabilities import Counters, KeyValue
-from harness.client import Completion, Invocation
-from harness.experiment import OPTION_NAMES, build
-from harness.systems.server import server_pid, start_server
-import harness.nemesis.fault
-import node_image.raft
-import workloads.objects
-
-import raftstorm.checkers.library
-import raftstorm.harness.plugins.fault
-
-assert check is raftstorm.checkers.library.check
-assert harness.nemesis.fault is raftstorm.harness.plugins.fault
-print(check_bytes(b'[{:process 0, :type :invoke, :f :read}{:process 0, :type :ok, :f :read, :value 3}]', "register"))
-"""
-
-PLUG_IN = '''
-from harness import generator as gen
-from harness.capabilities import Counters
-from harness.client import Invocation
-from checkers.invariants import CounterBounds
-from workloads.objects import Objects, read_by_all
-from workloads.promises import StrongReads
-
-
-def adds(number, context):
-    """What a process does next: a pure function of how many such operations there were, and of the context."""
-    return Invocation(f="add", value=1 + context.dice.below(5))
-
-
-def operations(options, processes):
-    """What happens on one counter: one process in three adds, the others read."""
-    reads = gen.repeat(Invocation(f="read", read=options.read_mode or "linearizable"))
-    return gen.reserve((processes // 3, gen.numbered(adds)), reads)
-
-
-async def call(session, invocation, min_index):
-    """An operation as a call of a session with one node. Definite, Indefinite and Refused pass through."""
-    if invocation.f == "add":
-        return await session.counter_add(invocation.key, invocation.value)
-    return await session.counter_read(invocation.key, mode=invocation.read, min_index=min_index)
-
-
-def promises(options):
-    """The checkers. They are shown this workload's operations alone."""
-    return [StrongReads(CounterBounds())]
-
-
-WORKLOAD = Objects(
-    name="my-counters",
-    prefix="mine",  # keys are mine0, mine1, ...: no other workload may use it
-    needs=[Counters],  # what a session must offer beside reads and writes of keys
-    call=call,
-    operations=operations,
-    promises=promises,
-    minimum={"add": 10, "read": 10},  # fewer of them that succeed: the run is unknown
-    last=read_by_all,  # reads at the end, when all faults are lifted
-)
-'''
-"""The example workload from the first release's manual."""
 
 TESTS = """
 import sys
@@ -111,7 +41,7 @@ def test_failover(raftstorm_cluster):
 """
 
 
-def build_wheel(source: Path, folder: Path) -> Path:
+def build_wheel(source: Path | str, folder: Path) -> Path:
     command = [sys.executable, "-m", "pip", "wheel", "-q", "--no-deps", "--no-build-isolation", "-w", folder, source]
     subprocess.run(command, check=True, env={**os.environ, "PIP_DISABLE_PIP_VERSION_CHECK": "1"})
     (built,) = folder.glob("*.whl")
@@ -142,12 +72,15 @@ def unzipped(tmp_path: Path) -> Path:
 
 @pytest.fixture(scope="module")
 def python(wheel: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """A virtual environment with the wheel installed. Dependencies come from the current environment."""
-    folder = tmp_path_factory.mktemp("environment")
+    return install(wheel, tmp_path_factory.mktemp("environment"))
+
+
+def install(wheel: Path, folder: Path) -> Path:
+    """Returns the Python of a new virtual environment with the wheel. Dependencies come from the current one."""
     subprocess.run([sys.executable, "-m", "venv", "--without-pip", folder], check=True)
     python = folder / "bin" / "python"
-    install = ["install", "-q", "--no-deps", "--no-compile", wheel]  # most modules are never imported there
-    subprocess.run([sys.executable, "-m", "pip", "--python", python, *install], check=True)
+    arguments = ["install", "-q", "--no-deps", "--no-compile", wheel]  # most modules are never imported there
+    subprocess.run([sys.executable, "-m", "pip", "--python", python, *arguments], check=True)
     (packages,) = folder.glob("lib/python*/site-packages")
     # The .pth files in a directory added this way are not processed, so the checkout stays invisible.
     (packages / "dependencies.pth").write_text(sysconfig.get_path("purelib"))
@@ -164,16 +97,38 @@ def output_of(command: list[str | Path], folder: Path) -> str:
 def test_only_our_own_name_is_taken(wheel: Path) -> None:
     names = zipfile.ZipFile(wheel).namelist()
     tops = {name.split("/")[0] for name in names}
-    assert {top for top in tops if not top.startswith("raftstorm-")} == {"raftstorm", "raftstorm_old_names.pth"}
+    assert {top for top in tops if not top.startswith("raftstorm-")} == {"raftstorm"}
+    assert [name for name in names if name.endswith(".pth")] == []
     assert {f"raftstorm/{package}/__init__.py" for package in PACKAGES} <= set(names)
     assert "raftstorm/node_image/Dockerfile" in names
 
 
-def test_a_build_does_not_depend_on_links(wheel: Path, unzipped: Path, tmp_path: Path) -> None:
-    with zipfile.ZipFile(wheel) as ours, zipfile.ZipFile(build_wheel(unzipped, tmp_path)) as other:
+def test_a_build_from_a_zip_does_not_depend_on_links(wheel: Path, unzipped: Path, tmp_path: Path) -> None:
+    archive = shutil.make_archive(str(tmp_path / "repository"), "zip", tmp_path, unzipped.name)
+    with zipfile.ZipFile(wheel) as ours, zipfile.ZipFile(build_wheel(archive, tmp_path)) as other:
         assert sorted(other.namelist()) == sorted(ours.namelist())
+
+
+def test_an_editable_install_restores_the_links_and_gives_pytest_no_warning(unzipped: Path, tmp_path: Path) -> None:
     output_of([sys.executable, "-m", "hatchling", "build", "-t", "wheel:editable"], unzipped)
     assert all((unzipped / "raftstorm" / name / "__init__.py").is_file() for name in PACKAGES)
+    (editable,) = unzipped.glob("dist/*.whl")
+    python = install(editable, tmp_path / "environment")
+    (tmp_path / "test_mine.py").write_text("def test_mine(request): assert request.config.getini('raftstorm') == []")
+    assert "1 passed" in output_of([python, "-m", "pytest", "-W", "error", "test_mine.py"], tmp_path)
+
+
+@pytest.mark.skipif(shutil.which("git") is None, reason="needs Git")
+def test_a_build_from_a_git_url(wheel: Path, unzipped: Path, tmp_path: Path) -> None:
+    for name in PACKAGES:
+        (unzipped / "raftstorm" / name).unlink()
+        (unzipped / "raftstorm" / name).symlink_to(f"../{name}")
+    git = ["git", "-c", "user.name=test", "-c", "user.email=test@example.invalid", "-c", "commit.gpgsign=false"]
+    for arguments in (["init"], ["add", "."], ["commit", "-m", "All files"]):
+        output_of([*git, *arguments], unzipped)
+    built = build_wheel(f"git+{unzipped.as_uri()}", tmp_path)
+    with zipfile.ZipFile(wheel) as ours, zipfile.ZipFile(built) as other:
+        assert sorted(other.namelist()) == sorted(ours.namelist())
 
 
 def test_a_source_distribution_has_everything(wheel: Path, tmp_path: Path) -> None:
@@ -193,7 +148,7 @@ def test_output_directories_are_ignored_and_not_packaged() -> None:
 
 @pytest.fixture
 def project(tmp_path: Path) -> Path:
-    """A project whose own packages have the first release's top-level names."""
+    """A project whose own packages have the names of our top-level directories."""
     for package in PACKAGES:
         (tmp_path / package).mkdir()
         (tmp_path / package / "__init__.py").write_text(f"OWNER = 'user of {package}'")
@@ -216,89 +171,21 @@ def test_a_project_with_packages_of_these_names(python: Path, project: Path) -> 
     assert example.is_file()
 
 
-def test_other_programs_load_nothing_of_ours(python: Path, tmp_path: Path) -> None:
-    """old_names.pth runs in every process of the environment, and is asked about every module that is not found."""
-    program = (
-        "import contextlib, sys\nwith contextlib.suppress(ImportError): import missing_module\nprint(*sys.modules)"
-    )
-    assert "raftstorm" not in output_of([python, "-c", program], tmp_path)
+def test_there_is_no_import_hook(python: Path, tmp_path: Path) -> None:
+    program = f"""if True:
+        import importlib.util, sys
+        print([name for name in sys.modules if "raftstorm" in name])
+        finders = list(sys.meta_path)
+        import raftstorm.results.storage.store
+        print(sys.meta_path == finders, [name for name in {PACKAGES} if importlib.util.find_spec(name)])"""
+    assert output_of([python, "-c", program], tmp_path) == "[]\nTrue []\n"
 
 
-def test_the_start_up_hook_is_frozen() -> None:
-    """It exists for the first release's five top-level names. Any other renaming belongs in aliases.txt."""
-    assert hashlib.sha256((ROOT / "raftstorm/old_names.pth").read_bytes()).hexdigest().startswith("7d444aa4b649")
+def test_the_nodes_client_runs_outside_a_checkout(python: Path, tmp_path: Path) -> None:
+    assert "--connect" in output_of([python, "-m", "raftstorm.node_image.raftctl", "--help"], tmp_path)
 
 
 def test_the_pytest_plugin_in_such_a_project(python: Path, project: Path) -> None:
     """pytest discovers the plug-in, which imports nothing else into the test process."""
     (project / "test_failover.py").write_text(TESTS)
     assert "1 passed" in output_of([python, "-m", "pytest", "-p", "no:cacheprovider"], project)
-
-
-def test_programs_for_the_old_names(python: Path, tmp_path: Path) -> None:
-    assert "Verdict.INVALID" in output_of([python, "-c", PROGRAM], tmp_path)
-
-
-def test_plug_ins_for_the_old_names(python: Path, tmp_path: Path) -> None:
-    """A workload and a fault, found by their entry points in the old groups."""
-    (packages,) = python.parent.parent.glob("lib/python*/site-packages")
-    (packages / "old_plug_in.py").write_text(PLUG_IN)
-    (packages / "old_fault.py").write_bytes(FAULT.read_bytes())
-    about = packages / "old_plug_in-1.0.dist-info"
-    about.mkdir()
-    (about / "METADATA").write_text("Metadata-Version: 2.1\nName: old-plug-in\nVersion: 1.0\n")
-    points = "[raftstorm.workloads]\nmine = old_plug_in:WORKLOAD\n[raftstorm.faults]\nhalt = old_fault:FAULT\n"
-    (about / "entry_points.txt").write_text(points)
-    command = [python.parent / "raftstorm", "run", "--cluster", "sim", "--workload", "mine", "--time-limit", "5"]
-    output = output_of(
-        [*command, "--nemesis", "halt", "--nemesis-interval", "1", *SMALL, "--name", "old", "--verbose"], tmp_path
-    )
-    assert "my-counters: " in output
-    history = (tmp_path / "results" / "runs" / "old" / "history.jsonl").read_text()
-    assert '"action":"end","kind":"halt"' in history
-
-
-FALLBACKS = {
-    "probe": "assert importlib.util.find_spec('results') is None",
-    "import": "with contextlib.suppress(ImportError): import results",
-    "import_module": "with contextlib.suppress(ImportError): importlib.import_module('results')",
-    "name": "with contextlib.suppress(ImportError): from results import OWNER",
-    "module": "with contextlib.suppress(ImportError): import results.mine",
-}
-
-
-@pytest.mark.parametrize("first", ["pass", "import raftstorm.results.storage.store"])
-@pytest.mark.parametrize("attempt", FALLBACKS.values(), ids=FALLBACKS)
-def test_a_package_that_is_put_on_the_path_later(python: Path, project: Path, first: str, attempt: str) -> None:
-    (project / "results" / "store.py").write_text("OWNER = 'user'")
-    (project / "elsewhere").mkdir()
-    program = f"import contextlib, importlib.util, sys\n{first}\n{attempt}\nsys.path.append('..')\n"
-    program += "import results.store; print(results.OWNER, results.store.OWNER)"
-    assert output_of([python, "-c", program], project / "elsewhere") == "user of results user\n"
-
-
-def test_a_package_of_a_finder_that_is_installed_later(python: Path, project: Path) -> None:
-    (project / "results" / "store.py").write_text("OWNER = 'user'")
-    (project / "elsewhere").mkdir()
-    program = """if True:
-        import sys, types, importlib.machinery as m
-        find = lambda name, path, target=None: m.PathFinder.find_spec(name, [".."])
-        sys.meta_path.append(types.SimpleNamespace(find_spec=find))
-        from results.store import OWNER
-        print(OWNER)"""
-    assert output_of([python, "-c", program], project / "elsewhere") == "user\n"
-
-
-@pytest.mark.parametrize(
-    "program",
-    [
-        "from harness import generator",
-        "import results.store",
-        "import importlib; importlib.import_module('workloads.promises')",
-        "import importlib.util; assert importlib.util.find_spec('checkers.library')",
-        "import pickle; pickle.loads(b'ccheckers.verdict\\nVerdict\\n.')",
-        "import runpy, sys; sys.argv[1:] = ['--help']; runpy.run_module('node_image.raftctl', run_name='__main__')",
-    ],
-)
-def test_each_way_to_import_an_old_name(python: Path, tmp_path: Path, program: str) -> None:
-    output_of([python, "-c", program], tmp_path)

@@ -23,7 +23,6 @@ from raftstorm.checkers.formatting.exception_text import describe_exception, pac
 from raftstorm.harness.errors import BadInput, RaftstormError
 from raftstorm.harness.plugins import system_loader
 from raftstorm.harness.plugins.install_advice import missing_library_advice
-from raftstorm.old_names import adapt
 
 if TYPE_CHECKING:
     from importlib.metadata import EntryPoint
@@ -67,7 +66,7 @@ def load(kind: str, name: str) -> Any:
             if point.name == name:
                 _remember(point.module)
                 plugin = point.load()
-                return adapt(kind, plugin.as_system() if hasattr(plugin, "as_system") else plugin)
+                return plugin.as_system() if hasattr(plugin, "as_system") else plugin
     raise unknown(kind, name, names(kind))
 
 
@@ -108,8 +107,7 @@ def import_plugin(location: str) -> tuple[str, Any]:
     if key not in _imported:
         _remember(system_loader.module_name(location))
         with _loading(f"plug-in {location}"):
-            kind, plugin = system_loader.to_plugin(location)
-            _imported[key] = kind, adapt(kind, plugin)
+            _imported[key] = system_loader.to_plugin(location)
     return _imported[key]
 
 
@@ -117,7 +115,7 @@ def _load_system(location: str) -> Any:
     key = system_loader.absolute(location)
     if key not in _systems:
         _remember(system_loader.module_name(location))
-        _systems[key] = adapt("system", system_loader.to_system(system_loader.import_object(location), location))
+        _systems[key] = system_loader.to_system(system_loader.import_object(location), location)
     return _systems[key]
 
 
@@ -126,7 +124,7 @@ def register_system(system: Any) -> str:
     if isinstance(system, str) or hasattr(system, "__fspath__"):
         return str(system)
     location = system_loader.locate(system)
-    _systems[location] = adapt("system", system_loader.to_system(system, repr(system)))
+    _systems[location] = system_loader.to_system(system, repr(system))
     _remember(getattr(system, "__module__", "raftstorm"))
     return location
 

@@ -17,13 +17,12 @@ from raftstorm.harness.shell.process_faults import ShellProcesses
 from raftstorm.harness.shell.upgrades import ShellUpgrades
 from raftstorm.harness.shell.user_defined_faults import ShellCommands
 from raftstorm.harness.world import World
-from raftstorm.old_names import adapt
 
 
 def capabilities(world: World, nodes: Sequence[Node], system: System, *, faulty_disks: bool = False) -> Capabilities:
     """Returns the capabilities of nodes with a root shell, plus those that the system itself provides."""
     processes = ShellProcesses(world, nodes, system)
-    membership = adapt("system", system.membership(world, nodes)) if isinstance(system, ChangesMembers) else None
+    membership = system.membership(world, nodes) if isinstance(system, ChangesMembers) else None
     disks_in_use: set[str] = set()
     return Capabilities(
         network=ShellNetwork(world, nodes, PacketFilter(allow_replies=traits(system).sends_on_outbound_only)),

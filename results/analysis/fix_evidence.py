@@ -19,10 +19,10 @@ from raftstorm.checkers.raft_invariants import invariant_title
 from raftstorm.checkers.scenario_log import Ending, Play
 from raftstorm.checkers.traces.polled_invariants import NAME as RAFT_POLLS
 from raftstorm.checkers.traces.polled_invariants import RULES, SCENARIO_RULES, missing_fields
-from raftstorm.old_names.promise_names import violated_promise
 from raftstorm.results.analysis.cause.consequences import READS
 from raftstorm.results.analysis.failure_signature import ObservedFailure
 from raftstorm.results.analysis.triggers import NO_FAULT
+from raftstorm.results.storage.migration.promise_names import violated_promise
 from raftstorm.results.storage.untrusted_values import plain
 
 MIN_FAULT_SHARE: Final = 0.75

@@ -7,8 +7,8 @@ from raftstorm.checkers.linearizability import check_register
 from raftstorm.checkers.objects import check_object
 from raftstorm.checkers.shrinking import CheckCounter
 from raftstorm.checkers.verdict import Verdict
-from raftstorm.old_names.validators import objects, register_witness
 from tests.checkers.timeouts import Load, simulate
+from tests.checkers.validators import objects, register_witness
 
 STALE_READ = [("write", -7, -7), ("write", -8, -8), ("read", None, -7)]
 

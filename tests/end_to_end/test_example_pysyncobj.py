@@ -29,7 +29,6 @@ pytestmark = pytest.mark.processes
 
 EXAMPLE = ROOT / "docs/examples/pysyncobj"
 CURRENT = EXAMPLE / "raftstorm_pysyncobj" / "__init__.py"
-RELEASED = ROOT / "tests" / "released" / "version_0_1_0" / "system_plug_in.py"
 DEADLINE_S = 90.0
 """Allows for a slow election on a busy machine."""
 
@@ -136,20 +135,14 @@ on_linux = pytest.mark.skipif(sys.platform != "linux", reason="local processes n
 
 
 @pytest.mark.parametrize(
-    ("backend", "system"),
-    [
-        pytest.param("docker", CURRENT, marks=[pytest.mark.docker, pytest.mark.slow]),
-        pytest.param("local", CURRENT, marks=on_linux),
-        pytest.param(
-            "local", RELEASED, marks=[on_linux, pytest.mark.slow], id="local, as version 0.1.0 had it written"
-        ),
-    ],
+    "backend",
+    [pytest.param("docker", marks=[pytest.mark.docker, pytest.mark.slow]), pytest.param("local", marks=on_linux)],
 )
-def test_run_finds_the_system_by_its_entry_point(backend: str, system: Path, tmp_path: Path) -> None:
+def test_run_finds_the_system_by_its_entry_point(backend: str, tmp_path: Path) -> None:
     """A busy machine may complete too few operations, which gives an unknown verdict."""
     package = tmp_path / "site" / "raftstorm_pysyncobj"
     package.mkdir(parents=True)
-    (package / "__init__.py").write_bytes(system.read_bytes())
+    (package / "__init__.py").write_bytes(CURRENT.read_bytes())
     (package / "server.py").write_bytes((CURRENT.parent / "server.py").read_bytes())
     project = tomllib.loads((EXAMPLE / "pyproject.toml").read_text("utf-8"))["project"]
     facts = tmp_path / "site" / "raftstorm_pysyncobj-0.1.0.dist-info"

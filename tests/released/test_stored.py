@@ -7,6 +7,7 @@ manual.
 from __future__ import annotations
 
 import json
+import shlex
 import socket
 import subprocess
 import sys
@@ -23,7 +24,7 @@ from raftstorm.harness.execution.replay.planning import plan_replay
 from raftstorm.harness.exploring.search_store import open_search
 from raftstorm.harness.run.config.loading import load_file
 from raftstorm.harness.run.driver.recovery_wait import recovery_terms
-from raftstorm.results.comments import read_comments
+from raftstorm.results.storage.comments import read_comments
 from raftstorm.results.storage.store import RunFolder
 from tests.audit.plugin import differences
 from tests.command import command
@@ -31,7 +32,6 @@ from tests.harness.scenarios.member_textbook import with_member_changes
 from tests.harness.scenarios.virtual_textbook import use_textbook_backend
 from tests.harness.shell.test_server_scripts import free_port
 from tests.released.conftest import oldest_and_newest_by_default, releases_with
-from tests.released.describe import field_paths
 from tests.virtual_time import use_virtual_time
 
 RUNS = {"valid": 0, "invalid": 1, "local": 0}
@@ -114,7 +114,7 @@ def test_a_node_recovers_from_its_data(stored: Path) -> None:
         "data": str(stored / "node" / "data"),
     }
     (stored / "node.json").write_text(json.dumps(config))
-    node = subprocess.Popen([sys.executable, "-m", "node_image.runtime", "--config", "node.json"])
+    node = subprocess.Popen([sys.executable, "-m", "raftstorm.node_image.runtime", "--config", "node.json"])
     try:
         assert {key: request(client, "read", key=key)["value"] for key in ("k1", "k2", "k3")} == {
             "k1": 29,
@@ -178,6 +178,25 @@ def test_a_live_run_reopens_with_the_same_operations(stored: Path) -> None:
         for name in ("live", "reopened")
     )
     assert after == before
+
+
+@pytest.mark.processes
+@releases_with("adapter.jsonl.xz")
+def test_node_protocol(stored: Path) -> None:
+    """The simulator sends an adapter the requests that the release sent, and accepts the same responses."""
+    adapter = shlex.join([sys.executable, str(Path(__file__).with_name("transcript_adapter.py")), "adapter.jsonl.xz"])
+    options = "--seed 2 --nodes 3 --time-limit 8 --rate 20 --keys 1 --workload register --nemesis kill,membership"
+    assert command("run", "--node-command", adapter, "--nemesis-interval", "2", *options.split()) == 0
+
+
+def field_paths(value: Any, prefix: str = "") -> set[str]:
+    """Returns the paths of all fields in a JSON value, such as `checkers[].verdict`."""
+    if isinstance(value, list):
+        return {path for item in value for path in field_paths(item, f"{prefix}[]")}
+    if not isinstance(value, dict):
+        return set()
+    fields = {f"{prefix}.{name}".lstrip("."): item for name, item in value.items()}
+    return set(fields).union(*(field_paths(item, path) for path, item in fields.items()))
 
 
 @pytest.mark.processes

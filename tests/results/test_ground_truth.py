@@ -24,7 +24,7 @@ from raftstorm.harness.run.checking.verdict_json import verdict_object
 from raftstorm.harness.run.config.loading import read_plan
 from raftstorm.harness.schedules import Script, ScriptedFault, write_script
 from raftstorm.harness.simulation import safety
-from raftstorm.harness.simulation.message_log import MessageLog
+from raftstorm.harness.simulation.in_flight import MessageLog
 from raftstorm.harness.simulation.simulate import simulate
 from raftstorm.node_image.raft.types import EntryKind
 from raftstorm.results.analysis.cause.evidence import Evidence

@@ -34,7 +34,6 @@ from raftstorm.harness.systems.custom.session import ClientErrors, ClientSession
 from raftstorm.harness.systems.custom.status import PROBE_TIMEOUT_S, StatusPoller
 from raftstorm.harness.systems.request_guard import NO_HELLO
 from raftstorm.harness.world import World
-from raftstorm.old_names import adapt
 from raftstorm.results.storage.masking import mask
 
 CLOSE_TIMEOUT_S: Final = 1.0
@@ -52,7 +51,7 @@ class ClientSystem(BaseSystem):
     startup_timeout_s = 60.0
 
     def __init__(self, client: type[Any], settings: Sequence[str] = ()) -> None:
-        self._declared = adapt("system", client)
+        self._declared = client
         client, self.settings = apply_parameters(self._declared, settings)
         self.client = client
         operations.validate(client)

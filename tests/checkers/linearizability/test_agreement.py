@@ -31,10 +31,10 @@ from raftstorm.checkers.linearizability.write_clusters import Ambiguous
 from raftstorm.checkers.operations.canonical_json import canonical
 from raftstorm.checkers.operations.operation_columns import NONE, Operations
 from raftstorm.checkers.verdict import Verdict
-from raftstorm.old_names.validators.register_counterexample import core_flaw
-from raftstorm.old_names.validators.register_witness import flaw
 from tests.checkers.linearizability.brute_force import linearizable
 from tests.checkers.linearizability.histories import Shape, Simulation
+from tests.checkers.validators.register_counterexample import core_flaw
+from tests.checkers.validators.register_witness import flaw
 from tests.sampling import given_examples, sizes
 from tests.seeded_random import check_seeds, randoms
 

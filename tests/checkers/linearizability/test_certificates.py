@@ -12,9 +12,9 @@ from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.history import History, Operation
 from raftstorm.checkers.linearizability import Linearizability, check_register
 from raftstorm.checkers.verdict import Verdict
-from raftstorm.old_names.validators.register_counterexample import core_flaw
-from raftstorm.old_names.validators.register_witness import flaw
 from tests.checkers.linearizability.histories import Row, Shape, Simulation, operations
+from tests.checkers.validators.register_counterexample import core_flaw
+from tests.checkers.validators.register_witness import flaw
 from tests.sampling import sizes
 from tests.seeded_random import check_seeds
 
@@ -129,7 +129,7 @@ def test_operations_concurrent_with_the_core_count() -> None:
 
 
 def test_a_counterexample_that_is_too_large_is_not_accepted(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("raftstorm.old_names.validators.register_counterexample.MAX_STEPS", 2)
+    monkeypatch.setattr("tests.checkers.validators.register_counterexample.MAX_STEPS", 2)
     assert core_flaw(operations(STALE), [0, 2, 4], None) == "more than 2 steps would have to be tried"
 
 

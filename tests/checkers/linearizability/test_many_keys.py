@@ -18,8 +18,8 @@ from raftstorm.checkers.linearizability.register import check_short
 from raftstorm.checkers.operations.event_columns import LazyEvents
 from raftstorm.checkers.operations.operation_columns import Operations
 from raftstorm.checkers.operations.per_key import by_key, merge_key_results
-from raftstorm.old_names.validators.register_witness import flaw
 from tests.checkers.linearizability.histories import Shape, Simulation
+from tests.checkers.validators.register_witness import flaw
 from tests.sampling import slow_after
 
 SHAPES = [

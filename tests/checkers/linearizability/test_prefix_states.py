@@ -21,8 +21,8 @@ from raftstorm.checkers.linearizability.prefix_states import PrefixStates, state
 from raftstorm.checkers.linearizability.shrink import shrink_from_states
 from raftstorm.checkers.operations.canonical_json import canonical
 from raftstorm.checkers.shrinking import CheckCounter, ShrinkBudget
-from raftstorm.old_names.validators.register_counterexample import core_flaw, possible
 from tests.checkers.linearizability.histories import Row, Shape, Simulation, operations
+from tests.checkers.validators.register_counterexample import core_flaw, possible
 from tests.sampling import sizes
 
 SHAPES = {

@@ -13,8 +13,8 @@ from raftstorm.checkers.formats import read_jepsen_edn, read_jepsen_log
 from raftstorm.checkers.history import History
 from raftstorm.checkers.linearizability import Linearizability
 from raftstorm.checkers.operations.per_key import by_key
-from raftstorm.old_names.validators.register_counterexample import core_flaw
-from raftstorm.old_names.validators.register_witness import flaw
+from tests.checkers.validators.register_counterexample import core_flaw
+from tests.checkers.validators.register_witness import flaw
 from tests.paths import ROOT
 
 FOLDER = ROOT.parent / "shared" / "histories"

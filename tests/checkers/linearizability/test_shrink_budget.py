@@ -15,7 +15,7 @@ from raftstorm.checkers.checker import Budget, OutOfTime
 from raftstorm.checkers.linearizability import check_register
 from raftstorm.checkers.shrinking import CheckCounter, ShrinkBudget
 from raftstorm.checkers.verdict import Verdict
-from raftstorm.old_names.validators.register_counterexample import core_flaw
+from tests.checkers.validators.register_counterexample import core_flaw
 from tests.sampling import sizes
 
 REPEATING = ("5 values", "2 values", "5 values, mostly compare-and-sets", "100 values, 10 unknown", "string appends")

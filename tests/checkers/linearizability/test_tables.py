@@ -10,8 +10,8 @@ import pytest
 from raftstorm.checkers.linearizability import NotARegister, check_register
 from raftstorm.checkers.linearizability.register import SEARCH, ZONES
 from raftstorm.checkers.verdict import Verdict
-from raftstorm.old_names.validators.register_witness import flaw
 from tests.checkers.linearizability.histories import Row, operations
+from tests.checkers.validators.register_witness import flaw
 
 VALID: dict[str, list[Row]] = {
     "nothing at all": [],

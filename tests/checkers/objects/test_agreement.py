@@ -18,8 +18,8 @@ from raftstorm.checkers.objects import check_object, counter_search, greedy, pre
 from raftstorm.checkers.objects.algorithm_selection import FAST, SEARCHES
 from raftstorm.checkers.objects.search import search
 from raftstorm.checkers.verdict import Verdict
-from raftstorm.old_names.validators.objects import core_flaw, flaw, possible
 from tests.checkers.objects.histories import Shape, Simulation, history
+from tests.checkers.validators.objects import core_flaw, flaw, possible
 from tests.sampling import sizes
 from tests.seeded_random import check_seeds
 

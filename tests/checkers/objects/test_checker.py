@@ -22,10 +22,10 @@ from raftstorm.checkers.models import MODELS, UNKNOWN, Call, Model, State
 from raftstorm.checkers.objects import ObjectLinearizability, check_object, greedy
 from raftstorm.checkers.objects.algorithm_selection import FAST, SEARCHES
 from raftstorm.checkers.verdict import Verdict
-from raftstorm.old_names.validators import objects as validate
-from raftstorm.old_names.validators.objects import core_flaw, flaw
 from tests.checkers.objects.histories import Row, Shape, Simulation, history, operations
 from tests.checkers.objects.test_agreement import SHAPES
+from tests.checkers.validators import objects as validate
+from tests.checkers.validators.objects import core_flaw, flaw
 from tests.seeded_random import randoms
 
 GOOD: list[Row] = [(0, "enqueue", 1, 1, 0, 1), (0, "dequeue", None, 1, 2, 3)]

@@ -10,8 +10,8 @@ import pytest
 from raftstorm.checkers.checker import ModelMismatch
 from raftstorm.checkers.objects import check_object
 from raftstorm.checkers.verdict import Verdict
-from raftstorm.old_names.validators.objects import core_flaw, flaw
 from tests.checkers.objects.histories import Row, operations
+from tests.checkers.validators.objects import core_flaw, flaw
 
 VALID: dict[str, tuple[str, list[Row]]] = {
     "nothing at all": ("fifo-queue", []),

@@ -24,7 +24,7 @@ from typing import Any, Final, NamedTuple
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import PENDING, Operation
 from raftstorm.checkers.operations.canonical_json import canonical
-from raftstorm.old_names.validators.register_witness import order_flaw
+from tests.checkers.validators.register_witness import order_flaw
 
 CONTAINERS: Final = ("fifo-queue", "unordered-queue", "stack")
 ADDS: Final = ("enqueue", "push")

@@ -1,0 +1,1 @@
+"""Brute-force validators of the checkers' certificates, which the tests use as oracles."""
