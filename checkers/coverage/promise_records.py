@@ -69,8 +69,6 @@ def _node_of(anomaly: Anomaly) -> str | None:
 class PromiseAssessment(CheckedRun):
     has_availability_limit: bool
     max_recovery_s: float | None
-    why_replicas_unchecked: str = ""
-    """Release 0.11 took this instead of `lag`."""
 
     def __post_init__(self) -> None:
         self._terms = self.run.recovery or RecoveryTerms(inf)

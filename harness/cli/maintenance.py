@@ -38,7 +38,7 @@ def build_image(base: str | None, system: str) -> None:
 
 @click.command()
 @click.option("--force", is_flag=True, help="Also remove clusters that are in use, or that other users have kept.")
-@click.option("--images", is_flag=True, help="Also remove the node images of earlier raftstorm versions.")
+@click.option("--images", is_flag=True, help="Also remove the node images that this installation does not use.")
 @click.option("--inventory", help="Clean the hosts of this inventory instead of this machine.")
 @debug_option
 def clean(force: bool, images: bool, inventory: str | None) -> None:

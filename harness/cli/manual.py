@@ -22,7 +22,6 @@ from raftstorm.harness.errors import CannotRun
 
 SHARED = "share/doc/raftstorm"
 """Where a package installs the pages, below the environment's folder (pyproject.toml)."""
-RENAMED_PAGES = {"getting-started": "test-your-system", "door-protocol": "control-protocol", "places": "backends"}
 
 API_DIRECTIVE: Final = re.compile(r"^::: (\S+)(?:\n    .*)*", re.MULTILINE)
 """The site's build replaces these with the documentation of the named object, using mkdocstrings."""
@@ -44,7 +43,6 @@ def docs(page: str | None) -> None:
         click.echo(f"The examples are in {examples}", err=True)
         return
     name = Path(page).name.removesuffix(".md")
-    name = RENAMED_PAGES.get(name, name)
     if name not in pages:
         raise plugins.unknown("page", page, list(pages))
     text = with_tables(pages[name].read_text("utf-8"))

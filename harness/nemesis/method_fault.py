@@ -27,7 +27,7 @@ METHOD: Final = "client_method"
 """The field of a begin event that marks such a fault."""
 RESERVED_NAMES: Final = frozenset(
     {"all", "none", "usual", "command", "final-restart", "cut", "isolate", "delay", "undo", "heal", "again", "load"}
-    | {"note", "random-faults", "drawn", "status", "words", "help", "stop"}
+    | {"note", "random-faults", "status", "words", "help", "stop"}
 )
 """The keywords of `--nemesis`, the nemesis's own events and the commands of `raftstorm live`."""
 _SCHEDULE_KEYS: Final = frozenset({"at", "for", "until", "kind", "variant", "nodes"})

@@ -36,7 +36,7 @@ from raftstorm.harness.nightly.matrix import (
 from raftstorm.harness.run.config.experiment import OPTIONS
 from raftstorm.harness.run.config.loading import load_file, normalize, override
 from raftstorm.harness.toml_file import TomlFile, read_toml, with_final_period
-from raftstorm.results.analysis.expected_patterns import misspelling, split_pattern
+from raftstorm.results.analysis.expected_patterns import misspelling
 from raftstorm.results.nightly.artifacts import portable_path
 from raftstorm.results.nightly.reproductions import Expectation
 from raftstorm.results.storage.untrusted_values import plain
@@ -330,14 +330,12 @@ def _expand(
         cells = [replace(cell, experiment=msgspec.structs.replace(cell.experiment, server=server)) for cell in cells]
 
     if cells[0].experiment.simulated:
-        _check_spelling(settings.patterns, top_level)
+        _check_spelling([*settings.patterns, *top_level.expected])
     return [replace(cell, expectation=settings.expectation, build=build) for cell in cells]
 
 
-def _check_spelling(cell_patterns: list[str], top_level: Settings) -> None:
-    # Earlier releases accepted any name in the top-level `expected`, so only its "containing" patterns are checked.
-    containing = [pattern for pattern in top_level.expected if split_pattern(pattern)[1] is not None]
-    for pattern in cell_patterns + containing:
+def _check_spelling(patterns: list[str]) -> None:
+    for pattern in patterns:
         if error := misspelling(pattern):
             raise BadInput(error)
 

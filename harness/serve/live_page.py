@@ -57,7 +57,7 @@ async def _stream_events(connection: Connection) -> AsyncIterator[bytes]:
         yield _encode_event({"event": "phase", "text": first["phase"]})
         for event in first["past"]:
             yield _encode_event(event)
-        if first.get("status"):  # a run of an earlier release has neither
+        if first["status"] is not None:  # the nodes have been polled
             yield _encode_event({"event": "timeline", "events": first["timeline"]})
             yield _encode_event({"event": "status", "status": first["status"]})
         while True:

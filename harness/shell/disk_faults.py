@@ -10,7 +10,7 @@ import math
 import shlex
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable, Sequence
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager
 from copy import copy
 from fnmatch import fnmatchcase
 from random import Random
@@ -19,7 +19,7 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from raftstorm.checkers.cluster.fault_intervals import Moment
-from raftstorm.checkers.crash_points import LINUX, POSIX, SEMANTICS, crash_point_of, lost_names, read_crash_point
+from raftstorm.checkers.crash_points import LINUX, POSIX, crash_point_of, lost_names, read_crash_point
 from raftstorm.checkers.fault_outcomes import DISK_UNUSED, Done, Obstacle
 from raftstorm.checkers.servers.server_exits import FAILED_CALLS, READ_ONLY_FOR, SILENT_FOR
 from raftstorm.harness.errors import ControlError, DiskUnusable, HelperFailed, ServerEnded, StartFailed
@@ -42,6 +42,8 @@ from raftstorm.harness.shell.process_state import GONE, UNTIL_GONE, signal
 from raftstorm.harness.shell.server import is_child_of_manager, log_tail, node_pid, service_command, start_node
 from raftstorm.harness.world import World
 
+DISK_VERSION: Final = 1
+"""The version of the commands in node_image/disk/control.py. A user's --image may have been built with another."""
 REQUEST_TIMEOUT_S: Final = 30.0
 """The request timeout. Responses usually take milliseconds, but up to ten seconds under heavy load."""
 OPERATION_WAIT_S: Final = 3.0
@@ -71,6 +73,8 @@ _EXPECTED_ERRORS: Final = {
 _FAULTS: Final = ("sync_s", "stalled", *(name for setting in _SETTINGS.values() for name in setting))
 _MIN_SYNC_FRACTION: Final = 0.75
 """The file system makes a slow sync take at least four fifths of the requested time."""
+_REFUSED_EXIT_CODE: Final = 1
+"""The exit code of `node-disk` when the disk rejects a command."""
 _NO_RESPONSE_EXIT_CODE: Final = 2
 """The exit code of `node-disk` when the disk does not respond."""
 _UNSEEN_SYNCS: Final = (
@@ -88,10 +92,16 @@ def sync_command(directory: str) -> str:
 
 
 async def wait_for_disk(node: Node) -> None:
-    """Waits until the node's FUSE disk is mounted. Raises DiskUnusable."""
-    result = await node.control.run("node-disk wait", timeout_s=REQUEST_TIMEOUT_S)
-    if result.exit_code != 0:
+    """Waits until the node's FUSE disk is mounted, and checks its version. Raises DiskUnusable."""
+    command = shlex.join(["node-disk", "wait", '{"do": "version"}'])
+    result = await node.control.run(command, timeout_s=REQUEST_TIMEOUT_S)
+    if result.exit_code not in (0, _REFUSED_EXIT_CODE):
         raise DiskUnusable(f"Node {node.name} could not mount its faulty disk: {reason(result)}")
+    if result.exit_code == _REFUSED_EXIT_CODE or _responses(node, result) != [{"version": DISK_VERSION}]:
+        raise DiskUnusable(
+            f"The image of node {node.name} has the faulty disk of another raftstorm version: "
+            "build your --image again on the image that `raftstorm image build` prints."
+        )
 
 
 async def request_disk(node: Node, *requests: dict[str, Any] | str) -> list[Details]:
@@ -104,17 +114,12 @@ async def wait_for_call(node: Node, step: Step, watch: dict[str, Any], within_s:
     """Waits for a disk call that matches `watch` (node_image/disk/held_calls.py) and the step's crash points.
 
     Returns the call, or an empty dict if none came in time. Raises FaultError or ControlError."""
-
-    async def wait(**points: Sequence[object]) -> Details:
-        request = msgspec.json.encode({"do": "watch", "within_s": within_s, **watch, **points})
-        return _responses(node, await node.control.run("node-disk -", input=request, timeout_s=2 * within_s))[0]
-
-    try:
-        return await wait(
-            among=[*map(read_crash_point, step.points)], not_among=[*map(read_crash_point, step.other_than)]
-        )
-    except FaultError:  # an --image may have the disk of an earlier release, which takes the points as text
-        return await wait(points=step.points, other_than=step.other_than)
+    among = [*map(read_crash_point, step.points)]
+    not_among = [*map(read_crash_point, step.other_than)]
+    request = msgspec.json.encode(
+        {"do": "watch", "within_s": within_s, **watch, "among": among, "not_among": not_among}
+    )
+    return _responses(node, await node.control.run("node-disk -", input=request, timeout_s=2 * within_s))[0]
 
 
 async def describe_unsupported_calls(node: Node, within_s: float = math.inf) -> str | None:
@@ -130,11 +135,11 @@ async def describe_unsupported_calls(node: Node, within_s: float = math.inf) -> 
 
 
 async def failed_call_times(node: Node, now: Callable[[], int]) -> list[Moment] | None:
-    """Returns when a node's disk has failed calls of its server, by the clock `now`, or None if it does not say."""
+    """Returns when a node's disk has failed calls of its server, by the clock `now`, or None if it is unreachable."""
     sent_ns = now()
     try:
         [response] = await request_disk(node, {"do": "failures"})
-    except (ControlError, FaultError):  # an --image may have the disk of an earlier release
+    except ControlError:
         return None
     received_ns = now()
     return [Moment(sent_ns - round(age_s * 1e9), received_ns - round(age_s * 1e9)) for age_s in response["ages_s"]]
@@ -298,13 +303,8 @@ class ShellPower(DiskCapability):
         options = [] if self.semantics == LINUX else ["strict" if self.semantics == POSIX else "any_byte"]
         if self._loses_all:
             options.append("lose_all")
-        while options:
-            with suppress(FaultError):  # an --image may have the disk of an earlier release, which rejects an option
-                [report] = await request_disk(node, command | dict.fromkeys(options, True))
-                return report
-            options.pop()  # the newest
-        [report] = await request_disk(node, command)
-        return {SEMANTICS: POSIX} | report  # such an earlier disk reports no semantics, and has those of POSIX
+        [report] = await request_disk(node, command | dict.fromkeys(options, True))
+        return report
 
     async def _switch_on(self, node: Node) -> Details:
         await request_disk(node, POWER_ON)
@@ -482,7 +482,7 @@ class ShellDisks(CorruptibleDisks):
         repaired, before, probe = await request_disk(node, REPAIR, _CLEAR_FAULTS, PROBE)
         self._check_healthy(node, probe)
         names: Sequence[str] = ("syncs", "syncs_failed", "slowest_sync_s", FAILED_CALLS)
-        counts = {name: before[name] for name in names if name in before}  # an --image may have an earlier disk
+        counts = {name: before[name] for name in names}
         return {**repaired, **counts, "probe": probe, **await self._kill_if_unresponsive(node)}
 
     async def _kill_if_unresponsive(self, node: Node) -> Details:

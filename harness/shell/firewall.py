@@ -136,7 +136,7 @@ async def block(
     await run(node, f"{hook.restore_command(chain, rules)} && {hook.jump(chain)}")
 
 
-async def remove_chain(node: Node, chain: str, *, with_ipv6: bool = False) -> None:
+async def remove_chain(node: Node, chain: str, *, with_ipv6: bool) -> None:
     """Removes a chain if it exists. Use `leftovers` to verify the result."""
     await run(node, "; ".join(hook.removal(chain) for hook in INPUT_CHAIN.families(with_ipv6=with_ipv6)))
 
@@ -200,7 +200,7 @@ def packet_counts(listing: str) -> list[int]:
     return [int(row[0]) for row in rows if len(row) > 2 and row[2] in ("DROP", "NFQUEUE")]
 
 
-async def leftovers(node: Node, *, with_ipv6: bool = False) -> list[str]:
+async def leftovers(node: Node, *, with_ipv6: bool) -> list[str]:
     """Returns the names of the partition chains of all runs on the node."""
     listings = [hook.listing for hook in INPUT_CHAIN.families(with_ipv6=with_ipv6)]
     return parse_chain_names(await run(node, " && ".join(listings)))

@@ -12,7 +12,6 @@ from collections.abc import Awaitable, Callable, Iterator, Mapping, Sized
 from copy import deepcopy
 from fnmatch import filter as matching
 from functools import partial
-from math import inf
 from random import Random
 from typing import Final
 
@@ -198,7 +197,7 @@ def _describe_lag(node: Node | None, leader: RaftState) -> str | None:
         return f"does not follow {leader.id} in term {leader.term}"
     if node.replica.applied < leader.commit:
         return f"has not applied entry {node.replica.applied + 1}"
-    if getattr(node.raft, "durable_index", inf) < node.raft.last_index:  # the first release does not expose it
+    if node.raft.durable_index < node.raft.last_index:
         return f"has not made entry {node.raft.durable_index + 1} durable"
     return None
 

@@ -377,7 +377,7 @@ class Implementation(Protocol):
     ) -> Node:
         """Recovers a node from its files. Raises CorruptStorage."""
 
-    def observe(self, node: Any, files: Mapping[str, bytes], observations: Observations) -> None:
+    def observe(self, node: Any, observations: Observations) -> None:
         """Reports the node's recovered state, and makes the node report all of its later actions."""
 
     def application_checker(self, ledger: Ledger, config: NodeSettings) -> ApplicationChecker | None: ...

@@ -158,7 +158,7 @@ class Machine:
         self._notify("start", term=node.raft.term)
         self._step(node, type(node).start)
         if self.node is node:  # it survived writing its first trace record
-            self._context.implementation.observe(node, files, self._context.safety)
+            self._context.implementation.observe(node, self._context.safety)
             self._context.safety.compare_state(node)
         return True
 

@@ -108,5 +108,5 @@ class MembershipChanges:
 
 
 def _is_changing(raft: RaftState) -> bool:
-    backlog: dict[str, int] = getattr(raft, "backlog", dict)()  # copies of older releases have no counters
+    backlog: dict[str, int] = getattr(raft, "backlog", dict)()  # an adapter's node has no counters
     return bool(backlog.get("membership changes"))

@@ -53,7 +53,7 @@ VALID_AT_ZERO: Final = ("clock_drift_bound", "trailing_entries", "trailing_bytes
 def choose_extremes(rng: Random, config: NodeSettings) -> tuple[str, ...]:
     """Picks extreme values for node settings, as NAME=VALUE strings.
 
-    Only settings that this version of the node has are included."""
+    An adapter's node has only some of them."""
     share = rng.choice(SHARES)
     chosen = {name: rng.choice(values) for name, values in EXTREMES.items() if rng.random() < share}
     chosen |= {name: 0 for name in _accepted_zeros(config) if rng.random() < ZERO_SHARE}

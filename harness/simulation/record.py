@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from hashlib import blake2b
 from typing import Any, Final
 
 import msgspec
@@ -21,7 +19,6 @@ from raftstorm.results.storage.store import RunFolder, make_folder, write_atomic
 
 ENGINE: Final = "simulation"
 FILES: Final = (LOG, TRACE)
-_FRAME_DIRECTORY: Final = re.compile(r'^  File ".*/', re.MULTILINE)
 
 
 class NotStored(StoreError):
@@ -110,7 +107,6 @@ def _run_metadata(plan: Plan, folder: RunFolder, simulated: Simulated, command: 
         "simulation": {
             "asked": msgspec.to_builtins(plan.experiment),
             "digest": simulated.digest,
-            **_portable_digest(simulated),
             "drawn": simulated.drawn,
             "findings": msgspec.to_builtins(simulated.findings),
             "implementation": simulated.implementation,
@@ -119,13 +115,3 @@ def _run_metadata(plan: Plan, folder: RunFolder, simulated: Simulated, command: 
             "steps": simulated.steps,
         },
     }
-
-
-def _portable_digest(simulated: Simulated) -> dict[str, str]:
-    """Hashes a run whose logs have tracebacks, without their directories, which differ in another checkout."""
-    logs, frames = _FRAME_DIRECTORY.subn("", "\n".join(line for log in simulated.logs.values() for line in log))
-    if not frames:
-        return {}
-    records = (simulated.history, simulated.statuses, *simulated.traces.values())
-    content = b"\0".join([*map(b"".join, records), logs.encode()])
-    return {"portable_digest": blake2b(content, digest_size=16).hexdigest()}

@@ -49,7 +49,6 @@ from raftstorm.harness.simulation.interface import Implementation, NodeSettings
 from raftstorm.harness.simulation.liveness import LivenessMonitor
 from raftstorm.harness.simulation.machine import Oscillator
 from raftstorm.harness.simulation.random_node_settings import apply_settings
-from raftstorm.harness.simulation.released_history import as_released
 from raftstorm.harness.simulation.safety import Violation, ViolationReport
 from raftstorm.harness.simulation.triggers.windows import WindowTracker
 from raftstorm.harness.world.virtual import NS, Halted, VirtualWorld
@@ -391,8 +390,7 @@ def _displayed_settings(config: Any, speed: Any) -> dict[str, Any]:
 
 def _digest(outcome: Simulated) -> str:
     digest = blake2b(digest_size=16)
-    digest.update(as_released(b"".join(outcome.history)) + b"\0")
-    for lines in (outcome.statuses, *outcome.traces.values()):
+    for lines in (outcome.history, outcome.statuses, *outcome.traces.values()):
         digest.update(b"".join(lines) + b"\0")
     for log in outcome.logs.values():
         digest.update("\n".join(log).encode() + b"\0")

@@ -1,5 +1,6 @@
 """The disk's control socket. Each connection carries one JSON command and its response.
 
+    {"do": "version"}                                      reports the version of these commands
     {"do": "status"}                                       reports the active faults
     {"do": "set", "sync_s": 0.2, "no_space": true, ...}    replaces the active faults
     {"do": "cut", "pid": 17, "seed": 1, "after": null, "tear": false, "within_s": 5, "strict": false,
@@ -38,6 +39,8 @@ from .filesystem import Faults, FileSystem, PowerCut, SyncStats
 from .held_calls import Watch
 from .volume import Outage, Unsynced
 
+VERSION: Final = 1
+"""Raise it whenever a command changes, so that the harness refuses an image that was built before."""
 _MAX_REPORTED: Final = 20
 """The maximum number of files, and of directory changes, in the report of an outage."""
 TORN_SYNC_PROBABILITY: Final = 0.5
@@ -85,6 +88,8 @@ class Control:
 
     async def _execute(self, command: dict[str, Any]) -> dict[str, Any]:
         match command.pop("do"):
+            case "version":
+                return {"version": VERSION}
             case "status":
                 return self._status()
             case "set":

@@ -11,7 +11,6 @@ result, or a one-line error with exit code 1.
 
 A claim is JSON: `folder` is the run's directory, `chains` the prefix of its iptables chains, and `packets` whether the
 raw table may have some too. Only those chains, their jumps, and the run's processes, disk and service are touched.
-Version 0.1.0 may also have left network devices with the prefix `devices`, which its own program removes.
 """
 
 from __future__ import annotations
@@ -37,9 +36,6 @@ from raftstorm.harness.on_nodes.service import BorrowedService, mounts
 
 LOCK = "claim"
 CHAINS = re.compile(r"raftstorm-[0-9a-f]+-")
-DEVICES = re.compile(r"rs[0-9a-f]+-")
-SHAPER = "state/packets.pyz"
-INTERFACES = "/sys/class/net"
 ATTEMPTS = 20
 KILL_TIMEOUT_S = 10.0
 POLL_INTERVAL_S = 0.005
@@ -100,19 +96,14 @@ def port_in_use(port: int) -> bool:
 def release(base: str, text: str, caller: str = "") -> dict[str, list[str]]:
     """Removes a claim's resources. The claim goes last, so that an interrupted cleanup can be repeated."""
     record = json.loads(text)
-    prefix = record.get("devices")
-    valid_names = CHAINS.fullmatch(record["chains"]) and (prefix is None or DEVICES.fullmatch(prefix))
-    if os.path.dirname(record["folder"]) != base or not valid_names:
-        raise OSError(
-            f"{base}/{LOCK} lists resources that are not raftstorm's: {record['folder']}, {record['chains']}, {prefix}"
-        )
+    if os.path.dirname(record["folder"]) != base or not CHAINS.fullmatch(record["chains"]):
+        raise OSError(f"{base}/{LOCK} lists resources that are not raftstorm's: {record['folder']}, {record['chains']}")
     if held(base) != text:
-        return {"processes": [], "chains": [], "devices": [], "folders": []}
+        return {"processes": [], "chains": [], "folders": []}
     service = BorrowedService(f"{record['folder']}/state")
     notes = service.shut_down(by_owner=caller == "owner") if service.record else []
     killed = kill_run(record["folder"])
     unmount_disk(service.record.get("data_directory", f"{os.path.realpath(record['folder'])}/data"), record["folder"])
-    devices = remove_devices(record["folder"], prefix) if prefix and record.get("packets") else []
     tables = ("filter", "raw") if record.get("packets") else ("filter",)
     chains = remove_run_chains(record["chains"], tables) if record.get("firewall", True) else []
     notes += service.reset(by_owner=caller == "owner") if service.record else []
@@ -122,7 +113,7 @@ def release(base: str, text: str, caller: str = "") -> dict[str, list[str]]:
     os.unlink(f"{base}/{LOCK}")
     with suppress(OSError):  # it contains other files
         os.rmdir(base)
-    removed = {"processes": killed, "chains": chains, "devices": devices, "folders": folders}
+    removed = {"processes": killed, "chains": chains, "folders": folders}
     return {**removed, "notes": notes} if notes else removed
 
 
@@ -209,19 +200,6 @@ def has_threads(pid: int) -> bool:
         return state not in ("Z", "X") or len(os.listdir(f"/proc/{pid}/task")) > 1
     except OSError:
         return False
-
-
-def remove_devices(folder: str, prefix: str) -> list[str]:
-    """Removes the network devices left by version 0.1.0, and returns the affected peers."""
-    program = f"{folder}/{SHAPER}"
-    if not any(name.startswith(prefix) for name in os.listdir(INTERFACES)):
-        return []
-    request = json.dumps({"prefix": prefix, "folder": os.path.dirname(program), "ways": {}})
-    command = [sys.executable, "-S", "-E", program, "shape", request]
-    result = subprocess.run(command, capture_output=True, text=True)
-    if result.returncode != 0:
-        raise OSError(f"packet fault devices: {(result.stderr.strip().splitlines() or ['no reason given'])[-1]}")
-    return sorted(json.loads(result.stdout)["counts"])
 
 
 def reset_prefix(prefix: str) -> str:

@@ -2,16 +2,20 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
 import msgspec
 
+from raftstorm.checkers.errors import HistoryError
+from raftstorm.checkers.events import NEMESIS
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.execution.replay.confirmation import Answer, Attempt, Baseline, answer, distinct_failures
 from raftstorm.results.analysis.failure_signature import FailureGroup, ObservedFailure
 from raftstorm.results.analysis.same_failure import failure_groups
+from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.run_info import RunInfo
 from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.stored_verdict import (
@@ -21,6 +25,8 @@ from raftstorm.results.storage.untrusted_values import plain
 
 _PROVENANCE: Final = {"system": "system", "commit": "tested commit", "version": "server version"}
 """Fields of `tested` in run.json, and what warnings call them."""
+_FRAME_DIRECTORY: Final = re.compile(r'^  File ".*/', re.MULTILINE)
+"""The directory in a line of a traceback, which differs in another checkout."""
 
 _IsSame = Callable[[FailureGroup, FailureGroup], bool]
 
@@ -84,7 +90,8 @@ def compare_replays(
     scheduled_faults: int = 0,
 ) -> Comparison:
     """Compares the replays' verdicts with the recorded one, which is empty if the run was never checked."""
-    runs = [RunFolder(Path(each["run"])).info() for each in verdicts if each.get("run") and not each.get("not_kept")]
+    replays = [RunFolder(Path(each["run"])) for each in verdicts if each.get("run") and not each.get("not_kept")]
+    runs = [replay.info() for replay in replays]
     # A known crash must not pass for the unexpected one that was fixed.
     same_patterns = all(_patterns(run) == _patterns(recorded_run) for run in runs)
     is_same = FailureGroup.is_same if same_patterns else FailureGroup.matches
@@ -92,7 +99,7 @@ def compare_replays(
     # Signatures include the system's name. Using the recorded one lets a renamed copy of the system match.
     replayed = [failure_groups(recorded_run, verdict) for verdict in verdicts]
     unexpected = [group for group in recorded if not group.primary.pattern]
-    identical = _are_identical(recorded_run, runs)
+    identical = _are_identical(RunFolder(Path(source)), recorded_run, replays)
     warnings = list(_provenance_warnings(recorded_run, runs[0], identical)) if runs else []
     if not identical:
         warnings += _fault_warnings(verdicts, scheduled_faults)
@@ -149,12 +156,36 @@ def _recurrence(group: FailureGroup, replayed: Sequence[Sequence[FailureGroup]],
     return Recurrence(_title(group), runs, group.primary.id)
 
 
-def _are_identical(recorded_run: RunInfo, runs: Sequence[RunInfo]) -> bool | None:
-    """Compares the digests of simulations. Returns None unless all runs have one."""
-    is_portable = recorded_run.simulation and recorded_run.simulation.portable_digest
-    simulations = [run.simulation for run in (recorded_run, *runs)]
-    digests = {each and ((is_portable and each.portable_digest) or each.digest) for each in simulations}
-    return len(digests) == 1 if runs and None not in digests else None
+def _are_identical(recorded: RunFolder, recorded_run: RunInfo, replays: Sequence[RunFolder]) -> bool | None:
+    """Compares simulations. Returns None unless all runs are simulations that came to their end."""
+    digests = [_digest(run) for run in (recorded_run, *(replay.info() for replay in replays))]
+    if not replays or None in digests:
+        return None
+    if len(set(digests)) == 1:
+        return True
+    # A digest also covers what another installation words differently.
+    return all(_have_same_records(recorded, replay) for replay in replays)
+
+
+def _digest(run: RunInfo) -> str | None:
+    return str(run.simulation.digest) if run.simulation and run.simulation.digest else None
+
+
+def _have_same_records(recorded: RunFolder, replay: RunFolder) -> bool:
+    readers = (_events, RunFolder.statuses, RunFolder.traces, _logs)
+    try:
+        return all(read(recorded) == read(replay) for read in readers)
+    except (StoreError, HistoryError):  # a replay needs only run.json, so the other files may be damaged
+        return False
+
+
+def _events(folder: RunFolder) -> list[object]:
+    """Returns the history without the descriptions of faults. Their effects show in the other records."""
+    return [(event.time, event.f) if event.process == NEMESIS else event for event in folder.history().events]
+
+
+def _logs(folder: RunFolder) -> dict[str, str]:
+    return {node: _FRAME_DIRECTORY.sub("", text) for node, text in folder.logs().items()}
 
 
 def _fault_warnings(verdicts: Sequence[Mapping[str, Any]], scheduled_faults: int) -> Iterator[str]:

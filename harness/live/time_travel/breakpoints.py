@@ -122,5 +122,4 @@ CONDITIONS: Final[Mapping[str, Callable[[Observer], Condition]]] = {
     "message": message_arrives,
     "violation": violation_occurs,
 }
-CONDITION_ALIASES: Final = {"leader": "leader changes", "answer": "response", "finding": "violation"}
-"""An abbreviation, and names from earlier releases."""
+CONDITION_ABBREVIATIONS: Final = {"leader": "leader changes"}

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.live.time_travel.breakpoints import CONDITION_ALIASES, CONDITIONS, Observer
+from raftstorm.harness.live.time_travel.breakpoints import CONDITION_ABBREVIATIONS, CONDITIONS, Observer
 from raftstorm.harness.run.steering import parser
 from raftstorm.harness.world.random_streams import Fork
 from raftstorm.harness.world.virtual import NS, VirtualWorld
@@ -69,7 +69,7 @@ class Stepper:
 
     def until(self, condition: str) -> Advance:
         """Advances to a breakpoint. Raises BadInput."""
-        condition = CONDITION_ALIASES.get(condition, condition)
+        condition = CONDITION_ABBREVIATIONS.get(condition, condition)
         if condition not in CONDITIONS:
             raise parser.unknown_word(condition, list(CONDITIONS))
         check, world = CONDITIONS[condition](self._observer), self._world

@@ -31,7 +31,7 @@ States = Mapping[str, Mapping[str, ReplicaSummary] | None]
 async def collect_final_states(world: World, system: ReportsState, nodes: Sequence[Node]) -> States | None:
     """Polls the nodes until their states agree or time runs out, and returns the last states.
 
-    Returns None if all responses are empty, as from older nodes that do not support the request."""
+    Returns None if a plug-in's nodes report no log at all, since comparing nothing is no pass."""
     end = world.now() + int(CONVERGENCE_TIMEOUT_S * 1e9)
     while True:
         requests = {node.name: system.state(world, node, timeout_s=REQUEST_TIMEOUT_S) for node in nodes}

@@ -20,8 +20,6 @@ from raftstorm.harness.plugins.fault import ClusterView, FaultKind, all_variants
 from raftstorm.harness.plugins.topology import Topology
 
 NO_COMMAND: Final = "No command was given: `help` lists the commands."
-EARLIER_VERBS: Final = {"drawn": "random-faults"}
-"""Commands that still work under their earlier names, but are not offered."""
 FOR: Final = "--for"
 HOLD: Final = "--hold"
 DEFAULT_DURATION_S: Final = 30.0

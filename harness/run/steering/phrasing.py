@@ -19,7 +19,6 @@ from raftstorm.harness.plugins.fault import ClusterView, FaultKind, all_variants
 from raftstorm.harness.run.steering.help_text import SIMULATOR_VERBS
 from raftstorm.harness.run.steering.parser import (
     DURATION,
-    EARLIER_VERBS,
     FOR,
     HOLD,
     SHORTCUTS,
@@ -45,7 +44,7 @@ _SYNONYMS: Final = {
     "load": "rate throughput qps rps",
     RANDOM: "random chaos nemesis auto",
 }
-_VERBS: Final = EARLIER_VERBS | {word: verb for verb, words in _SYNONYMS.items() for word in (verb, *words.split())}
+_VERBS: Final = {word: verb for verb, words in _SYNONYMS.items() for word in (verb, *words.split())}
 _RELATED: Final = {
     "wait": ("run",),
     "failover": ("switchover", "kill leader"),

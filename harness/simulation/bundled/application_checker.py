@@ -204,7 +204,8 @@ def describe_excess(message: object, config: Any) -> str | None:
     else:
         return None
     for setting, size in sizes.items():
-        if size > (limit := getattr(config, setting, size)):  # older releases lack some settings
+        limit = getattr(config, setting)
+        if size > limit:
             return f"an {type(message).__name__} of size {size}, although {setting} is {limit}"
     return None
 
@@ -223,10 +224,9 @@ def find_leftovers(node: Node, read_files: Callable[[], Mapping[str, bytes]]) ->
                 what = f"{name} has not expired {key}, which entry {index} gave {ttl_ms} ms to live"
                 yield Problem("deadlines-expire", name, what)
                 return
-    if hasattr(node, "backlog"):  # copies of older releases have no counters
-        for counter, value in node.backlog().items():
-            if value:
-                yield Problem(RELEASED, name, f"{name} counts {value} {counter}")
+    for counter, value in node.backlog().items():
+        if value:
+            yield Problem(RELEASED, name, f"{name} counts {value} {counter}")
     retained = node.replica.applied - node.raft.first_index + 1
     limit = config.snapshot_every_entries + config.trailing_entries
     if retained > limit:

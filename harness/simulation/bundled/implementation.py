@@ -16,7 +16,6 @@ from raftstorm.harness.simulation import interface
 from raftstorm.harness.simulation.bundled import message_codec
 from raftstorm.harness.simulation.bundled.application_checker import KeyValueChecker
 from raftstorm.harness.simulation.interface import CorruptStorage, Ledger, NodeSettings, Observations, Timing
-from raftstorm.node_image import storage
 from raftstorm.node_image.driver.config import NodeConfig
 from raftstorm.node_image.driver.node import Node
 from raftstorm.node_image.raft import ChangeRefused, Configuration, Entry, Raft, Ready, Snapshot
@@ -74,12 +73,12 @@ class BundledImplementation:
         except Corrupt as error:
             raise CorruptStorage(str(error)) from error
 
-    def observe(self, node: Node, files: Mapping[str, bytes], observations: Observations) -> None:
+    def observe(self, node: Node, observations: Observations) -> None:
         base = type(node.raft)
         if base not in self._instrumented:
             self._instrumented[base] = instrumented(base, observations)
         node.raft.__class__ = self._instrumented[base]
-        observations.on_start(node.raft, recovered_tail(node, files), node.config.raft.lease_s)
+        observations.on_start(node.raft, node.raft.last_entries(TAIL_ENTRIES), node.config.raft.lease_s)
 
     def application_checker(self, ledger: Ledger, config: NodeSettings) -> KeyValueChecker:
         return KeyValueChecker(ledger, config)
@@ -109,7 +108,7 @@ class BundledImplementation:
 
 # Makes the bundled node's Raft report its observations, using only its public methods.
 #
-# Released nodes construct their own Raft and offer no hook, so the object is given a subclass after construction.
+# The node constructs its own Raft and offers no hook, so the object is given a subclass after construction.
 
 
 def instrumented(base: type[Raft], observations: Observations) -> type[Raft]:
@@ -150,13 +149,3 @@ def instrumented(base: type[Raft], observations: Observations) -> type[Raft]:
             return index
 
     return InstrumentedRaft
-
-
-def recovered_tail(node: Node, files: Mapping[str, bytes]) -> Sequence[Entry]:
-    """Returns the last entries that a newly started node has recovered from `files`."""
-    if hasattr(node.raft, "last_entries"):
-        return node.raft.last_entries(TAIL_ENTRIES)
-    # Copies of older releases do not expose their log, so their recovery is run a second time.
-    from raftstorm.node_image.variants import variant
-
-    return variant(storage.recover, node.config.bugs)(files).entries[-TAIL_ENTRIES:]

@@ -163,7 +163,7 @@ class ProtocolProbe:
         elif self._rng.random() < SESSION_SHARE:
             request = {**request, **self._next_session_fields()}
         response = await self._call(request)
-        if self._is_excused(request, response):
+        if response.get("error") == "session-expired" and self._may_have_expired():
             self._session, self._last_in_session = {}, None
             return
         expected = self._model.execute(request, response.get("index", 0))
@@ -195,11 +195,6 @@ class ProtocolProbe:
     def _may_have_expired(self) -> bool:
         """Returns True if sessions are so short-lived that the probe's own entries could outlast one."""
         return self._cluster.machines[self._node].config.session_ttl_entries < 500
-
-    def _is_excused(self, request: Request, response: dict[str, Any]) -> bool:
-        if response.get("error") == BAD_REQUEST:  # the first release has no `none` step
-            return any(step[0] == "none" for step in request.get("steps", ()))
-        return response.get("error") == "session-expired" and self._may_have_expired()
 
     async def _expect(
         self, request: Request, expected: Mapping[str, Any], rule: str = CONFORMS, node: str | None = None

@@ -30,11 +30,12 @@ async def check_traces(cluster: SimulatedCluster) -> Problem | None:
             return Problem(RULE, name, f"{name} has written no trace line for {WAIT_S:g} s")
         if last["applied"] < applied:
             return Problem(RULE, name, f"{name} has applied entry {applied}, but its trace says {last['applied']}")
-        if "snapshot" in last and last["snapshot"]["index"] < snapshot_index:  # the first release does not trace them
+        if last["snapshot"]["index"] < snapshot_index:
             return Problem(RULE, name, f"the trace of {name} lacks its snapshot of entry {snapshot_index}")
-        if "snapshot" in last and last.get("voters") != voters:
+        if last.get("voters") != voters:
             return Problem(RULE, name, f"the voters are {voters}, but the trace of {name} has {last.get('voters')}")
-        if (reads := last.get("reads")) is not None and name in voters and not _has_both_modes(reads):
+        reads = last.get("reads", {})
+        if name in voters and not _has_both_modes(reads):
             return Problem(RULE, name, f"{name} has served stale and linearizable reads, but its trace has {reads}")
         first = next(line for line in machine.traces if line.endswith(b'"pid":%d}' % machine.pid))
         if (event := msgspec.json.decode(first)["event"]) != "start":

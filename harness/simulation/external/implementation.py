@@ -29,7 +29,7 @@ class ExternalImplementation:
     ) -> ExternalNode:
         return ExternalNode(self._session, config, files, rng, observations)
 
-    def observe(self, node: ExternalNode, files: Mapping[str, bytes], observations: Observations) -> None:
+    def observe(self, node: ExternalNode, observations: Observations) -> None:
         observations.on_bootstrap(self._session.entries(self._session.bootstrap_entries, with_configurations=True))
         observations.on_start(node.raft, node.raft.recovered)
 

@@ -129,7 +129,7 @@ class DurabilityChecker:
     def check_durable_index(self, raft: RaftState, entries: Sequence[Entry]) -> None:
         """Checks that a follower does not count entries as durable that it is only about to write."""
         index = entries[0].index
-        if getattr(raft, "durable_index", 0) >= index:  # the first release does not expose it
+        if raft.durable_index >= index:
             what = f"{raft.id} counts its new entry {index} as durable before it has written it"
             self._hazard("entries-are-durable-first", what, node=raft.id, term=raft.term, index=index)
 

@@ -23,7 +23,6 @@ from raftstorm.harness.plugins.node.capabilities import FileKind, Membership, Pr
 from raftstorm.harness.plugins.system import Bug, Definite, Indefinite, ReplicaSummary, Status
 from raftstorm.harness.shell.server import log_path, remove_data, run_checked, server_pid, start_server
 from raftstorm.harness.systems.raft.client import RaftSession
-from raftstorm.harness.systems.raft.connection import BAD_REQUEST
 from raftstorm.harness.systems.raft.membership import RaftMembership
 from raftstorm.harness.systems.raft.replacement import RaftReplacements
 from raftstorm.harness.world import World
@@ -151,14 +150,12 @@ class RaftSystem:
             await client.request({"op": "transfer", "to": to})
 
     async def state(self, world: World, node: Node, *, timeout_s: float) -> Mapping[str, ReplicaSummary] | None:
-        """Returns digests of the node's state. They are empty for older nodes that do not support the request."""
+        """Returns digests of the node's state."""
         try:
             with closing(RaftSession(world, node, timeout_s=timeout_s, session="")) as client:
                 digests = msgspec.convert(await client.request({"op": "state"}), Digests)
                 return {"the log": ReplicaSummary(digests.index, dict(digests.digests))}
-        except Definite as error:
-            return {} if str(error) == BAD_REQUEST else None
-        except (Indefinite, msgspec.ValidationError):
+        except (Definite, Indefinite, msgspec.ValidationError):
             return None
 
     def log_files(self, node: Node) -> Mapping[str, str]:
@@ -214,7 +211,7 @@ def read_bugs(root: Path) -> dict[str, Bug]:
 
 
 def _bug(name: str, entry: Any) -> Bug:
-    """Converts a catalogue entry, which may come from another version with other fields."""
+    """Converts a catalogue entry, whose class in a user's node may leave out the optional fields."""
     fields = {field: getattr(entry, field) for field in Bug.__struct_fields__ if hasattr(entry, field)}
     if "found_by" in fields:
         fields["found_by"] = dict(fields["found_by"])

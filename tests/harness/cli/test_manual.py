@@ -14,13 +14,6 @@ from raftstorm.harness.errors import BadInput
 from tests.paths import ROOT
 
 PAGES = ROOT / "docs"
-RELEASED_PAGES = """
-adding-a-checker adding-a-fault adding-a-system adding-a-workload architecture bugs causes checkers checking
-client-protocol compatibility dependencies door-protocol etcd exploring faults findings getting-started
-history-format
-how-faults-work live messages-format nats nightly places rabbitmq read-modes running schedules serve simulation
-storage-format testing trace-format transactions workloads
-"""
 
 
 def test_every_page_is_listed_with_its_title() -> None:
@@ -32,11 +25,6 @@ def test_every_page_is_listed_with_its_title() -> None:
 @pytest.mark.parametrize("name", ["replay", "replay.md"])
 def test_a_page_is_plain_markdown_without_a_terminal(name: str) -> None:
     assert CliRunner().invoke(docs, [name]).output == (PAGES / "reference/replay.md").read_text("utf-8")
-
-
-@pytest.mark.parametrize("name", RELEASED_PAGES.split())
-def test_released_page_names_are_accepted(name: str) -> None:
-    assert CliRunner().invoke(docs, [name], catch_exceptions=False).output.startswith("# ")
 
 
 def test_an_unknown_page_gets_a_suggestion() -> None:

@@ -10,7 +10,7 @@ from typing import Any, TypeVar
 import msgspec
 import pytest
 
-from raftstorm.harness.errors import ControlError, ServerEnded
+from raftstorm.harness.errors import ControlError, DiskUnusable, ServerEnded
 from raftstorm.harness.plugins.node import CommandResult, Node
 from raftstorm.harness.plugins.node.capabilities import (
     Capabilities,
@@ -23,6 +23,7 @@ from raftstorm.harness.plugins.node.capabilities import (
 )
 from raftstorm.harness.shell import capabilities
 from raftstorm.harness.shell.disk_faults import wait_for_disk
+from raftstorm.node_image.disk import control as disk_control
 from tests.harness.shell.fake_nodes import Machine, Site
 
 T = TypeVar("T")
@@ -44,8 +45,8 @@ class FaultyDiskMachine(Machine):
     refuses_late: bool = False
     """The server exits only after `start` has returned."""
     no_disk: bool = False
-    is_old: bool = False
-    """The disk is of a release whose power failures were all strict."""
+    version: int | None = disk_control.VERSION
+    """None if the disk does not know the command."""
     ignores_corruption: bool = False
     """The server starts despite corrupt files."""
 
@@ -57,6 +58,7 @@ class FaultyDiskMachine(Machine):
             return CommandResult(0, "wal-1\n", "")
         if program != "node-disk":
             return await super().run(command, input=input, timeout_s=timeout_s)
+        words = [word for word in words if word != "wait"]
         if self.no_disk:
             return CommandResult(2, "", "the disk does not answer (gone); it has said nothing")
         try:
@@ -69,14 +71,16 @@ class FaultyDiskMachine(Machine):
 
     def respond(self, command: dict[str, Any]) -> dict[str, Any]:
         match command.pop("do"):
+            case "version":
+                if self.version is None:
+                    raise ValueError("unknown command 'version'")
+                return {"version": self.version}
             case "set":
                 before, self.settings = self.status(), {} if self.ignores_faults else command
                 return before
             case "cut":
-                if self.is_old and "strict" in command:
-                    raise ValueError("unexpected keyword argument 'strict'")
                 self.pid, self.off = None, True
-                semantics = {} if self.is_old else {"semantics": "posix" if command.get("strict") else "linux"}
+                semantics = {"semantics": "posix" if command.get("strict") else "linux"}
                 return {"lost_bytes": self.lost_bytes, "kept_bytes": 4, "at_work": self.in_time, **semantics}
             case "power":
                 self.off = False
@@ -92,7 +96,7 @@ class FaultyDiskMachine(Machine):
 
     def status(self) -> dict[str, Any]:
         sound = {"sync_s": 0.0, "no_space": False, **dict.fromkeys(FAILS, False)}
-        syncs = {"syncs": 9, "syncs_failed": 1, "slowest_sync_s": 0.4}
+        syncs = {"syncs": 9, "syncs_failed": 1, "slowest_sync_s": 0.4, "failed_calls": 0}
         return {**sound, **self.settings, "off": self.off, "damaged": list(self.damaged), **syncs}
 
     def probed(self) -> dict[str, Any]:
@@ -150,13 +154,9 @@ def verified(evidence: Evidence) -> dict[str, Any]:
     return evidence.details
 
 
-@pytest.mark.parametrize(
-    ("is_old", "strict", "semantics"),
-    [(False, False, "linux"), (False, True, "posix"), (True, True, "posix"), (True, False, "posix")],
-)
-def test_the_evidence_has_the_semantics_that_the_disk_applied(is_old: bool, strict: bool, semantics: str) -> None:
+@pytest.mark.parametrize(("strict", "semantics"), [(False, "linux"), (True, "posix")])
+def test_the_evidence_has_the_semantics_that_the_disk_applied(strict: bool, semantics: str) -> None:
     site = FaultyDiskSite()
-    site["n1"].is_old = is_old
     cut = do(site, lambda capability_set: power(capability_set.with_power_semantics(strict=strict)).cut(["n1"]))
     assert verified(cut)["n1"]["semantics"] == semantics
 
@@ -360,3 +360,12 @@ def test_unresponsive_disk_is_a_harness_error() -> None:
             do(site, act)
     with pytest.raises(ControlError, match="Node n3 could not mount its faulty disk"):
         site.world.run(wait_for_disk(site.nodes[2]))
+
+
+@pytest.mark.parametrize("version", [None, disk_control.VERSION + 1])
+def test_an_image_with_another_disk_is_refused(version: int | None) -> None:
+    site = FaultyDiskSite()
+    site.world.run(wait_for_disk(site.nodes[0]))
+    site["n1"].version = version
+    with pytest.raises(DiskUnusable, match="another raftstorm version: build your --image again"):
+        site.world.run(wait_for_disk(site.nodes[0]))

@@ -144,7 +144,7 @@ def test_copy_can_opt_out_of_conventions() -> None:
 
 def test_recovered_entries_are_checked_without_private_attributes(capsys: pytest.CaptureFixture[str]) -> None:
     corrupt = ("storage/record_payloads.py", r"EntryKind\(kind\), data", "EntryKind(kind), data * 2")
-    copied("mine", ("raft/**/*.py", r"\b_state\b", "_core"), ("raft/raft.py", "last_entries", "tail"), corrupt)
+    copied("mine", ("raft/**/*.py", r"\b_state\b", "_core"), corrupt)
     assert (
         command("run", *QUICK, "--nemesis", "kill", "--nemesis-interval", "1", "--node-source", "mine", "--json") == 1
     )

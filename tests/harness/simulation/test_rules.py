@@ -48,6 +48,7 @@ class FakeRaft:
     configuration: Configuration = FIVE
     leader: str | None = None
     first_index: int = 1
+    durable_index: int = 0
 
     @property
     def last_index(self) -> int:

@@ -17,10 +17,8 @@ from pathlib import Path
 import pytest
 
 from raftstorm.harness.backends.ssh import host_lock, remote_helper
-from raftstorm.harness.plugins.node.layout import under
 
 CHAINS = "raftstorm-abc123-"
-DEVICES = "rsabc123-"
 
 
 @pytest.fixture
@@ -54,7 +52,6 @@ def test_claim_is_exclusive_until_released(base: str) -> None:
     assert remote_helper.release(base, first) == {
         "processes": [],
         "chains": [],
-        "devices": [],
         "folders": [f"{base}/r"],
     }
     assert not os.path.exists(base)
@@ -78,8 +75,6 @@ def test_foreign_files_are_kept(base: str) -> None:
         {"folder": "BASE/r/../.."},
         {"chains": ""},
         {"chains": "D"},
-        {"devices": ""},
-        {"devices": "e"},
     ],
 )
 def test_claim_on_foreign_resources_is_rejected(base: str, wrong: dict[str, str]) -> None:
@@ -186,48 +181,6 @@ def test_raw_table_is_cleaned_after_packet_faults(
     locked = False
     remote_helper.release(base, text)
     assert looked == ["filter", "raw"][:tables] * 2
-    assert remote_helper.held(base) is None
-
-
-@pytest.mark.processes
-@pytest.mark.parametrize("requested", [False, True])
-def test_devices_of_version_0_1_0_are_removed(base: str, requested: bool, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The run's own program removes them, and the claim is kept until it succeeds."""
-    monkeypatch.setattr(remote_helper, "iptables", lambda *words, program: "")
-    monkeypatch.setattr(shutil, "which", lambda name: name)
-    monkeypatch.setattr(os, "geteuid", lambda: 0)
-    interfaces = Path(base).parent / "interfaces"
-    (interfaces / f"{DEVICES}1").mkdir(parents=True)
-    monkeypatch.setattr(remote_helper, "INTERFACES", str(interfaces))
-    text = json.dumps(json.loads(claim_text(base)) | {"packets": requested, "devices": DEVICES})
-    assert remote_helper.claim(base, text) is None
-    state = Path(under(f"{base}/r").state)
-    state.mkdir(parents=True)
-    program, outside = state / "packets.pyz", Path(base).parent / "told"
-    program.write_text("import sys; sys.exit('ip: no')")
-    if requested:
-        with pytest.raises(OSError, match="packet fault devices: ip: no"):
-            remote_helper.release(base, text)
-        assert remote_helper.held(base) == text
-    result = f"open({str(outside)!r}, 'w').write(' '.join(sys.argv[1:]))"
-    program.write_text(f'import sys; {result}; print(\'{{"counts": {{"10.0.0.2": {{}}}}}}\')')
-    assert remote_helper.release(base, text)["devices"] == (["10.0.0.2"] if requested else [])
-    assert remote_helper.held(base) is None
-    if requested:
-        command, _, given = outside.read_text().partition(" ")
-        assert (command, json.loads(given)) == ("shape", {"prefix": DEVICES, "folder": str(state), "ways": {}})
-    else:
-        assert not outside.exists()
-
-
-def test_device_cleanup_is_skipped_without_devices(base: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(remote_helper, "iptables", lambda *words, program: "")
-    text = json.dumps(json.loads(claim_text(base)) | {"packets": True, "devices": DEVICES})
-    assert remote_helper.claim(base, text) is None
-    state = Path(under(f"{base}/r").state)
-    state.mkdir(parents=True)
-    (state / "packets.pyz").write_text("import sys; sys.exit('there is no tc')")
-    assert remote_helper.release(base, text)["devices"] == []
     assert remote_helper.held(base) is None
 
 

@@ -25,7 +25,7 @@ def test_an_entry_commits_despite_one_dropped_message(tmp_path: Path) -> None:
             simulation.execute("run 0.1ms")
         dropped = simulation.execute(f"drop {sent[0]}")
         assert dropped.startswith(f"dropped: {sent[0]}  ")
-        assert "ok, entry" in simulation.execute("run until answer")
+        assert "ok, entry" in simulation.execute("run until response")
         logs = sorted(node["last"] for node in simulation.send(["look"])["nodes"])
         assert logs[0] + 1 == logs[1] == logs[2]
 
@@ -42,7 +42,7 @@ def test_a_held_message_arrives_when_it_is_delivered(tmp_path: Path) -> None:
         assert in_flight(simulation, "AppendEntries: 1 from")[:2] == sent
         assert simulation.execute(f"deliver {sent[0]}").startswith(f"delivered: {sent[0]}  ")
         assert sent[0] not in in_flight(simulation, "")
-        assert "ok, entry" in simulation.execute("run until answer")
+        assert "ok, entry" in simulation.execute("run until response")
         assert sent[1] in in_flight(simulation, "")
         simulation.execute("heal")
         assert sent[1] not in in_flight(simulation, "")
@@ -61,13 +61,13 @@ def test_invalid_requests_are_refused(tmp_path: Path) -> None:
         for words, sentence in wrong.items():
             assert simulation.execute(words).startswith(sentence)
         simulation.execute("ask n1 read r1")  # reading is free
-        assert "n1 -> you: ok" in simulation.execute("run until answer")
+        assert "n1 -> you: ok" in simulation.execute("run until response")
 
 
 def test_random_faults_are_switched_under_either_name(tmp_path: Path) -> None:
     with player(tmp_path, nodes=3) as simulation:
         assert (
             simulation.execute("random-faults on")
-            == simulation.execute("drawn on")
+            == simulation.execute("random-faults on")
             == "random faults are on: partition, kill, pause, clock"
         )

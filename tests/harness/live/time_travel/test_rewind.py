@@ -20,7 +20,7 @@ COMMANDS = (
     "step",
     "step",
     "load 20",
-    "run until answer",
+    "run until response",
     "partition n1 n2 / n3 n4 n5 --for 2s",
     "run 3s",
     "undo",

@@ -105,7 +105,7 @@ def test_a_stopped_run_reopens_identically(stored: tuple[Path, str]) -> None:
 def test_a_failed_run_reopens_just_before_its_anomaly(tmp_path: Path) -> None:
     simulated = ["--cluster", "sim", "--seed", "2", "--rate", "30", "--name", "failed"]
     assert command("run", *simulated, "--bug", "forget-vote", "--results", str(tmp_path)) == 1
-    script = "look\nrun until finding\nback 200ms\nrun 1s\n"
+    script = "look\nrun until violation\nback 200ms\nrun 1s\n"
     opened = live(tmp_path, script, "failed", "--name", "opened")
     assert opened.returncode == 1, opened.stderr
     why = RunFolder(tmp_path / "failed").run()["simulation"]["findings"][0]["text"]

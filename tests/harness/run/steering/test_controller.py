@@ -151,7 +151,7 @@ def test_heal_also_disables_random_faults() -> None:
         await steering.execute(["heal"])
         assert cluster.healthy
         assert not steering.drawn
-        await steering.execute(["drawn", "on"])
+        await steering.execute(["random-faults", "on"])
         assert steering.drawn
         await steering.execute(["random-faults", "off"])
         assert not steering.drawn
@@ -208,7 +208,7 @@ def test_a_fault_on_an_unreachable_node_counts_as_active() -> None:
         ("load nan", "not 'nan'"),
         ("note", "note takes a text"),
         ("random-faults maybe", "use `random-faults on` or"),
-        ("drawn maybe", "use `random-faults on` or"),
+        ("random-faults maybe", "use `random-faults on` or"),
         ("again", "no earlier fault"),
         ("heal n1", "No fault is active"),
         ("clock n1", "offset_s"),

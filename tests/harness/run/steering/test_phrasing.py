@@ -49,7 +49,7 @@ FORMS = {
     "load max": ["load is unlimited"],
     "load 0": ["load is paused", "stop load", "pause the load"],
     "random-faults on": ["chaos", "random faults are on", "start nemesis", "faults on"],
-    "random-faults off": ["stop random faults", "drawn off"],
+    "random-faults off": ["stop random faults"],
     "clock follower-1 follower-2 follower-3 follower-4 -5s": ["clock followers -5s"],
     "kill all": ["crash all nodes"],
     "restart rolling n2 n3": [],
