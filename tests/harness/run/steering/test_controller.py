@@ -208,7 +208,6 @@ def test_a_fault_on_an_unreachable_node_counts_as_active() -> None:
         ("load nan", "not 'nan'"),
         ("note", "note takes a text"),
         ("random-faults maybe", "use `random-faults on` or"),
-        ("random-faults maybe", "use `random-faults on` or"),
         ("again", "no earlier fault"),
         ("heal n1", "No fault is active"),
         ("clock n1", "offset_s"),
