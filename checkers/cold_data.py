@@ -32,7 +32,7 @@ class ColdData(msgspec.Struct, kw_only=True):
 
     counts: list[Count] = []
     first: list[Count] = []
-    """The counts before the faults. Release 0.13 did not keep them."""
+    """The counts before the faults."""
     silent: list[str] = []
     """The nodes that served no reads, or need not have the data."""
     after_restart: bool = False

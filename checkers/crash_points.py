@@ -1,7 +1,7 @@
 """What a faulty disk reports: crash points, and the changes that a power failure may undo or has undone.
 
 A crash point is a call to the disk, the file of that call, and the changes that are unsynced at that moment. It is
-stored as JSON or, in schedules and by earlier releases, as the text that `str` returns:
+stored as JSON or, in schedules, as the text that `str` returns:
 
     sync snap; unsynced: renaming snap/tmp# to snap/#.db
 
@@ -21,10 +21,9 @@ SEMANTICS: Final = "semantics"
 LINUX: Final = "linux"
 """A power failure loses only what ext4 or XFS can lose."""
 LINUX_ANY_BYTE: Final = "linux-any-byte"
-"""Like LINUX, but an append may end at any byte. Release 0.7 called this "linux", so its runs are replayed with it."""
+"""Like LINUX, but an append may end at any byte."""
 POSIX: Final = "posix"
-"""A power failure may also lose any name whose directory was not synced. This is called *strict*, and was the only
-variant before 0.7."""
+"""A power failure may also lose any name whose directory was not synced. This is called *strict*."""
 
 NEW_DATA: Final = "new data"
 TRUNCATION: Final = "truncation"
@@ -115,12 +114,12 @@ def crash_point_of(evidence: Mapping[str, Any]) -> CrashPoint | None:
 
 def lost_names(evidence: Mapping[str, Any]) -> tuple[Unsynced, ...]:
     """Returns the creations, removals and renames that a power failure undid."""
-    return _read_changes(evidence.get("lost_names", evidence.get("names")))
+    return _read_changes(evidence.get("lost_names"))
 
 
 def lost_only_under_posix(evidence: Mapping[str, Any]) -> tuple[Unsynced, ...]:
-    """Returns those of `lost_names` that ext4 and XFS would have kept. Earlier releases only estimated them."""
-    return _read_changes(evidence.get("lost_only_under_posix", evidence.get("names_kept_by_ext4")))
+    """Returns those of `lost_names` that ext4 and XFS would have kept."""
+    return _read_changes(evidence.get("lost_only_under_posix"))
 
 
 def was_strict(evidence: Mapping[str, Any]) -> bool:

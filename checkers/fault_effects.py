@@ -56,7 +56,7 @@ OUTAGES: Final[Effects] = CRASHES | ABSENCES
 ASSUMED: Final[Effects] = frozenset({Effect.RESTARTS_PROCESS, Effect.DAMAGES_FILES})
 """The effects of a fault that declares none. They are those that keep a checker from blaming a correct system."""
 
-_UNRECORDED: Final = {
+_IMPLIED_BY_NAME: Final = {
     "clock": {Effect.SKEWS_CLOCK},
     "cpu": set(),
     "disk": {Effect.IMPAIRS_DISK, Effect.DAMAGES_FILES},
@@ -73,9 +73,9 @@ _UNRECORDED: Final = {
     "trigger": {Effect.RESTARTS_PROCESS, Effect.CHANGES_MEMBERSHIP},
     FINAL_RESTART: {Effect.STOPS_PROCESS},
 }
-"""The effects of the faults in histories from before version 0.3. A new fault does not belong here."""
+"""The effects of a fault whose events have no `effects`, as in a history that was exported or written by hand."""
 _HARMLESS_SHAPES: Final = ("slow", "full", "write-fails", "sync-fails", "read-fails")
-"""The shapes of disk fault in those histories that left the stored data intact."""
+"""The shapes of disk fault that leave the stored data intact."""
 _KNOWN: Final = tuple(Effect)
 
 
@@ -92,15 +92,15 @@ def declared_effects(event: Event) -> Effects | None:
     if event.effects is not None:
         readable = isinstance(event.effects, list | tuple) and all(name in _KNOWN for name in event.effects)
         return frozenset(map(Effect, event.effects)) if readable else None
-    if event.f not in _UNRECORDED:
+    if event.f not in _IMPLIED_BY_NAME:
         return None
     intact = isinstance(event.value, dict) and event.value.get("shape") in _HARMLESS_SHAPES
-    return frozenset(_UNRECORDED[event.f]) - ({Effect.DAMAGES_FILES} if intact else set())
+    return frozenset(_IMPLIED_BY_NAME[event.f]) - ({Effect.DAMAGES_FILES} if intact else set())
 
 
 def is_maintenance(kind: str, effects: Effects) -> bool:
     """Returns True for a system's own fault that disturbs nothing, unlike the built-in ones that have no effects."""
-    return not effects and kind not in _UNRECORDED
+    return not effects and kind not in _IMPLIED_BY_NAME
 
 
 def declaration_advice(kind: str) -> str:

@@ -11,12 +11,11 @@ history need no special case:
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping
 from enum import StrEnum
 from typing import Any, Final, NamedTuple
 
 import msgspec
-from msgspec.structs import replace
 
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.fault_effects import Effect
@@ -108,54 +107,3 @@ def deviation_of(event: Event | None) -> Deviation | None:
         return msgspec.convert(event.value[DEVIATION], Deviation)
     except (KeyError, msgspec.ValidationError):
         return None
-
-
-_EARLIER_ERRORS: Final = {
-    "did not sync anything that could be torn": Done.POWER,
-    "there is no file that could be damaged": Done.KILL,
-    "no server process is running": Done.NOTHING,
-    "has no child process": Done.NOTHING,
-    "has written nothing to its volumes": Done.NOTHING,
-}
-"""Releases that recorded no deviations left only these sentences to show what they did to a node."""
-
-
-def with_deviations(nemesis: Sequence[Event]) -> Iterator[Event]:
-    """Yields the events, rewriting the `no-effect` failures of earlier releases whose evidence shows what was done.
-
-    Such a failure also stood for the healing, so the events of that share its index and time."""
-    last_events = {event.fault: event for event in nemesis}
-    for event in nemesis:
-        if (deviation := _earlier_deviation(event)) is None:
-            yield event
-            continue
-        begun = replace(event, **deviation.outcome(event.value, event.effects)._asdict())
-        if begun.type is EventType.FAIL:
-            yield begun
-            continue
-        yield replace(begun, evidence=event.evidence["begin"], error=None)
-        if last_events[event.fault] is event:  # otherwise undoing it failed, and its healing has events
-            end = replace(begun, value={"action": "end", "targets": begun.value["targets"]}, error=None)
-            yield replace(end, type=EventType.INVOKE, evidence=None)
-            yield replace(end, type=EventType.OK, evidence=event.evidence.get("undo"))
-
-
-def _earlier_deviation(event: Event) -> Deviation | None:
-    match event.type, event.value, event.evidence:
-        case EventType.FAIL, {"targets": [*targets]}, {"begin": dict(by_node)} if DEVIATION not in event.value:
-            seen = {node: each for node, each in by_node.items() if node in targets and isinstance(each, dict)}
-        case _:
-            return None
-    errors = [str(each["trouble"]) for each in seen.values() if "trouble" in each]
-    done = {node: _earlier_done(each) for node, each in seen.items()}
-    return Deviation(event.f, "; ".join(errors), done) if errors and Done.UNKNOWN not in done.values() else None
-
-
-def _earlier_done(seen: Mapping[str, Any]) -> Done:
-    """Interprets one node's evidence. An upgrade or a restart storm may have ended after it stopped the server."""
-    if "trouble" in seen:
-        return next((done for text, done in _EARLIER_ERRORS.items() if text in str(seen["trouble"])), Done.UNKNOWN)
-    if "forced" in seen:
-        return Done.TERMINATE
-    is_plain_kill = seen.get("state") == "gone" and seen.keys() <= {"pid", "state", "took_effect_ns"}
-    return Done.KILL if is_plain_kill else Done.PLANNED

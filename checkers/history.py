@@ -20,7 +20,6 @@ from msgspec.structs import force_setattr
 
 from raftstorm.checkers.errors import HistoryError, describe_validation_error
 from raftstorm.checkers.events import NEMESIS, Event, EventType
-from raftstorm.checkers.fault_outcomes import with_deviations
 from raftstorm.checkers.operations.operation import PENDING, READS, Operation, Table, is_irregular, operation
 
 if TYPE_CHECKING:
@@ -108,6 +107,8 @@ class History:
     """Set for a file whose meaning is not defined by its format."""
     clients: Mapping[int, int] = field(default_factory=dict)
     """Process -> its client, for each process that was split off a client whose operations tie or overlap in time."""
+    converted_nemesis: Mapping[int, Sequence[Event]] = field(default_factory=dict)
+    """By index, what `nemesis` has in place of an event. The migration of a stored run sets it."""
 
     def annotated(self, **fields: Any) -> History:
         """Returns a copy of the history with different metadata, reusing the operations that are already paired."""
@@ -168,7 +169,8 @@ class History:
     def nemesis(self) -> Sequence[Event]:
         lazy = as_lazy_events(self.events)
         events = self.events if lazy is None else lazy.for_process(NEMESIS)
-        return tuple(with_deviations([event for event in events if event.process == NEMESIS]))
+        stored = [event for event in events if event.process == NEMESIS]
+        return tuple(each for event in stored for each in self.converted_nemesis.get(event.index, (event,)))
 
     @cached_property
     def read_modes(self) -> Collection[str]:

@@ -11,7 +11,7 @@ from raftstorm.checkers.promises import withdrawal_line
 
 
 class Limit(msgspec.Struct, frozen=True):
-    """A promise that the servers' settings cannot keep. run.json stores these under `limits`."""
+    """A promise that the servers' settings cannot keep. run.json stores these in `settings_readings`."""
 
     text: str
     promises: tuple[str, ...] = ()

@@ -34,9 +34,9 @@ class SchedulingDelay(msgspec.Struct):
     total_s: float = 0.0
     max_s: float = 0.0
     by_second: Waits | None = None
-    """Each long delay, and the sum of the short ones in each second that had many. Not recorded before 0.9."""
+    """Each long delay, and the sum of the short ones in each second that had many. None if not recorded."""
     own_s: float = 0.0
-    """The part of `total_s` in which the harness itself was computing. Releases up to 0.10 did not record it."""
+    """The part of `total_s` in which the harness itself was computing."""
     own_max_s: float = 0.0
     """The same part of `max_s`."""
     disk_waits: Waits = []

@@ -143,7 +143,7 @@ class PromiseRecord(msgspec.Struct):
     withdrawal: str = ""
     """The second half of that advice, which is all that applies if the system keeps reporting an error."""
     witness: Witness | None = None
-    """Set if it held. Release 0.11 recorded none."""
+    """Set if it held."""
 
     @property
     def limit(self) -> str:

@@ -31,7 +31,7 @@ RULES = {
         frozenset(plugins.names("fault")),
         owners=(
             "harness/nemesis/",
-            # The compatibility layer:
+            # For histories whose events declare no effects:
             "checkers/fault_effects.py",
             "harness/simulation/legacy_swarm.py",
         ),

@@ -52,8 +52,6 @@ REJECTIONS_IN_A_ROW: Final = 5
 Owners = Mapping[str, Callable[[Operation], bool]]
 """For the name of each workload, whether an operation belongs to it."""
 
-_NO_SOURCE = "run.json"
-
 
 class RecoveryTerms(msgspec.Struct, frozen=True):
     """What a system promises about its recovery, as stored under `recovery` in run.json."""
@@ -65,26 +63,24 @@ class RecoveryTerms(msgspec.Struct, frozen=True):
     """False if a node may be unable to rejoin after a crash."""
     work_limit_s: float | None = None
     """How long accepted work may pause (progress.py). It is None if the final reads are linearizable."""
+    min_pause_s: float = 0.0
+    """A pause that ended sooner than this is no stall, whatever that limit."""
     probed: bool = False
-    """True if the run tried every kind of operation after its faults. Releases before 0.9 only read."""
+    """True if the run tried every kind of operation after its faults."""
     built_in: tuple[str, ...] = ()
-    """The workloads whose probes must take effect. Releases before 0.10 did not wait for that."""
-    limit_source: str = _NO_SOURCE
+    """The workloads whose probes must take effect."""
+    limit_source: str = "run.json"
     failover_s: float | None = None
-    failover_source: str = "--failover-timeout"
+    failover_source: str | None = None
+    """Where the system states whether it fails over. None if that was not recorded."""
     withdrawn: dict[str, str] = {}
     """The entries of what is not promised (checkers/promises.py), each with its source."""
     has_class: bool = True
     """False for a built-in system, whose user can change the limits only with options."""
     convergence_s: float | None = None
-    """How long the run let nodes disagree, or serve an old snapshot. Releases before 0.14 did not record it."""
+    """How long the run let nodes disagree, or serve an old snapshot. None if that was not recorded."""
     lease_s: dict[str, float] = {}
     """For each workload whose locks expire, the least time that one lasts."""
-
-    @property
-    def predates_promises(self) -> bool:
-        """True if the run's release did not let a system say whether it fails over."""
-        return self.limit_source == _NO_SOURCE
 
 
 class Kind(NamedTuple):

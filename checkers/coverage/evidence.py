@@ -159,7 +159,7 @@ def _read_back(history: History, run: RunOutline) -> Iterator[CoverageNote]:
             remedy = f"The final reads failed with {error}: check that some node serves them after healing."
         consequence = f"so their loss would go unnoticed. {remedy}"
         yield unread_gap(uncovered, "No final read covered", consequence, harmless=False)
-    elif without_final_read:  # releases before 0.3 did not read retired keys again
+    elif without_final_read:  # a user's workload may leave out the keys that it has retired
         consequence = "so a later loss would not show."
         yield unread_gap(without_final_read, "Only reads before the final ones saw", consequence, harmless=True)
     elif any(step.name == FINAL_READS and not step.done for step in run.steps):
@@ -360,7 +360,8 @@ def _spared_leaders(group: ReplicationGroup, recording: Recording) -> bool:
 
 
 def _promises_failover(run: RunOutline, leader: str | None = None) -> bool:
-    is_stated = run.simulated or run.recovery is None or run.recovery.predates_promises or bool(run.recovery.failover_s)
+    terms = run.recovery
+    is_stated = run.simulated or terms is None or terms.failover_source is None or bool(terms.failover_s)
     return is_stated and is_promised(run.withdrawn, FAILOVER, leader)
 
 

@@ -139,7 +139,7 @@ class PromiseAssessment(CheckedRun):
             return self.max_recovery_s, "--max-recovery"
         if name == promises.FAILOVER:
             is_built_in = not terms.has_class and terms.failover_source == CATALOGUE[name].limit
-            return terms.failover_s, "the default" if is_built_in else terms.failover_source
+            return terms.failover_s, "the default" if is_built_in else terms.failover_source or ""
         if name in (promises.CONVERGENCE, promises.ACCEPTED_WORK):
             of_replicas = (each.details["limit_s"] for each in self.results_for(name) if "limit_s" in each.details)
             return terms.work_limit_s or next(of_replicas, None), CATALOGUE[name].limit

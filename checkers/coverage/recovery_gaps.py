@@ -80,7 +80,7 @@ def _unrecovered(recording: Recording, run: RunOutline, silences: Silences, sinc
     def has_failed(service: Service, silence: Silence) -> bool:
         if silences.has_served(service, since_ns):
             return False
-        if run.recovery is None:  # releases before 0.7 tried nothing but a final read through each node
+        if run.recovery is None:  # the run sent no probes, only a final read through each node
             return service in map(Service, run.client_nodes) and silence.until_ns >= since_ns
         if service.key is None:
             return silence.until_ns >= since_ns or silence.length_s >= MIN_UNPROBED_S

@@ -49,7 +49,7 @@ class RunOutline:
     delay: SchedulingDelay | None = None
     steps: Sequence[PlannedStep] = ()
     recovery: RecoveryTerms | None = None
-    """None if the run did not wait for its nodes, as in releases before 0.7."""
+    """None if the run did not wait for its nodes, as in the simulator."""
     roles: Mapping[str, str] = field(default_factory=dict)
     proxies: Sequence[str] = ()
     unused_proxies: Sequence[str] = ()

@@ -35,7 +35,7 @@ class DiskFaultResponse:
             Anomaly(
                 kind=KIND,
                 text=f"at {event.time / 1e9:.3f} s: {describe_violation(INVARIANT, what)}",
-                details={"node": node, "fault": event.fault},
+                details={"node": node, "fault": event.fault, "at_ns": event.time},
             )
             for event, node, what in _violations(events)
         ]

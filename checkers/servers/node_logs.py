@@ -101,7 +101,7 @@ class _Excuses:
         power_losses = [period for period in periods if Effect.LOSES_UNSYNCED_DATA in period.effects]
         has_io_errors = any(period.effects & _FAILS_IO for period in (*affecting, *power_losses))
         whole_log = range(1, len(log.splitlines()) + 1)
-        if all(exited.had_failed_call is None for exited in exits):  # as in the runs of releases up to 0.15
+        if all(exited.had_failed_call is None for exited in exits):  # nothing says which processes were affected
             return cls([whole_log] if affecting or power_losses else [], has_io_errors)
         excused, since_ns, end = [], -inf, 0
         for exited, lines, before in split_logs(exits, {node: log}):
@@ -260,7 +260,7 @@ def _candidates(log: str, lines: Sequence[str], patterns: Iterable[re.Pattern[st
 
 def _anomaly(node: str, match: _Match) -> Anomaly:
     if match.crash and match.crash.location:
-        # Users' --expected patterns match this text. Earlier releases named no Go function in it, so leave that out.
+        # The file and the line identify the place. A Go function's name is long, and `details` has it.
         location = re.sub(r"(\.go:\d+) in .*", r"\1", match.crash.location)
         text = f"{node} failed at {location} with {bounded(match.error)} (line {match.number} of its log)"
     else:

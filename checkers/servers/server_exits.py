@@ -15,7 +15,7 @@ then says so:
     a damaged file       was there when it started, or an earlier process had accepted the damage
     a removal            took its node out of the cluster; a transfer of the leadership does not
 
-A user's fault has no such record, and neither have the runs of releases up to 0.15. Their declared effects decide.
+Without such a record, as for a user's fault, the declared effects decide.
 """
 
 from __future__ import annotations
@@ -112,7 +112,7 @@ class ServerExit(msgspec.Struct, frozen=True, kw_only=True):
     log: list[str] = []
     """The last lines that it logged."""
     repeated: bool = False
-    """True if release 0.11 ended its run here, because three starts had ended in the same stack trace."""
+    """True if the run gave up on the server here, because its starts kept ending in the same stack trace."""
     expected: bool = False
     """True if the server exits by design: the system declares this code, or a restart policy provides for it."""
     faulty_dependencies: list[str] | None = None
@@ -139,9 +139,7 @@ class ServerExit(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def silent_site(self) -> str:
-        """Takes the place of `Crash.site` if the log shows no error.
-
-        The text differs on purpose from that of earlier releases, which recognized fewer errors."""
+        """Takes the place of `Crash.site` if the log shows no error."""
         return f"exit code {self.code} without an error message" if self.code and not self.signalled else self.how
 
     def crash(self, log: Sequence[str] = ()) -> Crash | None:

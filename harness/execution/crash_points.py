@@ -12,7 +12,7 @@ import time
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 import msgspec
 
@@ -23,6 +23,7 @@ from raftstorm.harness.shell.disk_faults import request_disk
 from raftstorm.harness.shell.execution import FaultError
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.masking import mask
+from raftstorm.results.storage.migration.events import migrate_crash_points
 from raftstorm.results.storage.store import RunFolder, make_folder, write_atomically
 
 log = logging.getLogger("raftstorm")
@@ -38,12 +39,7 @@ class Occurrences(msgspec.Struct, frozen=True):
     count: int
     times_ns: tuple[int, ...]
     """The latest 50 occurrences, on the clock of the history."""
-    record: crash_points.CrashPoint | None = None
-    """Earlier releases stored only the text."""
-
-    @property
-    def crash_point(self) -> crash_points.CrashPoint:
-        return self.record or crash_points.read_crash_point(self.point)
+    record: crash_points.CrashPoint
 
 
 @asynccontextmanager
@@ -81,5 +77,6 @@ def read_crash_points(directory: Path) -> list[Occurrences]:
     points = []
     for path in sorted(directory.glob(f"nodes/*/{FILE}")):
         with suppress(OSError, msgspec.DecodeError):
-            points += msgspec.json.decode(path.read_bytes(), type=list[Occurrences])
+            stored = msgspec.json.decode(path.read_bytes(), type=list[dict[str, Any]])
+            points += msgspec.convert(migrate_crash_points(stored), list[Occurrences])
     return points

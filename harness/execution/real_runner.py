@@ -531,10 +531,10 @@ class Runner:
         for limit in announced:
             if limit not in with_nodes(readings):
                 self._echo_detail(f"this limit had ended before the faults: {mask(limit.text, foreign=True)}")
-        if limits := [*with_nodes(readings).values()]:
+        if with_nodes(readings):
             with self._recording_errors():
                 readings += await settings.read(is_final=True)
-            self._run_file.save(limits=msgspec.to_builtins(limits), settings_readings=msgspec.to_builtins(readings))
+            self._run_file.save(settings_readings=msgspec.to_builtins(readings))
 
     async def _announce_limits(self, settings: SettingsReader) -> list[Limit]:
         await settings.refresh()

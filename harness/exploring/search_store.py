@@ -11,6 +11,7 @@ runs/             the failing runs, and on real nodes the inconclusive ones
 
 from __future__ import annotations
 
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
 
@@ -23,6 +24,7 @@ from raftstorm.harness.exploring.trial import Outcome
 from raftstorm.harness.run.config.loading import normalize
 from raftstorm.harness.run.stored_code import Origin, sign
 from raftstorm.results.analysis.failure_signature import ObservedFailure
+from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.store import RunFolder, write_atomically
 
 ROOT: Final = Path("results/explore")
@@ -68,9 +70,7 @@ class SearchStore:
 
     @property
     def origin(self) -> Origin:
-        """Where the stored options come from. The time of a search is recorded only in its default name."""
-        timestamp = self.folder.name.partition("-")[0]
-        return Origin(self.folder / SETTINGS_FILE, self.settings.signatures, f"{timestamp}Z")
+        return Origin(self.settings.signatures)
 
     def run_name(self, outcome: Outcome) -> str:
         return f"runs/trial-{outcome.number}-seed-{outcome.seed}"
@@ -114,5 +114,7 @@ def open_search(folder: Path) -> SearchStore:
     settings = read_settings(folder / SETTINGS_FILE, SearchSettings, REAL_FORMAT)
     if settings.real:
         for run in folder.glob("runs/*"):
-            settings.options.update(RunFolder(run).implied_options(settings.version))
+            with suppress(StoreError):
+                if settings.version == "0.10.0" and RunFolder(run).info().options.get("failover-timeout") == 0:
+                    settings.options["failover-timeout"] = 0
     return SearchStore(folder, settings)

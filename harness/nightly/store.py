@@ -128,7 +128,7 @@ def resume_store(root: Path, file: str, shard: Shard) -> Iterator[NightlyStore]:
         raise BadInput(f"There is no nightly run of {which} in {root} to resume.")
     check_free_space(root)
     folder, manifest = folders[-1], read_manifest(folders[-1])
-    origin = Origin(folder / PLAN, manifest.signatures, manifest.began[-1] if manifest.began else None)
+    origin = Origin(manifest.signatures)
     if not origin.vouches_for(CONFIG_FILE, _identity(folder, manifest)):
         stored = folder / CONFIG_FILE
         if len({read_toml("The nightly configuration", str(path)).text for path in (stored, file)}) > 1:

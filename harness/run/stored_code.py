@@ -7,8 +7,7 @@ Results are shared as artifacts, so opening one must not run what its author cho
 - it consists of files that git tracks in the current checkout.
 
 A result proves the second with a signature of each such option, under a key that never leaves the user's home
-directory. Releases before 0.4.0 signed nothing. Their results count as made here if this user owns the file, and the
-kernel last changed it at the time that it records: an archive can set a file's modification time, but not that one.
+directory.
 """
 
 from __future__ import annotations
@@ -20,7 +19,6 @@ import subprocess
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass
-from datetime import datetime
 from pathlib import Path
 from tempfile import NamedTemporaryFile
 from typing import Any, Final
@@ -33,7 +31,6 @@ from raftstorm.results.storage.store import RunFolder
 
 SIGNATURES: Final = "signatures"
 IMAGES_SIGNATURE: Final = "images_signature"
-MAX_WRITE_DELAY_S: Final = 5.0
 GIT_TIMEOUT_S: Final = 5.0
 _PLUGIN_OPTIONS: Final = ("system", "plugin", "workload", "nemesis", "checker")
 _FILE_OPTIONS: Final = ("compose", "server", "upgrade-to")
@@ -43,30 +40,17 @@ _FILE_OPTIONS: Final = ("compose", "server", "upgrade-to")
 class Origin:
     """What a result records about who made it."""
 
-    file: Path
     signatures: object
-    """The result of `sign`, or None for an earlier release."""
-    written: object = None
-    """The time at which `file` was last written, in ISO 8601."""
+    """The result of `sign`, as it was stored."""
 
     @classmethod
     def of_run(cls, folder: RunFolder) -> Origin:
-        run = folder.info()
-        return cls(folder.path / "run.json", run.signatures, run.created)
+        return cls(folder.info().signatures)
 
     def vouches_for(self, name: str, value: str) -> bool:
         """Returns whether this user, on this machine, gave an option this value."""
-        if self.signatures is None:
-            return self._written_here()
         stored = self.signatures.get(name) if isinstance(self.signatures, Mapping) else None
         return stored is not None and stored == _signature(name, value)
-
-    def _written_here(self) -> bool:
-        try:
-            status, written = self.file.stat(), datetime.fromisoformat(str(self.written))
-        except (OSError, ValueError):
-            return False
-        return status.st_uid == os.getuid() and 0 <= status.st_ctime - written.timestamp() <= MAX_WRITE_DELAY_S
 
 
 def sign(options: Mapping[str, Any]) -> dict[str, str]:

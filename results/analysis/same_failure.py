@@ -23,7 +23,6 @@ from raftstorm.results.analysis.cause.direct_violations import (
     OLD_INDEX_KINDS,
     SIMULATION,
     crash_error,
-    first_words,
 )
 from raftstorm.results.analysis.failure_signature import DELETED_VALUE, Failure, FailureGroup, ObservedFailure
 from raftstorm.results.analysis.sent_requests import FORMS, forms_of
@@ -61,8 +60,6 @@ def failure(system: str, anomaly: StoredAnomaly, rule: str = "") -> Failure:
     """Returns the signature of an anomaly from verdict.json, where checkers are named "workload: checker"."""
     workload, _, name = plain(anomaly.checker, 200).rpartition(": ")
     rule = plain(anomaly.details.get("rule") or rule, 80)
-    if not rule and anomaly.checker == SIMULATION:
-        rule = first_words(plain(anomaly.text, 400))
     return Failure(system, workload, name, plain(anomaly.kind or "invalid", 80), rule, anomaly.expected)
 
 
@@ -157,8 +154,7 @@ def brief_text(anomaly: StoredAnomaly) -> str:
         return plain(f"{anomaly.text}. {why}", 1200)
     if UNACKNOWLEDGED in anomaly.details:
         return plain(f"{anomaly.text}. The write that disappeared was never acknowledged", 1200)
-    # Earlier releases stored no brief for a cycle, so its text is cut where the listing begins.
-    return plain(anomaly.details.get("brief") or anomaly.text.partition(". T1 (process ")[0], 1200)
+    return plain(anomaly.details.get("brief") or anomaly.text, 1200)
 
 
 def amount_of(anomaly: StoredAnomaly, verdict: StoredVerdict, cause: Cause | None) -> str:

@@ -61,7 +61,7 @@ RARITY: Final = {NO_FAULT: 0, MAINTENANCE: 1, NETWORK_OR_PROCESS: 1, POWER_FAILU
 
 
 def circumstances_of(anomaly: StoredAnomaly) -> tuple[str, ...]:
-    """Returns what an anomaly came after. Earlier releases did not store that."""
+    """Returns what an anomaly came after, or nothing if that was not recorded, as in a simulation."""
     return tuple(plain(each, 60) for each in listing(anomaly.details.get(AFTER)))
 
 

@@ -74,7 +74,7 @@ class RunData:
 
     @cached_property
     def nodes(self) -> list[NodeMetadata]:
-        """Each node's addresses and its entry in the topology, which old runs do not have.
+        """Each node's addresses and its entry in the topology.
 
         The nodes of a role are adjacent, and the roles that serve clients come first."""
         topology = {node.name: node for node in self.model.info.topology}

@@ -75,7 +75,7 @@ class RunModel:
 
     @cached_property
     def roles(self) -> Mapping[str, str]:
-        """Each node's role in the topology, which old runs do not record."""
+        """Each node's role in the topology."""
         return {node.name: plain(node.role, 40) for node in self.info.topology}
 
     @cached_property
@@ -230,12 +230,10 @@ class RunModel:
         """Returns the clock of a node or supporting service, or that of the harness if `node` is None.
 
         It includes the times that were recorded for the lines of this `log`."""
-        recorded = convert(listing(self.info.log_times.get(log)), list[tuple[int, int]])
-        written = [(number, time_ms * 1_000_000) for number, time_ms in recorded]
         arrived = convert(listing(self.info.log_arrivals.get(log)), list[tuple[int, int | None]])
         arrivals = [(number, time_ms and time_ms * 1_000_000) for number, time_ms in arrived]
         clock = node_clock(node, self.info, self.faults, self.statuses, self.end_ns)
-        return replace(clock, written=written, arrivals=arrivals)
+        return replace(clock, arrivals=arrivals)
 
     @cached_property
     def _placed_logs(self) -> dict[str, Sequence[Line]]:

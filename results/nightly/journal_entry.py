@@ -19,7 +19,7 @@ from raftstorm.results.analysis.failure_signature import Failure, FailureGroup, 
 from raftstorm.results.analysis.fix_evidence import Needs, Witness
 from raftstorm.results.analysis.same_failure import restore_groups
 from raftstorm.results.analysis.triggers import classes_in, harshest_class
-from raftstorm.results.storage.recorded_cluster import bundled_backend
+from raftstorm.results.storage.migration.runs import bundled_backend
 from raftstorm.results.views.survey_table import SurveyTable
 
 BUILD: Final = "build"
@@ -235,7 +235,7 @@ class JournalEntry(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def simulated(self) -> bool:
-        return bundled_backend(self.backend).simulated
+        return bool(bundled_backend(self.backend)["simulated"])
 
     @property
     def groups(self) -> list[FailureGroup]:

@@ -120,8 +120,6 @@ class Cause(msgspec.Struct, frozen=True, kw_only=True):
     circumstance: str = ""
     """The id of the circumstance that explains the anomalies if `rule` is unknown (circumstances.py). It is no part
     of a failure's signature, because one bug shows under many circumstances."""
-    log_lines: tuple[Claim, ...] = ()
-    """The log lines of `account`. Earlier releases stored only these."""
     account: tuple[Claim, ...] = ()
     """What happened to the nodes that misbehaved, the most relevant event first."""
     notes: tuple[Claim, ...] = ()
@@ -172,7 +170,7 @@ class Cause(msgspec.Struct, frozen=True, kw_only=True):
     def events(self) -> tuple[Claim, ...]:
         """The most relevant events of the account, in order of time, but with the failure itself last."""
         operations = sum(event.operation is not None for event in self.account)  # a counterexample is shown whole
-        relevant = (self.account or self.log_lines)[: max(MAX_EVENTS, operations + MAX_CONTEXT)]
+        relevant = self.account[: max(MAX_EVENTS, operations + MAX_CONTEXT)]
         relevant += tuple(event for event in self.account[len(relevant) :] if event.fact == MEMBER_CHANGE)
         return tuple(sorted(relevant, key=lambda event: (event.fact == FAILURE, event.moment_ns)))
 

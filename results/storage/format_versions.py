@@ -1,7 +1,7 @@
 """Checks the format version of stored files.
 
 The version increases only if an older reader would misread the file. New fields do not change it, since readers ignore
-unknown ones. A file without a version was written by raftstorm 0.1.0 and counts as 0.
+unknown ones. The package `migration` converts the lower versions.
 """
 
 from __future__ import annotations

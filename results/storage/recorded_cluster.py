@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Mapping
-from typing import Any
+from typing import Any, Final
 
 import msgspec
 
@@ -20,13 +20,17 @@ class RecordedBackend(msgspec.Struct, frozen=True):
     shares_clock: bool
 
 
+_UNKNOWN_BACKEND: Final = RecordedBackend("docker", simulated=False, shares_clock=True)
+"""Stands in if run.json is missing or damaged."""
+
+
 def recorded_backend(run: AnyRun) -> RecordedBackend:
     """Returns the backend of a run, given its run.json."""
     run = decode_run(run)
     try:
         return msgspec.convert(run.backend, RecordedBackend)
     except msgspec.ValidationError:
-        return bundled_backend(str(run.options.get("cluster", "docker")))
+        return _UNKNOWN_BACKEND
 
 
 def system_name(run: AnyRun) -> str:
@@ -64,8 +68,3 @@ def display_names(recorded: Iterable[tuple[str, str | None]]) -> dict[str, str]:
     return {
         option: name if uses[name] == 1 or name == option else f"{name} in {option}" for option, name in names.items()
     }
-
-
-def bundled_backend(name: str) -> RecordedBackend:
-    """Describes a backend of which only the name was stored, as in runs before release 0.3.0."""
-    return RecordedBackend(name, simulated=name == "sim", shares_clock=name in ("docker", "local", "sim"))

@@ -37,8 +37,8 @@ class NodeMetadata(Struct):
 class SimulatorViolation(Struct, frozen=True):
     """An invariant violation that the simulator observed.
 
-    `kind` is "safety", "promise", "liveness" or "quiescence". `rule` is the invariant's stable id, empty in the
-    oldest runs. `details` holds the node, terms and indexes involved.
+    `kind` is "safety", "promise", "liveness" or "quiescence". `rule` is the invariant's stable id. `details` holds
+    the node, terms and indexes involved.
     """
 
     kind: str
@@ -107,7 +107,6 @@ class RunInfo(Struct):
     data: dict[str, Any] = {}
     wall_base_ns: int | None = None
     clock_rates: dict[str, Any] = {}
-    log_times: dict[str, Any] = {}
     log_arrivals: dict[str, Any] = {}
 
     # What shrinking and bisection have added.

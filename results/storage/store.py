@@ -32,19 +32,18 @@ from raftstorm.results.storage.comments import remove_unless_commented
 from raftstorm.results.storage.errors import StoreError, TooNew
 from raftstorm.results.storage.format_versions import unsupported_format
 from raftstorm.results.storage.masking import mask
-from raftstorm.results.storage.migration.runs import FORMAT, migrate_run
+from raftstorm.results.storage.migration.runs import FORMAT, OtherFiles, Writer, migrate_run
+from raftstorm.results.storage.migration.verdicts import migrate_verdict
 from raftstorm.results.storage.sanitize import to_json
-from raftstorm.results.storage.untrusted_values import mapping, mappings
 
 if TYPE_CHECKING:
+    from raftstorm.checkers.events import Event
     from raftstorm.checkers.history import History
     from raftstorm.results.storage.run_info import RunInfo
 
 DEFAULT_ROOT: Final = Path("results/runs")
 LATEST: Final = "latest"
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,79}")
-_BEFORE_BLOCKING: Final = re.compile(r"0\.(\d|1[0-5])\.")
-"""The releases that stored `block-outbound = false` although the user had not chosen it."""
 BUG_REPORT: Final = "bug-report.md"
 SOURCES: Final = "sources.json"
 """The code and settings of a shrinker's trial, until its bug report is written."""
@@ -95,12 +94,31 @@ class RunFolder:
         run = _read_object(self.path / "run.json")
         if message := unsupported_format(f"The run {self.name}", run.get("format"), FORMAT, run.get("version")):
             raise TooNew(message)
-        run = migrate_run(run)
-        if isinstance(run.get("options"), dict):
-            run["options"] = self.implied_options(run.get("version")) | run["options"]
-            if run["options"].get("block-outbound") is False and _BEFORE_BLOCKING.match(str(run.get("version"))):
-                run["options"]["block-outbound"] = None
-        return run
+        return migrate_run(run, OtherFiles(self._verdict_or_empty, self._events_or_empty, self._log_or_empty))
+
+    def _writer(self) -> Writer:
+        """If run.json cannot be read, the other files are taken as they are."""
+        try:
+            return Writer.of(_read_object(self.path / "run.json"))
+        except StoreError:
+            return Writer(FORMAT)
+
+    def _verdict_or_empty(self) -> dict[str, Any]:
+        try:
+            return self.verdict() or {}
+        except StoreError:
+            return {}
+
+    def _events_or_empty(self) -> Sequence[Event]:
+        from raftstorm.checkers.history import HistoryError  # most commands do not need it
+
+        try:
+            return self.history().events
+        except (StoreError, HistoryError):
+            return ()
+
+    def _log_or_empty(self, node: str) -> str:
+        return "" if "/" in node else self.text_of(f"nodes/{node}/node.log")
 
     def info(self) -> RunInfo:
         """Reads run.json as a typed record. Raises what `run` raises."""
@@ -108,32 +126,29 @@ class RunFolder:
 
         return decode_run(self.run())
 
-    def implied_options(self, version: object) -> dict[str, Any]:
-        """Release 0.10 inferred the promise of failover. A run that failed by it counts as having declared it."""
-        with suppress(StoreError):
-            for anomaly in mappings((self.verdict() or {}).get("anomalies")) if version == "0.10.0" else ():
-                details = mapping(anomaly.get("details"))
-                if "first_failed" in details and "last_served" not in details:  # other outages have both or neither
-                    return {"failover-timeout": 0}
-        return {}
-
     def verdict(self) -> dict[str, Any] | None:
         """Reads verdict.json, or returns None if the run was not checked. Raises StoreError."""
         path = self.path / "verdict.json"
-        return _read_object(path) if path.exists() else None
+        if not path.exists():
+            return None
+        verdict = _read_object(path)
+        return verdict if self._writer().is_current else migrate_verdict(verdict)
 
     def history(self) -> History:
         """Reads the run's history. Raises StoreError if it is missing, and HistoryError if it is malformed."""
-        from raftstorm.checkers.history import read_whole  # most commands do not need it
+        from raftstorm.checkers.history import read_whole  # most commands need neither
+        from raftstorm.results.storage.migration.events import migrate_history
 
         try:
             with self.history_path.open("rb") as file:
-                return read_whole(file)
+                return migrate_history(read_whole(file), self._writer())
         except OSError as error:
             raise StoreError(f"{self.history_path} cannot be read: {error.strerror}.") from error
 
     def statuses(self) -> list[dict[str, Any]]:
-        return list(_read_lines(self.status_path))
+        from raftstorm.results.storage.migration.events import migrate_polls  # most commands do not need it
+
+        return migrate_polls(list(_read_lines(self.status_path)), self._writer())
 
     def traces(self) -> dict[str, list[dict[str, Any]]]:
         """Returns each node's trace records in the order written, without incomplete lines."""

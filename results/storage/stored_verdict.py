@@ -1,6 +1,6 @@
 """The content of verdict.json as typed structs, which everything that displays or indexes a result reads.
 
-The file may come from another version or be damaged, so every field has a default, and a value of the wrong type counts
+The file may be damaged, so every field has a default, and a value of the wrong type counts
 as absent. Text is still untrusted, and goes through `plain` before it is displayed.
 """
 
@@ -203,14 +203,6 @@ class StoredVerdict(Struct, dict=True):
     """How the file was read, as entries of --map."""
     timed: bool = True
     remark: str | None = None
-
-    def __post_init__(self) -> None:
-        # The first release listed anomalies only under each checker.
-        self.anomalies = self.anomalies or [
-            msgspec.structs.replace(anomaly, checker=result.checker)
-            for result in self.checkers
-            for anomaly in result.anomalies
-        ]
 
     @property
     def causes(self) -> list[Cause]:

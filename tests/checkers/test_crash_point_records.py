@@ -34,8 +34,12 @@ def test_a_point_is_read_from_its_text_and_from_its_json(text, point):
     assert read_crash_point(msgspec.json.decode(msgspec.json.encode(point))) == point
 
 
-def test_evidence_of_an_earlier_release_is_read_from_its_text():
-    evidence = {"point": "sync snap", "names": ["creating a", str(RENAME)], "names_kept_by_ext4": ["creating a"]}
+def test_evidence_may_be_text():
+    evidence = {
+        "point": "sync snap",
+        "lost_names": ["creating a", str(RENAME)],
+        "lost_only_under_posix": ["creating a"],
+    }
     assert crash_point_of(evidence) == CrashPoint("sync", "snap")
     assert lost_names(evidence) == (Unsynced("creating", "a"), RENAME)
     assert lost_only_under_posix(evidence) == (Unsynced("creating", "a"),)

@@ -251,6 +251,6 @@ def test_a_fault_on_a_proxy_that_no_request_passes_has_tested_nothing(targets, o
     ("failover_s", "withdrawn", "warns"), [(5, {}, True), (None, {}, False), (5, {"failover@n1": "option"}, False)]
 )
 def test_only_a_promised_failover_is_missed(failover_s, withdrawn, warns):
-    terms = RecoveryTerms(60, limit_source="recovery_timeout_s", failover_s=failover_s, withdrawn=withdrawn)
+    terms = RecoveryTerms(60, failover_source="failover_timeout_s", failover_s=failover_s, withdrawn=withdrawn)
     findings = assess(FAULT, statuses=[poll(1, "n1", "leader"), poll(20, "n1", "leader")], recovery=terms)
     assert ("no failover was tested" in str(findings)) == warns

@@ -140,7 +140,7 @@ RELEASED = "clock cpu disk kill membership memory packets partition pause power 
 
 
 @pytest.mark.parametrize("name", RELEASED.split())
-def test_old_histories_get_the_effects_that_the_fault_now_declares(name):
+def test_an_event_without_effects_gets_those_that_its_fault_declares(name):
     kind = load_kinds([name])[name]
     view = ClusterView(("n1", "n2", "n3", "n4", "n5"), "n1", deposed="n2")
     for variant in kind.variants:

@@ -244,5 +244,7 @@ def test_custom_log_patterns() -> None:
     recording = Recording(
         History([]), logs={"n1": "BAD thing\nBAD thing, as planned\n", "n2": "panic: no pattern here\n"}
     )
-    (anomaly,) = NodeLogs(patterns={"bad": "^BAD"}, passed_over=["as planned"]).check(recording, Budget()).anomalies
+    (anomaly,) = (
+        NodeLogs(patterns={"bad": "^BAD"}, ignored_patterns=["as planned"]).check(recording, Budget()).anomalies
+    )
     assert (anomaly.text, anomaly.details["pattern"]) == ("n1, line 1 of its log: BAD thing", "bad")

@@ -20,7 +20,8 @@ from tests.results.nightly.test_grouping import store
 
 
 def violation(rule, at_s, kind="safety", text="something"):
-    return {"checker": "simulation", "kind": kind, "text": f"at {at_s:.3f} s: {text}", "details": {"rule": rule}}
+    details = {"rule": rule, "at_ns": round(at_s * 1e9)}
+    return {"checker": "simulation", "kind": kind, "text": f"at {at_s:.3f} s: {text}", "details": details}
 
 
 def crash(text):

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import msgspec
-import pytest
 
 from raftstorm.results.analysis.failure_signature import Failure, FailureGroup, ObservedFailure
 from raftstorm.results.analysis.same_failure import failure, texts_by_failure
@@ -16,11 +15,10 @@ def vote(node: str, term: int, *, rule: str | None = "votes-are-kept") -> Stored
     return StoredAnomaly("safety", text, "simulation", details=details)
 
 
-@pytest.mark.parametrize("rule", ["votes-are-kept", None])
-def test_signature_ignores_node_term_and_time(rule: str | None) -> None:
-    one, other = (failure("raft", vote(*who, rule=rule)) for who in (("n1", 3), ("n5", 12)))
+def test_signature_ignores_node_term_and_time() -> None:
+    one, other = (failure("raft", vote(*who)) for who in (("n1", 3), ("n5", 12)))
     assert one == other
-    assert one.rule == (rule or "election safety"), "version 0.1.0 has named none"
+    assert one.rule == "votes-are-kept"
 
 
 def test_different_invariants_differ() -> None:

@@ -19,7 +19,7 @@ from tests.results.cause.story import fault
 S = 10**9
 BASE = 1_700_000_000
 """2023-11-14T22:13:20Z."""
-SSH = {"options": {"cluster": "ssh"}}
+SSH = {"backend": {"name": "ssh", "simulated": False, "shares_clock": False}}
 
 
 def stamped(seconds, text="x"):
@@ -107,7 +107,7 @@ def test_a_clock_that_runs_fast_is_corrected_by_the_polls():
 
 
 def test_a_simulated_node_logs_the_time_of_the_run():
-    simulated = clock(skew(1, 20, offset_s=5.0), options={"cluster": "sim"})
+    simulated = clock(skew(1, 20, offset_s=5.0), backend={"name": "sim", "simulated": True, "shares_clock": True})
     assert place([(1, "12.476884 n1 INFO x")], simulated).lines[0].time == 12_476_884_000
 
 
@@ -149,11 +149,3 @@ def test_a_line_gets_the_time_of_its_arrival_unless_its_own_is_finer_and_plausib
     run = {"wall_base_ns": BASE * S, "log_arrivals": asyncio.run(collect_log_times(cluster, BASE * S))}
     model = RunModel(run=run, logs={"n1": "\n".join(text for _, text, _ in lines)})
     assert [line.time / S for line in model.log_lines("n1")] == [time for _, _, time in lines]
-
-
-def test_the_times_that_earlier_releases_recorded_apply_only_to_lines_without_a_timestamp():
-    text = "\n".join(["starting", "still starting", stamped(1.9, "ready"), "Traceback"])
-    run = {"wall_base_ns": BASE * S, "log_times": {"n1": [(1, 1000), (4, 7000)]}}
-    model = RunModel(run=run, logs={"n1": text, "n1/audit": "opened"})
-    assert [line.time / S for line in model.log_lines("n1")] == [1.0, 1.0, 1.9, 7.0]
-    assert [line.time for line in model.log_lines("n1/audit")] == [None]

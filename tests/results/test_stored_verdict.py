@@ -24,11 +24,6 @@ def test_a_value_of_the_wrong_type_costs_only_its_own_field():
     assert verdict.checkers == [CheckerResult("set", anomalies=[StoredAnomaly(operations=[1, 2])])]
 
 
-def test_anomalies_that_are_listed_only_under_their_checker_are_collected():
-    verdict = decode_verdict({"checkers": [{"checker": "set", "anomalies": [{"kind": "lost"}]}]})
-    assert verdict.anomalies == [StoredAnomaly("lost", checker="set")]
-
-
 @pytest.mark.parametrize("stored", [None, {}])
 def test_an_unchecked_run_has_an_empty_verdict(stored):
     assert decode_verdict(stored) == StoredVerdict()

@@ -200,7 +200,7 @@ def _read_faults(source: _StoredRun, inherited: Mapping[str, Any]) -> _Recording
     script, length_s = _recorded_timeline(source)
     options["time-limit"] = length_s
     if not source.experiment.simulated:
-        if _tore_at_any_byte(source.metadata, source.folder):
+        if _tore_at_any_byte(source.folder):
             script = replace(script, faults=tuple(replace(fault, any_byte=True) for fault in script.faults))
         if source.metadata.phase(final_restart.PHASE) is not None:
             options["final-restart"] = True  # a schedule turns it off by default
@@ -250,10 +250,8 @@ def _as_far_as_played(script: Script, history: History, length_s: float) -> tupl
     return replace(script, faults=faults, timed_commands=timed), max(end_s, SLOWER_MACHINE_FACTOR * length_s)
 
 
-def _tore_at_any_byte(run: RunMetadata, folder: RunFolder) -> bool:
-    """Returns True if the run's power failures tore writes at any byte, as in release 0.7 and replays of its runs."""
-    recorded = (mapping(event.value).get(SEMANTICS) for event in folder.history().nemesis)
-    return str(run.version).startswith("0.7.") or LINUX_ANY_BYTE in recorded
+def _tore_at_any_byte(folder: RunFolder) -> bool:
+    return any(mapping(event.value).get(SEMANTICS) == LINUX_ANY_BYTE for event in folder.history().nemesis)
 
 
 # Step 3: apply the overrides.

@@ -65,9 +65,9 @@ def crash_point_events(folder: RunFolder, main: Gap) -> Iterator[TimedEvent]:
     # The harness syncs all files just before the main phase, and the times of crash points are approximate.
     after_first_sync = Gap(main.begin + round(START_S * NS), main.end)
     for occurrences in read_crash_points(folder.path):
-        if occurrences.crash_point.path == REMOVED:  # nothing of such a file survives a crash
+        if occurrences.record.path == REMOVED:  # nothing of such a file survives a crash
             continue
-        event = point_event(occurrences.crash_point)
+        event = point_event(occurrences.record)
         is_routine = occurrences.count > ROUTINE_FACTOR * len(occurrences.times_ns)
         for time_ns in occurrences.times_ns:
             if is_routine:

@@ -84,9 +84,9 @@ def _condition(hit: _Hit, since_ns: int, until_ns: int, points: Sequence[Occurre
         return {"points": [str(hit.point)]}
     counts: Counter[Unsynced] = Counter()
     for each in points:
-        counts.update(dict.fromkeys(each.crash_point.unsynced, each.count))
+        counts.update(dict.fromkeys(each.record.unsynced, each.count))
     rarest = min(hit.point.unsynced, key=counts.__getitem__)
-    with_rarest = [each for each in points if each.node == hit.node and rarest in each.crash_point.unsynced]
+    with_rarest = [each for each in points if each.node == hit.node and rarest in each.record.unsynced]
     calls_ns = [time_ns for each in with_rarest for time_ns in each.times_ns if since_ns < time_ns <= until_ns]
     condition: dict[str, Any] = {"on": DISK_PREFIX.strip(), "points": [str(CrashPoint(unsynced=(rarest,)))]}
     if len(calls_ns) > 1:

@@ -3,19 +3,16 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final
 
 import msgspec
 
 from raftstorm.checkers.checker import Recording
-from raftstorm.checkers.servers.server_exits import ServerExit
 
 ERROR_REPORT_LINES: Final = 100
 """The length that is assumed for the report of one error, with its stack trace."""
 _DEAD_MOUNT: Final = re.compile(r"(endpoint is|socket) not connected|connection abort|ENOTCONN", re.IGNORECASE)
-_FAILED_REMOUNT: Final = re.compile(r"start service (\S+): invalid mount config.*transport endpoint is not connected")
 
 
 class Accident(msgspec.Struct, frozen=True):
@@ -40,10 +37,3 @@ def _log_before(log: str) -> str:
     """Returns the lines well before the first error of a dead mount, or none, since a log's times are unknown."""
     error = _DEAD_MOUNT.search(log)
     return "".join(log[: error.start()].splitlines(keepends=True)[:-ERROR_REPORT_LINES]) if error else ""
-
-
-def infer_accident(harness_error: str, exits: Sequence[ServerExit]) -> Accident | None:
-    """Recognises a dead disk in the run of a release that recorded no accidents, but failed to restart the server."""
-    if failed := _FAILED_REMOUNT.search(harness_error):
-        return Accident(max((each.earliest for each in exits if each.node == failed[1]), default=0), failed[1])
-    return None

@@ -1,15 +1,14 @@
 """Detects missing or truncated files in a run directory. A run with missing evidence cannot be valid.
 
 When a run ends, `evidence` in run.json records the size of each file that checkers read, or null if it could not be
-collected. A file that is later missing or shorter makes the verdict unknown. Older runs without these sizes are checked
-against their node list and end time.
+collected. A file that is later missing or shorter makes the verdict unknown. A run without these sizes, such as one
+that was killed, is checked against its node list and end time.
 
 This module also defines `RunMetadata`, the strictly parsed run.json that checking reads.
 """
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Final
 
@@ -21,7 +20,7 @@ from raftstorm.checkers.cluster.silences import RecoveryTerms
 from raftstorm.checkers.cold_data import ColdData
 from raftstorm.checkers.coverage.form_coverage import FormCoverage
 from raftstorm.checkers.coverage.run_outline import PlannedStep, RunOutline
-from raftstorm.checkers.limits import Limit, SettingsReading
+from raftstorm.checkers.limits import SettingsReading
 from raftstorm.checkers.overload import SchedulingDelay
 from raftstorm.checkers.scenario_log import ScenarioLog
 from raftstorm.checkers.servers.server_exits import ServerExit
@@ -32,7 +31,7 @@ from raftstorm.harness.plugins.generator.base import NS
 from raftstorm.harness.plugins.system import ReplicaSummary
 from raftstorm.harness.run.checking.accident import Accident
 from raftstorm.harness.run.config.experiment import Experiment
-from raftstorm.harness.run.driver.final_restart import PHASE, READS_PHASE
+from raftstorm.harness.run.driver.final_restart import READS_PHASE
 from raftstorm.harness.run.driver.main_phase import Interrupted
 from raftstorm.harness.run.driver.recovery_wait import FINAL_CALL_TIMEOUT_S
 from raftstorm.results.storage.recorded_cluster import RecordedBackend
@@ -47,10 +46,6 @@ MAX_TRACE_LAG_S: Final = 5.0
 """A running node writes to its trace every quarter of a second, so all traces end within this time of each other, when
 they are collected."""
 
-_GAVE_UP: Final = re.compile(
-    r"(?:No leader was elected|The cluster did not become ready).*? within (\d+(?:\.\d+)?) s: "
-)
-
 _STRICT: Final = (
     "phases", "nodes", "topology", "connections", "operations_in_turn", "run_seconds", "simulation", "trouble"
 )  # fmt: skip
@@ -63,7 +58,7 @@ NEWLINE: Final = 1
 class RunMetadata(RunInfo):
     """Adds the members of run.json that only checking needs."""
 
-    steps: list[PlannedStep] | None = None
+    steps: list[PlannedStep] = msgspec.field(default_factory=list)
     scheduling_delay: SchedulingDelay | None = None
     recovery: RecoveryTerms | None = None
     accident: Accident | None = None
@@ -82,16 +77,9 @@ class RunMetadata(RunInfo):
     """The nodes that were guessed to serve clients, but did not."""
     left_out: dict[str, str] = msgspec.field(default_factory=dict)
     """The services that no fault could hit, each with the reason."""
-    limits: list[Limit] = msgspec.field(default_factory=list)
     settings_readings: list[SettingsReading] = msgspec.field(default_factory=list)
     manual_faults: dict[str, dict[str, Any] | None] = msgspec.field(default_factory=dict)
     """The details of faults that a user injected into real nodes, by id. None if the user named a variant."""
-
-    def readings(self) -> list[SettingsReading]:
-        """Earlier releases did not record whose `limits` they had read, which is certain only with one server."""
-        servers = [node.name for node in self.topology if not node.proxy]
-        is_old = self.limits and not self.settings_readings and len(servers) == 1
-        return [SettingsReading(servers[0], 0, tuple(self.limits))] if is_old else self.settings_readings
 
     def outline(self, experiment: Experiment) -> RunOutline | None:
         """Returns what the checks of coverage and recovery need to know, or None if the main phase did not end."""
@@ -104,15 +92,15 @@ class RunMetadata(RunInfo):
         return RunOutline(
             main=(main.begin, main.end),
             final_reads_ns=None if reads is None else reads.begin,
-            client_nodes=[node.name for node in self.topology or self.nodes if node.clients],
+            client_nodes=[node.name for node in self.topology if node.clients],
             simulated=self.simulation is not None,
             scenarios_end_ns=self.scenarios.end if self.scenarios else 0,
             chosen_faults=experiment.schedule is not None or bool(self.manual_faults or experiment.scenario),
             omitted_workloads=[str(name) for name in requested if name not in experiment.workload],
             omitted_faults=self.omitted_faults,
             delay=self.scheduling_delay,
-            steps=self._steps(experiment),
-            recovery=self._recovery_terms(experiment),
+            steps=self._steps(),
+            recovery=self.recovery,
             roles={node.name: node.role for node in self.topology},
             proxies=[node.name for node in self.topology if node.proxy],
             unused_proxies=[node.name for node in self.topology if node.proxy and node.role not in called],
@@ -120,35 +108,17 @@ class RunMetadata(RunInfo):
             has_short_timeout=experiment.call_timeout < FINAL_CALL_TIMEOUT_S,
         )
 
-    def _recovery_terms(self, experiment: Experiment) -> RecoveryTerms | None:
-        if self.recovery is None:
-            return self._earlier_recovery_terms()
-        if experiment.failover_timeout == 0:
-            return msgspec.structs.replace(self.recovery, failover_s=self.recovery.limit_s)
-        return self.recovery
-
-    def _earlier_recovery_terms(self) -> RecoveryTerms | None:
-        """Earlier releases stored their limit only in the message with which they gave up waiting for a leader."""
-        gave_up = _GAVE_UP.match(self.trouble or "")
-        return None if gave_up is None else RecoveryTerms(float(gave_up[1]))
-
-    def _steps(self, experiment: Experiment) -> list[PlannedStep]:
+    def _steps(self) -> list[PlannedStep]:
         """Returns the run's planned steps, such as the final restart.
 
         If an error or a violation ended the run early, that decides the verdict, so the missed steps are harmless."""
         ended_early = self.trouble is not None or bool(self.simulation and self.simulation.findings)
-        if self.steps is not None:
-            return [
-                PlannedStep(step.name, skipped="the run ended early", harmless=True)
-                if ended_early and not (step.done or step.skipped)
-                else step
-                for step in self.steps
-            ]
-        # Releases before 0.4.0 recorded no steps, but their phases show whether a requested restart took place.
-        was_restart_due = experiment.final_restart and not (self.simulation or ended_early or self.interrupted)
-        if was_restart_due and self.phase(PHASE) is None:
-            return [PlannedStep(PHASE, skipped="--final-restart was given, but not every node had caught up")]
-        return []
+        return [
+            PlannedStep(step.name, skipped="the run ended early", harmless=True)
+            if ended_early and not (step.done or step.skipped)
+            else step
+            for step in self.steps
+        ]
 
 
 def parse_metadata(run: Mapping[str, Any]) -> RunMetadata:
@@ -203,7 +173,6 @@ def _gaps(
     if metadata.evidence is not None:
         yield from _truncated_files(folder, metadata.evidence)
         return
-    # An older run has recorded no file sizes.
     if folder.history_path.is_file() and damage is None and metadata.trouble is None:
         yield from _truncated_history(metadata, recording)
     yield from _missing_node_files(metadata, recording)

@@ -26,7 +26,7 @@ import msgspec
 from raftstorm.checkers.checker import Recording
 from raftstorm.checkers.cluster.node_timelines import REPLICA
 from raftstorm.checkers.cluster.progress import NS, PROGRESS, STALLED, Backlog, Pause, ReplicaLag
-from raftstorm.checkers.cluster.silences import RecoveryTerms, Service
+from raftstorm.checkers.cluster.silences import Service
 from raftstorm.checkers.coverage.run_outline import RunOutline
 from raftstorm.checkers.coverage.stats import quantiles
 from raftstorm.checkers.events import FINAL_RESTART, Event
@@ -77,28 +77,29 @@ class ProgressCheck:
     recording: Recording
     run: RunOutline
     evidence: Evidence
-    settings: Sequence[str]
-    """The run's NAME=VALUE parameters."""
 
     def __post_init__(self) -> None:
         history, terms = self.recording.history, self.run.recovery
         assert terms is not None
         _, self._main_end_ns = self.run.main
-        self._backlog = Backlog(min_pause_s=min(NOTABLE_PAUSE_S, terms.work_limit_s or NOTABLE_PAUSE_S))
+        notable_s = min(NOTABLE_PAUSE_S, terms.work_limit_s or NOTABLE_PAUSE_S)
+        self._backlog = Backlog(min_pause_s=max(notable_s, terms.min_pause_s))
         has_eventual_reads = any(event.final or event.read == "eventual" for event in history.events)
         may_have_work = terms.work_limit_s is not None or has_eventual_reads
         self._final_reads = _replay(history, self.run, self._backlog) if may_have_work else []
-        self._work_limit = _work_limit(terms, self.settings, self._final_reads)
+        self._work_limit_s = terms.work_limit_s or terms.limit_s
         self._replica_limit_s = terms.limit_s
-        self._is_zero_a_value = terms.convergence_s is not None  # before 0.14, it also stood for an omitted field
         self.lag = ReplicaLag(terms.limit_s, terms.withdrawn)
         """It has observed the polls once `result` has been called."""
+
+    def _is_too_long(self, pause: Pause) -> bool:
+        return pause.length_s >= self._work_limit_s
 
     def _are_premature(self, reads: FinalReads) -> bool:
         """Returns True if waiting could have changed these reads: they were cut short, or work may yet be done."""
         if reads.pause is None:
             return not reads.is_done
-        is_work_lost = self._work_limit.is_exceeded_by(reads.pause) and not reads.pause.is_stall
+        is_work_lost = self._is_too_long(reads.pause) and not reads.pause.is_stall
         return not is_work_lost
 
     def settled_recording(self) -> Recording:
@@ -143,13 +144,13 @@ class ProgressCheck:
     def _stalled_work(self) -> Iterator[Anomaly]:
         """Yields the first pause that outlasted the limit. Lost requests are left to the checker of their set."""
         ongoing = [reads.pause for reads in self._final_reads if reads.pause]
-        too_long = [pause for pause in (*self._backlog.pauses, *ongoing) if self._work_limit.is_exceeded_by(pause)]
+        too_long = [pause for pause in (*self._backlog.pauses, *ongoing) if self._is_too_long(pause)]
         nothing_was_lost = not self._backlog.waiting()  # then a pause that looked like a loss was a stall after all
         stalls = [pause for pause in too_long if pause.is_stall or nothing_was_lost]
         if not stalls or ACCEPTED_WORK in self.run.withdrawn:
             return
         first = min(stalls, key=lambda pause: pause.since_ns)
-        text = f"{describe_pause(first, self.evidence)} (the limit is {self._work_limit.seconds:g} s)"
+        text = f"{describe_pause(first, self.evidence)} (the limit is {self._work_limit_s:g} s)"
         if resumption := self._resumption(first):
             text += f". {resumption}, and nothing was lost" if nothing_was_lost else f". {resumption}"
         yield _anomaly(first, text)
@@ -164,7 +165,7 @@ class ProgressCheck:
         for poll in _as_observed(polls, history):
             while events and events[0].time <= poll["time"]:
                 lag.observe(events.popleft())
-            position = _position(poll) if self._is_zero_a_value or poll["node"] in reporting else None
+            position = _position(poll)
             role = poll.get("role")
             if len(own := listing(poll.get(REPLICA))) == 2:
                 role, position = own[0], whole(own[1])
@@ -197,26 +198,24 @@ class ProgressCheck:
         if reads.is_done and last_advance_ns > self._main_end_ns:
             return f"the backlog was still shrinking at the end, with {waiting} left: {CAPACITY}"
         if pause.is_stall and pause.length_s >= 1:
-            limit = f"the limit of {self._work_limit.seconds:g} s"
+            limit = f"the limit of {self._work_limit_s:g} s"
             text = f"{describe_pause(pause, self.evidence)} at the last read, before {limit}"
             logged = logged_reason(last_advance_ns, pause.until_ns, None, self.evidence)
             return text + "".join(claim.text for claim in logged)
-        waited = f"{pause.length_s:.0f} s of the limit of {self._work_limit.seconds:g} s"
+        waited = f"{pause.length_s:.0f} s of the limit of {self._work_limit_s:g} s"
         return f"{waiting} had waited for only {waited} at the last read"
 
     def _warnings(self) -> Iterator[str]:
         """Yields a warning about the longest stall within the limit, or else about a backlog that drained slowly."""
-        stalls = [
-            pause for pause in self._backlog.pauses if pause.is_stall and not self._work_limit.is_exceeded_by(pause)
-        ]
+        stalls = [pause for pause in self._backlog.pauses if pause.is_stall and not self._is_too_long(pause)]
         longest = max(stalls, key=lambda pause: pause.length_s, default=None)
         resumption = self._resumption(longest) if longest else None
         drained_s = self._time_to_drain_s()
         if longest and resumption:
             text = describe_pause(longest, self.evidence)
-            limit_s = self._work_limit.seconds
+            limit_s = self._work_limit_s
             yield f"{text[0].upper()}{text[1:]}. {resumption}. That is within the limit of {limit_s:g} s."
-        elif drained_s > self._work_limit.seconds:
+        elif drained_s > self._work_limit_s:
             yield f"The backlog took {drained_s:.0f} s to drain after the last request: {CAPACITY}."
 
     def _time_to_drain_s(self) -> float:
@@ -247,33 +246,3 @@ def _anomaly(pause: Pause, text: str) -> Anomaly:
     return Anomaly(
         kind=STALLED, text=text, operations=sorted(pause.operations), details=details | node, promise=promise
     )
-
-
-class _WorkLimit(NamedTuple):
-    """How long a pause of the work may last."""
-
-    seconds: float
-    timed_out: Sequence[Pause] = ()
-    """The pauses at which a run of release 0.7 stopped waiting. It timed its limit from the first final read, so
-    these count as too long if they lasted for half of it."""
-
-    def is_exceeded_by(self, pause: Pause) -> bool:
-        return pause.length_s >= (self.seconds / 2 if pause in self.timed_out else self.seconds)
-
-
-def _work_limit(terms: RecoveryTerms, settings: Sequence[str], final_reads: Sequence[FinalReads]) -> _WorkLimit:
-    """Returns the stored limit. Release 0.7 stored none, so its parameters or the length of its final reads tell."""
-    if terms.work_limit_s:
-        return _WorkLimit(terms.work_limit_s)
-    timed_out = []
-    if terms.work_limit_s is None:
-        timed_out = [reads.pause for reads in final_reads if reads.is_done and reads.pause]
-    parameters = {name: text for name, _, text in (setting.partition("=") for setting in settings)}
-    value = parameters.get("convergence_timeout_s", "")
-    if value.replace(".", "", 1).isdecimal():  # a number such as 30 or 2.5
-        return _WorkLimit(float(value), timed_out)
-    for reads in final_reads:
-        times = [event.time for event in reads.events if event.final]
-        if times and reads.is_done and reads.pause:
-            return _WorkLimit(max(1, (times[-1] - times[0]) // NS), timed_out)
-    return _WorkLimit(terms.limit_s, timed_out)

@@ -52,7 +52,7 @@ from raftstorm.harness.errors import BadInput
 from raftstorm.harness.plugins.client import keys_of
 from raftstorm.harness.plugins.system import traits
 from raftstorm.harness.plugins.workload import Workload, WorkloadOptions
-from raftstorm.harness.run.checking.accident import Accident, infer_accident
+from raftstorm.harness.run.checking.accident import Accident
 from raftstorm.harness.run.checking.missing_files import HISTORY, RunMetadata, check_completeness, parse_metadata
 from raftstorm.harness.run.checking.progress import ProgressCheck
 from raftstorm.harness.run.checking.recorded_system import NOT_IMPORTED, RecordedSystem, with_recorded_system
@@ -106,9 +106,10 @@ class _StoredRun:
 
     @property
     def lacks_limit(self) -> bool:
-        """Release 0.13 read old snapshots again for that limit, but did not record it."""
-        terms, is_stand_in = self.metadata.recovery, isinstance(self.experiment.select_system(), RecordedSystem)
-        return is_stand_in and self.metadata.version == "0.13.0" and terms is not None and terms.convergence_s is None
+        """True if only the user's system, which was not imported, knows how long the run waited."""
+        terms = self.metadata.recovery
+        is_stand_in = isinstance(self.experiment.select_system(), RecordedSystem)
+        return is_stand_in and terms is not None and terms.convergence_s is None
 
 
 def check_run(
@@ -156,7 +157,7 @@ def _check(stored: _StoredRun, time_limit_s: float, jobs: int | None) -> tuple[l
     """Returns the results of all checks, in the order in which they are reported."""
     metadata = stored.metadata
     # After an accident, such as the death of a helper process, the system is no longer to blame for what happens.
-    accident = metadata.accident or infer_accident(metadata.trouble or "", metadata.exits or ())
+    accident = metadata.accident
     trusted = accident.evidence_before(stored.recording) if accident else stored.recording
     backend = recorded_backend(metadata)
     missing_files = check_completeness(stored.folder, metadata, backend, stored.recording, stored.damage)
@@ -164,7 +165,7 @@ def _check(stored: _StoredRun, time_limit_s: float, jobs: int | None) -> tuple[l
     real_run = metadata.outline(stored.experiment) if metadata.simulation is None else None
     progress = None
     if real_run is not None and real_run.recovery is not None:
-        progress = ProgressCheck(trusted, real_run, _evidence(stored), parse_options(metadata).param)
+        progress = ProgressCheck(trusted, real_run, _evidence(stored))
     without_premature_reads = progress.settled_recording() if progress else trusted
 
     simulation = msgspec.to_builtins(metadata.simulation)
@@ -378,7 +379,7 @@ def _explain(stored: _StoredRun, results: Sequence[Result], verdict: dict[str, A
         verdict = verdict | {"remark": " ".join(remarks)}
     if not experiment.simulated:
         verdict = _with_requests(with_circumstances(verdict, evidence, related), stored, evidence)
-        verdict = with_limits(verdict, stored.metadata.readings(), related, evidence)
+        verdict = with_limits(verdict, stored.metadata.settings_readings, related, evidence)
     return with_expected(verdict, experiment.expected, experiment.system, evidence)
 
 
@@ -554,9 +555,7 @@ def simulation_result(simulation: Mapping[str, Any]) -> Result:
     """Converts the simulator's invariant violations into a checker result."""
     anomalies = []
     for finding in simulation["findings"]:
-        details = {"at_ns": finding["time"]}
-        if finding["rule"]:
-            details |= {"rule": finding["rule"], **finding["details"]}
+        details = {"at_ns": finding["time"], "rule": finding["rule"], **finding["details"]}
         anomalies.append(Anomaly(kind=finding["kind"], text=violation_text(finding), details=details))
     return Result(
         checker="simulation",

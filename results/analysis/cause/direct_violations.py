@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Container
 from typing import Final
 
@@ -21,7 +20,7 @@ CANNOT_RESTART: Final = "cannot-restart"
 PROBING: Final = "probing"
 """The phase of the simulator's final checks."""
 ROUNDING_NS: Final = 1_000_000
-"""Earlier releases stored the time of a finding to the millisecond."""
+"""The time of a finding may be known only to the millisecond."""
 INDEX_CHECKERS: Final = ("sequential-by-index", "linearizable-by-index", "stale-by-index")
 OLD_INDEX_KINDS: Final = ("index-behind", "index-went-back")
 INDEX_KINDS: Final = (*OLD_INDEX_KINDS, "shared-index", "impossible-index")
@@ -41,8 +40,6 @@ PROPERTIES: Final = {
     "disk-fault-ignored": "disk-faults-stop-the-node",
 }
 """Maps the anomaly kinds of the trace, log and state checkers to invariant ids."""
-_NUMBERS: Final = re.compile(r"n?\d+(\.\d+)?")
-_AT: Final = re.compile(r"at (\d+\.\d+) s: ")
 MAX_CHARACTERS: Final = 1200
 
 
@@ -50,8 +47,6 @@ def from_simulator(anomaly: StoredAnomaly) -> Cause | None:
     """Returns the cause for a simulator finding, which names its invariant."""
     text = plain(anomaly.text, MAX_CHARACTERS)
     rule = anomaly.details.get("rule")
-    if not rule and anomaly.checker == SIMULATION:
-        rule = first_words(text)
     return _create_cause(plain(rule, 80), text, anomaly) if rule else None
 
 
@@ -84,17 +79,9 @@ def from_node_checkers(anomaly: StoredAnomaly, kinds: Container[str] = PROPERTIE
     return _create_cause(rule, plain(anomaly.text, MAX_CHARACTERS), anomaly) if anomaly.kind in kinds else None
 
 
-def first_words(text: str) -> str:
-    """Derives a stable id from the text of a finding stored before findings had ids."""
-    return _NUMBERS.sub("#", text.split(" s: ", 1)[-1].split(":", 1)[0])
-
-
 def stated_time(anomaly: StoredAnomaly) -> int | None:
-    """Returns the time of a simulator's finding. Earlier releases stored it only as the start of the text."""
-    if (time := whole(anomaly.details.get("at_ns"))) is not None:
-        return time
-    timestamp = _AT.match(anomaly.text)
-    return None if timestamp is None else round(float(timestamp[1]) * 1e9)
+    """Returns the time of an anomaly that happened at one moment, such as a finding of the simulator."""
+    return whole(anomaly.details.get("at_ns"))
 
 
 def _create_cause(rule: str, text: str, anomaly: StoredAnomaly) -> Cause:

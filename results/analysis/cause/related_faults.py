@@ -136,7 +136,7 @@ def _odd_member(anomaly: StoredAnomaly) -> str | None:
 
 
 def last_success_ns(outage: StoredAnomaly, nodes: Sequence[str], evidence: Evidence) -> int:
-    """Returns when the requests that fail in an outage last worked. Earlier releases did not store that."""
+    """Returns when the requests that fail in an outage last worked. Not every kind of outage records that."""
     outage_ns = whole(outage.details.get("time")) or evidence.end_ns
     served_ns = [time for time in served_times(nodes or evidence.nodes, evidence) if time <= outage_ns]
     return whole(outage.details.get("last_served")) or max(served_ns, default=0)

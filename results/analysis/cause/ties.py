@@ -169,7 +169,7 @@ def with_account(cause: Cause, suspects: Suspects, related: Related, evidence: E
         first = cause.sentences[0]
         claims = (*first, *_second_sentence(cause, suspects, related, evidence), *cause.claims[len(first) :])
         cause = replace(cause, text="".join(claim.text for claim in claims), claims=claims)
-    return replace(cause, account=tuple(account), log_lines=tuple(event for event in account if event.log_line))
+    return replace(cause, account=tuple(account))
 
 
 def _second_sentence(cause: Cause, suspects: Suspects, related: Related, evidence: Evidence) -> list[Claim]:

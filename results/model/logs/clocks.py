@@ -71,8 +71,6 @@ class Clock:
     """True if the clock differs from the harness's by an amount that the status polls measured."""
     foreign: bool = False
     """True if the clock differs from the harness's by an amount that nobody measured."""
-    written: Sequence[tuple[int, int]] = ()
-    """What earlier releases recorded in place of `arrivals`, only for the lines without a timestamp."""
     arrivals: Sequence[tuple[int, int | None]] = ()
     """When lines reached the backend, as (line number, time). An entry also covers the following lines. It has no time
     if their own timestamps agree with their arrival, and are at least as fine."""

@@ -125,7 +125,7 @@ def place(numbered: Iterable[tuple[int, str]], clock: Clock) -> TimedLog:
     zone_ns = _zone(next((stamp for _, _, stamp in lines if stamp), None), clock)
     usable_stamps, candidates = [], []
     for number, _, stamp in lines:
-        usable_stamp, periods = _candidates(number, stamp, zone_ns, clock)
+        usable_stamp, periods = _candidates(stamp, zone_ns, clock)
         earlier_records = bisect_right(clock.arrivals, number, key=itemgetter(0))
         if earlier_records and (arrival_ns := clock.arrivals[earlier_records - 1][1]) is not None:
             usable_stamp = usable_stamp or Timestamp(arrival_ns, ARRIVAL_NS, stamp.end if stamp else 0)
@@ -158,21 +158,14 @@ def _zone(first: Timestamp | None, clock: Clock) -> int:
     return zone_ns if _MIN_ZONE_NS <= abs(zone_ns) <= _MAX_ZONE_NS else 0
 
 
-def _candidates(
-    number: int, stamp: Timestamp | None, zone_ns: int, clock: Clock
-) -> tuple[Timestamp | None, list[Range]]:
+def _candidates(stamp: Timestamp | None, zone_ns: int, clock: Clock) -> tuple[Timestamp | None, list[Range]]:
     """Step 1. Returns a line's timestamp if it is usable, and the line's candidates in order."""
-    if stamp is not None:
-        periods = clock.true_times(stamp.time - zone_ns, stamp.resolution)
-        if zone_ns and not periods:  # this line may be in UTC, unlike the first
-            periods = clock.true_times(stamp.time, stamp.resolution)
-        return (stamp, periods) if periods else (None, [])
-    # The backend may have recorded pairs of a line number and a time. Each also covers the following lines.
-    earlier_records = bisect_right(clock.written, (number, UNBOUNDED_NS))
-    if earlier_records == 0:
+    if stamp is None:
         return None, []
-    _, time_ns = clock.written[earlier_records - 1]
-    return Timestamp(time_ns, resolution=DISORDER_NS, end=0), [(time_ns, time_ns + DISORDER_NS)]
+    periods = clock.true_times(stamp.time - zone_ns, stamp.resolution)
+    if zone_ns and not periods:  # this line may be in UTC, unlike the first
+        periods = clock.true_times(stamp.time, stamp.resolution)
+    return (stamp, periods) if periods else (None, [])
 
 
 def _given_arrival(periods: Sequence[Range], arrival_ns: int) -> Range:

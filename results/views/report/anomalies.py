@@ -91,7 +91,7 @@ class Group:
 
 
 def causes_of(data: RunData) -> Sequence[Cause]:
-    """Returns the causes in verdict.json, or computes them if an older version wrote the file."""
+    """Returns the causes in verdict.json, or computes them if it records none."""
     verdict = decode_verdict(data.verdict)
     if verdict.causes or not verdict.anomalies:
         return verdict.causes

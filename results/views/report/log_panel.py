@@ -41,7 +41,7 @@ def log_panel(
 ) -> dict[str, Any]:
     """Returns the lines in order of time. Those of logs without timestamps come last."""
     moments = _moments(faults, views, causes)
-    claims = [claim for cause in causes for claim in (*cause.claims, *cause.log_lines, *cause.excerpt)]
+    claims = [claim for cause in causes for claim in (*cause.claims, *cause.account, *cause.excerpt)]
     rows: list[_Row] = []
     notes: dict[str, list[str]] = {}
     bytes_left = BUDGET_BYTES

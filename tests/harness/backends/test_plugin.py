@@ -100,9 +100,7 @@ def test_an_invalid_topology_is_refused(assign, error):
 @pytest.mark.parametrize(
     ("run", "expected"),
     [
-        ({"options": {"cluster": "sim"}}, ("sim", True, True)),
-        ({"options": {"cluster": "ssh"}}, ("ssh", False, False)),
-        ({"options": {"cluster": "local"}, "backend": 7}, ("local", False, True)),
+        ({"backend": 7}, ("docker", False, True)),
         ({}, ("docker", False, True)),
         ({"backend": {"name": "cloud", "simulated": False, "shares_clock": False}}, ("cloud", False, False)),
     ],

@@ -4,7 +4,6 @@ import json
 import shlex
 import shutil
 import subprocess
-from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
@@ -120,9 +119,9 @@ def test_a_night_resumes_with_a_configuration_that_the_user_names():
     assert Path("marker").exists()
 
 
-def is_trusted(options, signatures=None, written=None):
+def is_trusted(options, signatures=None):
     try:
-        require_trusted(options, {}, Origin(Path("night.toml"), signatures, written))
+        require_trusted(options, {}, Origin(signatures))
     except UntrustedCode:
         return False
     return True
@@ -152,12 +151,8 @@ def test_files_that_git_tracks_are_trusted_but_commands_and_hosts_are_not():
     assert not is_trusted({"inventory": "hosts.toml"})
 
 
-def test_an_earlier_release_made_a_result_here_if_it_was_written_at_the_recorded_time():
-    changed_s, options = Path("night.toml").stat().st_ctime, {"node-source": "theirs"}
-    assert is_trusted(options, written=datetime.fromtimestamp(changed_s - 1, UTC).isoformat())
-    assert not is_trusted(options, {}, written=datetime.fromtimestamp(changed_s - 1, UTC).isoformat())
-    for written_s in (changed_s - 60, changed_s + 60):
-        assert not is_trusted(options, written=datetime.fromtimestamp(written_s, UTC).isoformat())
+def test_a_result_without_signatures_is_not_trusted():
+    assert not is_trusted({"node-source": "theirs"}, signatures=None)
 
 
 def test_the_users_own_run_and_search_need_no_naming():

@@ -216,7 +216,7 @@ def power_failures(renames):
     for number in (1, 2, 3, 4):
         node = renames.get(number, "n1")
         failure = fault("power", 4000 * number, 4000 * number + 500, f"f{number}", targets=[node])
-        report = {node: {"names": ["renaming data/new to data/db" if number in renames else "creating data/tmp"]}}
+        report = {node: {"lost_names": ["renaming data/new to data/db" if number in renames else "creating data/tmp"]}}
         events.append([failure[0], msgspec.structs.replace(failure[1], evidence=report), *failure[2:]])
     return events
 
@@ -260,7 +260,9 @@ def test_a_crash_mentions_a_lost_name_and_reads_a_shortened_json_line():
         "removing data/snap/1.snap",
     ]
     events = fault("power", 5000, 8000, targets=["n1"])
-    events[1] = msgspec.structs.replace(events[1], evidence={"n1": {"names": names, "names_kept_by_ext4": names}})
+    events[1] = msgspec.structs.replace(
+        events[1], evidence={"n1": {"lost_names": names, "lost_only_under_posix": names}}
+    )
     verdict, _ = crashed(['{"level":"fatal","msg":"bad wal","error":"gap","stacktrace":"main.re'], events=events)
     assert verdict["failures"][0]["site"] == "bad wal: gap"
     assert "touch" not in verdict["cause"]["text"]
@@ -269,7 +271,7 @@ def test_a_crash_mentions_a_lost_name_and_reads_a_shortened_json_line():
 
 def test_a_loss_in_the_final_restart_says_that_ext4_would_have_kept_the_name():
     names = ["removing data/old", "creating data/log.7"]
-    report = {"files": [{"path": "data/a", "lost_bytes": 5}], "names": names, "names_kept_by_ext4": names}
+    report = {"files": [{"path": "data/a", "lost_bytes": 5}], "lost_names": names, "lost_only_under_posix": names}
     cut = SimpleNamespace(reason=None, obstacles={}, details={"n1": {**report, "caveat": "It may have called syncfs."}})
     restored = SimpleNamespace(reason=None, details={"n1": {"pid": 7}})
     power = SimpleNamespace(cut=AsyncMock(return_value=cut), restore=AsyncMock(return_value=restored))

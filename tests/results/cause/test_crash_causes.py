@@ -47,7 +47,7 @@ def test_a_warning_about_a_damaged_file_is_quoted_unless_the_crash_repeats_it(er
     evidence = run(op(1000, "read", 1), damage, logs={"n1": log((4000, "WARN cannot read 7.wal"))})
     found = explain(evidence, crash("n1", 5000, error=error))
     assert found.claims[0].text == "At 3.0 s, n1 had its files damaged, and 7.wal was damaged"
-    assert [line.text for line in found.log_lines] == quoted
+    assert [line.text for line in found.account if line.log_line] == quoted
 
 
 def test_a_disk_error_just_before_a_crash_is_named_before_other_faults():

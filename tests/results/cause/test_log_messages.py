@@ -24,9 +24,9 @@ def cause_text(evidence) -> str:
     return causes([StoredAnomaly("odd", operations=[evidence.operations[0].invoked])], evidence)[0].text
 
 
-def why(log: str, *others: list[Event], **options: str) -> str:
+def why(log: str, *others: list[Event], **members: object) -> str:
     evidence = story([done(1900, 2000, "read", 5, index=3), *others])
-    run = {**evidence.run, "wall_base_ns": BASE_NS, "options": options}
+    run = {**evidence.run, "wall_base_ns": BASE_NS, **members}
     evidence = replace(evidence, run=run, logs={"n1": log, "n2": log.replace("slow", "other")})
     return cause_text(evidence)
 
@@ -48,7 +48,7 @@ def test_last_warning_before_the_response_is_quoted(line: str) -> None:
     assert "logged" not in why(log.replace("r1", "r12")), "about something else"
     assert "logged" not in why(later), "after the answer"
     assert "logged" not in why(log, fault("clock", 100, 300)), "its time is unknown"
-    assert "logged" not in why(log, cluster="ssh")
+    assert "logged" not in why(log, backend={"name": "ssh", "simulated": False, "shares_clock": False})
 
 
 @pytest.mark.parametrize("log", ["", "\x00", "2023-99-99 99:99:99 ERROR x", '{"level":"warn"', "ERROR"])
@@ -162,4 +162,5 @@ def test_the_most_severe_line_of_a_failed_node_is_quoted(prefix: str) -> None:
     evidence = replace(evidence, run={**evidence.run, "wall_base_ns": BASE_NS}, logs={"n1": "\n".join(lines)})
     details = {"node": "n1", "time": 2 * 10**9, "until": 30 * 10**9}
     [cause] = causes([StoredAnomaly("stuck-node", details=details)], evidence)
-    assert [line.text.removeprefix("FATAL ** ") for line in cause.log_lines] == ["Failed to merge schema"]
+    quoted = [line.text for line in cause.account if line.log_line]
+    assert [text.removeprefix("FATAL ** ") for text in quoted] == ["Failed to merge schema"]

@@ -273,7 +273,7 @@ def crash_story(events, lines, error="ERROR cannot load snapshots", lives=((0, 3
 def power(at, *paths, names=(), number=1):
     files = [{"path": path, "lost_bytes": 5} for path in paths]
     events = fault("power", at, at + 100, f"f{number}", targets=["n1"])
-    return with_evidence(events, files=files, names=[*names], names_kept_by_ext4=[*names])
+    return with_evidence(events, files=files, lost_names=[*names], lost_only_under_posix=[*names])
 
 
 @pytest.mark.parametrize(

@@ -55,7 +55,10 @@ STORY = [
 
 def drawn(path: Path, rule: str, lines: list[dict[str, Any]], **details: Any) -> Drawing | None:
     write_lines(path / "messages.jsonl", lines)
-    anomaly = {"text": "at 4.000 s: it is broken", "details": {"rule": rule, "node": "n1", **details}}
+    anomaly = {
+        "text": "at 4.000 s: it is broken",
+        "details": {"rule": rule, "at_ns": 4 * 10**9, "node": "n1", **details},
+    }
     return draw_violation(path / "messages.jsonl", NODES, convert(anomaly, StoredAnomaly), SCENE)
 
 

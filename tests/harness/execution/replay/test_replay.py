@@ -270,5 +270,9 @@ def test_a_power_failure_is_replayed_with_the_torn_writes_of_its_release(tmp_pat
     (source / "run.json").write_text(json.dumps(run | {"version": version}))
     fault = '[[fault]]\nat = 0.1\nfor = 0.2\nkind = "power"\nvariant = "all"\nsemantics = "linux"\n'
     (source / "schedule.toml").write_text(fault)
+    events = [json.loads(line) for line in (source / "history.jsonl").read_text().splitlines()]
+    healed = next(event for event in events if event["process"] == "nemesis" and event["type"] == "ok")
+    healed |= {"value": {"action": "end"}, "evidence": {"n1": {"semantics": "linux"}}}
+    (source / "history.jsonl").write_text("".join(json.dumps(event) + "\n" for event in events))
     plan, _ = plan_replay(RunFolder(source), {}, tmp_path)
     assert [(each.strict, each.any_byte) for each in plan.script.faults] == [(False, any_byte)]

@@ -34,7 +34,8 @@ def store_run(root, *, final_read="ok", **metadata):
     phases = [{"name": "main", "begin": 0, "end": 30 * NS}, {"name": "final reads", "begin": 30 * NS, "end": 32 * NS}]
     options = {"system": "etcd", "cluster": "local", "workload": ["counter"], "nemesis": []}
     complete = {"run_seconds": 32.0, "evidence": {}, "nodes": [{"name": "n1"}]}
-    folder.save_run({"options": options, "phases": phases, **complete, **metadata})
+    run = {"options": options, "phases": phases, **complete, **metadata}
+    folder.save_run(run | {"topology": run["nodes"]})
     return folder
 
 

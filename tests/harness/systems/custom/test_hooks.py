@@ -152,7 +152,7 @@ def test_a_run_waits_until_its_nodes_have_joined_and_then_records_their_limits(t
     assert (
         "limit of the servers' settings: 0 left. To stop all checks of that data, pass --not-promised register\n" in err
     )
-    stored = json.loads(next(tmp_path.glob("**/limited/run.json")).read_text())["limits"]
+    stored = json.loads(next(tmp_path.glob("**/limited/run.json")).read_text())["settings_readings"][0]["limits"]
     assert [(each["text"], each["faults"]) for each in stored] == [("0 left.", ["restart"]), ("Hm.", [])]
 
 
