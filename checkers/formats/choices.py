@@ -149,10 +149,13 @@ def _status_meanings(columns: OutcomeColumns, text: str, use: _StatusUse) -> lis
         return []
     if usual_meaning == "absent":
         return ["absent", "info"]
-    if usual_meaning is not None:
+    if usual_meaning == "fail":
         return ["fail", "info"]
+    # A result describes the first meaning as a fact, so for any other status that is the one which claims least.
+    if usual_meaning is not None:
+        return ["info", "fail"]
     if text in use.on_updates:
-        return ["fail", "info", "ok"]
+        return ["info", "fail", "ok"]
     meanings = ["absent", "info"] if columns.may_be_absent else ["info"]  # only reads without results have it
     return [*meanings, "ok"] if is_success_unclear else meanings
 

@@ -31,7 +31,7 @@ MAX_TITLE_LINES: Final = 20
 CHUNK_ROWS: Final = 1 << 10
 DELIMITERS: Final = ",;\t|"
 _LITERALS: Final = {"nil": None, "null": None, "none": None, "true": True, "false": False}
-_NUMBER: Final = re.compile(r"[\s\"]*[0-9][0-9.,:TZ+ -]*[\s\"]*")
+_NUMBER: Final = re.compile(r"[\s\"]*[0-9][0-9.,:TZEe+ -]*[\s\"]*")
 _VALUE_ROLES: Final = ("value", "input", "output", "expected", "new", "actual")
 
 

@@ -1,7 +1,6 @@
 """Decompresses history files and converts them to UTF-8.
 
-Files may be gzipped, in UTF-16 or UTF-32, and have a byte order mark or old Mac line endings. Code pages such as
-Latin-1 cannot be recognized reliably and are rejected.
+Files may be gzipped, in any encoding of text_encoding.py, and have old Mac line endings.
 """
 
 from __future__ import annotations
@@ -13,6 +12,7 @@ import re
 import zlib
 from typing import Final
 
+from raftstorm.checkers.formatting.text_encoding import NotText, decode_text, is_utf8
 from raftstorm.checkers.history import HistoryError
 
 MAX_BYTES: Final = 1 << 30
@@ -23,12 +23,6 @@ MAX_EVENT_BYTES: Final = 1 << 24
 """The limit for one event: twice the size of a read of a million elements."""
 _CHUNK_BYTES: Final = 1 << 20
 _GZIP: Final = b"\x1f\x8b"
-_MARKS: Final = (
-    (b"\xff\xfe\0\0", "utf-32"),
-    (b"\0\0\xfe\xff", "utf-32"),
-    (b"\xff\xfe", "utf-16"),
-    (b"\xfe\xff", "utf-16"),
-)
 _CI_PREFIX: Final = re.compile(
     rb"^(?:[^\t\n]*\t[^\t\n]*\t)?(?:\xef\xbb\xbf)?"
     rb"\[?(?:\d{4}-\d\d-\d\d[T ])?\d\d:\d\d:\d\d(?:\.\d+)?(?:Z|[+-]\d\d:?\d\d)?\]? ?",
@@ -36,9 +30,10 @@ _CI_PREFIX: Final = re.compile(
 )
 """A timestamp as GitHub Actions and Jenkins add it. `gh run view --log` also puts the job and the step before it."""
 _COLOR: Final = re.compile(rb"\x1b\[[0-9;]*m")
-_BINARY_FILE: Final = "this is a binary file; instead of test.jepsen or test.fressian, use the history.edn next to it"
 _OTHER_FILES: Final = {
-    re.compile(rb"JEPSEN\0"): _BINARY_FILE,
+    re.compile(rb"JEPSEN\0|[\x80-\xc1]"): (  # no text begins with those bytes
+        "this is a binary file; instead of test.jepsen or test.fressian, use the history.edn next to it"
+    ),
     re.compile(rb"PK\x03\x04|7z\xbc\xaf|.{257}ustar[\0 ]", re.DOTALL): (
         "this is an archive: unpack it, and pass the history file or the store directory"
     ),
@@ -61,12 +56,8 @@ def to_utf8(data: bytes) -> bytes:
     for signature, reason in _OTHER_FILES.items():
         if signature.match(data, 0, 1000):
             raise HistoryError(1, reason)
-    encoding = _encoding(data)
-    if encoding is not None:
-        try:
-            data = data.decode(encoding).encode()
-        except UnicodeError:
-            raise HistoryError(1, f"the {encoding.upper()} text is corrupt or truncated") from None
+    if not is_utf8(data):
+        data = _decode(data).encode()
     data = data.removeprefix(codecs.BOM_UTF8)
     return data.replace(b"\r", b"\n") if b"\n" not in data else data
 
@@ -115,26 +106,17 @@ def _too_large(subject: str) -> HistoryError:
     return HistoryError(1, f"{subject} exceeds the limit of {MAX_BYTES >> 30} GiB")
 
 
-def _encoding(data: bytes) -> str | None:
-    """Recognizes UTF-16 and UTF-32 by a byte order mark, or by zero bytes in the first two characters."""
-    for mark, name in _MARKS:
-        if data.startswith(mark):
-            return name
-    zeros = tuple(byte == 0 for byte in data[:4])
-    return "utf-16-le" if zeros == (False, True) * 2 else "utf-16-be" if zeros == (True, False) * 2 else None
+def _decode(data: bytes) -> str:
+    try:
+        return decode_text(data)
+    except NotText as error:
+        raise HistoryError(error.line, error.reason) from None
 
 
 def decode_utf8(data: bytes) -> str:
-    """Decodes UTF-8. Raises HistoryError if the data is empty, not text, or too large."""
+    """Decodes the result of `to_utf8`. Raises HistoryError if the data is empty, not text, or too large."""
     reject_large(data)
-    try:
-        text = data.decode("utf-8-sig")
-    except UnicodeDecodeError as error:
-        if error.start < 4 and len(data) > 4:
-            raise HistoryError(1, f"not UTF-8: {_BINARY_FILE}") from None
-        raise HistoryError(data.count(b"\n", 0, error.start) + 1, "not UTF-8") from None
-    if (at := text.find("\0")) >= 0:
-        raise HistoryError(text.count("\n", 0, at) + 1, "a NUL byte, so this is not a text file")
+    text = _decode(data)
     if not text or text.isspace():
         raise HistoryError(1, "the file is empty")
     return text

@@ -1,12 +1,10 @@
-"""Parses a sequence of JSON objects with their line numbers: JSON lines, one array, or concatenated objects."""
+"""Parses a sequence of JSON objects with their line numbers: one array, or one object after another."""
 
 from __future__ import annotations
 
-import io
-import json
+import codecs
 import re
 from collections.abc import Iterator
-from itertools import islice
 from typing import Any, Final
 
 import msgspec
@@ -16,12 +14,14 @@ from raftstorm.checkers.formats.file_decoding import MAX_EVENT_BYTES, decode_utf
 from raftstorm.checkers.formats.table import Table, short_repr
 from raftstorm.checkers.history import HistoryError
 
-_ARRAY: Final = re.compile(rb'\s*\[\s*\{\s*"')
-_SEPARATOR: Final = re.compile(r"[\s,]*")
-_FIELD_NAME: Final = re.compile(r'"[^"\n]{0,100}"')
-_decode: Final = msgspec.json.Decoder().decode
-_find_end: Final = json.JSONDecoder().raw_decode
-"""msgspec cannot stop after one value, so the standard library finds where each ends."""
+_ARRAY: Final = re.compile(rb"\s*\[")
+_BETWEEN_OBJECTS: Final = re.compile(rb"\}(?:[ \t\r]*+\n\s*+|,[ \t\r]*+\n++)(?=\{)")
+"""The end of an object, if the next one begins a line. No string has a line break, and a nested object is indented."""
+_BLANK: Final = b" \t\r\n"
+_ERROR_POSITION: Final = re.compile(r" \(byte (\d+)\)$")
+_decode_values: Final = msgspec.json.Decoder().decode_lines
+"""It takes any white space between values and within them."""
+_decode_elements: Final = msgspec.json.Decoder(list[msgspec.Raw]).decode
 
 
 def is_json_lines(data: bytes) -> bool:
@@ -35,76 +35,65 @@ def decode_json(data: bytes) -> Table:
 
 def parse_objects(data: bytes) -> Iterator[tuple[int, dict[str, Any]]]:
     """Yields each object with the line on which it starts. Raises HistoryError."""
-    parsed = 0
-    for line, text in _elements(data) if _ARRAY.match(data) else enumerate(io.BytesIO(data), 1):
-        if text.isspace():
-            continue
+    data = data.removeprefix(codecs.BOM_UTF8)
+    line = 1
+    previous_start = 0
+    for start, text in _elements(data) if _ARRAY.match(data) else _top_level_objects(data):
+        line += data.count(b"\n", previous_start, start)
+        previous_start = start
+        if len(text) > MAX_EVENT_BYTES:
+            raise event_too_large(line)
         try:
-            value = _decode(text) if len(text) <= MAX_EVENT_BYTES and not text.startswith(b"[") else None
-        except (ValueError, RecursionError):
-            value = None
-        if not isinstance(value, dict):
-            yield from islice(_parse_any_layout(decode_utf8(data)), parsed, None)
-            return
-        if len(text) > 2 * MAX_DEPTH and text.count(b"[") + text.count(b"{") > MAX_DEPTH:
-            reject_deep(line, value)
-        parsed += 1
-        yield line, value
+            values = _decode_values(text)
+        except (ValueError, RecursionError) as error:
+            raise _describe_error(error, data, text, line) from None
+        for value in values:
+            if not isinstance(value, dict):
+                raise HistoryError(line, f"{short_repr(value)} is not an event")
+            if len(text) > 2 * MAX_DEPTH and text.count(b"[") + text.count(b"{") > MAX_DEPTH:
+                reject_deep(line, value)
+            yield line, value
+
+
+def _top_level_objects(data: bytes) -> Iterator[tuple[int, bytes]]:
+    """Yields the offset and the text of each object. It reads no further than it is asked to."""
+    first = re.search(rb"\S", data)
+    start = first.start() if first else 0
+    for separator in _BETWEEN_OBJECTS.finditer(data):
+        yield start, data[start : separator.start() + 1]
+        start = separator.end()
+    yield start, data[start:].rstrip(_BLANK + b",")
 
 
 def _elements(data: bytes) -> Iterator[tuple[int, bytes]]:
-    """Yields the line and the text of each element of an array. If it is malformed, yields its opening bracket."""
+    """Yields the offset and the text of each element of an array."""
+    array = _without_trailing_comma(data)
     try:
-        elements = msgspec.json.decode(data, type=list[msgspec.Raw])
-    except (ValueError, RecursionError):
-        elements = [msgspec.Raw(b"[")]
-    line, start, end = 1, 0, 0
+        elements = _decode_elements(array)
+    except (ValueError, RecursionError) as error:
+        raise _describe_error(error, data, array, 1) from None
+    end = data.index(b"[") + 1
     for text in map(bytes, elements):
-        previous, start = start, data.find(text[:1], end)
-        line, end = line + data.count(b"\n", previous, start), start + len(text)
-        yield line, text
+        start = data.index(text[:1], end)
+        end = start + len(text)
+        yield start, text
 
 
-def _parse_any_layout(text: str) -> Iterator[tuple[int, dict[str, Any]]]:
-    at = _skip(text, 0)
-    in_array = text.startswith("[", at)
-    at = _skip(text, at + in_array)
-    line = 1 + text.count("\n", 0, at)
-    first_field = _FIELD_NAME.search(text)
-    while at < len(text) and not (in_array and text[at] == "]"):
-        _reject_long(text, at, line, first_field[0] if first_field else '"')
-        value, end = _parse_object(text, at, line)
-        yield line, value
-        following = _skip(text, end)
-        line += text.count("\n", at, following)
-        at = following
-    if in_array and at == len(text):
-        raise HistoryError(line, "expected ] before the end of the input")
-    if in_array and _skip(text, at + 1) < len(text):
-        raise HistoryError(line, "unexpected text after the end of the array")
+def _without_trailing_comma(array: bytes) -> bytes:
+    """A program that prints an array element by element often leaves a comma after the last."""
+    comma = array.rfind(b",")
+    return array[:comma] + b"]" if comma >= 0 and array[comma + 1 :].strip(_BLANK) == b"]" else array
 
 
-def _skip(text: str, at: int) -> int:
-    match = _SEPARATOR.match(text, at)
-    assert match is not None
-    return match.end()
-
-
-def _parse_object(text: str, at: int, line: int) -> tuple[dict[str, Any], int]:
-    try:
-        _, end = _find_end(text, at)
-        value = _decode(text[at:end])  # rejects NaN, infinities and lone surrogates
-    except json.JSONDecodeError as error:
-        raise HistoryError(text.count("\n", 0, error.pos) + 1, f"not JSON: {error.msg}") from None
-    except RecursionError:
-        raise too_deep(line) from None
-    except ValueError as error:
-        raise HistoryError(line, f"not JSON: {error}") from None
-    if not isinstance(value, dict):
-        raise HistoryError(line, f"{short_repr(value)} is not an event")
-    if text.count("[", at, end) + text.count("{", at, end) > MAX_DEPTH:
-        reject_deep(line, value)
-    return value, end
+def _describe_error(error: Exception, data: bytes, text: bytes, first_line: int) -> HistoryError:
+    """Converts the parser's error about `text`, which is a part of `data`."""
+    if isinstance(error, RecursionError):
+        return too_deep(first_line)
+    decode_utf8(data)  # raises if that is the cause
+    position = _ERROR_POSITION.search(str(error))
+    offset = int(position[1]) if position else len(text.rstrip(_BLANK))
+    reason = _ERROR_POSITION.sub("", str(error)).removeprefix("JSON is malformed: ")
+    return HistoryError(first_line + text.count(b"\n", 0, offset), f"not JSON: {reason[:1].lower()}{reason[1:]}")
 
 
 def too_deep(line: int) -> HistoryError:
@@ -118,13 +107,3 @@ def reject_deep(line: int, value: list[Any] | dict[str, Any], depth: int = 0) ->
     for item in value.values() if isinstance(value, dict) else value:
         if isinstance(item, list | dict):
             reject_deep(line, item, depth + 1)
-
-
-def _reject_long(text: str, at: int, line: int, field: str) -> None:
-    """Rejects an oversized JSON object before parsing it, by checking that the next record's fields appear within the
-    size limit.
-    """
-    if len(text) - at > 2 * MAX_EVENT_BYTES:
-        own = max(at, text.find(field, at, at + MAX_EVENT_BYTES))
-        if text.find(field, own + 1, at + 2 * MAX_EVENT_BYTES) < 0:
-            raise event_too_large(line)

@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
-from contextlib import suppress
 from datetime import UTC, datetime
 from decimal import Decimal
 from itertools import pairwise
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from raftstorm.checkers.events import MAX_TIME_NS
 from raftstorm.checkers.formats.table import short_repr
@@ -16,9 +15,15 @@ from raftstorm.checkers.history import HistoryError
 
 DAY_NS: Final = 24 * 3600 * 10**9
 UNITS_NS: Final = {"ns": 1, "us": 10**3, "ms": 10**6, "s": 10**9}
-_NUMBER: Final = re.compile(r"[+-]?[0-9]{1,19}(?:\.[0-9]{1,20})?(?:[eE]-[0-9]{1,2})?")
-"""A positive exponent is rejected, because it means that a spreadsheet has rounded the timestamp."""
-_DATE: Final = re.compile(r"(\d{4}-\d\d-\d\d[T ])?(\d\d:\d\d:\d\d)(?:[.,](\d{1,9}))? ?(Z|[+-][\d:]{2,5})?", re.ASCII)
+_NUMBER: Final = re.compile(r"[+-]?[0-9]{1,19}(?:\.[0-9]{1,20})?(?:[eE][+-]?[0-9]{1,2})?")
+_TIME_OF_DAY: Final = re.compile(r"(?P<seconds>\d\d:\d\d:\d\d)(?:[.,](?P<fraction>\d+))? ?", re.ASCII)
+"""Finds the fraction of a second in an ISO 8601 time, because `datetime` would cut it to microseconds."""
+_ANY_DAY: Final = "2000-01-01T"
+
+
+class _Moment(NamedTuple):
+    ns: int
+    has_date: bool
 
 
 def to_nanoseconds(values: Sequence[Any], lines: Sequence[int], unit_ns: int | None = None) -> list[int]:
@@ -73,8 +78,10 @@ def clock_kind(value: Any) -> str | None:
     """Returns "integer", "fraction", "date" or "time of day", or None if the value is not a time."""
     if (number := _number(value)) is not None:
         return "integer" if number == number.to_integral_value() else "fraction"
-    match = _DATE.fullmatch(value) if isinstance(value, str) else None
-    return None if match is None else "date" if match[1] else "time of day"
+    moment = _moment(value)
+    if moment is None:
+        return None
+    return "date" if moment.has_date else "time of day"
 
 
 def epoch_unit(value: Any) -> str | None:
@@ -88,19 +95,25 @@ def _default_unit(numbers: Sequence[Decimal | None]) -> int:
 
 
 def _number(value: Any) -> Decimal | None:
-    numeric = type(value) in (int, float) or (isinstance(value, str) and _NUMBER.fullmatch(value))
-    return Decimal(str(value)) if numeric else None
+    """Returns None also for a text that lacks its last digits, since a spreadsheet rounds a timestamp to 1.7E+12."""
+    if type(value) in (int, float):
+        return Decimal(str(value))
+    if not isinstance(value, str) or not _NUMBER.fullmatch(value):
+        return None
+    number = Decimal(value)
+    lacks_digits = ("e" in value or "E" in value) and int(number.as_tuple().exponent) > 0
+    return None if lacks_digits else number
 
 
 def _dates(values: Sequence[Any], lines: Sequence[int], first: int) -> list[int]:
-    _date(values[first], lines[first])  # If this one is no date either, it is the one to report.
-    times = [*map(_date, values, lines)]
-    dated = [value[4] == "-" for value in values]
+    _require_moment(values[first], lines[first])  # If this one is no date either, it is the one to report.
+    moments = [*map(_require_moment, values, lines)]
+    dated = [moment.has_date for moment in moments]
     if all(dated):
-        return times
+        return [moment.ns for moment in moments]
     if any(dated):
         raise HistoryError(lines[dated.index(False)], "the time has no date, although others do")
-    return _across_midnight([time % DAY_NS for time in times], lines)
+    return _across_midnight([moment.ns % DAY_NS for moment in moments], lines)
 
 
 def _across_midnight(times: list[int], lines: Sequence[int]) -> list[int]:
@@ -112,14 +125,28 @@ def _across_midnight(times: list[int], lines: Sequence[int]) -> list[int]:
     return [(time - start) % DAY_NS for time in times]
 
 
-def _date(value: Any, line: int) -> int:
-    if isinstance(value, str) and (match := _DATE.fullmatch(value)):
-        day, time, fraction, zone = match.groups("")
-        with suppress(ValueError, OverflowError):
-            moment = datetime.fromisoformat(f"{day or '2000-01-01T'}{time}{zone}")
-            return int(moment.replace(tzinfo=moment.tzinfo or UTC).timestamp()) * 10**9 + int(fraction.ljust(9, "0"))
-    why = f"cannot read the time {short_repr(value)}: use either plain numbers with all their digits or ISO 8601 dates"
-    raise HistoryError(line, why)
+def _moment(value: Any) -> _Moment | None:
+    """Parses an ISO 8601 time with seconds, with or without its date. Without a zone, it is in UTC."""
+    time = _TIME_OF_DAY.search(value) if isinstance(value, str) else None
+    if time is None:
+        return None
+    day = value[: time.start()]
+    zone = value[time.end() :]
+    try:
+        moment = datetime.fromisoformat(f"{day or _ANY_DAY}{time['seconds']}{zone}")
+    except ValueError:
+        return None
+    seconds = int(moment.replace(tzinfo=moment.tzinfo or UTC).timestamp())
+    nanoseconds = int((time["fraction"] or "")[:9].ljust(9, "0"))
+    return _Moment(seconds * 10**9 + nanoseconds, has_date=bool(day))
+
+
+def _require_moment(value: Any, line: int) -> _Moment:
+    moment = _moment(value)
+    if moment is None:
+        advice = "use either plain numbers with all their digits or ISO 8601 dates"
+        raise HistoryError(line, f"cannot read the time {short_repr(value)}: {advice}")
+    return moment
 
 
 def _rebase(times: list[int], lines: Sequence[int]) -> list[int]:

@@ -1,18 +1,8 @@
-"""Decodes text files in UTF-8, or in UTF-16 or UTF-32 with a byte order mark."""
+"""Decodes text files in UTF-8, UTF-16 or UTF-32. Code pages such as Latin-1 cannot be recognized, and are rejected."""
 
 from __future__ import annotations
 
-import codecs
-from typing import Final
-
-_MARKS: Final = (
-    (codecs.BOM_UTF8, "utf-8"),
-    (codecs.BOM_UTF32_LE, "utf-32-le"),  # begins like UTF-16's, so it comes first
-    (codecs.BOM_UTF32_BE, "utf-32-be"),
-    (codecs.BOM_UTF16_LE, "utf-16-le"),
-    (codecs.BOM_UTF16_BE, "utf-16-be"),
-)
-"""A byte order mark -> its encoding."""
+from json import detect_encoding
 
 
 class NotText(ValueError):
@@ -24,14 +14,21 @@ class NotText(ValueError):
         self.reason = reason
 
 
+def is_utf8(data: bytes) -> bool:
+    """Returns whether `decode_text` would take the data for UTF-8. It looks only at the first bytes."""
+    return detect_encoding(data).startswith("utf-8")
+
+
 def decode_text(data: bytes) -> str:
-    """Decodes by the byte order mark, or as UTF-8. Raises NotText rather than guessing another encoding."""
-    mark, encoding = next((each for each in _MARKS if data.startswith(each[0])), (b"", "utf-8"))
+    """Decodes a file, which has a byte order mark or begins with ASCII characters. Raises NotText."""
+    encoding = detect_encoding(data)
     try:
-        text = data[len(mark) :].decode(encoding)
+        text = data.decode(encoding)
     except UnicodeDecodeError as error:
-        before = error.object[: error.start].decode(encoding, "replace")
-        raise NotText(before.count("\n") + 1, f"it is not {encoding.upper()}: save it as UTF-8") from None
-    if (at := text.find("\0")) >= 0:
-        raise NotText(text.count("\n", 0, at) + 1, "a NUL byte, so this is not a text file")
+        line = error.object[: error.start].decode(encoding, "replace").count("\n") + 1
+        if is_utf8(data):
+            raise NotText(line, "it is not UTF-8: save it as UTF-8") from None
+        raise NotText(line, f"the {encoding.upper()} text is corrupt or truncated") from None
+    if "\0" in text:
+        raise NotText(text.count("\n", 0, text.index("\0")) + 1, "a NUL byte, so this is not a text file")
     return text

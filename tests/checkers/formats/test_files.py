@@ -90,8 +90,8 @@ def test_encodings_and_line_endings(file: str, saved: Callable[[str], bytes]) ->
     ("data", "why"),
     [
         (b"JEPSEN\0\0\0\1\0\0", "line 1: this is a binary file; .* use the history.edn"),
-        (b"\xc0\xe6\xca\xf7history", "line 1: not UTF-8: this is a binary file; .* use the history.edn"),
-        (EDN.encode() + b'"caf\xe9"', "line 5: not UTF-8"),
+        (b"\xc0\xe6\xca\xf7history", "line 1: this is a binary file; .* use the history.edn"),
+        (EDN.encode() + b'"caf\xe9"', "line 5: it is not UTF-8"),
         (gzip.compress(EDN.encode(), mtime=0)[:-12], "line 1: the gzip data is corrupt or truncated"),
         ("\ufeff{".encode("utf-16")[:-1], "line 1: the UTF-16 text is corrupt or truncated"),
     ],
@@ -134,3 +134,70 @@ def test_event_size_limit(event: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(edn, "MAX_VALUES", 1 << 10)
     with pytest.raises(HistoryError, match=r"line 1: the event exceeds|more than 1,024 values in one event"):
         read(event.encode())
+
+
+@pytest.mark.parametrize(
+    ("before", "between", "after"),
+    [("", "", ""), ("", " ", "\n"), ("\n", "\n\n  ", ""), ("", ",\r\n", ",\r\n"), ("[\n", ",\n", ",\n]\n")],
+)
+@pytest.mark.parametrize("indent", [None, 2])
+def test_json_layouts(before: str, between: str, after: str, indent: int | None) -> None:
+    objects = [{"a": [{"b": "}\n{"}, {}]}, {}, {"c": ", ]"}]
+    texts = [json.dumps(each, indent=indent) for each in objects]
+    file = before + between.join(texts) + after
+    lines, parsed = zip(*json_objects.parse_objects(file.encode()), strict=True)
+    assert list(parsed) == objects
+    if "\n" in between:
+        assert lines[-1] == file[: file.index(texts[-1])].count("\n") + 1
+
+
+@pytest.mark.parametrize(
+    ("file", "why"),
+    [
+        (b'{"a": 1}\n{"a":\n oops}\n', "line 3: not JSON: invalid character"),
+        (b'[{"a": 1},\n{"a": NaN}]', "line 2: not JSON: invalid character"),
+        (b'[{"a": 1},\n{"a": 2}\n', "line 2: not JSON: input data was truncated"),
+        (b'[{"a": 1},\n5]', "line 2: 5 is not an event"),
+        (b'{"a": 1}\n{"a": "caf\xe9"}\n', "line 2: it is not UTF-8"),
+    ],
+)
+def test_a_json_error_names_its_line(file: bytes, why: str) -> None:
+    with pytest.raises(HistoryError, match=why):
+        list(json_objects.parse_objects(file))
+
+
+def rows(*times: str) -> bytes:
+    """A write of 1, and a read of it."""
+    file = "process,f,value,start,end,status\n0,write,1,{},{},ok\n1,read,1,{},{},ok\n"
+    return file.format(*times).encode()
+
+
+@pytest.mark.parametrize(
+    "times",
+    [
+        ("1.5E+00", "2.5E+00", "9.9e+00", "1.05E+01"),
+        ("5.0E-01", "1E+00", "1.5", "2.000000000000000000e+00"),
+        tuple(f"2024-03-01T12:00:00.00000000{digit}Z" for digit in "1234"),
+        ("2024-03-01 13:00:01 +01:00", "20240301T12:00:02Z", "2024-03-01T12:00:03.0000000001", "2024-03-01 12:00:04"),
+    ],
+)
+def test_spellings_of_times(times: tuple[str, ...]) -> None:
+    assert check_bytes(rows(*times), "register").verdict == "valid"
+    assert check_bytes(rows(*times[2:], *times[:2]), "register").verdict == "invalid"
+
+
+def test_a_time_that_a_spreadsheet_has_rounded_is_refused() -> None:
+    with pytest.raises(HistoryError, match=r"line 2: cannot read the time '1.7E\+12': .* with all their digits"):
+        read(rows(*["1.7E+12"] * 4))
+
+
+@pytest.mark.parametrize("status", ["ok.", "banana", "sent"])
+def test_an_unknown_status_is_not_called_a_failure(status: str) -> None:
+    """The last read is an anomaly whatever the status of the first write means."""
+    file = f"""process,f,value,start,end,status
+        0,write,1,1,2,{status}
+        1,read,1,3,4,ok
+        1,write,2,5,6,ok
+        1,read,1,7,8,ok"""
+    [anomaly] = check_bytes(file.encode(), "register").anomalies
+    assert (anomaly.kind, "failed" in anomaly.text) == ("stale-read", False)

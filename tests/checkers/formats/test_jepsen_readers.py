@@ -60,7 +60,7 @@ INVOKE = b"{:process 0 :type :invoke :f :read :value nil}\n"
         (log, b"\nINFO  jepsen.util - 0 :invoke :write [3", 2, "expected ] before the end of the input"),
         (log, b"INFO  jepsen.util - 0 :ok :read 3\n", 1, "process 0 completes a read that it never invoked"),
         (edn, b"\n[3]", 2, "3 is not a map"),
-        (edn, b"\xff", 1, "not UTF-8"),
+        (edn, b"\xff", 1, "it is not UTF-8: save it as UTF-8"),
         (edn, b"{:process 0 :f :read}", 1, "the event has no 'type' field"),
         (edn, INVOKE + INVOKE, 2, "process 0 invokes a new operation before its previous one completed"),
         (edn, INVOKE.replace(b"0", b"0.5"), 1, "process 0.5 is neither an integer nor a name"),

@@ -175,7 +175,7 @@ def test_a_report_that_cannot_be_written(capsys: pytest.CaptureFixture[str]) -> 
         (OURS, ["--model", "register", "--time-limit", "nan"], "nan is not a number of seconds"),
         (FAR + OURS, ["--model", "register"], "line 1: the time is more than a century"),
         ("\n \n", ["--model", "register"], "line 1: the file is empty"),
-        (b"\x89PNG\r\n\x1a\n\0", ["--model", "register"], "line 1: not UTF-8"),
+        (b"\x89PNG\r\n\x1a\n\0", ["--model", "register"], "line 1: this is a binary file"),
         (b"GIF89a\0\1", ["--model", "register"], "line 1: a NUL byte"),
         ("once upon a time\n", ["--model", "register"], "line 1: no known format starts with 'once upon a time'"),
         ('{"a": 1}\n', ["--model", "register"], "line 1: the event has no 'type' field"),
