@@ -6,7 +6,7 @@ import re
 from typing import Final
 
 UNITS: Final = {"d": 86_400, "h": 3_600, "m": 60, "s": 1}
-_ALL_UNITS: Final = {**UNITS, "ms": 0.001}
+_ALL_UNITS: Final = {**UNITS, "ms": 1e-3, "us": 1e-6, "µs": 1e-6, "ns": 1e-9}
 _NUMBER: Final = r"(?:\d+(?:\.\d+)?|\.\d+)"
 _DURATION: Final = re.compile(r"(?P<sign>[+-]?)" + "".join(rf"(?:(?P<{u}>{_NUMBER}){u})?" for u in _ALL_UNITS))
 

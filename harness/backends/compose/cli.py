@@ -22,6 +22,9 @@ from raftstorm.harness.errors import BadInput, CannotRun, StartFailed
 from raftstorm.results.storage.masking import known_secrets, mask, mask_settings
 
 MAX_FILE_BYTES: Final = 1 << 20
+MAX_VALUES: Final = 1_000_000
+"""The limit on a file's values with its aliases expanded. Without aliases, a file of the largest size has fewer."""
+MAX_DEPTH: Final = 100
 CONFIG_TIMEOUT_S: Final = 60.0
 _UNSET_VARIABLE: Final = re.compile(r'The [\\"]*(\w+)[\\"]* variable is not set')
 ALL_PROFILES: Final = {"COMPOSE_PROFILES": "*"}
@@ -121,6 +124,30 @@ def _check_file(path: str) -> None:
         raise BadInput(f"The compose file {path} {'is not a regular file' if file.exists() else 'does not exist'}.")
     if file.stat().st_size > MAX_FILE_BYTES:
         raise BadInput(f"The compose file {path} exceeds {MAX_FILE_BYTES >> 20} MiB.")
+    if once_per_search(("values", file.absolute()), lambda: _count_values(file)) > MAX_VALUES:
+        raise BadInput(f"The YAML aliases in {path} expand to more than {MAX_VALUES:,} values: nest fewer of them.")
+
+
+def _count_values(file: Path) -> int:
+    """Counts the values that Compose would get by expanding the aliases, which can grow exponentially with the file."""
+    total = 0
+    size_by_anchor: dict[str | None, int] = {}
+    open_collections: list[tuple[str | None, int]] = []  # the anchor of each, and the total before it
+    with suppress(yaml.YAMLError):  # Compose explains the error
+        for event in yaml.parse(_read_text(file), yaml.SafeLoader):
+            if isinstance(event, yaml.CollectionStartEvent):
+                open_collections.append((event.anchor, total))
+                total += 1
+                if len(open_collections) > MAX_DEPTH:  # the parser's time is quadratic in the depth
+                    raise BadInput(f"The compose file {file} is nested more than {MAX_DEPTH} deep.")
+            elif isinstance(event, yaml.CollectionEndEvent):
+                anchor, total_before = open_collections.pop()
+                size_by_anchor[anchor] = total - total_before
+            elif isinstance(event, yaml.AliasEvent):
+                total += size_by_anchor.get(event.anchor, 1)
+            elif isinstance(event, yaml.ScalarEvent):
+                total += 1
+    return total
 
 
 def _config(

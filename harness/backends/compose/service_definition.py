@@ -7,7 +7,6 @@ key is either honoured, listed in `IGNORED_KEYS`, or rejected by name.
 from __future__ import annotations
 
 import os
-import re
 import shlex
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import suppress
@@ -16,6 +15,7 @@ from itertools import chain, islice
 from pathlib import Path
 from typing import Any, Final, Literal
 
+from raftstorm.checkers.formatting.durations import to_seconds
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.plugins.node import RestartPolicy
 from raftstorm.socket_address import SOCKET_NAME
@@ -50,7 +50,6 @@ _HEALTHCHECK_DURATIONS: Final = {
     "start_period": "StartPeriod",
     "start_interval": "StartInterval",
 }
-_UNIT_NS: Final = {"ns": 1, "us": 1e3, "µs": 1e3, "ms": 1e6, "s": 1e9, "m": 60e9, "h": 3600e9}
 
 
 @dataclass(frozen=True)
@@ -180,7 +179,7 @@ def parse_service(name: str, project: Config) -> Service:
         healthcheck=_healthcheck(config.get("healthcheck") or {}),
         restart_policy=_restart_policy(config),
         stop_signal=str(config.get("stop_signal") or "") or None,
-        stop_grace_period_s=_nanoseconds(config["stop_grace_period"]) / 1e9 if "stop_grace_period" in config else None,
+        stop_grace_period_s=_seconds(config, "stop_grace_period") if "stop_grace_period" in config else None,
         create_options={key: config[key] for key in _CREATE_KEYS if key in config},
         host_options=_host_options(config),
         network_options=_network_options(config),
@@ -354,13 +353,15 @@ def _healthcheck(config: Config) -> dict[str, Any]:
     test = ["NONE"] if config.get("disable") else config.get("test")
     check = {"Test": ["CMD-SHELL", test] if isinstance(test, str) else test, "Retries": config.get("retries")}
     for key, api_key in _HEALTHCHECK_DURATIONS.items():
-        check[api_key] = _nanoseconds(config.get(key, ""))
+        check[api_key] = round(_seconds(config, key) * 1e9)
     return {key: value for key, value in check.items() if value}
 
 
-def _nanoseconds(duration: object) -> int:
-    parts = re.findall(r"([\d.]+)([nuµm]?s|m|h)", str(duration))
-    return int(sum(float(number) * _UNIT_NS[unit] for number, unit in parts))
+def _seconds(config: Config, key: str) -> float:
+    try:
+        return to_seconds(str(config.get(key) or 0))
+    except ValueError as error:
+        raise BadInput(f"'{key}' is invalid: {error}") from error
 
 
 def _restart_policy(config: Config) -> RestartPolicy:

@@ -255,3 +255,42 @@ def test_an_override_file_is_merged_only_if_it_is_named(tmp_path: Path) -> None:
     )
     assert (alone.services["db"].environment, alone.unread_overrides) == ({"TO": "real"}, ("compose.override.yml",))
     assert (both.services["db"].environment, both.unread_overrides) == ({"TO": "stub"}, ())
+
+
+def nested_aliases(levels: int, form: str) -> str:
+    lines = ["x-a0: &a0 {a: 1}"]
+    for level in range(1, levels + 1):
+        aliases = ", ".join([f"*a{level - 1}"] * 9)
+        lines.append(f"x-a{level}: &a{level} {form % aliases}")
+    return "\n".join([*lines, "services: {db: {image: x}}"])
+
+
+@pytest.mark.parametrize(
+    ("text", "reason"),
+    [
+        (nested_aliases(11, "{<<: [%s]}"), "YAML aliases .* expand to more than 1,000,000 values"),
+        (nested_aliases(11, "[%s]"), "YAML aliases .* expand to more than 1,000,000 values"),
+        ("x-a:\n" + "- " * 100_000, "nested more than 100 deep"),
+    ],
+    ids=["merged", "listed", "deep"],
+)
+def test_a_file_that_explodes_is_refused_before_compose_sees_it(text: str, reason: str, tmp_path: Path) -> None:
+    (tmp_path / "compose.yaml").write_text(text)
+    with pytest.raises(BadInput, match=reason):
+        cli.resolve(str(tmp_path / "compose.yaml"))
+
+
+def test_a_few_levels_of_aliases_are_accepted(tmp_path: Path) -> None:
+    (tmp_path / "compose.yaml").write_text(nested_aliases(4, "{<<: [%s]}"))
+    assert cli.discover_overrides(str(tmp_path / "compose.yaml")) == []
+
+
+@pytest.mark.parametrize(("text", "seconds"), [("1m30s", 90), ("1.5s", 1.5), ("1s500ms", 1.5), ("2500us", 0.0025)])
+def test_durations(text: str, seconds: float) -> None:
+    [service] = single(stop_grace_period=text).services.values()
+    assert service.stop_grace_period_s == pytest.approx(seconds)
+
+
+def test_an_invalid_duration_is_refused() -> None:
+    with pytest.raises(BadInput, match="'stop_grace_period' is invalid: 'soon' is not a duration"):
+        single(stop_grace_period="soon")
