@@ -27,6 +27,8 @@ EXIT_CANNOT_RUN = 3
 EXIT_INTERRUPTED = 130
 EXIT_BROKEN_PIPE = 141
 """The conventional exit code of a process that SIGPIPE terminated."""
+MAX_ERROR_LINE = 4000
+KEPT_AT_EACH_END = 300
 
 
 class _CommandEntry(NamedTuple):
@@ -182,5 +184,14 @@ def _report_error(message: str, debug: bool, code: int) -> int:
         traceback.print_exc()
     from raftstorm.harness.cli.output import echo  # imports msgspec
 
-    echo(f"raftstorm: {message}", err=True)
+    lines = map(_without_middle, message.split("\n"))
+    echo("raftstorm: " + "\n".join(lines), err=True)
     return code
+
+
+def _without_middle(line: str) -> str:
+    """Shortens a line that quotes a huge value. Its ends say where the value is, and what to do about it."""
+    if len(line) <= MAX_ERROR_LINE:
+        return line
+    omitted = len(line) - 2 * KEPT_AT_EACH_END
+    return f"{line[:KEPT_AT_EACH_END]} [{omitted:,} more characters] {line[-KEPT_AT_EACH_END:]}"

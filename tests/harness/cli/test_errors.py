@@ -265,3 +265,20 @@ def test_runs_lists_nothing_at_first(capsys: pytest.CaptureFixture[str]) -> None
     assert "There are no runs" in capsys.readouterr().out
     assert command("runs", "--json") == 0
     assert json.loads(capsys.readouterr().out) == []
+
+
+@pytest.mark.parametrize(
+    ("table", "start"),
+    [
+        ('[[operation]]\nat = 1\nprocess = 0\nf = "write"\nkey = "r0"\nvalue_json = "HUGE"', "'value_json' takes JSON"),
+        ('[[fault]]\nat = 1\nfor = 1\nkind = "HUGE"', "there is no fault named"),
+    ],
+    ids=["value", "name"],
+)
+def test_a_huge_value_is_not_echoed_whole(table: str, start: str, capsys: pytest.CaptureFixture[str]) -> None:
+    Path("s.toml").write_text(table.replace("HUGE", "[" * 200_000 + "]" * 200_000))
+    assert command("run", "--cluster", "sim", "--schedule", "s.toml") == 3
+    error = capsys.readouterr().err
+    assert f"(line 1): {start}" in error
+    assert "more characters]" in error
+    assert len(error) < 1000
