@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
-from math import isfinite
 from typing import Any
 
 import msgspec
@@ -130,22 +129,10 @@ def seconds_text(nanoseconds: int) -> str:
 
 def toml(value: Any) -> str:
     """Formats a value as inline TOML. It must not contain None."""
-    if isinstance(value, bool):
-        return "true" if value else "false"
-    if isinstance(value, str):
-        return _quoted(value)
-    if isinstance(value, Mapping):
-        return "{" + ", ".join(f"{_quoted(name)} = {toml(item)}" for name, item in value.items()) + "}"
-    if isinstance(value, list | tuple):
-        return "[" + ", ".join(toml(item) for item in value) + "]"
-    assert isinstance(value, int | float)
-    assert isfinite(value)
-    return repr(value)
-
-
-def _quoted(text: str) -> str:
-    """Quotes a TOML string. JSON's escapes are valid in TOML, but DEL must be escaped as well."""
-    return json.dumps(text, ensure_ascii=False).replace("\x7f", "\\u007f")
+    # Inline TOML is JSON with = for its colons, and with DEL escaped. A TOML library lays values out differently,
+    # and stored fingerprints hash this text.
+    text = json.dumps(value, ensure_ascii=False, allow_nan=False, separators=(", ", " = "), default=dict)
+    return text.replace("\x7f", "\\u007f")
 
 
 def _one_line(text: str) -> str:

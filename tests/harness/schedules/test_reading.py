@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import tomllib
 from pathlib import Path
 
 import pytest
@@ -11,6 +12,7 @@ from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis import Begin, End, ScheduledCommand
 from raftstorm.harness.plugins.client import Invocation
 from raftstorm.harness.schedules import Bounds, Script, ScriptedFault, read_script, write_script
+from raftstorm.harness.schedules.writing import toml
 from tests.paths import ROOT
 
 EXAMPLES = sorted(path for path in (ROOT / "docs/internals/findings").glob("*.toml") if path.stem != "matrix")
@@ -232,3 +234,10 @@ def test_the_manuals_examples_are_schedules(example: Path) -> None:
         nodes, system = (*nodes, "etcd"), str(ROOT / "docs/examples/patroni-synchronous/system.py")
     plugins.select(plugins.load("system", system))
     assert read_script(str(example), Bounds(nodes=nodes, time_limit_s=120.0)).faults
+
+
+def test_values_are_written_as_stored_fingerprints_hashed_them() -> None:
+    value = {"n1": [1, -0.5, 1e-7, True], "a b": {"é": 'x"\n\x7f: '}}
+    text = toml(value)
+    assert text == r"""{"n1" = [1, -0.5, 1e-07, true], "a b" = {"é" = "x\"\n\u007f: "}}"""
+    assert tomllib.loads(f"value = {text}") == {"value": value}
