@@ -11,18 +11,13 @@ import os
 import platform
 from contextlib import suppress
 from pathlib import Path
-from typing import Final
 
-_STATE_FIELD: Final = 0
-_START_FIELD: Final = 19
-"""The index of the start time in /proc/PID/stat, counted after the command name."""
-_ENDED: Final = ("Z", "X")
-"""The states of zombie and dead processes."""
+import psutil
 
 
 def owner() -> str:
     """Returns the id that identifies this process as the owner of a cluster."""
-    return f"{_scope()}/{os.getpid()}/{_start_time(os.getpid()) or ''}"
+    return f"{_scope()}/{os.getpid()}/{_start_time(psutil.Process())}"
 
 
 def user() -> str:
@@ -42,7 +37,14 @@ def alive(owner_id: str) -> bool:
     start = owner_id.rpartition("/")[2]
     if scope != _scope() or not rest.isdecimal():
         return True
-    return _is_running(int(rest)) and start in ("", _start_time(int(rest)) or "")
+    try:
+        process = psutil.Process(int(rest))
+        has_ended = process.status() in (psutil.STATUS_ZOMBIE, psutil.STATUS_DEAD)
+        return not has_ended and start in ("", _start_time(process))
+    except psutil.NoSuchProcess:
+        return False
+    except psutil.AccessDenied:
+        return True
 
 
 def _scope() -> str:
@@ -52,21 +54,8 @@ def _scope() -> str:
     return platform.node()
 
 
-def _start_time(pid: int) -> str | None:
-    return _stat(pid, _START_FIELD)
-
-
-def _stat(pid: int, field: int) -> str | None:
-    with suppress(OSError):
-        return Path(f"/proc/{pid}/stat").read_text("utf-8", "replace").rpartition(")")[2].split()[field]
-    return None
-
-
-def _is_running(pid: int) -> bool:
-    try:
-        os.kill(pid, 0)
-    except ProcessLookupError:
-        return False
-    except PermissionError:
-        pass
-    return _stat(pid, _STATE_FIELD) not in _ENDED
+def _start_time(process: psutil.Process) -> str:
+    """Returns the clock ticks from boot to the start, which setting the clock does not change. Only Linux has them."""
+    if not psutil.LINUX:
+        return ""
+    return str(round((process.create_time() - psutil.boot_time()) * os.sysconf("SC_CLK_TCK")))

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-import re
+import resource
 import shutil
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
-from math import inf
 from pathlib import Path
 from typing import Final
+
+import psutil
 
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.run.config.experiment import Experiment
@@ -16,19 +17,18 @@ from raftstorm.results.storage.replay_command import check_elsewhere
 
 MEMORY_PER_OPERATION: Final = 1_700
 DISK_PER_OPERATION: Final = 500
-_MEMORY_LIMITS: Final = (
-    ("/proc/meminfo", r"MemAvailable: *(\d+)", 1024),
-    ("/proc/self/limits", r"Max address space *(\d+)", 1),
-    ("/sys/fs/cgroup/memory.max", r"(\d+)", 1),
-    ("/sys/fs/cgroup/memory/memory.limit_in_bytes", r"(\d+)", 1),
-)
+_CGROUP_LIMITS: Final = (Path("/sys/fs/cgroup/memory.max"), Path("/sys/fs/cgroup/memory/memory.limit_in_bytes"))
+"""A container's memory limit in each version of cgroups, which psutil does not know."""
 
 
 def available_memory() -> float:
-    limits = [inf]
-    for file, pattern, unit in _MEMORY_LIMITS:
-        with suppress(OSError):
-            limits += [int(number) * unit for number in re.findall(pattern, Path(file).read_text())]
+    limits = [psutil.virtual_memory().available]
+    address_space, _ = resource.getrlimit(resource.RLIMIT_AS)
+    if address_space != resource.RLIM_INFINITY:
+        limits.append(address_space)
+    for file in _CGROUP_LIMITS:
+        with suppress(OSError, ValueError):  # "max" is no limit
+            limits.append(int(file.read_text()))
     return min(limits)
 
 

@@ -11,6 +11,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+import psutil
+
 from raftstorm.harness.backends.local.run_processes import kill_all
 from raftstorm.harness.backends.owner_process import alive, owner
 from raftstorm.harness.backends.private_temp_directory import (
@@ -37,12 +39,10 @@ def base() -> Path:
 
 def on_tmpfs(folder: Path) -> bool:
     """Returns True if the directory is on a tmpfs."""
-    device = folder.stat().st_dev
-    number = f"{os.major(device)}:{os.minor(device)}"
-    with suppress(OSError):
-        mounts = (line.split(" - ") for line in Path("/proc/self/mountinfo").read_text("utf-8").splitlines())
-        return any(mount.split()[2] == number and kind.startswith("tmpfs ") for mount, kind in mounts)
-    return False
+    mounts = [mount for mount in psutil.disk_partitions(all=True) if folder.resolve().is_relative_to(mount.mountpoint)]
+    # The innermost mount counts, and of several in one place the last.
+    mounts.sort(key=lambda mount: len(mount.mountpoint))
+    return bool(mounts) and mounts[-1].fstype == "tmpfs"
 
 
 def claim(name: str, *, keep: bool) -> Path:

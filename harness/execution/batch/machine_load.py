@@ -11,8 +11,9 @@ import time
 from collections import Counter, defaultdict
 from collections.abc import Iterable
 from math import floor
-from pathlib import Path
 from typing import Final, NamedTuple
+
+import psutil
 
 from raftstorm.harness.run.checking.time_budgets import available_cpus
 
@@ -52,10 +53,8 @@ class CpuMeter:
         return time.monotonic() - self._started_s
 
     def read(self) -> CpuUse:
-        load, busy_s = os.getloadavg()[0], _busy_cpu_s()
-        if busy_s is None or self._busy_s is None:
-            return CpuUse(available_cpus(), load, load)
-        return CpuUse(available_cpus(), (busy_s - self._busy_s) / self.elapsed_s, load)
+        busy = (_busy_cpu_s() - self._busy_s) / self.elapsed_s
+        return CpuUse(available_cpus(), busy, os.getloadavg()[0])
 
 
 def affordable_jobs(use: CpuUse, running: float, cap: int | None = None, *, searching: bool = False) -> int:
@@ -102,11 +101,7 @@ def productive_jobs(affordable: int, runs: Iterable[RunThroughput]) -> int:
     return fastest if rates[fastest] > CLEARLY_MORE * rates[largest] else affordable
 
 
-def _busy_cpu_s() -> float | None:
-    """Returns the CPU time of all processes since boot, or None if the system does not say."""
-    try:
-        fields = Path("/proc/stat").read_text("ascii").split(maxsplit=9)
-        user, nice, system, _idle, _iowait, irq, softirq, steal = map(int, fields[1:9])
-    except (OSError, ValueError):
-        return None
-    return (user + nice + system + irq + softirq + steal) / os.sysconf("SC_CLK_TCK")
+def _busy_cpu_s() -> float:
+    """Returns the CPU time of all processes since boot. A guest's time is already part of the user time."""
+    times = psutil.cpu_times()._asdict()
+    return float(sum(seconds for use, seconds in times.items() if use not in ("idle", "iowait", "guest", "guest_nice")))

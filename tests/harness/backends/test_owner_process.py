@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import subprocess
 import sys
+from pathlib import Path
 
 import pytest
 
@@ -38,3 +39,10 @@ def test_reused_pid_is_not_the_owner() -> None:
 @pytest.mark.parametrize("written", ["", "garbage", "another-machine/1/2", "another-machine/999999999/2"])
 def test_unknown_owner_counts_as_alive(written: str) -> None:
     assert alive(written)
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux has the start in clock ticks")
+def test_the_start_is_the_kernels_count_of_ticks() -> None:
+    """The labels of existing clusters hold that number."""
+    fields = Path("/proc/self/stat").read_text().rpartition(")")[2].split()
+    assert owner().split("/")[2] == fields[19]

@@ -241,24 +241,25 @@ def test_bad_ssh_config(tmp_path: Path, line: str, message: str) -> None:
         "Match Host other\nHostName 10.0.0.9",
     ],
 )
-def test_another_hosts_settings_never_apply(tmp_path: Path, other: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_another_hosts_settings_never_apply(tmp_path: Path, other: str) -> None:
     (tmp_path / "live").write_text("Host db*\nHostName 10.0.0.9\n")
     config = f"{other.format(tmp_path)}\nHost db\nHostName 10.0.0.1"
     assert configured(tmp_path, config).hosts[0].address == "10.0.0.1"
+
+
+def test_ssh_config_needs_ssh(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PATH", str(tmp_path))
-    with pytest.raises(BadInput, match="needs the program ssh"):
-        configured(tmp_path, config)
+    with pytest.raises(BadInput, match="needs the program ssh: install the OpenSSH client"):
+        configured(tmp_path, "Host db\nHostName 10.0.0.1")
 
 
 @needs_ssh
-def test_plain_forms_are_read_as_ssh_reads_them(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_keys_accumulate_and_the_first_address_counts(tmp_path: Path) -> None:
     keys = {"first": generate(), "second": CLIENT_KEY}
     for name, key in keys.items():
         (tmp_path / name).write_text(private_text(key))
     config = "".join(f"IdentityFile {tmp_path}/{name}\n" for name in ("absent", *keys))
     config += f"UserKnownHostsFile {tmp_path}/first {tmp_path}/known\n# a comment\nHost DB\nPort 1\n"
     config += "host a d?\n\thostname 10.0.0.1\nProxyJump eve@10.0.0.2:24,10.0.0.3\nHost db\nHostName 10.0.0.9\nPort 23"
-    with_ssh = configured(tmp_path, config)
-    assert with_ssh.hosts[0].identities == tuple(keys.values())
-    monkeypatch.setenv("PATH", str(tmp_path))
-    assert configured(tmp_path, config) == with_ssh
+    [host] = configured(tmp_path, config).hosts
+    assert (host.identities, host.address, host.port) == (tuple(keys.values()), "10.0.0.1", 23)
