@@ -34,10 +34,6 @@ class Limit(msgspec.Struct, frozen=True):
     def option(self) -> str:
         return self.withdrawal or withdrawal_line(",".join(self.promises), has_class=False)
 
-    def __contains__(self, words: str) -> bool:
-        """The ready-made clients used to yield sentences, which a subclass may filter."""
-        return words in str(self)
-
     def __str__(self) -> str:
         effect = "accept that" if self.withdrawal else "stop all checks of that data"
         if self.withdrawal.startswith("--expected"):  # a single run stays invalid

@@ -49,9 +49,8 @@ async def recording_crash_points(
     """Enter it once the servers have been started. Raises ControlError."""
     try:
         await asyncio.gather(*(request_disk(node, {"do": "begin", "sync_delay_s": sync_delay_s}) for node in nodes))
-    except FaultError as error:  # an --image may have the disk of an earlier release
-        if sync_delay_s:
-            raise ControlError(f"Could not set --sync-delay on {error}") from error
+    except FaultError as error:
+        raise ControlError(f"Could not prepare the faulty disk of {error}") from error
     yield
     if folder is not None:
         await asyncio.gather(*(_collect(node, folder) for node in nodes))

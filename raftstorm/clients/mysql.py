@@ -14,7 +14,6 @@ from pymysql.constants import CLIENT
 
 from raftstorm.client import BadInput, Denied, Forms, Limit, NotLeader, Refused, Status, Unsupported
 from raftstorm.clients import sql_forms as forms
-from raftstorm.clients.ready_made import as_sentences
 from raftstorm.clients.sql import SCHEMA, SQL, LockTimeout, Rejected, at_level
 from raftstorm.clients.sql_cold_data import FILL_COLUMN
 from raftstorm.clients.sql_forms import (
@@ -221,7 +220,6 @@ class MySQL(SQL):
             applied = sum(int(last or first) - int(first) + 1 for first, last in ranges)
         return Status(role="replica" if self.is_replica() else "leader", applied=applied)
 
-    @as_sentences
     def settings_warnings(self) -> Iterator[Limit]:
         is_replicated = self.ask("show replicas") or self.ask("show slave hosts") or self.is_replica()
         limits = mysql_limits(self.setting, bool(is_replicated))

@@ -28,7 +28,6 @@ from raftstorm.client import (
     parameter,
 )
 from raftstorm.clients import sql_forms as forms
-from raftstorm.clients.ready_made import as_sentences
 from raftstorm.clients.sql import SQL, LockTimeout, Rejected, at_level
 from raftstorm.clients.sql_cold_data import FILL_COLUMN
 from raftstorm.clients.sql_forms import INSERT, REPEATABLE_READ, SELECT, Duplicate, Form, Reply, Table
@@ -272,7 +271,6 @@ class Postgres(SQL):
             return Status(role=role or "ready")
         return Status(role=role or "leader", applied=int(rows[0][0]))
 
-    @as_sentences
     def settings_warnings(self) -> Iterator[Limit]:
         def setting(name: str) -> str | None:
             if name == "synchronous_mode":  # Patroni passes it on to the server only after a standby has joined

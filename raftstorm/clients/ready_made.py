@@ -2,33 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from functools import wraps
+from collections.abc import Iterator, Sequence
 from pathlib import PurePosixPath
-from typing import Any
 
 from raftstorm.client import Client, Limit
-
-
-class _Sentence(str):
-    """A limit that is also its sentence, because a subclass may treat the results of `settings_warnings` as either."""
-
-    limit: Limit
-    __class__ = Limit  # type: ignore[assignment]
-
-    def __getattr__(self, name: str) -> Any:
-        return getattr(super().__getattribute__("limit"), name)
-
-
-def as_sentences(method: Callable[[Any], Iterable[Limit]]) -> Callable[[Any], Iterator[Any]]:
-    @wraps(method)
-    def sentences(self: Any) -> Iterator[Any]:
-        for limit in method(self):
-            sentence = _Sentence(limit)
-            sentence.limit = limit
-            yield sentence
-
-    return sentences
 
 
 class ReadyMade(Client):

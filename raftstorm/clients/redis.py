@@ -34,7 +34,7 @@ from raftstorm.client import (
     parameter,
 )
 from raftstorm.clients import redis_cold_data
-from raftstorm.clients.ready_made import ReadyMade, as_sentences
+from raftstorm.clients.ready_made import ReadyMade
 from raftstorm.clients.redis_forms import COUNTERS, REGISTERS, SETS, Form, data_type
 from raftstorm.clients.redis_settings import PORTS, expected_losses
 
@@ -458,7 +458,6 @@ class Redis(ReadyMade):
         info = self.info()
         return next((info[key] for key in (f"{info.get('server_name')}_version", "redis_version") if key in info), None)
 
-    @as_sentences
     def settings_warnings(self) -> Iterator[Limit]:
         def setting(name: str) -> str | None:
             return next(map(str, (self._ask("CONFIG", "GET", name) or ())[1:]), None)

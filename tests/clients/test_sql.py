@@ -162,7 +162,7 @@ def test_long_statements_of_our_own_lift_the_timeout_of_the_role(dialect, name, 
 def test_data_on_a_tmpfs_is_a_limit(mounts, limits):
     client = scripted(Postgres, {"show data_directory": [["/pg/data"]]}.get)
     client.node.mounts = mounts
-    assert sum("/pg/data is on a tmpfs" in each for each in client.settings_warnings()) == limits
+    assert sum("/pg/data is on a tmpfs" in str(each) for each in client.settings_warnings()) == limits
 
 
 @pytest.mark.parametrize(

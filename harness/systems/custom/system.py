@@ -193,7 +193,7 @@ class ClientSystem(BaseSystem):
             session = self.connect(world, node, timeout_s=PROBE_TIMEOUT_S, session="settings")
             with suppress(Definite, Indefinite), closing(session):
                 found = await session.call("settings_warnings")
-                return [getattr(each, "limit", each) if isinstance(each, Limit) else Limit(str(each)) for each in found]
+                return [each if isinstance(each, Limit) else Limit(str(each)) for each in found]
         return None
 
     def repeated_error(self, node: Node) -> str | None:
