@@ -22,6 +22,7 @@ from benchmarks.mutation.mutants import draw_sample, find_mutants
 from benchmarks.mutation.search import MutantResult, search_mutant
 from raftstorm.harness.execution.batch.journal import Journal
 from raftstorm.harness.plugins.node.bundle import shipped_source
+from raftstorm.results.storage.journal_lines import LineFormat
 
 SEEDS: Final = 500
 SEED_STRIDE: Final = 20
@@ -64,7 +65,7 @@ def main() -> int:
     root = shipped_source()
     sample = draw_sample(root, options.seed, options.size)
     print(f"{len(sample)} of {len(find_mutants(root))} mutants", flush=True)
-    with Journal[MutantResult](options.journal, MutantResult) as journal:
+    with Journal(options.journal, LineFormat[MutantResult](MutantResult)) as journal:
         results = {result.mutant: result for result in journal.read()}
         for number, mutant in enumerate(sample):
             earlier = results.get(mutant)

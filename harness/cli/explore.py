@@ -33,7 +33,7 @@ from raftstorm.harness.exploring.search_store import ROOT, SearchSettings, Searc
 from raftstorm.harness.exploring.strategy import SHOWN_DEFAULTS, varied_options
 from raftstorm.harness.exploring.trial import DEFAULTS
 from raftstorm.harness.run.checking.time_budgets import available_cpus
-from raftstorm.harness.run.config.experiment import OPTIONS, STORED_DEFAULTS, Experiment
+from raftstorm.harness.run.config.experiment import OPTIONS
 from raftstorm.harness.run.config.loading import build_experiment, load_file, normalize, override
 from raftstorm.harness.run.config.plan import create_plan
 from raftstorm.harness.run.config.validation import check_expected
@@ -236,19 +236,23 @@ def _real_session(given: Mapping[str, Any], search: _SearchOptions, resumed_stor
 
 
 def _simulated_session(given: Mapping[str, Any], search: _SearchOptions, resumed_store: SearchStore | None) -> Session:
-    experiment = build_experiment(DEFAULTS, STORED_DEFAULTS if resumed_store else {}, given)
+    experiment = build_experiment(DEFAULTS, given)
     if not experiment.simulated:
         raise BadInput("This search is of the simulator, so it needs --cluster sim.")
-    if refused := NOT_OFFERED.intersection(given) - {"simulator-version"}:  # a resumed search has stored that option
+    if refused := NOT_OFFERED.intersection(given):
         raise BadInput(f"A search cannot use the option {min(refused)!r}.")
     check_expected(experiment.expected)
     plan = create_plan(experiment)
     plan.system.check(plan.system_options)
     node_loader.check(experiment)
+    if resumed_store and resumed_store.settings.had_other_simulator:
+        echo(
+            "warning: this search began in another simulator, so its first seeds give other runs now",
+            err=True,
+        )
 
     dask = connect_workers(search.workers)
-    options = {"simulator-version": Experiment().simulator_version, **given}
-    store = resumed_store or _create_store(options, search, varied=varied_options(experiment, given))
+    store = resumed_store or _create_store(given, search, varied=varied_options(experiment, given))
     executor = dask.simulation_executor() if dask else local_executor(search.jobs)
     return SimulatedSession(experiment, store, Explorer(experiment, store, keep_going=search.keep_going), executor)
 

@@ -206,7 +206,8 @@ def _start(
 def _resume(results: Path, path: str, shard: Shard, cluster: DaskCluster | None) -> tuple[NightlyStore, NightlyConfig]:
     store = click.get_current_context().with_resource(resume_store(results, path, shard))
     earlier = _earlier_cells(store.folder.parent, store.manifest.file)
-    config = read_config(str(store.folder / CONFIG_FILE), Path(store.manifest.folder), store.manifest.cells, earlier)
+    copy = str(store.folder / CONFIG_FILE)
+    config = read_config(copy, Path(store.manifest.folder), store.manifest.cells, earlier, is_stored=True)
     _check_workers(config, cluster)
     with suppress(BadInput):
         if read_toml("The nightly configuration", path).text != config.text:

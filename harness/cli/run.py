@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -40,8 +39,6 @@ from raftstorm.harness.execution.replay.recorded_build import MAX_MINUTES, Confi
 from raftstorm.harness.run.config.experiment import OPTIONS, option_flags
 from raftstorm.harness.run.config.loading import normalize, override, read_experiment
 from raftstorm.harness.run.config.plan import Plan
-from raftstorm.harness.run.config.scenario_options import with_split_parts
-from raftstorm.harness.scenarios.faults import KINDS
 from raftstorm.results.analysis.failure_signature import ObservedFailure
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.run_info import RunInfo
@@ -80,13 +77,6 @@ def run(experiment: str | None, jobs: int | None, verbose: bool, as_json: bool, 
     """
     options, file = read_experiment(experiment) if experiment else ({}, None)
     baseline = stored_baseline(file.content, str(experiment)) if file else None
-    if baseline and not baseline.build:
-        with suppress(StoreError):  # release 0.10 recorded the images only in the run beside a reproducer
-            beside = RunFolder(Path(str(experiment)).parent).run()
-            if stored_baseline(beside, "run.json") == baseline:
-                baseline = msgspec.structs.replace(baseline, build=beside)
-    if baseline and baseline.scenarios and not baseline.is_split:
-        options, baseline = _with_split_parts(options, baseline)
     given, planner = given_options(flags), partial(_plan_with, options)
     plan, notice = planner(given)
     if notice:
@@ -104,18 +94,6 @@ def run(experiment: str | None, jobs: int | None, verbose: bool, as_json: bool, 
         session.write_reproducers()
     comparison = compare_replays(str(experiment), RunInfo(), {}, verdicts) if baseline else None
     session.finish(comparison, command_again("run", str(experiment), given) if baseline else "")
-
-
-def _with_split_parts(options: Mapping[str, Any], baseline: Baseline) -> tuple[dict[str, Any], Baseline]:
-    """A reproducer of release 0.14 may need a situation that is now a scenario of its own. The test is the same."""
-    kinds = options.get("nemesis", KINDS)
-    names, required = (with_split_parts(each, kinds) for each in (options.get("scenario", ()), baseline.scenarios))
-    fingerprint = msgspec.structs.replace(baseline.fingerprint, test="")
-    if {*names} <= {*options.get("scenario", ())}:
-        return {**options}, baseline
-    return {**options, "scenario": names}, msgspec.structs.replace(
-        baseline, scenarios=(*required,), fingerprint=fingerprint
-    )
 
 
 def _plan_with(options: Mapping[str, Any], overrides: Mapping[str, Any]) -> tuple[Plan, str]:

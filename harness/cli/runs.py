@@ -36,7 +36,7 @@ def _date(context: click.Context, parameter: click.Parameter, given: str | None)
 @click.argument("text", nargs=-1)
 @click.option("--system", help="Only runs of this system.")
 @click.option("--workload", help="Only runs with this workload.")
-@click.option("--cluster", "place", help="Only runs on this backend: docker, local, ssh or sim.")
+@click.option("--cluster", "backend", help="Only runs on this backend: docker, local, ssh or sim.")
 @click.option(
     "--verdict", type=click.Choice([verdict.value for verdict in Verdict]), help="Only runs with this verdict."
 )

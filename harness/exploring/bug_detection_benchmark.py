@@ -14,15 +14,14 @@ from typing import Any, Final
 import msgspec
 
 from raftstorm.harness.errors import BadInput, CannotRun
-from raftstorm.harness.execution.batch.journal import Journal, check_format
+from raftstorm.harness.execution.batch.journal import Journal
 from raftstorm.harness.execution.batch.progress import BatchProgress
 from raftstorm.harness.exploring.explorer import SearchTotals
-from raftstorm.harness.exploring.search_store import FORMAT
 from raftstorm.harness.exploring.strategy import Strategy
 from raftstorm.harness.exploring.trial import Finding, Outcome, TrialRunner
 from raftstorm.harness.run.config.experiment import Experiment
-
-FORMAT_WITH_VARIED: Final = 2
+from raftstorm.results.storage.journal_lines import LineFormat
+from raftstorm.results.storage.migration import searches
 
 
 class HuntSettings(msgspec.Struct, kw_only=True, frozen=True, tag="hunting"):
@@ -31,14 +30,13 @@ class HuntSettings(msgspec.Struct, kw_only=True, frozen=True, tag="hunting"):
     varied: tuple[str, ...] = ()
     """The options that the search chooses for each run."""
     version: str
-    format: int = 0
 
     def is_compatible(self, other: HuntSettings) -> bool:
-        """Returns whether two sets of settings are equivalent.
+        """Returns whether this hunt can be resumed with the `other` settings, which must fix no option that it varies.
 
-        Options that an older version did not store count as their defaults."""
+        An option that is not named has its default."""
         defaults = msgspec.json.decode(msgspec.json.encode(Experiment()))
-        same_search = (self.first_seed, self.varied) == (other.first_seed, other.varied)
+        same_search = self.first_seed == other.first_seed and set(self.varied) <= set(other.varied)
         return same_search and defaults | self.options == defaults | other.options
 
 
@@ -48,6 +46,9 @@ class HuntEntry(msgspec.Struct, kw_only=True, frozen=True, tag="run"):
     wall_s: float
     """The total time spent on this bug so far."""
     outcome: Outcome
+
+
+_LINES: Final = LineFormat[HuntSettings | HuntEntry](HuntSettings | HuntEntry, searches.HUNT_STEPS)
 
 
 @dataclass
@@ -77,14 +78,13 @@ class HuntStore:
 
         `wildcards` names the options given as "all". They keep their stored values, since "all" grows between releases.
         """
-        self.settings = msgspec.structs.replace(settings, format=FORMAT)
-        self.journal = Journal[HuntSettings | HuntEntry](path, HuntSettings | HuntEntry)
+        self.settings = settings
+        self.journal = Journal(path, _LINES)
         self._results: dict[str | None, BugResult] = {}
         try:
             path.parent.mkdir(parents=True, exist_ok=True)
         except OSError as error:
             raise CannotRun(f"{path.parent} cannot be created: {error.strerror}.") from error
-        check_format(path, next(Journal[dict[str, Any]](path, dict[str, Any]).read(), {}), FORMAT)
         with self.journal:
             self._load(wildcards)
 
@@ -97,13 +97,12 @@ class HuntStore:
         if isinstance(stored, HuntSettings):
             expanded = {name: stored.options[name] for name in wildcards if name in stored.options}
             self.settings = msgspec.structs.replace(self.settings, options=self.settings.options | expanded)
-            if stored.format < FORMAT_WITH_VARIED:
-                self.settings = msgspec.structs.replace(self.settings, varied=())
         if not (isinstance(stored, HuntSettings) and stored.is_compatible(self.settings)):
             raise BadInput(
                 f"The journal {self.journal.path} belongs to a hunt with other settings: use another --store, or "
                 "--fresh to start over."
             )
+        self.settings = msgspec.structs.replace(self.settings, varied=stored.varied)
         for entry in entries:
             if isinstance(entry, HuntEntry):
                 self._accumulate(entry)

@@ -38,6 +38,8 @@ from raftstorm.results.nightly.artifacts import REPRODUCER, repeat_command
 from raftstorm.results.nightly.bug_report import encode, explained_alone, read_evidence, report_blocks
 from raftstorm.results.nightly.journal_entry import ShortSchedule
 from raftstorm.results.storage.errors import StoreError
+from raftstorm.results.storage.journal_lines import LineFormat
+from raftstorm.results.storage.migration import searches
 from raftstorm.results.storage.replay_command import command_for, replay_command
 from raftstorm.results.storage.store import BUG_REPORT, RunFolder, write_atomically
 from raftstorm.results.storage.stored_verdict import decode_verdict
@@ -97,7 +99,7 @@ class BugEntry(msgspec.Struct, frozen=True, kw_only=True):
         sightings = [
             replace(each.sighting, classes=classes, has_leader=None, forms=self.used_forms) for each in self.evidence
         ]
-        return [self.schedule.target, *sightings] if self.schedule else sightings
+        return [self.schedule.sighting, *sightings] if self.schedule else sightings
 
     @property
     def group(self) -> FailureGroup:
@@ -290,9 +292,7 @@ def _file_in(run: Path | None, name: str) -> str | None:
 
 
 def _command(run: Path) -> str:
-    """Returns the command that repeats a run.
-
-    Release 0.7.0 wrote no reproducer file for a reduced run, so such a run's command comes from its run.json."""
+    """Returns the command that repeats a run. Without a reproducer, a reduced run has only its own command."""
     is_reduced = run.parent.parent.name == "reduced"
     if is_reduced and not (run / REPRODUCER).exists():
         with suppress(StoreError):
@@ -306,6 +306,9 @@ class _StoredList(msgspec.Struct):
     bugs: list[BugEntry]
 
 
+_LIST_FORMAT: Final = LineFormat[_StoredList](_StoredList, searches.BUG_LIST_STEPS)
+
+
 def bug_entries(
     store: SearchStore, outcomes: Sequence[Outcome], runs: int = 0, *, save: bool = False
 ) -> list[BugEntry]:
@@ -313,13 +316,13 @@ def bug_entries(
 
     `runs` is the number of runs in the search. It is needed only if `outcomes` leaves out those that passed.
 
-    The stored list is used if it is up to date. A search that is in progress, was killed or is from an earlier release
-    has no such list, so it is made from the journals, and written if `save` is set."""
+    The stored list is used if it is up to date. A search that is in progress or was killed has no such list, so it is
+    made from the journals, and written if `save` is set."""
     reductions = list(store.reductions.read())
     runs = runs or len(outcomes)
     journal_lengths = runs, len(reductions)
-    with suppress(OSError, msgspec.MsgspecError):
-        stored = msgspec.json.decode((store.folder / FILE).read_bytes(), type=_StoredList)
+    with suppress(OSError, StoreError, msgspec.MsgspecError):
+        stored = _LIST_FORMAT.decode((store.folder / FILE).read_bytes(), FILE)
         if stored.journal_lengths == journal_lengths and all(entry.evidence for entry in stored.bugs):
             return _without_repeated_examples(stored.bugs)
 
@@ -341,7 +344,7 @@ def bug_entries(
         amend("the bug report", lambda entry: entry.write_unreduced_report(store))
     if save and not errors:  # a release without the error should not find an incomplete list
         with suppress(StoreError):  # the list can be made again from the journals
-            write_atomically(store.folder / FILE, msgspec.json.encode(_StoredList(journal_lengths, entries)))
+            write_atomically(store.folder / FILE, _LIST_FORMAT.encode(_StoredList(journal_lengths, entries)))
     return [replace(entry, error=errors.get(entry.number, "")) for entry in entries]
 
 
@@ -433,7 +436,7 @@ def _explained(
 
 
 def _used_forms(bug: Bug) -> tuple[str, ...]:
-    used = [bug.schedule.target.forms] if bug.schedule else [occurrence.forms for occurrence in bug.occurrences]
+    used = [bug.schedule.sighting.forms] if bug.schedule else [occurrence.forms for occurrence in bug.occurrences]
     return tuple(forms_by_use(used)) if all(used) else ()
 
 

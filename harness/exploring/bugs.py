@@ -173,7 +173,7 @@ class Reduction(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The number of the run that showed the failure, or CARRIED_OVER."""
     failure: Failure
     trigger: str = ""
-    """The class that the failure had in that run. Earlier releases did not store it."""
+    """The class that the failure had in that run, if that is known."""
     trials: int = 0
     schedule: ShortSchedule | None = None
     """None if the failure did not recur."""
@@ -185,7 +185,7 @@ class Reduction(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     @property
     def kept_forms(self) -> tuple[str, ...]:
         """The forms that the failure needs or, if that is open, those that it still used."""
-        return (self.schedule.failure.forms or self.schedule.target.forms) if self.schedule else ()
+        return (self.schedule.failure.forms or self.schedule.sighting.forms) if self.schedule else ()
 
     @property
     def keys(self) -> set[Key]:
@@ -302,7 +302,7 @@ def _key_of_scenario(occurrence: Occurrence, reduction: Reduction) -> Key | None
     if not (schedule := reduction.schedule) or not schedule.scenarios:
         return None
     key = Key(schedule.group.primary.symptom, schedule.trigger, reduction.kept_forms)
-    is_same = occurrence.key.symptom == key.symptom and schedule.target.recurs_as(occurrence.sighting)
+    is_same = occurrence.key.symptom == key.symptom and schedule.sighting.recurs_as(occurrence.sighting)
     return key if is_same or reduction.was_for(occurrence) else None
 
 
@@ -369,7 +369,7 @@ def waiting_for_reduction(outcomes: Sequence[Outcome], reductions: Sequence[Redu
             reduced_episodes_by_key[occurrence.key].add(occurrence.origin)
 
     waiting = []
-    reduced = [reduction.schedule.target for reduction in reductions if reduction.schedule]
+    reduced = [reduction.schedule.sighting for reduction in reductions if reduction.schedule]
     for bug in list_bugs(outcomes, reductions):
         if bug.schedule is not None:
             continue
@@ -387,7 +387,7 @@ def _urgency(occurrence: Occurrence, reductions: Sequence[Reduction]) -> tuple[o
     A vague anomaly or an unknown class goes last, because it mostly turns out to be one of the others."""
     sighting, is_unknown = occurrence.sighting, occurrence.key.trigger == triggers.UNKNOWN
     was_tried = any(reduction.failure.symptom == occurrence.failure.symptom for reduction in reductions)
-    was_tried |= any(each.schedule and each.schedule.target.recurs_as(sighting) for each in reductions)
+    was_tried |= any(each.schedule and each.schedule.sighting.recurs_as(sighting) for each in reductions)
     turn = reductions_in(occurrence.area, reductions)
     has_known_forms = any(each.kept_forms and {*each.kept_forms} <= {*occurrence.forms} for each in reductions)
     obscurity = sighting.is_vague, is_unknown, was_tried, sighting.obscurity, not occurrence.listed.has_one_suspect

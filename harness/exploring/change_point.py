@@ -157,10 +157,10 @@ def _sum(one: Iterable[int], other: Iterable[int]) -> tuple[int, int]:
 
 def rise_p_value(before: Point, after: Point) -> float:
     """Returns the probability of at least this rise occurring by chance (Fisher's exact test, one-sided)."""
-    failing, tries = before.came + after.came, before.tries + after.tries
+    failing, tries = before.failed + after.failed, before.tries + after.tries
     ways = sum(
         comb(after.tries, late) * comb(before.tries, failing - late)
-        for late in range(after.came, min(failing, after.tries) + 1)
+        for late in range(after.failed, min(failing, after.tries) + 1)
     )
     return ways / comb(tries, failing)
 

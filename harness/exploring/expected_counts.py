@@ -37,7 +37,7 @@ class ExpectedCount(NamedTuple):
     def by_circumstance(self) -> dict[str, list[Outcome]]:
         """Groups the runs by what their failure came after, such as "failover". A run may be in several groups.
 
-        Simulated runs and those of earlier releases have no circumstances, and are under the empty string."""
+        Runs without circumstances, such as simulated ones, are under the empty string."""
         runs: dict[str, list[Outcome]] = {}
         for outcome in self.outcomes:
             circumstances = []

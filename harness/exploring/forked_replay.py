@@ -35,6 +35,7 @@ from raftstorm.harness.simulation.simulate import Simulated, Simulation
 from raftstorm.harness.world.random_streams import Fork
 from raftstorm.harness.world.virtual import NS, VirtualWorld
 from raftstorm.results.analysis.failure_signature import Failure
+from raftstorm.results.storage.journal_lines import LineFormat
 
 FORK_CPU_LIMIT_S: Final = 60.0
 _DESCRIPTIVE: Final = ("error", "evidence", "effects")
@@ -249,4 +250,4 @@ class ReplayRequest:
 
     @property
     def responses(self) -> Journal[Response]:
-        return Journal(self.response_path, Response, sync=False)
+        return Journal(self.response_path, LineFormat(Response), sync=False)

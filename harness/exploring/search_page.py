@@ -1,6 +1,6 @@
 """The page of a search: its failures and warnings, what it tried and reached, and whether it still finds anything new.
 
-It is rendered from the journal, so it also works for a search that is in progress or was stored by an earlier release.
+It is rendered from the journal, so it also works for a search that is in progress or was killed.
 """
 
 from __future__ import annotations

@@ -11,7 +11,9 @@ runs/             the failing runs, and on real nodes the inconclusive ones
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
@@ -20,19 +22,17 @@ import msgspec
 from raftstorm.harness.errors import BadInput, CannotRun
 from raftstorm.harness.execution.batch.journal import Journal, read_settings
 from raftstorm.harness.exploring.bugs import Reduction
-from raftstorm.harness.exploring.trial import Outcome
+from raftstorm.harness.exploring.trial import OUTCOME_LINES, Outcome
 from raftstorm.harness.run.config.loading import normalize
 from raftstorm.harness.run.stored_code import Origin, sign
 from raftstorm.results.analysis.failure_signature import ObservedFailure
 from raftstorm.results.storage.errors import StoreError
+from raftstorm.results.storage.journal_lines import LineFormat
+from raftstorm.results.storage.migration import searches
 from raftstorm.results.storage.store import RunFolder, write_atomically
 
 ROOT: Final = Path("results/explore")
 SETTINGS_FILE: Final = "explore.json"
-FORMAT: Final = 2
-"""The format version of searches and hunts. Since 2, the options differ between runs."""
-REAL_FORMAT: Final = 3
-"""The version for a search of real nodes. An earlier release must refuse that, and not resume it as a simulation."""
 
 
 class SearchSettings(msgspec.Struct, kw_only=True, frozen=True):
@@ -44,12 +44,12 @@ class SearchSettings(msgspec.Struct, kw_only=True, frozen=True):
     """True for a search of real nodes."""
     max_jobs: int | None = None
     """The most clusters that the search may choose to run on one machine. A nightly run sets it."""
-    learns: bool = False
-    """Only true in searches stored by the first release, whose trials could be forks of other trials."""
+    had_other_simulator: bool = False
+    """True if its first runs cannot be repeated from their seeds."""
     signatures: dict[str, str] | None = None
     """Proof that this user has named the code in `options`, so that resuming may load it (run/stored_code.py)."""
     version: str
-    format: int = 0
+    format: int = searches.FORMAT
 
 
 class EarlierBug(msgspec.Struct, frozen=True):
@@ -64,9 +64,11 @@ class SearchStore:
     def __init__(self, folder: Path, settings: SearchSettings) -> None:
         self.folder = folder
         self.settings = settings
-        self.journal = Journal[Outcome](folder / "trials.jsonl", Outcome)
-        self.reductions = Journal[Reduction](folder / "reductions.jsonl", Reduction)
-        self.earlier_bugs = Journal[EarlierBug](folder / "earlier.jsonl", EarlierBug)
+        self.journal = Journal(folder / "trials.jsonl", OUTCOME_LINES)
+        self.reductions = Journal(
+            folder / "reductions.jsonl", LineFormat[Reduction](Reduction, searches.REDUCTION_STEPS)
+        )
+        self.earlier_bugs = Journal(folder / "earlier.jsonl", LineFormat[EarlierBug](EarlierBug))
 
     @property
     def origin(self) -> Origin:
@@ -96,8 +98,7 @@ def create_search(folder: Path, settings: SearchSettings) -> SearchStore:
     except OSError as error:
         raise CannotRun(f"{folder} cannot be created: {error.strerror}.") from error
     signatures = sign(normalize(settings.options))
-    format_version = REAL_FORMAT if settings.real else FORMAT
-    settings = msgspec.structs.replace(settings, format=format_version, signatures=signatures)
+    settings = msgspec.structs.replace(settings, signatures=signatures)
     write_atomically(folder / SETTINGS_FILE, msgspec.json.format(msgspec.json.encode(settings), indent=1) + b"\n")
     return SearchStore(folder, settings)
 
@@ -111,10 +112,11 @@ def list_searches(root: Path) -> list[Path]:
 def open_search(folder: Path) -> SearchStore:
     if not (folder / SETTINGS_FILE).exists():
         raise BadInput(f"{folder} is not a search directory: it has no {SETTINGS_FILE}.")
-    settings = read_settings(folder / SETTINGS_FILE, SearchSettings, REAL_FORMAT)
-    if settings.real:
-        for run in folder.glob("runs/*"):
-            with suppress(StoreError):
-                if settings.version == "0.10.0" and RunFolder(run).info().options.get("failover-timeout") == 0:
-                    settings.options["failover-timeout"] = 0
-    return SearchStore(folder, settings)
+    migrate = partial(searches.migrate_settings, options_of_runs=_options_of_runs(folder))
+    return SearchStore(folder, read_settings(folder / SETTINGS_FILE, SearchSettings, searches.FORMAT, migrate))
+
+
+def _options_of_runs(folder: Path) -> Iterator[dict[str, Any]]:
+    for run in folder.glob("runs/*"):
+        with suppress(StoreError):
+            yield RunFolder(run).info().options

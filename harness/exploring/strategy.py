@@ -77,7 +77,7 @@ def with_choices(experiment: Experiment, seed: int, choices: Mapping[str, Any]) 
 
 
 class Strategy:
-    """Runs the trials of one search. It chooses the `varied` options; earlier releases varied none."""
+    """Runs the trials of one search. It chooses the `varied` options."""
 
     def __init__(
         self, experiment: Experiment, varied: Collection[str], finished: Iterable[Outcome], *, coverage: bool = False

@@ -36,6 +36,8 @@ from raftstorm.results.analysis.failure_signature import Failure, FailureGroup, 
 from raftstorm.results.analysis.fix_evidence import Witness
 from raftstorm.results.analysis.same_failure import failure, failure_groups, flatten_groups, restore_groups
 from raftstorm.results.analysis.triggers import classes_in
+from raftstorm.results.storage.journal_lines import LineFormat
+from raftstorm.results.storage.migration import searches
 from raftstorm.results.storage.store import create
 from raftstorm.results.storage.stored_verdict import StoredAnomaly
 
@@ -94,7 +96,7 @@ class Finding(msgspec.Struct, frozen=True, omit_defaults=True):
     episode: int | None = None
     """The position of the episode that is most likely to have caused it."""
     suspects: tuple[Suspect, ...] = ()
-    hides_others: bool = msgspec.field(default=False, name="spoils")
+    hides_others: bool = False
     """True if it kept the run from showing other failures."""
     has_leader: bool | None = None
     lost: bool = False
@@ -179,8 +181,6 @@ class Outcome(msgspec.Struct, frozen=True, kw_only=True):
     """The result of a trial, as stored in the journal of a search or hunt."""
 
     number: int = 0
-    parent: int | None = None
-    """Only in searches stored by the first release: the trial from which this one was forked."""
     seed: int
     fork: tuple[str, ...] = ()
     choices: dict[str, Any] = {}
@@ -195,7 +195,7 @@ class Outcome(msgspec.Struct, frozen=True, kw_only=True):
     """The number of successful operations of each type, and of effective faults of each kind."""
     shortfalls: dict[str, int] = {}
     """The required value of each count that is too low, if nothing else makes the verdict unknown."""
-    error: str | None = msgspec.field(default=None, name="trouble")
+    error: str | None = None
     """The traceback of a harness error that ended the trial."""
     virtual_s: float = 0.0
     cpu_s: float = 0.0
@@ -221,6 +221,9 @@ class Outcome(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def groups(self) -> list[FailureGroup]:
         return groups_of(self.findings)
+
+
+OUTCOME_LINES: Final = LineFormat[Outcome](Outcome, searches.OUTCOME_STEPS)
 
 
 def groups_of(findings: Iterable[Finding]) -> list[FailureGroup]:

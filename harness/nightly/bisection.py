@@ -41,7 +41,7 @@ from raftstorm.results.analysis.failure_signature import FailureGroup
 from raftstorm.results.nightly.comparison import CurrentFailure, Status
 from raftstorm.results.nightly.fix_detection import RISK, clean_runs_needed
 from raftstorm.results.nightly.journal_entry import BUILD, Bisection, JournalEntry, Outcome
-from raftstorm.results.nightly.reader import BISECTIONS, NightlyResult
+from raftstorm.results.nightly.reader import BISECTION_LINES, BISECTIONS, NightlyResult
 from raftstorm.results.nightly.versions import SHORT, commits_between
 
 MIN_SEEDS: Final = 4
@@ -66,7 +66,7 @@ def bisect_failures(
         if commit_range is None or template is None or template.source is None:
             continue
         progress.begin(f"bisecting {failure.group.title}")
-        with Journal[Bisection](result.folder / BISECTIONS, Bisection) as journal:
+        with Journal(result.folder / BISECTIONS, BISECTION_LINES) as journal:
             search = _create_search(result, failure, template, commit_range, journal, runners, progress)
             try:
                 search.bisect(first_bad)

@@ -39,6 +39,7 @@ from raftstorm.harness.toml_file import TomlFile, read_toml, with_final_period
 from raftstorm.results.analysis.expected_patterns import misspelling
 from raftstorm.results.nightly.artifacts import portable_path
 from raftstorm.results.nightly.reproductions import Expectation
+from raftstorm.results.storage.migration.nights import migrate_configuration
 from raftstorm.results.storage.untrusted_values import plain
 
 CANARY: Final = "canary"
@@ -213,14 +214,21 @@ def _run(command: str, folder: Path) -> tuple[bool, str]:
 
 
 def read_config(
-    path: str, folder: Path | None = None, prefixes: Sequence[str] = (), earlier: Sequence[str] = ()
+    path: str,
+    folder: Path | None = None,
+    prefixes: Sequence[str] = (),
+    earlier: Sequence[str] = (),
+    *,
+    is_stored: bool = False,
 ) -> NightlyConfig:
     """Reads a configuration whose paths are relative to `folder`, by default its own directory. Raises BadInput.
 
     With `prefixes`, only the cells whose names begin with one of them are kept, and only their tables are loaded.
-    `earlier` has the names of the cells of earlier nights, latest first.
+    `earlier` has the names of the cells of earlier nights, latest first. `is_stored` marks a night's own copy.
     """
     file = read_toml("The nightly configuration", path)
+    if is_stored:
+        file = replace(file, content=migrate_configuration(file.content))
     folder = Path(path).parent if folder is None else folder
     settings = _read_settings(file)
     tables = file.tables("cell")

@@ -18,8 +18,8 @@ from raftstorm.harness.nightly.git_checkout import build, relocate, temporary_ch
 from raftstorm.harness.nightly.matrix import min_duration_s
 from raftstorm.harness.nightly.plan import PlannedRun
 from raftstorm.harness.nightly.runners import Runners
-from raftstorm.results.nightly.journal_entry import JournalEntry, Revision
-from raftstorm.results.nightly.reader import PAIRS, NightlyResult
+from raftstorm.results.nightly.journal_entry import Revision
+from raftstorm.results.nightly.reader import ENTRY_LINES, PAIRS, NightlyResult
 from raftstorm.results.nightly.regressions import suspected_regressions
 
 MAX_PAIRS: Final = 12
@@ -44,7 +44,7 @@ def run_pairs(
         with (
             suppress(BadInput, CannotRun),
             temporary_checkout(runs[0], old.commit) as checkout,
-            Journal[JournalEntry](result.folder / PAIRS, JournalEntry) as journal,
+            Journal(result.folder / PAIRS, ENTRY_LINES) as journal,
         ):
             for run in _alternate(runs, old, checkout):
                 if progress.interrupted() or progress.time_left_s() < min_duration_s(run.experiment):

@@ -101,7 +101,9 @@ def _regular_needs(verdict: StoredVerdict, witness: Witness) -> Iterator[Needs]:
 
 
 def _may_hide(schedule: ShortSchedule, verdict: StoredVerdict, witness: Witness) -> bool:
-    needs = schedule.needs or Needs(schedule.target, {}, schedule.promises)
+    needs = schedule.needs
+    if needs is None:  # its run could not be read, so nothing shows that this one has done what the failure needs
+        return True
     has_look_alike = any(map(needs.may_recur_as, sightings_in(verdict)))
     return has_look_alike or bool(missing_evidence(needs, witness))
 
@@ -134,7 +136,9 @@ def _classify(verdict: Mapping[str, Any], error: str) -> Outcome:
 def _same_failures(schedule: ShortSchedule, verdict: StoredVerdict) -> set[tuple[str, ...]]:
     """Returns the symptoms of a run that are the failure for which its schedule was made."""
     symptoms, sightings = signatures({}, verdict), sightings_in(verdict)
-    return {symptoms[positions[0]].symptom for each, positions in sightings.items() if schedule.target.recurs_as(each)}
+    return {
+        symptoms[positions[0]].symptom for each, positions in sightings.items() if schedule.sighting.recurs_as(each)
+    }
 
 
 def _merge_symptoms_of_bug(
@@ -194,6 +198,7 @@ def _entry(run: PlannedRun, outcome: Outcome, *reasons: str) -> JournalEntry:
         number=run.number,
         seed=run.seed,
         backend=run.experiment.cluster,
+        simulated=run.is_simulated,
         outcome=outcome,
         tested=run.tested,
         reason="; ".join([*reasons, *retry])[:MAX_REASON_LENGTH] or None,

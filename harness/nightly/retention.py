@@ -13,7 +13,7 @@ from raftstorm.harness.nightly.config import NUMBERS, Retention
 from raftstorm.harness.nightly.store import RUNS
 from raftstorm.results.nightly import artifacts
 from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome
-from raftstorm.results.nightly.reader import JOURNAL, read_entries
+from raftstorm.results.nightly.reader import ENTRY_LINES, JOURNAL, read_entries
 from raftstorm.results.storage import comments
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.store import LATEST
@@ -34,7 +34,7 @@ def remove_expired(folders: Sequence[Path], retention: Retention, now: datetime 
     now = now or datetime.now(UTC)
     for folder in folders:
         with suppress(OSError, StoreError):  # an unreadable result is left alone
-            entries = read_entries(folder / JOURNAL, JournalEntry)
+            entries = read_entries(folder / JOURNAL, ENTRY_LINES)
             expired = {Path(entry.run).name for entry in entries if entry.run and _has_expired(entry, retention, now)}
             for name in expired:
                 _remove_run_and_copies(folder, name)

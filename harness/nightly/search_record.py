@@ -17,7 +17,7 @@ from typing import Final
 import msgspec
 
 from raftstorm.checkers.verdict import Verdict
-from raftstorm.harness.exploring.trial import Outcome
+from raftstorm.harness.exploring.trial import OUTCOME_LINES, Outcome
 from raftstorm.harness.nightly.plan import PlannedRun
 from raftstorm.results.nightly.reader import read_entries
 from raftstorm.results.storage.errors import StoreError
@@ -31,7 +31,7 @@ def load_record(run: PlannedRun) -> tuple[Outcome, ...]:
     """Returns what the cell's latest search has learned, or nothing if that cannot be read."""
     for path in reversed(_copies(run.result_folder.parent, _file_name(run))):
         with suppress(StoreError):
-            return tuple(read_entries(path, Outcome))
+            return tuple(read_entries(path, OUTCOME_LINES))
     return ()
 
 
@@ -53,7 +53,7 @@ def save_record(run: PlannedRun, new: tuple[Outcome, ...]) -> None:
         to_combine = len(outcomes) - MAX_OUTCOMES + 1
         outcomes = [_combine(outcomes[:to_combine]), *outcomes[to_combine:]]
     kept = (msgspec.structs.replace(each, number=number) for number, each in enumerate(outcomes))
-    write_atomically(run.result_folder / _file_name(run), msgspec.json.Encoder().encode_lines(kept))
+    write_atomically(run.result_folder / _file_name(run), b"".join(map(OUTCOME_LINES.encode, kept)))
 
 
 def _combine(outcomes: list[Outcome]) -> Outcome:

@@ -16,8 +16,16 @@ from raftstorm.harness.nightly import search_record
 from raftstorm.harness.nightly.plan import Shard
 from raftstorm.harness.nightly.store import CONFIG_FILE, PLAN, RUNS, Manifest, NightlyStore, read_manifest
 from raftstorm.results.nightly import artifacts, outputs
-from raftstorm.results.nightly.journal_entry import Bisection, JournalEntry, run_id
-from raftstorm.results.nightly.reader import BISECTIONS, JOURNAL, PAIRS, NightlyResult, read_result
+from raftstorm.results.nightly.journal_entry import run_id
+from raftstorm.results.nightly.reader import (
+    BISECTION_LINES,
+    BISECTIONS,
+    ENTRY_LINES,
+    JOURNAL,
+    PAIRS,
+    NightlyResult,
+    read_result,
+)
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.store import LATEST, write_atomically
 
@@ -98,10 +106,10 @@ def _merge_runs(store: NightlyStore, results: Sequence[NightlyResult]) -> None:
 
 def _merge_investigations(store: NightlyStore, results: Sequence[NightlyResult]) -> None:
     """Copies the paired runs and the steps of bisections."""
-    with Journal[JournalEntry](store.folder / PAIRS, JournalEntry) as pairs:
+    with Journal(store.folder / PAIRS, ENTRY_LINES) as pairs:
         for entry in (entry for each in results for entry in each.pairs):
             pairs.append(entry)
-    with Journal[Bisection](store.folder / BISECTIONS, Bisection) as journal:
+    with Journal(store.folder / BISECTIONS, BISECTION_LINES) as journal:
         steps = [step for each in results for step in each.bisections]
         for step in sorted(steps, key=lambda step: (step.confirmed, -step.candidates)):  # the last one counts
             journal.append(step)

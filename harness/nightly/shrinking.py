@@ -27,7 +27,7 @@ from raftstorm.harness.run.config.experiment import OPTIONS, Experiment
 from raftstorm.results.analysis.failure_signature import DELETED_VALUE, FailureGroup
 from raftstorm.results.analysis.same_failure import failure_groups
 from raftstorm.results.nightly.journal_entry import JournalEntry, ShortSchedule, run_id
-from raftstorm.results.nightly.reader import SHRUNK, NightlyResult
+from raftstorm.results.nightly.reader import ENTRY_LINES, SHRUNK, NightlyResult
 from raftstorm.results.storage.masking import secret_parameters
 from raftstorm.results.storage.replay_command import NOT_REPLAYED, explicit_options
 from raftstorm.results.storage.store import RunFolder, make_folder, write_atomically
@@ -47,7 +47,7 @@ def shrink_failures(result: NightlyResult, progress: BatchProgress) -> None:
     if not stored:
         return
     progress.begin("shrinking")
-    with Journal[JournalEntry](result.folder / SHRUNK, JournalEntry) as journal:
+    with Journal(result.folder / SHRUNK, ENTRY_LINES) as journal:
         finished = set(map(run_id, journal.read()))
         for entry in stored:
             if run_id(entry) not in finished and not progress.should_stop():
@@ -124,7 +124,7 @@ def find_short_schedule(
 
 def with_needs(schedule: ShortSchedule, shrunk: RunFolder) -> ShortSchedule:
     verdict = shrunk.verdict() or {}
-    return msgspec.structs.replace(schedule, needs=needs_of(schedule.target, verdict, witness_of(verdict, shrunk)))
+    return msgspec.structs.replace(schedule, needs=needs_of(schedule.sighting, verdict, witness_of(verdict, shrunk)))
 
 
 def _why_not_shrunk(child: ChildResult) -> str:
@@ -135,7 +135,7 @@ def _why_not_shrunk(child: ChildResult) -> str:
 
 
 def record_shrink_error(folder: Path, entry: JournalEntry, reason: str) -> None:
-    with Journal[JournalEntry](folder / SHRUNK, JournalEntry) as journal:
+    with Journal(folder / SHRUNK, ENTRY_LINES) as journal:
         journal.append(msgspec.structs.replace(entry, shrink_error=reason))
 
 

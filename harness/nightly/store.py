@@ -30,11 +30,11 @@ from raftstorm.harness.nightly.plan import Shard
 from raftstorm.harness.run.stored_code import Origin, sign
 from raftstorm.harness.toml_file import read_toml
 from raftstorm.results.nightly.journal_entry import JournalEntry
-from raftstorm.results.nightly.reader import JOURNAL
+from raftstorm.results.nightly.reader import ENTRY_LINES, JOURNAL
+from raftstorm.results.storage.migration.nights import FORMAT
 from raftstorm.results.storage.store import LATEST, point_latest, write_atomically
 
 ROOT: Final = Path("results/nights")
-FORMAT: Final = 1
 PLAN: Final = "plan.json"
 CONFIG_FILE: Final = "night.toml"
 RUNS: Final = "runs"
@@ -148,9 +148,10 @@ def _identity(folder: Path, manifest: Manifest) -> str:
 
 
 def _open_session(folder: Path, manifest: Manifest) -> Iterator[NightlyStore]:
-    with Journal[JournalEntry](folder / JOURNAL, JournalEntry) as journal:
+    with Journal(folder / JOURNAL, ENTRY_LINES) as journal:
         manifest = msgspec.structs.replace(manifest, began=(*manifest.began, f"{datetime.now(UTC):%Y-%m-%dT%H:%M:%SZ}"))
         manifest = msgspec.structs.replace(manifest, signatures=sign({CONFIG_FILE: _identity(folder, manifest)}))
+        manifest = msgspec.structs.replace(manifest, format=FORMAT)  # the journal gets lines of that format
         write_atomically(folder / PLAN, msgspec.json.format(msgspec.json.encode(manifest), indent=1) + b"\n")
         yield NightlyStore(folder, manifest, journal)
 

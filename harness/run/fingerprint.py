@@ -17,6 +17,7 @@ from raftstorm.harness.plugins.system_loader import split
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.schedules import Script, write_script
+from raftstorm.results.storage.migration.reproducers import options_to_digest
 from raftstorm.results.storage.replay_command import NOT_REPLAYED, explicit_options
 from raftstorm.results.storage.run_info import RunInfo
 
@@ -68,14 +69,10 @@ def digests_of(plan: Plan) -> dict[str, str]:
     """Returns those fields of a fingerprint that cannot be derived from the rest of run.json."""
     options, defaults = plan.experiment.stored_options(), Experiment().stored_options()
     ignored = {*_NOT_THE_TEST, *explicit_options(options), "swarm", *(_FOR_RANDOM_FAULTS if plan.script else ())}
-    if not plan.experiment.failover_timeout:  # 0 is what release 0.10 implied
-        ignored.add("failover-timeout")
-    if not plan.experiment.final_power_loss:  # False is what release 0.15 implied
-        ignored.add("final-power-loss")
     test = {key: value for key, value in options.items() if key not in ignored and value != defaults[key]}
     _, *tables = write_script(plan.script or Script()).strip().split("\n\n")
     client = Path(split(plan.experiment.system)[0])
-    digests = {"test": digest_of([test, sorted(tables)])}
+    digests = {"test": digest_of([options_to_digest(test), sorted(tables)])}
     if isinstance(plan.backend, BuildsServers):
         digests |= plan.backend.source_digests()
     if client.is_file():

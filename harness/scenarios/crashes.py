@@ -126,7 +126,7 @@ async def crash_after_acknowledgement(stage: Stage) -> Witness:
     return await _crash_with_deciding_copy(stage, near[0], [leader, *near], far)
 
 
-@scenario("entries-are-kept", needs=(CRASHES, READS), split_from="crash-after-acknowledgement")
+@scenario("entries-are-kept", needs=(CRASHES, READS))
 async def crash_after_commit(stage: Stage) -> Witness:
     """A bare majority commits an entry. The leader crashes, and then has the only copy in the next majority."""
     near, far = stage.halves(leader := await stage.elect())
@@ -166,7 +166,7 @@ async def crash_during_append(stage: Stage) -> Witness:
     return Witness(before.node, text, [before, after], [write])
 
 
-@scenario("what-is-durable-stays", needs=("last_index", POWER, PACKETS), split_from="crash-around-truncation")
+@scenario("what-is-durable-stays", needs=("last_index", POWER, PACKETS))
 async def crash_during_truncation(stage: Stage) -> Witness:
     """A former leader loses power while it replaces its stale entries."""
     old, leader = await stage.diverge(stale=stage.rng.randint(10, 20), committed=1)
@@ -177,7 +177,7 @@ async def crash_during_truncation(stage: Stage) -> Witness:
     return await _crash_while_catching_up(stage, old, "while its stale entries were to be replaced")
 
 
-@scenario("what-is-durable-stays", needs=("last_index", POWER, PACKETS, SNAPSHOTS), split_from="crash-around-snapshot")
+@scenario("what-is-durable-stays", needs=("last_index", POWER, PACKETS, SNAPSHOTS))
 async def crash_during_snapshot(stage: Stage) -> Witness:
     """A former leader loses power while it is sent a snapshot."""
     old, _ = await stage.diverge(stale=2, committed=1)
@@ -244,7 +244,7 @@ async def _crash_at_rest(stage: Stage, node: str) -> tuple[Poll, Poll]:
     return before, await restart_alone(stage, crash)
 
 
-@scenario("what-is-durable-stays", needs=(DISK, CRASHES), split_from="newer-term-during-sync")
+@scenario("what-is-durable-stays", needs=(DISK, CRASHES))
 async def deposed_during_sync(stage: Stage) -> Witness:
     """A leader's entry is replaced while it is still being synced. A crash then shows which of them was stored."""
     rest = stage.others(old := await stage.elect())

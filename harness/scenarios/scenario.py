@@ -93,8 +93,6 @@ class Scenario(NamedTuple):
     needs: tuple[str, ...]
     """Fields of a status, kinds of fault, and whatever else `Stage.needs` knows."""
     steps: Steps
-    split_from: str = ""
-    """The scenario that played this situation too in release 0.14, and whose reproducers therefore need it."""
     checks_witness: bool = False
     """Its steps raise NotReached unless its rules could have failed, so occasions.py is not asked."""
     is_basic: bool = False

@@ -166,7 +166,6 @@ def _fault(table: Mapping[str, Any], bounds: Bounds) -> ScriptedFault:
     kind = bounds.load_kind(name)
     at_s, until_s = _span(table, bounds)
     details = {key: value for key, value in table.items() if key not in _COMMON_KEYS}
-    # Earlier releases had only POSIX semantics, so that is what a power failure without this key means.
     semantics = details.pop(SEMANTICS, POSIX) if cuts_power(name, details) else LINUX
     if semantics not in (LINUX, LINUX_ANY_BYTE, POSIX):
         raise BadInput(f'{SEMANTICS!r} takes "{LINUX}" or "{POSIX}", not {semantics!r}')

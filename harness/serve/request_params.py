@@ -14,7 +14,7 @@ from raftstorm.results.index import Filters
 from raftstorm.results.storage.comments import Comment
 from raftstorm.results.storage.errors import StoreError
 
-FILTERS: Final = ("text", "system", "workload", "place", "verdict", "rule", "commit", "since", "until")
+FILTERS: Final = ("text", "system", "workload", "backend", "verdict", "rule", "commit", "since", "until")
 MAX_FORM_BYTES: Final = 256 * 1024
 MARGIN_S: Final = 0.5
 """The margin shown around a comment that is pinned to a single instant."""

@@ -103,7 +103,7 @@ def is_named(failure: Failure, name: str) -> bool:
     """Returns True if the signature contains all the words of `name`, in any order.
 
     An invariant may also be named by its whole title."""
-    # Earlier releases reported a failure in a server's log under the crash invariant, and their patterns must match.
+    # Like the promise no-crashes, the crash invariant covers a failure that a server has only logged.
     rule = failure.rule or (CRASH if failure.kind == NODE_FAILED else "")
     words, title = _words(name), _words(invariant_title(rule))
     if name.strip() in INVARIANTS:  # an id must match exactly, or same-state would match same-log-same-state

@@ -4,8 +4,8 @@ An `ObservedFailure` is one symptom in one run. It has a signature, `Failure`, w
 can be compared across runs. One bug usually trips several checkers, and a `FailureGroup` lists their records.
 
 Runs, searches, nights, replays and the shrinker all work with that record. same_failure.py reads it from a verdict.
-What is stored has older shapes, which are converted at the edge: a search's journal has `Finding`s
-(exploring/trial.py), and reproducers and replay journals have only the record's `sighting`.
+Two stored forms are more compact: a search's journal has `Finding`s (exploring/trial.py), and reproducers and replay
+journals have only the record's `sighting`.
 
 Nothing but an experiment can show that two failures are one bug, so each relation errs on its safe side:
 
@@ -15,7 +15,7 @@ Nothing but an experiment can show that two failures are one bug, so each relati
     `recurs_as`        prefers to join. A bug that shows in another workload is not fixed, so only the harm and the
                        class of fault count. Before a bug is called gone, `may_recur_as` also rules out its look-alikes.
 
-Runs and releases differ in what they know, so two details *agree* if they are equal or one is unknown.
+Runs differ in what they know, so two details *agree* if they are equal or one is unknown.
 """
 
 from __future__ import annotations
@@ -42,7 +42,6 @@ from raftstorm.results.analysis.cause.direct_violations import (
 )
 from raftstorm.results.analysis.sent_requests import with_forms_text
 from raftstorm.results.analysis.triggers import (
-    CLASSES,
     MAINTENANCE,
     NETWORK_OR_PROCESS,
     NO_FAULT,
@@ -68,8 +67,8 @@ _SYNONYMS: Final = {
 }
 """Kinds of anomaly that count as one symptom. Which of them a bug causes depends on chance: on the request that it hit,
 on the sign of an amount, or on which checker reports it first."""
-_EARLIER_EXIT_SITE: Final = re.compile(r"exited with code [1-9]\d*")
-"""Earlier releases gave this site to crashes whose error they did not recognize."""
+_ONLY_EXIT_CODE: Final = re.compile(r"exited with code [1-9]\d*")
+"""Such a site records nothing about the error. It can be a title, but it tells no two crashes apart."""
 _LAST_WORDS: Final = re.compile(r"^(exit code \d+) after logging .*")
 _TRAILING_VARIABLE: Final = re.compile(r" \S*#\S*$")
 _KIND_TITLES: Final = {
@@ -95,7 +94,7 @@ _VAGUE_KINDS: Final = ("counter-too-high", "counter-too-low", "members-differ", 
 
 
 class Failure(msgspec.Struct, frozen=True, order=True):
-    """The signature of one symptom. A field that a run or an earlier release left empty is unknown."""
+    """The signature of one symptom. A field that a run left empty is unknown."""
 
     system: str
     workload: str
@@ -110,7 +109,7 @@ class Failure(msgspec.Struct, frozen=True, order=True):
     id: str = ""
     """Derived: the violated invariant, or else the workload and the kind. Titles may change, but ids do not."""
     site: str = ""
-    """The error and the location of a crash. Earlier releases stored none, and such a crash matches any other."""
+    """The error and the location of a crash. A crash without one matches any other."""
     cannot_restart: bool = False
     """True if the crash kept its server from ever starting again. It does not tell two failures apart."""
     trigger: str = ""
@@ -142,12 +141,12 @@ class Failure(msgspec.Struct, frozen=True, order=True):
 
     @property
     def certain_site(self) -> str:
-        """The site as release 0.9 stored it: without a last log line, which may be unrelated to the exit."""
+        """The site without a last log line, which may be unrelated to the exit."""
         return _LAST_WORDS.sub(r"\1 without an error message", self.site)
 
     @property
     def _known_site(self) -> str:
-        return "" if _EARLIER_EXIT_SITE.fullmatch(self.site) else innermost(self.site)
+        return "" if _ONLY_EXIT_CODE.fullmatch(self.site) else innermost(self.site)
 
     @property
     def symptom(self) -> tuple[str, ...]:
@@ -192,9 +191,7 @@ def _agree(one: str, other: str) -> bool:
 def _triggers_agree(one: str, other: str) -> bool:
     if _agree(one, other) or UNKNOWN in (one, other):
         return True
-    # Earlier releases stored a term such as "failover" instead of this class, and included maintenance in it.
-    has_earlier_term = one not in CLASSES or other not in CLASSES or MAINTENANCE in (one, other)
-    return has_earlier_term and NETWORK_OR_PROCESS in (one, other)
+    return {one, other} == {MAINTENANCE, NETWORK_OR_PROCESS}  # the second includes the first
 
 
 class Harm(IntEnum):
@@ -231,9 +228,9 @@ class ObservedFailure(msgspec.Struct, frozen=True, omit_defaults=True):
     """One symptom in a run, with the text of its clearest anomaly."""
 
     failure: Failure
-    text: str = msgspec.field(default_factory=str)  # with a factory it is always stored, as earlier releases require
+    text: str = msgspec.field(default_factory=str)  # with a factory it is always stored, and part of digests
     group: int = 0
-    """Symptoms of the same bug in a run share this number. 0 means that they were stored without grouping."""
+    """Symptoms of the same bug in a run share this number."""
     cause: str = ""
     """Only the first symptom of a group has the cause, and the `events` that led to it."""
     returned: bool = False
@@ -248,7 +245,7 @@ class ObservedFailure(msgspec.Struct, frozen=True, omit_defaults=True):
     after: tuple[str, ...] = ()
     """On real nodes, what it came after, such as "failover" and "partition" (triggers.py)."""
     classes: tuple[str, ...] = ()
-    """The classes of those faults. Earlier releases recorded none."""
+    """The classes of those faults, if they are known."""
     has_leader: bool | None = None
     """Whether a node claimed to lead during an outage, if that is known."""
     forms: tuple[str, ...] = ()
@@ -303,7 +300,7 @@ class ObservedFailure(msgspec.Struct, frozen=True, omit_defaults=True):
             return False
         if first.rule and second.rule:  # a violated invariant, or the site of a crash, says more than the harm
             return first.is_listed_with(second)
-        if second.lost and not first.lost and first.id == second.id:  # earlier releases called that a stale read too
+        if second.lost and not first.lost and first.id == second.id:  # a stale read may turn out to be a loss
             return True
         if self.harm or other.harm:
             return self.harm == other.harm and {self.has_leader, other.has_leader} != {True, False}
@@ -428,7 +425,7 @@ class FailureGroup:
     def includes(self, symptom: Failure) -> bool:
         """Two bugs may share a kind of anomaly, so a further symptom counts only if the same checker reported it."""
         alike = (each for each in self.symptoms if each.checker == symptom.checker)
-        # Whether a stale read counts as a loss depends on timing, and earlier releases did not record it.
+        # Whether a stale read counts as a loss depends on timing.
         pairs = ((symptom, each) for each in (self.primary, *alike))
         return any(
             a.is_listed_with(b) or replace(a, lost=False).is_listed_with(replace(b, lost=False)) for a, b in pairs

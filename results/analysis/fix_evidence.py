@@ -11,10 +11,9 @@ from typing import Final
 
 import msgspec
 
-from raftstorm.checkers.cluster.silences import NO_RECOVERY
 from raftstorm.checkers.counterexample import join_and
 from raftstorm.checkers.formatting.plural import plural
-from raftstorm.checkers.promises import AWAY, NODE_RECOVERY, RECOVERY
+from raftstorm.checkers.promises import NODE_RECOVERY, RECOVERY
 from raftstorm.checkers.raft_invariants import invariant_title
 from raftstorm.checkers.scenario_log import Ending, Play
 from raftstorm.checkers.traces.polled_invariants import NAME as RAFT_POLLS
@@ -22,7 +21,6 @@ from raftstorm.checkers.traces.polled_invariants import RULES, SCENARIO_RULES, m
 from raftstorm.results.analysis.cause.consequences import READS
 from raftstorm.results.analysis.failure_signature import ObservedFailure
 from raftstorm.results.analysis.triggers import NO_FAULT
-from raftstorm.results.storage.migration.promise_names import violated_promise
 from raftstorm.results.storage.untrusted_values import plain
 
 MIN_FAULT_SHARE: Final = 0.75
@@ -35,7 +33,7 @@ class Needs(msgspec.Struct, frozen=True):
     sighting: ObservedFailure
     faults: dict[str, int]
     promises: tuple[str, ...] = ()
-    """The violated promises. Release 0.10 recorded neither these nor the following fields."""
+    """The violated promises."""
     withdrawn: tuple[str, ...] = ()
     needs_restart: bool = True
     """False if it is known to have occurred before the final restart."""
@@ -49,22 +47,19 @@ class Needs(msgspec.Struct, frozen=True):
     """The Raft scenarios that must be played. Their faults depend on what the nodes do, so those are not counted."""
     scenario_fields: tuple[str, ...] = ()
     """The fields and methods from which the polls of a violated scenario had any data."""
-    is_split: bool = False
-    """False in a record of release 0.14, some of whose scenarios have been split since."""
     read_mode: str = ""
-    """How the clients were told to read, or "default". Releases before 0.16 did not record it."""
+    """How the clients were told to read, or "default". It is empty if that was not recorded."""
     needs_power_loss: bool = False
     """True if it needs the final restart, and that cut the power."""
+    possible_promises: tuple[str, ...] = ()
+    """If `promises` was not recorded: those to which its kind of anomaly can belong."""
 
     def may_recur_as(self, seen: ObservedFailure) -> bool:
         return any(each.may_recur_as(seen) for each in (self.sighting, *self.consequences))
 
     def promises_among(self, made: Collection[str]) -> Sequence[str]:
-        """Without a record, it may have violated any promise to which its kind of anomaly can belong."""
-        failure = self.sighting.failure
-        details = [dict[str, str](), {AWAY if failure.kind == NO_RECOVERY else "node": ""}]
-        possible = [violated_promise(failure.workload or failure.checker, failure.kind, each) for each in details]
-        return self.promises or [name for name in possible if name in made] or possible
+        """Returns the promises that a run must check, given those that it has `made`."""
+        return self.promises or [name for name in self.possible_promises if name in made] or self.possible_promises
 
 
 class Witness(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -74,7 +69,7 @@ class Witness(msgspec.Struct, frozen=True, omit_defaults=True):
     unknown: str = ""
     """Why it was not fully checked."""
     promises: dict[str, bool] | None = msgspec.field(default=None, name="checked")
-    """Whether each promise that was made was checked. It is None in the incomplete records of releases before 0.13."""
+    """Whether each promise that was made was checked. None if that was not recorded."""
     withdrawn: tuple[str, ...] = ()
     skipped_restart: bool = False
     cut_power: bool | None = None
@@ -134,7 +129,7 @@ def missing_evidence(needs: Needs, run: Witness) -> str:
     if run.unknown:
         return f"a run was inconclusive ({run.unknown})"
     if run.promises is None:
-        return "an earlier release did not record its checks"
+        return "its checks were not recorded"
     for name in needs.sighting.failure.forms or (*needs.sighting.forms, *needs.forms):
         if name not in run.forms:
             return f"the form {plain(name, 60)} did not run"
@@ -146,8 +141,10 @@ def missing_evidence(needs: Needs, run: Witness) -> str:
         return "the final restart was skipped"
     if needs.needs_power_loss and run.cut_power is False:
         return "the final restart did not cut the power"
+    if not (required := needs.promises_among(run.promises)):
+        return "the promise that it violated was not recorded"
     withdrawn = {entry.partition("@")[0] for entry in run.withdrawn if entry not in needs.withdrawn}
-    for name in needs.promises_among(run.promises):
+    for name in required:
         if name in withdrawn or not run.has_checked(name, needs):
             return f'the promise "{plain(name, 60)}" was {"withdrawn" if name in withdrawn else "not checked"}'
     if (failure := needs.sighting.failure).checker == RAFT_POLLS and not _has_tested(failure.rule, needs, run):

@@ -391,11 +391,8 @@ def flatten_groups(groups: Iterable[FailureGroup]) -> tuple[ObservedFailure, ...
 
 
 def restore_groups(symptoms: Iterable[ObservedFailure]) -> list[FailureGroup]:
-    """Undoes `flatten_groups`.
-
-    Earlier releases stored no group numbers, so those symptoms are grouped by signature. They also stored consequences
-    as failures of their own, which are folded here."""
-    groups: dict[object, list[ObservedFailure]] = {}
+    """Undoes `flatten_groups`."""
+    groups: dict[int, list[ObservedFailure]] = {}
     for observed in symptoms:
-        groups.setdefault(observed.group or observed.failure.group_key, []).append(observed)
-    return _fold_consequences([FailureGroup(tuple(evidence)) for evidence in groups.values()])
+        groups.setdefault(observed.group, []).append(observed)
+    return [FailureGroup(tuple(evidence)) for evidence in groups.values()]

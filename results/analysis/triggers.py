@@ -46,7 +46,7 @@ POWER_FAILURE: Final = "power failure"
 DISK_FAULT: Final = "disk fault"
 NETWORK_OR_PROCESS: Final = "network or process fault"
 MAINTENANCE: Final = "maintenance operation"
-"""It comes with NETWORK_OR_PROCESS, under which the patterns and the records of earlier releases have it."""
+"""It is a part of NETWORK_OR_PROCESS, and always comes with it."""
 UNKNOWN: Final = "unknown trigger"
 CLASSES: Final = (DISK_FAULT, POWER_FAILURE, NO_FAULT, MAINTENANCE, NETWORK_OR_PROCESS)
 """In order of precedence. NETWORK_OR_PROCESS is the default."""

@@ -22,7 +22,7 @@ from typing import Final
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.store import make_folder
 
-FORMAT: Final = 14
+FORMAT: Final = 15
 """Increment this whenever SCHEMA or the data extracted by entry.py changes."""
 BUSY_TIMEOUT_S: Final = 60.0
 _DAMAGE: Final = (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB)
@@ -35,7 +35,7 @@ CREATE TABLE runs (
     changed_ns INTEGER NOT NULL,
     entry TEXT NOT NULL,
     name TEXT NOT NULL UNIQUE,
-    created TEXT, verdict TEXT, system TEXT, workloads TEXT, place TEXT, seed INTEGER, commit_id TEXT, cause TEXT,
+    created TEXT, verdict TEXT, system TEXT, workloads TEXT, backend TEXT, seed INTEGER, commit_id TEXT, cause TEXT,
     routine TEXT
 );
 CREATE INDEX runs_by_time ON runs (created, seed, name);

@@ -75,8 +75,8 @@ class Entry(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, gc=Fa
     """The `--system` option, by which runs are filtered. `system_name` is the name to display."""
     system_name: str = ""
     workloads: tuple[str, ...] = ()
-    place: str = ""
-    """The backend, such as sim or docker."""
+    backend: str = ""
+    """Such as sim or docker."""
     bug: str | None = None
     seed: int | None = None
     commit: str | None = None
@@ -144,7 +144,7 @@ def read_entry(folder: RunFolder) -> IndexedRun:
         cause.rule,
         invariant_title(cause.rule),
         cause.text,
-        f"seed {entry.seed} {entry.system_name} {entry.place}",
+        f"seed {entry.seed} {entry.system_name} {entry.backend}",
         *(
             field.minimum if field.label in _ROUTINE else f"{field.label} {field.text}"
             for field in fields
@@ -195,7 +195,7 @@ def _read_files(folder: RunFolder) -> _Contents:
         system=metadata.options.system,
         system_name=system_name(run) or metadata.options.system,
         workloads=tuple(metadata.options.workload),
-        place=metadata.options.cluster,
+        backend=metadata.options.cluster,
         bug=metadata.options.bug,
         seed=metadata.seed,
         commit=metadata.tested.commit or version_label(metadata.tested),

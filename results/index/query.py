@@ -31,8 +31,8 @@ class Filters:
 
     system: str | None = None
     workload: str | None = None
-    place: str | None = None
-    """The backend, such as sim or docker."""
+    backend: str | None = None
+    """Such as sim or docker."""
     verdict: str | None = None
     commit: str | None = None
     """A prefix of the commit hash."""
@@ -104,7 +104,7 @@ def find_choices(connection: sqlite3.Connection) -> dict[str, list[str]]:
     columns = {
         "system": "SELECT DISTINCT system FROM runs",
         "workload": "SELECT DISTINCT workloads FROM runs",
-        "place": "SELECT DISTINCT place FROM runs",
+        "backend": "SELECT DISTINCT backend FROM runs",
         "rule": "SELECT rule FROM failures UNION SELECT kind FROM failures UNION SELECT cause FROM runs",
     }
     choices = {name: {value for (value,) in connection.execute(query) if value} for name, query in columns.items()}
@@ -183,7 +183,7 @@ def _conclusive_counts(connection: sqlite3.Connection, filters: Filters) -> Coun
 
 def _runs(filters: Filters) -> _Where:
     where = _Where()
-    for column in ("system", "place", "verdict", "seed"):
+    for column in ("system", "backend", "verdict", "seed"):
         if (value := getattr(filters, column)) is not None:
             where.add(f"runs.{column} = ?", value)
     if filters.workload is not None:

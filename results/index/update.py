@@ -122,7 +122,7 @@ def _add(connection: sqlite3.Connection, name: str, changed_ns: int, run: Indexe
         entry.verdict,
         entry.system,
         to_json(entry.workloads).decode(),
-        entry.place,
+        entry.backend,
         None if entry.seed is None else str(entry.seed),  # sqlite3 cannot bind an integer beyond 64 bits
         entry.commit,
         None if entry.cause is None else entry.cause.rule,

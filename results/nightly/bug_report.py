@@ -436,9 +436,8 @@ def _reproduction(folder: RunFolder, evidence: Evidence) -> Iterator[str]:
     if 0 < len(program := (standalone_of(evidence.info) or Standalone()).program) < MAX_SECTION_CHARACTERS:
         yield "This program needs only the driver. It exits with 1 if the bug shows, as it did in every check."
         yield from (f"<details><summary>{PROGRAM}</summary>", fenced(program.strip(), "python"), "</details>")
-    # Earlier releases stored the rate only as the end of this sentence.
-    rate = evidence.info.failure_rate or str(evidence.info.shrunk).rpartition(": ")[2]
-    yield escape(f"The test {rate}.")
+    if rate := evidence.info.failure_rate:
+        yield escape(f"The test {rate}.")
     files = {REPRODUCER: ": the options and the faults, as below"}
     for option, content in _FILE_OPTIONS:
         value = evidence.info.options.get(option)

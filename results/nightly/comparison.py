@@ -42,7 +42,7 @@ from raftstorm.results.nightly.journal_entry import Bisection, JournalEntry, Out
 from raftstorm.results.nightly.reader import NightlyResult
 from raftstorm.results.nightly.regressions import Regression, confirmed_regressions
 from raftstorm.results.nightly.reproductions import expected_groups
-from raftstorm.results.nightly.versions import SCHEDULE_CONTENT, changed_options, options_of_test, version_key
+from raftstorm.results.nightly.versions import changed_options, options_of_test, version_key
 from raftstorm.results.storage.claims import Claim
 from raftstorm.results.storage.recorded_cluster import display_names
 from raftstorm.results.storage.untrusted_values import plain
@@ -237,13 +237,19 @@ def _with_other_options(current: NightlyResult, earlier: Sequence[NightlyResult]
     def marked(run: JournalEntry) -> JournalEntry:
         then = known[run.cell] = known.get(run.cell, {}) if run.options is None else run.options
         now = tonight.setdefault(run.cell, then)  # for a cell that has not run tonight, its latest options
-        if "schedule" in then and SCHEDULE_CONTENT in now:  # releases before 0.16 recorded only the file's name
-            then = {SCHEDULE_CONTENT: now[SCHEDULE_CONTENT], **then}
-        other = ((name, then.get(name, "")) for name in sorted({*now, *then}) if now.get(name) != then.get(name))
-        return msgspec.structs.replace(run, tested=msgspec.structs.replace(run.tested, other_options=tuple(other)))
+        other = tuple(_differences(then, now))
+        return msgspec.structs.replace(run, tested=msgspec.structs.replace(run.tested, other_options=other))
 
     # A night that did not record its options is assumed to have had those of the next one.
     return [replace(night, runs=tuple(map(marked, night.runs))) for night in reversed(earlier)][::-1]
+
+
+def _differences(then: Mapping[str, str | None], now: Mapping[str, str | None]) -> Iterator[tuple[str, str]]:
+    """Yields the options that are known to have changed, each with its earlier value."""
+    not_recorded = {name for options in (then, now) for name, value in options.items() if value is None}
+    for name in sorted({*then, *now} - not_recorded):
+        if then.get(name) != now.get(name):
+            yield name, then.get(name) or ""
 
 
 def _comparable_nights(current: NightlyResult, earlier: Sequence[NightlyResult]) -> list[list[JournalEntry]]:
@@ -282,9 +288,7 @@ def latest_bisection(group: FailureGroup, results: Sequence[NightlyResult]) -> B
 
 
 def _is_about(step: Bisection, group: FailureGroup) -> bool:
-    """Returns whether a bisection concerns a failure.
-
-    Earlier releases stored no site for a crash, and `is_listed_with` lets such a crash match every other."""
+    """Returns whether a bisection concerns a failure."""
     return step.failure.is_listed_with(group.primary) and step.failure.pattern == group.primary.pattern
 
 
@@ -390,11 +394,11 @@ def _describe(
     seen, total = _count_failing_runs(group, [run for run in current.conclusive if run.cell in cells])
     circumstances = _circumstances(group, failing)
     shrink_error = next((run.shrink_error for run in failing if run.shrink_error), None)
-    is_guess = group.evidence[0].suspected or group.primary.trigger != NO_FAULT  # earlier releases marked none
+    is_guess = example.schedule.unconfirmed if example.schedule else group.evidence[0].suspected
     failure = CurrentFailure(
         status=Status.KNOWN if is_expected else origin.status,
         failure=group.primary,
-        evidence=group.with_suspected_trigger(example.schedule.unconfirmed if example.schedule else is_guess).evidence,
+        evidence=group.with_suspected_trigger(is_guess).evidence,
         expected=is_expected,
         cells=cells,
         seen=seen,

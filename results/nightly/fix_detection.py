@@ -121,7 +121,7 @@ class FailurePeriod:
         for run in runs:
             if needs and run.witness:  # a replay has been compared with its schedule already (`may_hide_it`)
                 counts = run.replays(self.group) or not all(missing_evidence(each, run.witness) for each in needs)
-            else:  # earlier releases recorded only which forms a cell allowed
+            else:  # without a witness, as in a simulation, only the forms that the cell allowed are known
                 counts = self.fails_every_run or any(map(set(run.forms).issuperset, allowed))
             if not counts or (run.cell, options_of_test(run.tested)) not in tests:
                 continue

@@ -6,7 +6,7 @@ Every summary is derived from the journals alone, so it is the same whether or n
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from enum import StrEnum
 from typing import Any, Final
 
@@ -18,8 +18,7 @@ from raftstorm.checkers.scenario_log import Play
 from raftstorm.results.analysis.failure_signature import Failure, FailureGroup, ObservedFailure
 from raftstorm.results.analysis.fix_evidence import Needs, Witness
 from raftstorm.results.analysis.same_failure import restore_groups
-from raftstorm.results.analysis.triggers import classes_in, harshest_class
-from raftstorm.results.storage.migration.runs import bundled_backend
+from raftstorm.results.analysis.triggers import harshest_class
 from raftstorm.results.views.survey_table import SurveyTable
 
 BUILD: Final = "build"
@@ -101,10 +100,8 @@ class ShortSchedule(msgspec.Struct, frozen=True, kw_only=True):
     """True if no experiment has shown that it needs its faults."""
     specific: Failure | None = None
     """The symptom for which it was reduced, if that is more specific than the `failure` that its runs report."""
-    sighting: ObservedFailure | None = None
-    """What a run must show to count as the same failure. Earlier releases did not store it."""
-    promises: tuple[str, ...] = ()
-    """What the failure has violated. Only releases without `needs` stored this."""
+    sighting: ObservedFailure
+    """What a run must show to count as the same failure."""
     needs: Needs | None = None
     """What a replay must do to count towards a fix."""
     scenarios: tuple[str, ...] = ()
@@ -121,13 +118,9 @@ class ShortSchedule(msgspec.Struct, frozen=True, kw_only=True):
         return FailureGroup((ObservedFailure(target_symptom, text=""),))
 
     @property
-    def target(self) -> ObservedFailure:
-        return self.sighting or ObservedFailure(self.group.primary, classes=classes_in(self.circumstances))
-
-    @property
     def forms(self) -> tuple[str, ...]:
         """The forms that the failure needs, or else those that it has used."""
-        return self.target.failure.forms or self.target.forms
+        return self.sighting.failure.forms or self.sighting.forms
 
     @property
     def produced(self) -> set[tuple[str, ...]]:
@@ -173,8 +166,11 @@ class JournalEntry(msgspec.Struct, frozen=True, kw_only=True):
     cell: str
     number: int
     seed: int
+    # The manual gives the keys "place", "came" and "story".
     backend: str = msgspec.field(name="place")
     """The backend."""
+    simulated: bool = False
+    """True if that backend is the simulator."""
     outcome: Outcome = msgspec.field(name="came")
     """One of "valid", "invalid", "unknown", "harness failure" and "starved machine"."""
     tested: Revision
@@ -205,7 +201,7 @@ class JournalEntry(msgspec.Struct, frozen=True, kw_only=True):
     schedule: ShortSchedule | None = None
     """Set if this run replayed a short schedule instead of the cell's own faults."""
     recurred: bool | None = None
-    """Whether it then showed the same failure. Earlier releases did not store that."""
+    """Whether it then showed the same failure, if that was recorded."""
     may_hide_it: bool = False
     """True if it instead had a failure that may be the same bug, or did not do what the failure needs."""
     circumstances: tuple[tuple[Failure, str], ...] = ()
@@ -230,12 +226,8 @@ class JournalEntry(msgspec.Struct, frozen=True, kw_only=True):
     """The Raft scenarios of the run, or of all runs of its search."""
     is_repetition: bool = False
     """True if it played only the scenarios that the other runs of its cell had not reached."""
-    options: dict[str, str] | None = None
-    """The options that its cell sets. Earlier releases did not store them."""
-
-    @property
-    def simulated(self) -> bool:
-        return bool(bundled_backend(self.backend)["simulated"])
+    options: Mapping[str, str | None] | None = None
+    """The options that its cell sets. Null stands for what was not recorded."""
 
     @property
     def groups(self) -> list[FailureGroup]:

@@ -19,6 +19,8 @@ from raftstorm.checkers.servers.assertions import describe_uncovered
 from raftstorm.results.nightly.journal_entry import Bisection, JournalEntry, Outcome, is_checked, run_id
 from raftstorm.results.nightly.reproductions import Reproduction, find_reproduction
 from raftstorm.results.storage.errors import StoreError
+from raftstorm.results.storage.journal_lines import LineFormat
+from raftstorm.results.storage.migration import nights
 
 E = TypeVar("E")
 
@@ -29,6 +31,8 @@ NO_WORKLOAD: Final = "no run has checked a workload"
 SHRUNK: Final = "small.jsonl"
 """Entries for shrunk runs, which supersede their entries in the main journal."""
 BISECTIONS: Final = "bisect.jsonl"
+ENTRY_LINES: Final = LineFormat[JournalEntry](JournalEntry, nights.ENTRY_STEPS)
+BISECTION_LINES: Final = LineFormat[Bisection](Bisection, nights.BISECTION_STEPS)
 ENOUGH_RUNS: Final = 4
 """A cell may plan more runs than a budget allows. It needs more than half of them, or else this many."""
 
@@ -182,14 +186,14 @@ def not_reached(runs: Iterable[JournalEntry], *, is_unsupported: bool) -> list[P
 
 def read_result(folder: Path) -> NightlyResult:
     """Reads the journals in one nightly directory. Raises StoreError."""
-    entries = [*read_entries(folder / JOURNAL, JournalEntry), *_read_optional(folder / SHRUNK, JournalEntry)]
+    entries = [*read_entries(folder / JOURNAL, ENTRY_LINES), *_read_optional(folder / SHRUNK, ENTRY_LINES)]
     latest = {run_id(entry): entry for entry in entries}.values()
     return NightlyResult(
         folder,
         tuple(run for run in latest if not run.canary),
         tuple(run for run in latest if run.canary),
-        _read_optional(folder / PAIRS, JournalEntry),
-        _read_optional(folder / BISECTIONS, Bisection),
+        _read_optional(folder / PAIRS, ENTRY_LINES),
+        _read_optional(folder / BISECTIONS, BISECTION_LINES),
     )
 
 
@@ -202,16 +206,16 @@ def read_results(folders: Iterable[Path]) -> list[NightlyResult]:
     return sorted((result for result in results if result.runs), key=lambda result: result.began)
 
 
-def read_entries(path: Path, entry_type: type[E]) -> list[E]:
+def read_entries(path: Path, line_format: LineFormat[E]) -> list[E]:
     """Reads the complete lines of a journal that may still be growing. Raises StoreError."""
     try:
-        content = path.read_bytes()
-        return msgspec.json.Decoder(entry_type).decode_lines(content[: content.rfind(b"\n") + 1])
+        *lines, _incomplete = path.read_bytes().split(b"\n")
+        return [line_format.decode(line, path) for line in lines if line.strip()]
     except OSError as error:
         raise StoreError(f"{path} cannot be read: {error.strerror}.") from error
     except msgspec.MsgspecError as error:
         raise StoreError(f"{path} is corrupt: {error}.") from error
 
 
-def _read_optional(path: Path, entry_type: type[E]) -> tuple[E, ...]:
-    return tuple(read_entries(path, entry_type)) if path.exists() else ()
+def _read_optional(path: Path, line_format: LineFormat[E]) -> tuple[E, ...]:
+    return tuple(read_entries(path, line_format)) if path.exists() else ()

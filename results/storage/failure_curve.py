@@ -20,21 +20,18 @@ BAR: Final = 30
 
 
 class Point(msgspec.Struct, frozen=True):
-    """One measurement: the failure occurred in `came` out of `tries` simulations forked at time `at_s`.
-
-    The field names are part of pinpoint.json.
-    """
+    """One measurement: the failure occurred in `failed` out of `tries` simulations forked at time `at_s`."""
 
     at_s: float
-    came: int
+    failed: int = msgspec.field(name="came")  # the documented key
     tries: int
 
     @property
     def share(self) -> float:
-        return self.came / self.tries if self.tries else 0.0
+        return self.failed / self.tries if self.tries else 0.0
 
     def __str__(self) -> str:
-        return f"{self.came} of {self.tries}"
+        return f"{self.failed} of {self.tries}"
 
 
 class Step(msgspec.Struct, frozen=True):

@@ -92,6 +92,8 @@ class RunInfo(Struct):
     """The pairs of roles of which the first was seen to connect to the second."""
     operations_in_turn: int = 0
     """How many scripted operations were sent one request at a time."""
+    scenario_parts: dict[str, str] = {}
+    """For a scenario that has been split since this run, the further one that a replay must play."""
 
     # How the run went.
     phases: list[Phase] = []

@@ -63,7 +63,7 @@ def test_a_newer_format_is_refused(stored: Path, capsys: pytest.CaptureFixture[s
 @releases_with("runs/valid", costly=True)
 def test_a_new_search_records_its_format(stored: Path) -> None:
     assert command("explore", "--runs", "1", "--jobs", "1", "--time-limit", "2", "--name", "new") in (0, 2)
-    assert json.loads(Path("results/explore/new/explore.json").read_text())["format"] == 2
+    assert json.loads(Path("results/explore/new/explore.json").read_text())["format"] == 4
 
 
 @pytest.mark.slow
@@ -123,3 +123,41 @@ def test_a_search_keeps_its_survey_bug_report_and_reproducer(stored: Path) -> No
         assert text in page
     plan = read_plan(load_file("surveyed-search/reduced/1/trial-3/reproducer.toml"))
     assert [fault.kind for fault in plan.script.faults] == ["pause", "reload", "reload"]
+
+
+@pytest.mark.heavy
+@releases_with("reproducer")
+def test_a_search_resumes_with_the_options_that_have_been_renamed(stored: Path) -> None:
+    before = Path("search/explore.json").read_text()
+    assert command("explore", "--resume", "search", "--runs", "1", "--jobs", "1") == 1
+    search = open_search(Path("search"))
+    assert {"check-reads-as": "linearizable", "max-outage": 60}.items() <= search.settings.options.items()
+    assert [outcome.seed for outcome in search.journal.read()] == [1, 2, 3, 4, 5]
+    assert Path("search/explore.json").read_text() == before
+
+
+@pytest.mark.slow
+@pytest.mark.processes
+@releases_with("nights")
+def test_a_night_resumes_with_its_own_configuration(stored: Path) -> None:
+    night = max(Path("nights").glob("2*"))
+    before = read_result(night).runs
+    *finished, _ = (night / "journal.jsonl").read_text().splitlines(keepends=True)
+    (night / "journal.jsonl").write_text("".join(finished))
+    for _ in range(2):  # the second session finds the plan and the last line in today's format
+        assert command("nightly", str(night / "night.toml"), "--resume", "--results", "nights", "--jobs", "1") == 1
+        assert {(run.cell, run.outcome) for run in read_result(night).runs} == {(r.cell, r.outcome) for r in before}
+
+
+@pytest.mark.slow
+@pytest.mark.processes
+@releases_with("reproducer")
+def test_a_reproducer_with_a_renamed_option_keeps_its_rate_and_replays(
+    stored: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    words = ("run", "reproducer/reproducer.toml", "--results", "reproducer")
+    assert command(*words, "--runs", "1") == 1
+    assert "It has occurred in 8 of 8 runs so far" in capsys.readouterr().out
+    Path("two_bugs.py").write_text(Path("two_bugs.py").read_text().replace("data.clear", "lambda: None"))
+    assert command(*words) == 0
+    assert "Gone: lost element" in capsys.readouterr().out

@@ -83,7 +83,16 @@ def test_a_schedule_is_played(stored: Path) -> None:
 @pytest.mark.heavy
 @oldest_and_newest_by_default
 def test_searches_and_hunts_resume(stored: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    assert command("explore", "--resume", "search", "--runs", "1", "--jobs", "1", "--json") == 0
+    search = open_search(Path("search"))
+    before = [*search.journal.read()]
+    exit_code = command("explore", "--resume", "search", "--runs", "1", "--jobs", "1", "--json")
+    *earlier, added = search.journal.read()
+    assert (earlier, added.error, added.findings) == (before, None, ())
+    if search.settings.had_other_simulator:  # its runs of 3 s are too short for today's faults
+        assert exit_code in (0, 2)
+        assert "began in another simulator" in capsys.readouterr().err
+    else:
+        assert exit_code == 0
     capsys.readouterr()
     hunt = ["bugs", "hunt", "forget-vote", "--runs-per-bug", "2", "--minutes-per-bug", "1", "--jobs", "1"]
     assert command(*hunt, "--store", "hunt.jsonl", "--json") == 0
@@ -202,6 +211,8 @@ def field_paths(value: Any, prefix: str = "") -> set[str]:
 @pytest.mark.processes
 @releases_with("nights", costly=True)
 def test_failures_of_earlier_nightly_runs_stay_known(stored: Path) -> None:
+    config = Path("night.toml")  # this is the user's file, so its options need today's names
+    config.write_text(config.read_text().replace("judge-reads", "check-reads-as"))
     assert command("nightly", "night.toml", "--results", "nights") == 1
     summary = json.loads(Path("nights/latest/night.json").read_text())
     assert {failure["word"] for failure in summary["found"]} == {"KNOWN"}

@@ -82,7 +82,7 @@ def names(root: Path, **filters: Any) -> str:
         ({"workload": "register"}, "abcde"),
         ({"workload": "lock"}, "d"),
         ({"workload": "loc"}, ""),
-        ({"place": "docker"}, "c"),
+        ({"backend": "docker"}, "c"),
         ({"verdict": "invalid"}, "bcd"),
         ({"commit": "02aa"}, "b"),
         ({"seed": 503}, "c"),
@@ -120,7 +120,7 @@ def test_the_newest_runs(root: Path) -> None:
 def test_failure_statistics(root: Path) -> None:
     with Index(root) as index:
         twice, stale, vote = index.failures()
-        only = index.failures(Filters(verdict="invalid", place="sim", rule="stale-read"))
+        only = index.failures(Filters(verdict="invalid", backend="sim", rule="stale-read"))
     assert stale.failure == Failure("raft", "register", "linearizable", "stale-read")
     assert (stale.first_seen, stale.last_seen) == ("2026-12-02T03:00:00Z", "2026-12-03T03:00:00Z")
     assert (stale.runs, stale.of, stale.seeds, stale.commits) == (("b", "c"), 4, (502, 503), ("02aabbcc", "03aabbcc"))

@@ -11,6 +11,7 @@ from raftstorm.harness.nightly.journal_entries import verdict_entry
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.results.analysis.cause.direct_violations import CRASH, NODE_FAILED
 from raftstorm.results.analysis.failure_signature import FailureGroup, ObservedFailure
+from raftstorm.results.analysis.fix_evidence import Needs
 from raftstorm.results.analysis.same_failure import sightings_by_failure
 from raftstorm.results.analysis.triggers import classes_in
 from raftstorm.results.nightly.journal_entry import Revision, ShortSchedule
@@ -84,6 +85,7 @@ def test_lost_data_is_reduced_first_and_leads_its_heading():
 )
 def test_a_night_replays_a_schedule_for_its_own_failure(shown, recurs):
     schedule = reduced("lost", "power", stale=1.0).schedule.of_system("raft")
+    schedule = replace(schedule, needs=Needs(schedule.sighting, {}, ("set",)))
     run = Mock(
         forms=(), schedule=schedule, tested=Revision(), experiment=Experiment(), expectation=None, retry_reason=""
     )
@@ -117,8 +119,8 @@ def test_a_heading_does_not_call_a_logged_failure_a_crash(rule, harm):
 def test_a_replay_counts_towards_a_fix_only_if_it_checked_the_violated_promise(checker, kind, promise):
     failed = {"verdict": "invalid", "anomalies": [{"checker": checker, "kind": kind, "text": "x", "promise": promise}]}
     [[target]] = sightings_by_failure(failed)
-    schedule = ShortSchedule(failure=target.failure, text="", options={}, size="", failed=5, runs=5).of_system("raft")
-    schedule = replace(schedule, needs=needs_of(target, failed, witness_of(failed, None)))
+    schedule = ShortSchedule(failure=target.failure, sighting=target, text="", options={}, size="", failed=5, runs=5)
+    schedule = replace(schedule.of_system("raft"), needs=needs_of(target, failed, witness_of(failed, None)))
     run = Mock(
         forms=(), schedule=schedule, tested=Revision(), experiment=Experiment(), expectation=None, retry_reason=""
     )

@@ -8,7 +8,7 @@ from __future__ import annotations
 import errno
 import fcntl
 import os
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any, Generic, Self, TypeVar
@@ -16,7 +16,9 @@ from typing import Any, Generic, Self, TypeVar
 import msgspec
 
 from raftstorm.harness.errors import BadInput, CannotRun
+from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.format_versions import unsupported_format
+from raftstorm.results.storage.journal_lines import LineFormat
 from raftstorm.results.storage.masking import mask
 
 E = TypeVar("E")
@@ -27,9 +29,9 @@ class Journal(Generic[E]):
 
     Entering the context locks and repairs the file."""
 
-    def __init__(self, path: Path, entry_type: Any, *, sync: bool = True) -> None:
+    def __init__(self, path: Path, line_format: LineFormat[E], *, sync: bool = True) -> None:
         self.path = path
-        self._decoder = msgspec.json.Decoder(entry_type)
+        self.line_format = line_format
         self._sync = sync
         self._lock = ExitStack()
 
@@ -52,13 +54,15 @@ class Journal(Generic[E]):
         for number, line in enumerate(self._complete_lines().splitlines(), start=1):
             try:
                 if line.strip():
-                    yield self._decoder.decode(line)
+                    yield self.line_format.decode(line, self.path)
+            except StoreError as error:
+                raise BadInput(str(error)) from error
             except msgspec.MsgspecError as error:
                 raise BadInput(f"{self.path}, line {number} is corrupt: {error}.") from error
 
     def append(self, entry: E) -> None:
         """Writes one entry completely or not at all. Raises CannotRun."""
-        line = mask(msgspec.json.encode(entry)) + b"\n"
+        line = mask(self.line_format.encode(entry))
         with self._writing(), self.path.open("ab", buffering=0) as file:
             size = file.tell()
             if os.write(file.fileno(), line) < len(line):
@@ -82,19 +86,16 @@ class Journal(Generic[E]):
             raise CannotRun(f"{self.path} cannot be written: {error.strerror}.") from error
 
 
-def read_settings(path: Path, settings_type: type[E], newest_format: int) -> E:
+def read_settings(
+    path: Path, settings_type: type[E], newest_format: int, migrate: Callable[[dict[str, Any]], dict[str, Any]] = dict
+) -> E:
     """Reads the JSON file that records how a batch was started. Raises BadInput."""
     try:
         content = msgspec.json.decode(path.read_bytes(), type=dict[str, Any])
-        check_format(path, content, newest_format)
-        return msgspec.convert(content, settings_type)
+        if reason := unsupported_format(str(path), content.get("format"), newest_format, content.get("version")):
+            raise BadInput(reason)
+        return msgspec.convert(migrate(content), settings_type)
     except OSError as error:
         raise BadInput(f"{path} cannot be read: {error.strerror}.") from error
     except msgspec.MsgspecError as error:
         raise BadInput(f"{path} is corrupt: {error}.") from error
-
-
-def check_format(path: Path, settings: Mapping[str, Any], newest_format: int) -> None:
-    """Raises BadInput if the settings are in a format that only a newer version can read."""
-    if reason := unsupported_format(str(path), settings.get("format"), newest_format, settings.get("version")):
-        raise BadInput(reason)

@@ -31,6 +31,9 @@ from raftstorm.results.analysis.failure_signature import Harm, ObservedFailure, 
 from raftstorm.results.analysis.fix_evidence import Needs, Witness, missing_evidence
 from raftstorm.results.analysis.same_failure import sightings_by_failure, sightings_in
 from raftstorm.results.nightly.fix_detection import RISK, clean_runs_needed
+from raftstorm.results.storage.format_versions import unsupported_format
+from raftstorm.results.storage.journal_lines import LineFormat
+from raftstorm.results.storage.migration.reproducers import FORMAT, baseline_to_digest, migrate_baseline
 from raftstorm.results.storage.run_info import RunInfo
 from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.stored_verdict import AnyVerdict, decode_verdict
@@ -77,6 +80,7 @@ class Baseline(Needs, frozen=True, kw_only=True):
     """The number of schedules that were measured. The best of several may have been lucky, so they share the risk."""
     build: dict[str, Any] = msgspec.field(default_factory=dict)
     """What `trusted_images` needs of run.json."""
+    format: int = FORMAT
 
 
 class Attempt(Witness, frozen=True, kw_only=True):
@@ -150,8 +154,13 @@ def verdict_with(answers: Sequence[Answer], of_runs: Verdict) -> Verdict:
 
 def stored_baseline(content: Mapping[str, Any], name: str) -> Baseline | None:
     """Reads what a reproducer, or the run.json of a shrunk run, was made for. Raises BadInput."""
+    if REPRODUCES not in content:
+        return None
     try:
-        return msgspec.convert(content[REPRODUCES], Baseline) if REPRODUCES in content else None
+        table = msgspec.convert(content[REPRODUCES], dict[str, Any])
+        if reason := unsupported_format(name, table.get("format"), FORMAT, writer=None):
+            raise BadInput(reason)
+        return msgspec.convert(migrate_baseline(table), Baseline)
     except msgspec.ValidationError as error:
         raise BadInput(f"`{REPRODUCES}` in {name} is invalid ({error}): remove it, or shrink again.") from error
 
@@ -191,15 +200,11 @@ def attempt_of(verdict: Mapping[str, Any]) -> Attempt:
 
 def remember(attempts: Sequence[Attempt], baselines: Sequence[Baseline], results: Path) -> list[Attempt]:
     """Stores attempts beside the runs, and returns the earlier ones at the same failures."""
-    earlier, fields = [], ("sighting", "fingerprint", "faults", "rate", "best_of")  # as in release 0.10
-    identities = msgspec.to_builtins([{field: getattr(each, field) for field in fields} for each in baselines])
-    for identity in identities:
-        sighting = identity["sighting"]
-        del sighting["text"], sighting["failure"]["forms"], sighting["failure"]["lost"]  # the fingerprint has the forms
-    name = digest_of(identities)
+    name = digest_of([baseline_to_digest(msgspec.to_builtins(each)) for each in baselines])
+    earlier = []
     with suppress(CannotRun, BadInput, OSError):  # the answer then rests on this command's runs
         (results / REPLAYS).mkdir(exist_ok=True)
-        with Journal[Attempt](results / REPLAYS / f"{name}.jsonl", Attempt) as journal:
+        with Journal(results / REPLAYS / f"{name}.jsonl", LineFormat[Attempt](Attempt)) as journal:
             earlier = list(journal.read())
             for attempt in attempts:
                 journal.append(attempt)

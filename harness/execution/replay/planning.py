@@ -34,7 +34,6 @@ from raftstorm.harness.run.config.loading import REPRODUCES, normalize, override
 from raftstorm.harness.run.config.option import MAX_SECONDS
 from raftstorm.harness.run.config.plan import Plan, RecordedCommand, node_names
 from raftstorm.harness.run.config.plugin_selection import NONE
-from raftstorm.harness.run.config.scenario_options import with_split_parts
 from raftstorm.harness.run.config.validation import BACKEND_OPTIONS, SIMULATOR_OPTIONS
 from raftstorm.harness.run.driver import final_restart
 from raftstorm.harness.run.steering.random_faults import stored_simulation
@@ -193,10 +192,8 @@ def _read_faults(source: _StoredRun, inherited: Mapping[str, Any]) -> _Recording
     if names := violated or source.experiment.scenario:  # their faults depend on what the nodes do
         if source.experiment.interactive:
             options = {name: value for name, value in options.items() if name not in ("nemesis", "time-limit")}
-        is_split = any(play.rules for play in decode_verdict(source.folder.verdict()).scenarios)
-        return _Recording(
-            source.experiment, options | {"scenario": [*names] if is_split else with_split_parts(names)}, None
-        )
+        parts = [part for whole, part in source.metadata.scenario_parts.items() if whole in names]
+        return _Recording(source.experiment, options | {"scenario": [*names, *parts]}, None)
     script, length_s = _recorded_timeline(source)
     options["time-limit"] = length_s
     if not source.experiment.simulated:

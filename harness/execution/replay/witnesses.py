@@ -95,8 +95,7 @@ def _with_scenarios(needs: Needs, plays: Sequence[Play]) -> Needs:
     violated = [play for play in plays if play.outcome is Ending.VIOLATED][:1]
     names = tuple(play.name for play in violated or plays if play.outcome in (Ending.VIOLATED, Ending.PASSED))
     fields = tuple(name for play in violated for name in play.fields)
-    is_split = any(play.rules for play in plays)
-    return replace(needs, faults={}, scenarios=names, scenario_fields=fields, is_split=is_split) if names else needs
+    return replace(needs, faults={}, scenarios=names, scenario_fields=fields) if names else needs
 
 
 class _Sent(NamedTuple):

@@ -130,10 +130,10 @@ class Retrial:
         """Runs a reproducer until it shows its failure. Returns the number of runs that count towards a fix."""
         allowed = select_forms(self.space.plan.system, self.space.plan.experiment.forms).values()
         # Its recorded --forms would override `excluded_forms`, and a pass without the form would mean nothing.
-        if left_out := {*(short.failure.forms or short.target.forms)}.difference(*allowed):
+        if left_out := {*(short.failure.forms or short.sighting.forms)}.difference(*allowed):
             raise BadInput(f"this search leaves out {describe_forms(sorted(left_out))}")
-        target, template, passed = Target(short.target), self._template(folder), 0
-        baseline = stored_baseline(folder.run(), "run.json") or baseline_of(short.target, folder)
+        target, template, passed = Target(short.sighting), self._template(folder), 0
+        baseline = stored_baseline(folder.run(), "run.json") or baseline_of(short.sighting, folder)
         schedule = Schedule(
             template.script,
             template.choices["time-limit"],
@@ -150,7 +150,7 @@ class Retrial:
                 self.trials.run([replace(template, number=number, path=path)], self.progress.refresh)
             ):
                 trial = FinishedTrial(number, schedule, path, outcome, target.reproductions(outcome))
-                self.progress.echo(f"the last search's reproducer for {short.target.title}: {trial.result}")
+                self.progress.echo(f"the last search's reproducer for {short.sighting.title}: {trial.result}")
                 if outcome.verdict is Verdict.INVALID:
                     copy_as_run(trial, self.store.run_path(outcome))
                     with self.store.journal as journal:
@@ -173,7 +173,7 @@ class Retrial:
         keep_as_test(
             RunFolder(trial.path),
             trial,
-            Target(short.target),
+            Target(short.sighting),
             rate,
             best_of=best_of,
             forms=short.failure.forms,

@@ -113,7 +113,7 @@ def _failures_after(attempts: Sequence[_Attempt], bugs: Mapping[int, Bug]) -> It
 
 
 def survey_table(store: SearchStore, outcomes: Sequence[Outcome]) -> SurveyTable | None:
-    """Returns None for a search without faults, in the simulator, or of an earlier release."""
+    """Returns None for a search without a survey, such as one without faults or in the simulator."""
     if not any(run.reach and run.reach.cells for run in outcomes):
         return None
     return SurveyResults(outcomes).table(numbered_bugs(outcomes, list(store.reductions.read())))

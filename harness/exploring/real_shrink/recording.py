@@ -306,7 +306,7 @@ def _possible_forms(folder: RunFolder, target: ObservedFailure) -> tuple[str, ..
 def _read_failure(folder: RunFolder, target: ObservedFailure, evidence: Evidence) -> tuple[list[str], int]:
     """Returns the candidates of a failure's anomalies, beginning with the shortest list, and when the first showed."""
     verdict = decode_verdict(folder.verdict())
-    if any(CANDIDATES not in anomaly.details for anomaly in verdict.anomalies):  # earlier releases stored none
+    if any(CANDIDATES not in anomaly.details for anomaly in verdict.anomalies):  # they were not recorded
         verdict = decode_verdict(with_circumstances(folder.verdict() or {}, evidence))
     alike = {each: positions for each, positions in sightings_in(verdict).items() if target.recurs_as(each)}
     anomaly_indexes = alike.get(target) or [position for positions in alike.values() for position in positions]

@@ -16,7 +16,7 @@ from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from difflib import get_close_matches
-from functools import reduce
+from functools import partial, reduce
 from pathlib import Path
 from typing import Any, Final
 
@@ -70,6 +70,7 @@ from raftstorm.harness.schedules import Bounds, Script, read_script
 from raftstorm.harness.toml_file import TomlFile, read_toml
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.masking import has_mask, known_secrets
+from raftstorm.results.storage.migration.reproducers import migrate_reproducer
 from raftstorm.results.storage.store import RunFolder
 
 REPRODUCES: Final = "reproduces"
@@ -86,6 +87,7 @@ def read_experiment(path: str) -> tuple[dict[str, Any], TomlFile]:
     if path.endswith((".yml", ".yaml")):
         raise BadInput(f"{path} is not a TOML experiment: pass a compose file with --compose {path}.")
     file = read_toml("The experiment", path)
+    file = replace(file, content=migrate_reproducer(file.content, file.text, partial(_run_beside, Path(path))))
     try:
         options = normalize({key: value for key, value in file.content.items() if key != REPRODUCES})
         if isinstance(options.get("schedule"), dict):  # [[schedule.fault]] tables
@@ -93,23 +95,12 @@ def read_experiment(path: str) -> tuple[dict[str, Any], TomlFile]:
     except BadInput as error:
         raise BadInput(f"{file} is invalid: {error}") from error
     _decode(options, str(file))
-    return _implied_failover(file, Path(path)) | _implied_kill(file, options) | options, file
+    return options, file
 
 
-def _implied_kill(file: TomlFile, options: Mapping[str, Any]) -> dict[str, Any]:
-    """Up to release 0.15, the final restart of a reproducer without faults was a kill, and the file did not say so."""
-    is_only_fault = options.get("final-restart") and options.get("nemesis") == [NONE]
-    return {"final-power-loss": False} if REPRODUCES in file.content and is_only_fault else {}
-
-
-def _implied_failover(file: TomlFile, path: Path) -> dict[str, Any]:
-    """Release 0.10 required a failover once it had seen one. Only a reproducer's run tells if that was its failure."""
-    match file.content.get(REPRODUCES):
-        case {"sighting": {"failure": {"kind": "no-recovery"}}} if "written by raftstorm 0.10." in file.text:
-            with suppress(StoreError):
-                if "failover-timeout" not in RunFolder(path.parent).info().options:
-                    return {}
-            return {"failover-timeout": 0}
+def _run_beside(path: Path) -> dict[str, Any]:
+    with suppress(StoreError):
+        return RunFolder(path.parent).run()
     return {}
 
 

@@ -46,13 +46,6 @@ def resolve_scenarios(requested: Sequence[str], known: Collection[str] = SCENARI
     return tuple(name for name in known if name in requested or ALL in requested)
 
 
-def with_split_parts(names: Collection[str], kinds: Collection[str] = KINDS) -> list[str]:
-    """Adds the scenarios that were part of these in release 0.14, if a run with these kinds of fault played them."""
-    unused = [kind for kind in KINDS if kind not in kinds]
-    parts = (each for each in SCENARIOS.values() if each.split_from in names and {*each.needs}.isdisjoint(unused))
-    return [*names, *(part.name for part in parts if part.name not in names)]
-
-
 def safe_settings(system: System) -> list[str]:
     """Returns the first `safe` value of each parameter, which makes elections quick and snapshots frequent."""
     declared = traits(system).declared_parameters()

@@ -13,7 +13,6 @@ import msgspec
 
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.servers.server_exits import QUOTED_LINES
-from raftstorm.checkers.servers.stack_traces import logged_error
 from raftstorm.results.analysis.cause.consequences import may_cause, restates
 from raftstorm.results.analysis.cause.direct_violations import CRASH, NODE_FAILED, ROUNDING_NS, from_simulator
 from raftstorm.results.analysis.cause.evidence import Evidence
@@ -124,14 +123,12 @@ def _positions_of(symptoms: Sequence[Failure], failures: dict[int, Failure]) -> 
 def _message(anomaly: StoredAnomaly) -> str:
     """Returns the text in which a pattern's `containing` searches.
 
-    For a server's exit, it adds the wording and the log lines of earlier releases, so that older patterns match."""
+    For a server's exit, it adds the last lines of the log, of which the anomaly's text may quote only a part."""
     stripped = (str(line).strip() for line in listing(anomaly.details.get("log")))
     lines = [line for line in stripped if line][-QUOTED_LINES:]
     if not lines:
         return anomaly.text
-    last = logged_error(lines[-1])
-    quoted = f" {anomaly.text.partition(' It logged: ')[0]} It logged: {last.error}" if last else ""
-    return f"{anomaly.text} Its log ends with: {' / '.join(lines)}{quoted}"
+    return f"{anomaly.text} Its log ends with: {' / '.join(lines)}"
 
 
 def _may_follow(known: Failure, known_ns: int | None, other: Failure, other_ns: int | None) -> bool:

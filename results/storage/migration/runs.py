@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from raftstorm.results.storage.migration.chain import apply_steps
 from raftstorm.results.storage.migration.options import rename_options
+from raftstorm.results.storage.migration.reproducers import SPLIT_SCENARIOS
 from raftstorm.results.storage.migration.verdicts import rule_from_text
 from raftstorm.results.storage.untrusted_values import listing, mapping, mappings, number, whole
 
@@ -226,6 +227,13 @@ def _failure_rate(run: Run) -> Run:
     return {"failure_rate": run["shrunk"].rpartition(": ")[2]}
 
 
+def _scenario_parts(run: Run) -> Run:
+    """Some scenarios of release 0.14 have been split since."""
+    if Writer.of(run).release != (0, 14):
+        return {}
+    return {"scenario_parts": {name: part for name, (part, _) in SPLIT_SCENARIOS.items()}}
+
+
 def _to_format_1(run: Run) -> Run:
     """Format 1 only added its number."""
     return run
@@ -237,7 +245,7 @@ def _to_format_2(run: Run, files: OtherFiles) -> Run:
         run = run | derive(run)
     for derive_from_files in (_implied_failover, _work_limit, _log_arrivals):
         run = run | derive_from_files(run, files)
-    return run | _recovery_limit(run)
+    return run | _recovery_limit(run) | _scenario_parts(run)
 
 
 FORMAT: Final = 2

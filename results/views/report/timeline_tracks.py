@@ -138,7 +138,7 @@ def probability_track(curve: Curve | None) -> dict[str, Any] | None:
     return {
         "failure": plain(curve.failure, 200),
         "answer": plain(curve.answer, 400),
-        "points": [[_us(point.at_s), point.came, point.tries] for point in curve.points],
+        "points": [[_us(point.at_s), point.failed, point.tries] for point in curve.points],
         "step": None if step is None else [_us(step.before.at_s), _us(step.after.at_s)],
     }
 

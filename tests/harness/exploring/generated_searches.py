@@ -12,7 +12,6 @@ from random import Random
 from types import SimpleNamespace
 
 import click
-import msgspec
 import pytest
 from msgspec.structs import replace
 
@@ -38,7 +37,7 @@ from raftstorm.harness.serve.server import application
 from raftstorm.results.analysis.expected_patterns import matching_pattern
 from raftstorm.results.analysis.same_failure import signatures
 from raftstorm.results.nightly.journal_entry import Revision
-from raftstorm.results.nightly.reader import JOURNAL
+from raftstorm.results.nightly.reader import ENTRY_LINES, JOURNAL
 from raftstorm.results.storage.store import create
 from raftstorm.results.storage.stored_verdict import decode_verdict
 from tests.harness.exploring.test_bugs import AFTER, SYMPTOMS
@@ -141,7 +140,7 @@ def generate_search(results, seed):
         for number, source in enumerate(rng.sample(sources, min(len(sources), rng.randint(0, 3))))
     ]
     for journal, records in ((store.journal, outcomes), (store.reductions, reductions)):
-        journal.path.write_bytes(msgspec.json.Encoder().encode_lines(records))
+        journal.path.write_bytes(b"".join(map(journal.line_format.encode, records)))
     return store
 
 
@@ -166,7 +165,7 @@ def store_night(store):
     entries = _store_kept_runs(run, kept_runs(store, [*store.journal.read()]))
     night.mkdir(parents=True, exist_ok=True)
     numbered = (replace(each, number=number, ended="2027-01-01T03:00:00Z") for number, each in enumerate(entries))
-    Path(night, JOURNAL).write_bytes(msgspec.json.Encoder().encode_lines(numbered))
+    Path(night, JOURNAL).write_bytes(b"".join(map(ENTRY_LINES.encode, numbered)))
     return night
 
 

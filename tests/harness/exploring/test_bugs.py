@@ -22,7 +22,8 @@ from raftstorm.harness.exploring.trial import Finding, Outcome
 from raftstorm.harness.nightly.search_entries import entry_of, kept_runs
 from raftstorm.harness.serve.failure_pages import _searched_bugs
 from raftstorm.results.analysis.expected_patterns import matching_pattern
-from raftstorm.results.analysis.triggers import UNKNOWN, class_of
+from raftstorm.results.analysis.failure_signature import ObservedFailure
+from raftstorm.results.analysis.triggers import UNKNOWN, class_of, classes_in, harshest_class
 from raftstorm.results.nightly import journal_entry
 from raftstorm.results.nightly.comparison import compare_results
 from raftstorm.results.nightly.journal_entry import JournalEntry, Revision, ShortSchedule
@@ -76,9 +77,11 @@ def runs(*descriptions):
 def reduced(name, after, *, source=0, rate=(2, 2), recipe="isolate", strict=False, **others):
     failure = finding(name).failure
     symptoms = tuple((finding(each).failure, share) for each, share in {name: 1.0, **others}.items())
+    classified = msgspec.structs.replace(failure, trigger=harshest_class(AFTER[after]))
     schedule = ShortSchedule(
         failure=failure, text="", options={}, size="", failed=rate[0], runs=rate[1], recipe=recipe,
         circumstances=AFTER[after], symptoms=symptoms, needs_strict_power=strict,
+        sighting=ObservedFailure(classified, classes=classes_in(AFTER[after])),
     )  # fmt: skip
     return Reduction(source=source, failure=failure, schedule=schedule)
 
@@ -404,7 +407,7 @@ def test_bugs_are_compared_with_those_of_the_last_search(tmp_path):
         for each in outcomes:
             journal.append(each)
         for after in ("cut", "power"):
-            earlier.append(EarlierBug("monday", [reduced("lost", after).schedule.target], passed=3))
+            earlier.append(EarlierBug("monday", [reduced("lost", after).schedule.sighting], passed=3))
     assert [entry.status for entry in bug_entries(store, outcomes)] == ["still failing", "new"]
     page = render_search_page(store)
     assert page.count("Not seen again") == page.count("lost, after a power failure (from search monday; nor in 3") == 1

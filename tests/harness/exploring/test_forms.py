@@ -50,7 +50,9 @@ def test_a_form_is_judged_by_the_schedule_whose_rate_was_measured(needed, least,
 
 def needing(used, needed, after="kill"):
     reduction = reduced("gone", after)
-    schedule = replace(reduction.schedule, failure=replace(reduction.failure, forms=tuple(needed)))
+    sighting = reduction.schedule.sighting
+    sighting = replace(sighting, failure=replace(sighting.failure, forms=tuple(needed)))
+    schedule = replace(reduction.schedule, failure=replace(reduction.failure, forms=tuple(needed)), sighting=sighting)
     return replace(reduction, schedule=schedule, used_forms=tuple(used))
 
 

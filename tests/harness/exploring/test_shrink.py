@@ -148,19 +148,6 @@ def test_different_failure_does_not_count() -> None:
     assert shrinker(lambda trial, script: True).is_original(FOUND)
 
 
-@pytest.mark.parametrize(
-    ("one", "other", "same"),
-    [
-        ("at 1.5 s: election safety: n1 and n2 both lead term 3", "at 9 s: election safety: n5 and n3 lead it", True),
-        ("at 1.5 s: election safety: n1", "at 1.5 s: log matching: n1", False),
-        ("at 1 s: n1 commits entry 5 with a gap before it", "at 2 s: n4 commits entry 77 with a gap before it", True),
-    ],
-)
-def test_signature_ignores_numbers(one: str, other: str, same: bool) -> None:
-    first, second = (Finding("simulation", "safety", text).failure for text in (one, other))
-    assert (first == second) is same
-
-
 def test_other_timings_are_tried() -> None:
     failure = FailingRun(scenario(), FAILURES, main_start_s=0.6, failed_after_s=None)
     found = shrinker(lambda trial, script: "0:2:network+machine" in trial.experiment.fork).reproduce(failure)

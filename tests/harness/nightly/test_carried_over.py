@@ -42,7 +42,7 @@ def test_a_search_cell_gets_its_secret_parameters(run, monkeypatch, tmp_path):
 @pytest.mark.parametrize("size", ["size=1", "size=2"])
 def test_shrinking_and_its_replays_get_the_secret_parameters(run, size, monkeypatch):
     stored = SimpleNamespace(path="failed", info=lambda: RunInfo(options={"param": [size, MASKED], "seed": 1}))
-    monkeypatch.setattr(shrinking, "main_failure", lambda _: SCHEDULE.target)
+    monkeypatch.setattr(shrinking, "main_failure", lambda _: SCHEDULE.sighting)
     monkeypatch.setattr(shrinking, "run_child", lambda arguments, _: real_run.ChildResult(3, "", arguments[-1], 0))
     progress = SimpleNamespace(time_left_s=lambda: 60)
     assert shrinking.find_short_schedule(stored, SCHEDULE.group, run, progress) == f"--param={SECRET}"

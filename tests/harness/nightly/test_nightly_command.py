@@ -17,7 +17,7 @@ import pytest
 from raftstorm.harness.nightly import real_run
 from raftstorm.python_child import python_argv
 from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome, run_id
-from raftstorm.results.nightly.reader import read_entries
+from raftstorm.results.nightly.reader import ENTRY_LINES, read_entries
 from tests.command import command
 from tests.paths import ROOT
 from tests.sampling import sizes
@@ -60,7 +60,7 @@ def nightly(text: str, *options: str) -> int:
 
 def journal() -> list[JournalEntry]:
     (path,) = Path("results/nights").glob("2*/journal.jsonl")
-    return read_entries(path, JournalEntry)
+    return read_entries(path, ENTRY_LINES)
 
 
 @pytest.mark.smoke

@@ -105,6 +105,7 @@ def test_outputs_lead_to_the_report_of_an_expected_failure() -> None:
         number=0,
         seed=1,
         backend="sim",
+        simulated=True,
         outcome=Outcome.INVALID,
         tested=Revision(adapter="raft-rs"),
         expected=(ObservedFailure(failure, "n1 and n2 both led"),),

@@ -25,6 +25,7 @@ def entry(number: int, day: int, outcome: Outcome = Outcome.INVALID) -> JournalE
         number=number,
         seed=1,
         backend="sim",
+        simulated=True,
         outcome=outcome,
         tested=Revision(),
         ended=at,

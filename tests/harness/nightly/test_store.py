@@ -19,7 +19,14 @@ ALL = Shard()
 
 def entry(number: int, at: str = "2026-12-02T22:00:10Z") -> JournalEntry:
     return JournalEntry(
-        cell="a", number=number, seed=1, backend="sim", outcome=Outcome.VALID, tested=Revision(), ended=at
+        cell="a",
+        number=number,
+        seed=1,
+        backend="sim",
+        simulated=True,
+        outcome=Outcome.VALID,
+        tested=Revision(),
+        ended=at,
     )
 
 

@@ -28,9 +28,9 @@ def test_a_stale_read_is_found_by_typing(page: Page, server: Served) -> None:
     expect(page.locator(".runs .name a")).to_have_count(4)
     page.keyboard.type("stale re")  # the search has the focus
     expect(page.locator(".runs .name a")).to_have_text(["rival", "stale"])
-    page.select_option("[name=place]", "sim")
+    page.select_option("[name=backend]", "sim")
     expect(page.locator(".runs .name a")).to_have_text(["rival"])
-    assert page.url == f"{server.url}?text=stale+re&place=sim"
+    assert page.url == f"{server.url}?text=stale+re&backend=sim"
     page.reload()
     expect(page.locator(".runs .name a")).to_have_text(["rival"])
     assert page.input_value("[name=text]") == "stale re"

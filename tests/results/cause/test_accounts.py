@@ -284,7 +284,7 @@ def test_a_loss_in_the_final_restart_says_that_ext4_would_have_kept_the_name():
     assert "ext4" in caveat
 
 
-def test_the_exception_before_an_exit_identifies_the_crash_and_old_patterns_still_match():
+def test_the_exception_before_an_exit_identifies_the_crash_and_a_pattern_may_quote_the_last_lines():
     def log(level, reason):
         trace = ["java.lang.RuntimeException: cannot start", f"Caused by: java.io.IOException: {reason}"]
         return [f"{level} Main - giving up", *trace, "\tat a.Store.load(Store.java:9)", "ERROR Main - Exiting"]
@@ -292,7 +292,7 @@ def test_the_exception_before_an_exit_identifies_the_crash_and_old_patterns_stil
     verdict, evidence = crashed(log("ERROR", "no snapshot"), log("ERROR", "bad epoch"), log("WARN", "handled"))
     sites = [each["site"].partition(" at ")[0] for each in verdict["failures"]]
     assert sites == ["java.io.IOException: no snapshot", "java.io.IOException: bad epoch", "Main - Exiting"]
-    expected = with_expected(verdict, ["node failed containing code 1. It logged: Main - Exiting"], "raft", evidence)
+    expected = with_expected(verdict, ["node failed containing Main - Exiting"], "raft", evidence)
     assert all(each["expected"] for each in expected["anomalies"])
 
 

@@ -8,9 +8,10 @@ from pathlib import Path
 
 import msgspec
 
-from raftstorm.results.analysis.failure_signature import Failure, ObservedFailure
+from raftstorm.results.analysis.failure_signature import Failure, FailureGroup, ObservedFailure
+from raftstorm.results.analysis.same_failure import flatten_groups
 from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome, Revision
-from raftstorm.results.nightly.reader import JOURNAL
+from raftstorm.results.nightly.reader import ENTRY_LINES, JOURNAL
 
 STALE = Failure("raft", "register", "linearizable", "stale-read")
 LOST = Failure("raft", "register", "linearizable", "lost-write")
@@ -20,7 +21,7 @@ CELLS = ("reads/partition+kill", "reads/clock", "deep")
 
 
 def encode_entry(entry: JournalEntry) -> bytes:
-    return msgspec.json.encode(entry) + b"\n"
+    return ENTRY_LINES.encode(entry)
 
 
 def commit(number: int) -> str:
@@ -36,6 +37,7 @@ def valid_entry(
         number=number,
         seed=number if number % 2 else rng.randrange(2**31),
         backend="sim" if cell == "deep" else "docker",
+        simulated=cell == "deep",
         outcome=Outcome.VALID,
         tested=tested,
         command=f"raftstorm run --nemesis partition,kill --seed {number}",
@@ -70,8 +72,8 @@ def write_nightly(
         for number in range(runs):
             run = valid_entry(rng, day, tested, cell, number, machine)
             outcome_rng = random.Random(f"{run.seed} {sources}") if run.backend == "sim" else rng
-            found = tuple(
-                ObservedFailure(failure, f"{failure.kind}, details")
+            found = flatten_groups(
+                FailureGroup((ObservedFailure(failure, f"{failure.kind}, details"),))
                 for failure, rate in (rates or {}).items()
                 if outcome_rng.random() < rate
             )

@@ -37,6 +37,7 @@ def report(tmp_path):
             images={"n1": {"name": "store:1.2", "id": "sha256:abc"}},
             cold_data=cold_data,
             shrunk="power off n1, once: fails in 4 of 5 runs",
+            failure_rate="fails in 4 of 5 runs",
         )
         found = anomaly(kind, () if details else evidence.operations, **details)
         verdict = msgspec.to_builtins({"verdict": "invalid", "anomalies": [found]})
@@ -194,7 +195,7 @@ def test_a_night_has_the_same_report_in_its_issue_and_on_its_page(report, tmp_pa
         backend="docker",
         outcome=Outcome.INVALID,
         tested=Revision(),
-        failures=(msgspec.structs.replace(group.evidence[0], failure=failure),),
+        failures=(msgspec.structs.replace(group.evidence[0], failure=failure, suspected=True),),
         circumstances=((failure, failure.trigger),),
         run="runs/it",
     )

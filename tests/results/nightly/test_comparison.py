@@ -121,7 +121,7 @@ SCRIPT = {"schedule": "faults.toml"}
         ([(1, {"server": "old"}), (2, {"server": "new"})], ["GONE"]),
         ([(1, {"server": "old"}), (1, {"server": "renamed"})], []),
         ([(1, SCRIPT | {"schedule content": "a"}), (2, SCRIPT | {"schedule content": "b"})], ["UNTESTED"]),
-        ([(1, SCRIPT), (2, SCRIPT | {"schedule content": "b"})], ["GONE"]),
+        ([(1, SCRIPT | {"schedule content": None}), (2, SCRIPT | {"schedule content": "b"})], ["GONE"]),
     ],
 )
 def test_gone_needs_another_build_and_the_same_test(tmp_path: Path, nights: list, words: list[str]) -> None:

@@ -18,7 +18,7 @@ from raftstorm.results.nightly import artifacts
 from raftstorm.results.nightly.comparison import AbsentFailure, CurrentFailure, UntestedFailure
 from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome, Revision, ShortSchedule
 from raftstorm.results.nightly.outputs import write_outputs
-from raftstorm.results.nightly.reader import JOURNAL, read_entries
+from raftstorm.results.nightly.reader import ENTRY_LINES, JOURNAL, read_entries
 from raftstorm.results.nightly.regressions import Regression
 from raftstorm.results.storage.claims import Claim
 from raftstorm.results.storage.errors import StoreError
@@ -30,14 +30,14 @@ HOSTILE = "</script><script>alert(1)</script> ``` \x1b[31m ]]>\n&"
 
 def change(folder: Path, index: int, **fields: object) -> None:
     """Modify one journal entry."""
-    runs = read_entries(folder / JOURNAL, JournalEntry)
+    runs = read_entries(folder / JOURNAL, ENTRY_LINES)
     runs[index] = msgspec.structs.replace(runs[index], **fields)
     (folder / JOURNAL).write_bytes(b"".join(map(encode_entry, runs)))
 
 
 def keep_runs(folder: Path, report_bytes: int = 100) -> None:
     """Create the run directories that the journal refers to."""
-    for run in read_entries(folder / JOURNAL, JournalEntry):
+    for run in read_entries(folder / JOURNAL, ENTRY_LINES):
         if run.run:
             (folder / run.run / "nodes" / "n1").mkdir(parents=True)
             (folder / run.run / "run.json").write_text("{}")
@@ -132,7 +132,7 @@ def test_commit_range_is_counted(tmp_path: Path) -> None:
     commits = [git("commit", "-q", "--allow-empty", "-m", "x") or git("rev-parse", "HEAD") for _ in range(5)]
     nights = [write_nightly(tmp_path, day, {STALE: 1} if day == 2 else {}, runs=1, cells=["a"]) for day in (1, 2)]
     for folder, commit in zip(nights, (commits[0], commits[-1]), strict=True):
-        (tested,) = (run.tested for run in read_entries(folder / JOURNAL, JournalEntry))
+        (tested,) = (run.tested for run in read_entries(folder / JOURNAL, ENTRY_LINES))
         change(folder, 0, tested=msgspec.structs.replace(tested, commit=commit))
     text = write_outputs(nights[1], nights[:1], [], [tmp_path / "nothing", tmp_path])
     assert f"{commits[0][:7]}..{commits[-1][:7]} (4 commits)" in text
@@ -215,7 +215,7 @@ def test_artifacts_respect_the_size_limit(nights: tuple[Path, Path], monkeypatch
 def test_run_with_several_failures_is_copied_once(nights: tuple[Path, Path]) -> None:
     folder = nights[1]
     (folder / JOURNAL).write_bytes(
-        b"".join(map(encode_entry, _with_all_failures(read_entries(folder / JOURNAL, JournalEntry))))
+        b"".join(map(encode_entry, _with_all_failures(read_entries(folder / JOURNAL, ENTRY_LINES))))
     )
     write_outputs(folder, [], [])
     assert [*(folder / "failures").glob("*/report.html")]
@@ -257,7 +257,7 @@ def test_unreadable_journal(tmp_path: Path) -> None:
 
 def test_last_attempt_counts(tmp_path: Path) -> None:
     folder = write_nightly(tmp_path, 1, {VOTE: 1}, runs=1)
-    again: JournalEntry = read_entries(folder / JOURNAL, JournalEntry)[0]
+    again: JournalEntry = read_entries(folder / JOURNAL, ENTRY_LINES)[0]
     with (folder / JOURNAL).open("ab") as file:
         file.write(
             encode_entry(msgspec.structs.replace(again, outcome=Outcome.VALID, failures=(), tries=2)) + b'{"cut off'
@@ -308,7 +308,9 @@ def test_a_changed_image_with_the_same_commit_is_a_new_version(tmp_path: Path) -
 
 @pytest.mark.processes
 def test_a_schedule_that_no_longer_runs_leaves_the_cell_checked(tmp_path: Path) -> None:
-    schedule = ShortSchedule(failure=STALE, text="", options={}, size="", failed=5, runs=5)
+    schedule = ShortSchedule(
+        failure=STALE, sighting=ObservedFailure(STALE), text="", options={}, size="", failed=5, runs=5
+    )
     replay = {"failures": (), "outcome": Outcome.HARNESS, "schedule": schedule}
     folder = write_entries(tmp_path / "night-01", {"failures": (), "outcome": Outcome.VALID}, replay, replay)
     assert write_outputs(folder, [], []).startswith("No failures.")

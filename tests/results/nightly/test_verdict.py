@@ -18,7 +18,7 @@ STALE = ObservedFailure(Failure("raft", "register", "linearizability", "stale-re
 
 def entry(outcome: Outcome, *failures: ObservedFailure) -> JournalEntry:
     return JournalEntry(
-        cell="a", number=0, seed=1, backend="sim", outcome=outcome, tested=Revision(), failures=failures
+        cell="a", number=0, seed=1, backend="sim", simulated=True, outcome=outcome, tested=Revision(), failures=failures
     )
 
 

@@ -24,7 +24,7 @@ from raftstorm.harness.errors import RaftstormError
 from raftstorm.harness.plugins.install_advice import install_command
 from raftstorm.harness.plugins.node.bundle import shipped_source
 from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome, run_id
-from raftstorm.results.nightly.reader import read_entries
+from raftstorm.results.nightly.reader import ENTRY_LINES, read_entries
 from tests.command import command
 from tests.harness.backends.compose.conftest import compose_installed  # noqa: F401 (a fixture)
 from tests.harness.nightly.repository import LATEST
@@ -143,7 +143,7 @@ def until(holds: Callable[[], bool], timeout_s: float = 120) -> None:
 
 def journal() -> list[JournalEntry]:
     return [
-        ended for path in Path("results/nights").glob("2*/journal.jsonl") for ended in read_entries(path, JournalEntry)
+        ended for path in Path("results/nights").glob("2*/journal.jsonl") for ended in read_entries(path, ENTRY_LINES)
     ]
 
 
@@ -206,7 +206,7 @@ def test_a_compose_project_travels_to_the_worker(cluster: Cluster, node_image: s
     commit = change("Break reads", "# READ", "return -1")
     Path("night.toml").write_text("expected = ['never written']\n" + Path("night.toml").read_text())  # no shrinking
     assert command("nightly", "night.toml", "--workers", cluster.address) == 0
-    [entry] = read_entries(LATEST / "journal.jsonl", JournalEntry)
+    [entry] = read_entries(LATEST / "journal.jsonl", ENTRY_LINES)
     assert (entry.outcome, entry.tested.commit) == (Outcome.INVALID, commit)
     run = json.loads((LATEST / entry.run / "run.json").read_text())
     assert (run["options"]["compose"], run["options"]["system"]) == ("compose.yml", "system.py")

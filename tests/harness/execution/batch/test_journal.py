@@ -9,11 +9,12 @@ import pytest
 
 from raftstorm.harness.errors import BadInput, CannotRun
 from raftstorm.harness.execution.batch.journal import Journal
+from raftstorm.results.storage.journal_lines import LineFormat
 
 
 @pytest.fixture
 def journal(tmp_path: Path) -> Journal[list[int]]:
-    return Journal(tmp_path / "journal.jsonl", list[int])
+    return Journal(tmp_path / "journal.jsonl", LineFormat(list[int]))
 
 
 def test_incomplete_last_line_is_ignored_and_replaced(journal: Journal[list[int]]) -> None:
@@ -36,7 +37,7 @@ def test_short_write_is_rolled_back(journal: Journal[list[int]], monkeypatch: py
 
 
 def test_second_writer_is_refused(journal: Journal[list[int]]) -> None:
-    with journal, pytest.raises(CannotRun, match="in use"), Journal(journal.path, list[int]):
+    with journal, pytest.raises(CannotRun, match="in use"), Journal(journal.path, LineFormat(list[int])):
         pass
 
 

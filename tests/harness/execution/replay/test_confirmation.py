@@ -24,6 +24,7 @@ from tests.results.test_same_failure import sighting
 
 LOST = sighting("lost/power")
 OUTAGE = replace(LOST, failure=Failure("", "", "recovery", "no-recovery"))
+UNRECORDED = {"sighting": OUTAGE, "promises": (), "possible_promises": ("recovery", "failover")}
 OLD = Fingerprint(test="t", built="a", sources="a")
 FIXED = replace(OLD, built="b", sources="b")
 PARTLY_FIXED = replace(OLD, built="c", sources="c")
@@ -66,7 +67,7 @@ RARER = [replace(each, fingerprint=PARTLY_FIXED) for each in (PASS, FAIL)]
         ((5, 5), [TERM_FELL, PASS, PASS] * 2, [], "Not every run counts", 2),
         ((5, 5), [replace(PASS, skipped_restart=True)] * 9, [], "the final restart was skipped", 0),
         ((5, 5), [replace(PASS, promises={"set": False})] * 9, [], '"set" was not checked', 0),
-        ((5, 5), [PASS], [replace(PASS, promises=None)] * 9, "an earlier release", 1),
+        ((5, 5), [PASS], [replace(PASS, promises=None)] * 9, "its checks were not recorded", 1),
         ((1, 3), [PASS] * 99, [], "too uncertain (1 of 3 runs): go back", 0),
         ((1, 3), [PASS] * 99, [replace(PASS, fingerprint=OLD)] * 14, "too uncertain (1 of 17 runs): shrink", 0),
         ((1, 3), [PASS] * 9, [replace(FAIL, fingerprint=OLD)] * 2, "Gone", 0),
@@ -79,7 +80,7 @@ RARER = [replace(each, fingerprint=PARTLY_FIXED) for each in (PASS, FAIL)]
     ],
 )
 def test_the_answer(rate, attempts, earlier, text, needed):
-    result = answer(Baseline(LOST, {"power": 1}, fingerprint=OLD, rate=Tally(*rate)), attempts, earlier)
+    result = answer(Baseline(LOST, {"power": 1}, ("set",), fingerprint=OLD, rate=Tally(*rate)), attempts, earlier)
     assert text in " ".join(result.describe("it").split())
     assert result.runs_needed == needed
 
@@ -105,14 +106,15 @@ def test_runs_that_another_safety_rule_has_ended_need_only_be_outnumbered(ended,
         ({"promises": ("set",), "needs_restart": False}, {"skipped_restart": True}, True),
         ({"promises": ("no-crashes",)}, {"withdrawn": ("no-crashes@n1",)}, False),
         ({"promises": ("no-crashes",), "withdrawn": ("no-crashes@n1",)}, {"withdrawn": ("no-crashes@n1",)}, True),
-        ({"sighting": OUTAGE}, {"promises": {"recovery": True, "failover": False}}, False),
-        ({"sighting": OUTAGE}, {"promises": {"recovery": True}}, True),
+        (UNRECORDED, {"promises": {"recovery": True, "failover": False}}, False),
+        (UNRECORDED, {"promises": {"recovery": True}}, True),
+        ({"promises": ()}, {}, False),
         ({"read_mode": "default"}, {"read_mode": "default"}, True),
         ({"read_mode": "default"}, {"read_mode": "linearizable"}, False),
     ],
 )
 def test_only_runs_that_checked_the_violated_promise_count(recorded, run, is_gone):
-    baseline = replace(Baseline(LOST, {}, fingerprint=OLD, rate=Tally(5, 5)), **recorded)
+    baseline = replace(Baseline(LOST, {}, ("set",), fingerprint=OLD, rate=Tally(5, 5)), **recorded)
     assert (answer(baseline, [replace(PASS, **run)] * 9).conclusion == "gone") is is_gone
 
 
@@ -124,7 +126,7 @@ def test_a_remaining_bug_is_called_gone_less_than_one_time_in_twenty(measured, h
 
     @cache
     def result(failed, runs):
-        return answer(Baseline(LOST, {}, fingerprint=OLD, rate=Tally(failed, runs)), [PASS])
+        return answer(Baseline(LOST, {}, ("set",), fingerprint=OLD, rate=Tally(failed, runs)), [PASS])
 
     @cache
     def risk(rate, failed=0, runs=0):
@@ -165,7 +167,7 @@ def crash_at(site):
 )
 def test_a_failure_that_only_looks_different_is_not_gone(before, after, conclusion):
     attempts = [replace(PASS, sightings=[after], promises=PASS.promises | {"recovery": True})] * 9
-    assert answer(Baseline(before, {}, fingerprint=OLD, rate=Tally(5, 5)), attempts).conclusion == conclusion
+    assert answer(Baseline(before, {}, ("set",), fingerprint=OLD, rate=Tally(5, 5)), attempts).conclusion == conclusion
 
 
 def test_a_pattern_for_a_silent_exit_covers_one_with_a_last_line():

@@ -64,7 +64,7 @@ def test_only_a_lock_may_change_the_order_of_requests(name):
 
 @pytest.mark.parametrize(("recorded", "conclusion"), [((), "nothing-shown"), (((0, 1),), "gone")])
 def test_a_request_may_be_overtaken_only_if_it_was_in_the_failing_run(recorded, conclusion):
-    baseline = Baseline(LOST, {}, overtaken=recorded, fingerprint=OLD, rate=Tally(5, 5))
+    baseline = Baseline(LOST, {}, ("set",), overtaken=recorded, fingerprint=OLD, rate=Tally(5, 5))
     assert answer(baseline, [replace(PASS, overtaken=((0, 1),))] * 9).conclusion == conclusion
 
 
@@ -150,7 +150,7 @@ def test_a_run_that_works_to_its_end_counts_against_an_outage_without_a_fault(fa
 
 def test_the_passes_that_an_earlier_release_remembers_do_not_count():
     stored = {"fingerprint": msgspec.to_builtins(FIXED), "sightings": [], "faults": {}, "promises": {"set": True}}
-    assert "earlier release" in msgspec.convert(stored, Attempt).obstacle(Baseline(LOST, {}, fingerprint=OLD))
+    assert "not recorded" in msgspec.convert(stored, Attempt).obstacle(Baseline(LOST, {}, fingerprint=OLD))
 
 
 @pytest.mark.slow

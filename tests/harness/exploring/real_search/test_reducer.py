@@ -21,6 +21,8 @@ from raftstorm.harness.exploring.real_shrink.trials import FinishedTrial
 from raftstorm.harness.exploring.search_store import SearchSettings, create_search
 from raftstorm.harness.exploring.trial import Finding, Outcome
 from raftstorm.harness.nemesis.power import TORN_ON_ONE
+from raftstorm.results.analysis.failure_signature import ObservedFailure
+from raftstorm.results.analysis.triggers import classes_in
 from raftstorm.results.nightly.journal_entry import ShortSchedule
 from raftstorm.results.storage.store import RunFolder
 from tests.harness.exploring.real_search.contexts import cluster
@@ -146,7 +148,15 @@ def test_a_schedule_and_its_run_are_kept_unless_it_never_failed_again(
             (folder / name).mkdir(parents=True)
         return search.Shrunk(None, rate, SimpleNamespace(path=folder / "trial-2"), [], False)
 
-    schedule = ShortSchedule(failure=lost().failure, text="", options={}, size="", failed=rate.failed, runs=rate.runs)
+    schedule = ShortSchedule(
+        failure=lost().failure,
+        sighting=ObservedFailure(lost().failure),
+        text="",
+        options={},
+        size="",
+        failed=rate.failed,
+        runs=rate.runs,
+    )
     reproducers = []
     monkeypatch.setattr(reduction, "short_schedule_of", lambda *_: schedule)
     monkeypatch.setattr(search, "keep_as_test", lambda run, *_, **__: reproducers.append(run.path.name))
@@ -190,7 +200,10 @@ def test_another_scenario_is_measured_only_while_the_failure_has_no_reliable_one
         return Outcome(number=number, seed=1, verdict=Verdict.INVALID, findings=(lost(),), scenarios=plays)
 
     size = {"text": "", "options": {}, "size": "", "failed": failed, "runs": 6}
-    schedule = ShortSchedule(failure=lost().failure, circumstances=KILL, scenarios=("first",), **size)
+    sighting = ObservedFailure(lost().failure, classes=classes_in(KILL))
+    schedule = ShortSchedule(
+        failure=lost().failure, sighting=sighting, circumstances=KILL, scenarios=("first",), **size
+    )
     reducer.reductions.append(Reduction(source=0, failure=lost().failure, schedule=schedule))
     runs = [run(0, "first"), run(1, "first"), run(2, "second")]
     assert [each.outcome.number for each, _ in waiting_for_measurement(runs, reducer.reductions)] == [2] * again

@@ -1,0 +1,118 @@
+"""The formats of a search's directory, and of a hunt's journal.
+
+A resumed search appends to the journals of the release that began it, so since format 4 each line has its own number.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterable, Mapping
+from functools import partial
+from typing import Any, Final
+
+from raftstorm.results.storage.migration.chain import apply_steps
+from raftstorm.results.storage.migration.failures import (
+    Record,
+    convert_members,
+    convert_observed,
+    convert_short_schedule,
+    convert_signature,
+    regroup,
+)
+from raftstorm.results.storage.migration.options import rename_options
+from raftstorm.results.storage.migration.simulations import SIMULATOR_VERSION, migrate_simulator_options
+from raftstorm.results.storage.migration.verdicts import rule_from_text
+from raftstorm.results.storage.untrusted_values import mapping
+
+_BEFORE_LOG_QUOTE: Final = re.compile(r"(?<=\scontaining\s).*(?:It logged|Its log ends with): (?=\S)")
+
+
+def _unchanged(record: Record) -> Record:
+    """Format 1 added its number, 2 the options that vary between runs, and 3 searches of real nodes."""
+    return record
+
+
+def _steps(to_format_4: Callable[[Record], Record]) -> tuple[Callable[[Record], Record], ...]:
+    return _unchanged, _unchanged, _unchanged, to_format_4
+
+
+def _renamed(record: Record, old: str, new: str) -> Record:
+    return {new if name == old else name: value for name, value in record.items()}
+
+
+def _convert_options(options: Record, *, is_simulated: bool = False) -> Record:
+    return migrate_simulator_options(rename_options(options), is_simulated=is_simulated)
+
+
+def _convert_settings(settings: Record) -> Record:
+    """0.1 had another simulator, and did not store that option."""
+    is_simulated = not settings.get("real")
+    simulator_version = mapping(settings.get("options")).get(SIMULATOR_VERSION, 1)
+    settings = convert_members(settings, options=partial(_convert_options, is_simulated=is_simulated))
+    settings["had_other_simulator"] = is_simulated and simulator_version == 1
+    if str(settings.get("version")).startswith(("0.4.", "0.5.")):
+        settings = convert_members(settings, options=_with_shorter_patterns)
+    return settings
+
+
+def _with_shorter_patterns(options: Record) -> Record:
+    """0.4 and 0.5 described an exit in other words. The part of a pattern that quotes the server's log still fits."""
+    patterns = options.get("expected")
+    if not isinstance(patterns, list):
+        return options
+    return options | {"expected": [_BEFORE_LOG_QUOTE.sub("", str(pattern)) for pattern in patterns]}
+
+
+def _convert_finding(finding: Record) -> Record:
+    finding = _renamed(finding, "spoils", "hides_others")
+    if finding.get("checker") == "simulation" and not finding.get("rule"):  # as in 0.1
+        finding["rule"] = rule_from_text(str(finding.get("text")))
+    return finding
+
+
+def _signature_of(finding: Record) -> Record:
+    workload, _, checker = str(finding.get("checker")).rpartition(": ")
+    return finding | {"workload": workload, "checker": checker, "pattern": finding.get("expected", "")}
+
+
+def _convert_outcome(outcome: Record) -> Record:
+    outcome = _renamed(outcome, "trouble", "error")
+    outcome = convert_members(outcome, choices=rename_options, findings=_convert_finding, expected=_convert_finding)
+    for name in {"findings", "expected"} & outcome.keys():
+        outcome[name] = regroup(outcome[name], _signature_of)
+    return outcome
+
+
+def _convert_reduction(reduction: Record) -> Record:
+    return convert_members(reduction, failure=convert_signature, schedule=convert_short_schedule)
+
+
+def _convert_bug(bug: Record) -> Record:
+    return convert_members(bug, evidence=convert_observed, schedule=convert_short_schedule)
+
+
+def _convert_bug_list(bug_list: Record) -> Record:
+    return convert_members(bug_list, bugs=_convert_bug)
+
+
+def _convert_hunt_line(line: Record) -> Record:
+    return convert_members(line, options=_convert_options, outcome=_convert_outcome)
+
+
+_SETTINGS_STEPS: Final = _steps(_convert_settings)
+OUTCOME_STEPS: Final = _steps(_convert_outcome)
+REDUCTION_STEPS: Final = _steps(_convert_reduction)
+BUG_LIST_STEPS: Final = _steps(_convert_bug_list)
+HUNT_STEPS: Final = _steps(_convert_hunt_line)
+FORMAT: Final = len(_SETTINGS_STEPS)
+
+
+def migrate_settings(settings: Record, options_of_runs: Iterable[Mapping[str, Any]]) -> Record:
+    """Converts the object in explore.json. `options_of_runs` is read only if it is needed.
+
+    0.10 required a failover once it had seen one. A search with a run that failed by that has promised it."""
+    settings = apply_steps(_SETTINGS_STEPS, settings, settings.get("format")) | {"format": FORMAT}
+    may_imply_failover = settings.get("real") and settings.get("version") == "0.10.0"
+    if may_imply_failover and any(options.get("failover-timeout") == 0 for options in options_of_runs):
+        return convert_members(settings, options=lambda options: options | {"failover-timeout": 0})
+    return settings

@@ -1,0 +1,87 @@
+"""The settings and journals of searches from earlier releases."""
+
+import json
+
+import pytest
+
+from raftstorm.checkers.verdict import Verdict
+from raftstorm.harness.errors import BadInput
+from raftstorm.harness.execution.batch.journal import Journal
+from raftstorm.harness.exploring.trial import OUTCOME_LINES, Outcome
+from raftstorm.results.storage.migration.searches import FORMAT, migrate_settings
+
+FINDING = {"checker": "simulation", "kind": "safety", "text": "at 1.5 s: n2 voted twice in term 3: for n1 and n3"}
+OLD_LINE = {"seed": 1, "verdict": "invalid", "trouble": "a traceback", "choices": {"judge-time-limit": 10}}
+QUOTING = "Crash freedom containing code 1. It logged: out of luck"
+
+
+@pytest.mark.parametrize(
+    ("stored", "options", "had_other_simulator"),
+    [
+        ({"options": {"expect": "serializable"}}, {"guarantee": "serializable", "final-restart": False}, True),
+        ({"options": {"simulator-version": 2, "longest-gap": 3}, "format": 2}, {"max-outage": 3}, False),
+        ({"options": {}, "real": True, "format": 3}, {}, False),
+        ({"options": {}, "real": True, "format": 3, "version": "0.10.0"}, {"failover-timeout": 0}, False),
+        (
+            {"options": {"expected": [QUOTING]}, "real": True, "format": 3, "version": "0.5.0"},
+            {"expected": ["Crash freedom containing out of luck"]},
+            False,
+        ),
+        ({"options": {"expected": [QUOTING]}, "real": True, "version": "0.15.0"}, {"expected": [QUOTING]}, False),
+    ],
+)
+def test_settings(stored, options, had_other_simulator):
+    settings = migrate_settings(stored, options_of_runs=[{}, {"failover-timeout": 0}])
+    assert settings == stored | {"options": options, "had_other_simulator": had_other_simulator, "format": FORMAT}
+
+
+def test_todays_settings_are_unchanged():
+    settings = {"options": {}, "format": FORMAT}
+    assert migrate_settings(settings, options_of_runs=[]) == settings
+
+
+def journal_with(tmp_path, line):
+    (tmp_path / "trials.jsonl").write_text(json.dumps(line) + "\n")
+    return Journal(tmp_path / "trials.jsonl", OUTCOME_LINES)
+
+
+def test_a_resumed_journal_has_lines_of_both_formats(tmp_path):
+    journal = journal_with(tmp_path, OLD_LINE | {"findings": [FINDING | {"spoils": True}]})
+    before = journal.path.read_text()
+    added = Outcome(seed=2, verdict=Verdict.UNKNOWN, error="another")
+    with journal:
+        journal.append(added)
+    old, new = journal.read()
+    assert (old.error, old.choices, new) == ("a traceback", {"check-timeout": 10}, added)
+    [finding] = old.findings
+    assert (finding.id, finding.group, finding.hides_others) == ("# voted twice in term #", 1, True)
+    assert json.loads(journal.path.read_text().removeprefix(before))["format"] == FORMAT
+
+
+@pytest.mark.parametrize(
+    ("members", "message"),
+    [
+        ({"format": FORMAT + 1}, "upgrade raftstorm"),
+        ({"findings": 5}, "line 1 is corrupt"),
+        ({"findings": [5, FINDING]}, "line 1 is corrupt"),
+        ({"findings": [{"group": [], "site": {}}]}, "line 1 is corrupt"),
+        ({"choices": [{}]}, "line 1 is corrupt"),
+    ],
+)
+def test_a_line_that_cannot_be_read_is_named(tmp_path, members, message):
+    with pytest.raises(BadInput, match=message):
+        list(journal_with(tmp_path, OLD_LINE | members).read())
+
+
+@pytest.mark.parametrize(
+    ("one", "other", "same"),
+    [
+        ("at 1.5 s: election safety: n1 and n2 both lead term 3", "at 9 s: election safety: n5 and n3 lead it", True),
+        ("at 1.5 s: election safety: n1", "at 1.5 s: log matching: n1", False),
+        ("at 1 s: n1 commits entry 5 with a gap before it", "at 2 s: n4 commits entry 77 with a gap before it", True),
+    ],
+)
+def test_a_finding_without_a_rule_is_identified_by_its_words(one, other, same):
+    line = OLD_LINE | {"findings": [FINDING | {"text": one}, FINDING | {"text": other}]}
+    first, second = OUTCOME_LINES.decode(json.dumps(line).encode(), "trials.jsonl").findings
+    assert (first.failure == second.failure) is same
