@@ -33,7 +33,6 @@ RULES = {
             "harness/nemesis/",
             # For histories whose events declare no effects:
             "checkers/fault_effects.py",
-            "harness/simulation/legacy_swarm.py",
         ),
         homonyms={
             # Capabilities of a backend or a system:

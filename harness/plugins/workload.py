@@ -41,8 +41,6 @@ class WorkloadOptions:
     omitted_operations: Sequence[str] = ()
     """Session methods that the system does not have, such as "cas"."""
     lease_ttl_s: float = 1.0
-    abandon_leases: bool = True
-    """Whether some holders never release their lease, so that its expiry can be timed."""
     isolation: str | None = None
     """The isolation level that transactions must satisfy. None means strict serializability."""
     watches_changes: bool = False

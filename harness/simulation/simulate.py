@@ -38,7 +38,7 @@ from raftstorm.harness.run.driver.replica_comparison import States
 from raftstorm.harness.run.driver.scenario_player import ScenarioViolated
 from raftstorm.harness.run.driver.status_monitor import Monitor
 from raftstorm.harness.schedules import Script
-from raftstorm.harness.simulation import legacy_swarm, swarm
+from raftstorm.harness.simulation import swarm
 from raftstorm.harness.simulation.bundled.implementation import describe_node_error
 from raftstorm.harness.simulation.cluster import SimulatedCluster, SimulatedSystem
 from raftstorm.harness.simulation.fault_injection import capabilities
@@ -182,13 +182,10 @@ class Simulation:
         """Returns the plan with its random choices made, and each node's settings and clock."""
         experiment, names, features = plan.experiment, plan.node_names, self._implementation.features
         plan = replace(plan, kinds=swarm.simulated(plan.kinds))
-        if experiment.swarm and experiment.simulator_version == 1:
-            plan, configs, oscillators = legacy_swarm.choose_run(self._world, rng, plan, features)
-        else:
-            configs = swarm.configurations(rng, names, experiment.bug, **experiment.node_config)
-            oscillators = swarm.oscillators(rng, names, experiment.drift)
-            if experiment.swarm:
-                plan = swarm.choose_plan(self._world, plan, configs[names[0]], features)
+        configs = swarm.configurations(rng, names, experiment.bug, **experiment.node_config)
+        oscillators = swarm.oscillators(rng, names, experiment.drift)
+        if experiment.swarm:
+            plan = swarm.choose_plan(self._world, plan, configs[names[0]], features)
         configs = {name: apply_settings(config, plan.experiment.node_settings) for name, config in configs.items()}
         return swarm.focus_triggers(plan), configs, oscillators
 

@@ -165,22 +165,14 @@ def choose_workloads(rng: Random, workloads: Sequence[Workload]) -> list[Workloa
     return [workloads[number] for number in sorted(chosen)]
 
 
-def configurations(
-    rng: Random,
-    names: Sequence[str],
-    bug: str | None,
-    *,
-    fixed_timeout_s: float | None = None,
-    small_snapshots: bool = False,
-    **overrides: Any,
-) -> dict[str, NodeSettings]:
+def configurations(rng: Random, names: Sequence[str], bug: str | None, **overrides: Any) -> dict[str, NodeSettings]:
     """Picks the settings that all nodes share, apart from fixed `overrides`.
 
     Snapshot intervals, segments and chunks are usually small, so that events which are rare in a large log happen
     often. The log kept after a snapshot is usually short, so that returning nodes need the snapshot.
     """
-    election_timeout_s = _scaled_timeout(fixed_timeout_s or rng.choice(ELECTION_TIMEOUTS_S))
-    every = 4 if small_snapshots else rng.choice((4, 4, 20, 60, 10_000))
+    election_timeout_s = _scaled_timeout(rng.choice(ELECTION_TIMEOUTS_S))
+    every = rng.choice((4, 4, 20, 60, 10_000))
     shared = node_settings(
         node=names[0],
         peers=frozenset(names),
@@ -189,7 +181,7 @@ def configurations(
         heartbeat_interval_s=election_timeout_s / rng.choice((3, 5)),
         snapshot_every_entries=every,
         trailing_entries=max(every // rng.choice((10, 4)), 1) if rng.random() < SHORT_SHARE else 2 * every,
-        snapshot_chunk_bytes=300 if small_snapshots else rng.choice((300, 4_000, 256 * 1024)),
+        snapshot_chunk_bytes=rng.choice((300, 4_000, 256 * 1024)),
         segment_bytes=rng.choice((1_500, 10_000, 8 << 20)),
         session_ttl_entries=rng.choice((600, 3_000, 100_000)),
     )

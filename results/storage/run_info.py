@@ -60,7 +60,6 @@ class SimulationMetadata(Struct):
     stood_ns: Any = None
     """How far the run has got, until it ends."""
     digest: Any = None
-    portable_digest: Any = None
     drawn: Any = None
     invariants: Any = None
     implementation: Any = "the node"

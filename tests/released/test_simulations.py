@@ -7,6 +7,11 @@ from pathlib import Path
 
 import pytest
 
+from raftstorm.harness.execution.replay.planning import plan_replay
+from raftstorm.harness.live.time_travel.reopen_at_anomaly import reopen_request
+from raftstorm.harness.run.config.loading import read_plan
+from raftstorm.results.storage.migration.simulations import migrate_simulator_options
+from raftstorm.results.storage.store import RunFolder
 from tests.command import command
 from tests.released.conftest import releases_with
 
@@ -43,3 +48,41 @@ def test_a_run_of_the_first_simulator_says_that_it_differs(stored: Path, capsys:
     output = replay("invalid", capsys)
     assert DIFFERS in output
     assert "the raftstorm version differs: recorded 0.1.0" in output
+
+
+@pytest.mark.parametrize(
+    ("options", "is_simulated", "migrated"),
+    [
+        ({}, True, {"final-restart": False}),
+        ({"simulator-version": 1, "final-restart": None}, True, {"final-restart": False}),
+        ({"simulator-version": 1, "final-restart": True}, True, {"final-restart": True}),
+        ({"simulator-version": 2}, True, {}),
+        ({}, False, {}),
+    ],
+)
+def test_only_the_first_simulator_had_no_final_restart(options: dict, is_simulated: bool, migrated: dict) -> None:
+    assert migrate_simulator_options(options, is_simulated=is_simulated) == migrated
+
+
+@pytest.mark.parametrize(
+    ("version", "nemesis", "recorded", "today"),
+    [
+        ("0.11.0", "none", "random-faults on", "random-faults off"),
+        ("0.3.0", "none", "drawn on", "random-faults off"),
+        ("0.3.0", "kill", "drawn on", "random-faults on"),
+        ("0.11.0", "kill", "random-faults on", "random-faults on"),
+        ("0.12.0", "none", "random-faults on", "random-faults on"),
+        ("0.15.0", "none", "run until answer", "run until response"),
+    ],
+)
+def test_a_stored_command_does_what_it_did(
+    version: str, nemesis: str, recorded: str, today: str, tmp_path: Path
+) -> None:
+    options = read_plan({"cluster": "sim", "seed": 1, "nemesis": [nemesis]}).experiment.stored_options()
+    commands = [{"event": 9, "at_ns": 5, "do": recorded.split()}]
+    simulation = {"asked": options, "findings": [], "by_hand": commands, "stood_ns": 7}
+    run = {"format": 1, "version": version, "options": options, "simulation": simulation}
+    (tmp_path / "run.json").write_text(json.dumps(run))
+    folder = RunFolder(tmp_path)
+    assert plan_replay(folder, {}, tmp_path)[0].commands[0].words == tuple(today.split())
+    assert reopen_request(folder, folder, "", {}).opening.commands[0].do == tuple(today.split())

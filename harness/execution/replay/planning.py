@@ -36,7 +36,6 @@ from raftstorm.harness.run.config.plan import Plan, RecordedCommand, node_names
 from raftstorm.harness.run.config.plugin_selection import NONE
 from raftstorm.harness.run.config.validation import BACKEND_OPTIONS, SIMULATOR_OPTIONS
 from raftstorm.harness.run.driver import final_restart
-from raftstorm.harness.run.steering.random_faults import stored_simulation
 from raftstorm.harness.run.stored_code import Origin, require_trusted
 from raftstorm.harness.schedules import Bounds, Script, read_script, script_from_history, write_script
 from raftstorm.results.nightly.versions import checkout_command, is_commit_id
@@ -160,7 +159,7 @@ def _read_simulation_inputs(source: _StoredRun, overrides: Mapping[str, Any]) ->
 
 def _simulation_record(folder: RunFolder, run: RunMetadata) -> _SimulationRecord:
     try:
-        return msgspec.convert(stored_simulation(run), _SimulationRecord)
+        return msgspec.convert(run.content.get("simulation"), _SimulationRecord)
     except msgspec.ValidationError as error:
         raise BadInput(f"{folder.name} cannot be replayed: `simulation` in run.json is invalid ({error}).") from error
 

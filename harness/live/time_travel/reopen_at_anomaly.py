@@ -14,7 +14,6 @@ from raftstorm.harness.errors import BadInput
 from raftstorm.harness.live.time_travel.checkpoints import NEVER, LoggedCommand, SeekTarget
 from raftstorm.harness.live.time_travel.simulator_connection import StartRequest
 from raftstorm.harness.run.checking.stored_run import parse_options, violation_text, with_node_command
-from raftstorm.harness.run.steering.random_faults import stored_simulation
 from raftstorm.harness.run.stored_code import Origin, require_trusted
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.format_versions import written_by
@@ -39,7 +38,7 @@ def reopen_request(folder: RunFolder, into: RunFolder, command: str, named: Mapp
     if run.simulation is None:
         raise BadInput(f"{folder.name} was not simulated: only runs with --cluster sim can be reopened.")
     try:
-        stored = msgspec.convert(stored_simulation(run), _StoredSimulation)
+        stored = msgspec.convert(run.content.get("simulation"), _StoredSimulation)
     except msgspec.ValidationError as error:
         raise BadInput(
             f"{folder.name} cannot be replayed by this version: {describe_validation_error(error)}."

@@ -58,7 +58,7 @@ from raftstorm.harness.run.checking.progress import ProgressCheck
 from raftstorm.harness.run.checking.recorded_system import NOT_IMPORTED, RecordedSystem, with_recorded_system
 from raftstorm.harness.run.checking.time_budgets import Budgets, budgets
 from raftstorm.harness.run.checking.verdict_json import verdict_object
-from raftstorm.harness.run.config.experiment import OPTION_NAMES, OPTIONS, STORED_DEFAULTS, Experiment
+from raftstorm.harness.run.config.experiment import OPTION_NAMES, OPTIONS, Experiment
 from raftstorm.harness.run.config.loading import select_plugins
 from raftstorm.harness.run.config.validation import check_isolation_level
 from raftstorm.harness.run.driver.main_phase import Interrupted
@@ -487,8 +487,6 @@ def parse_options(run: AnyRun) -> Experiment:
     if isinstance(options, Mapping) and (unknown := options.keys() - set(OPTION_NAMES)):
         names = plain(", ".join(sorted(unknown)), 200)
         raise BadInput(f"run.json was written by {writer}, and has options that this version does not know: {names}.")
-    if isinstance(options, Mapping) and recorded_backend(run).simulated:
-        options = {**STORED_DEFAULTS, **options}
     try:
         return msgspec.convert(options, Experiment)
     except msgspec.ValidationError as error:

@@ -344,7 +344,6 @@ class Experiment(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_field
             lease_share=self.lease_share,
             lease_ttl_s=self.lease_ttl,
             extra_checkers=self.checker,
-            abandon_leases=self.simulator_version > 1,
             keys_outlive_outages=REREADS in self.load_shape,
             deletes=DELETES in self.load_shape,
             max_value_bytes=declared.max_value_bytes if LARGE_VALUES in self.load_shape else 0,

@@ -56,7 +56,7 @@ def wants_final_restart(plan: Plan) -> bool:
     if experiment.final_power_loss:
         return True
     if plan.backend.simulated:
-        return experiment.simulator_version > 1
+        return True
     return DURABILITY not in withdrawals(plan) and plan.script is None and _tests_durability(plan)
 
 

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from raftstorm.results.storage.migration.chain import apply_steps
 from raftstorm.results.storage.migration.options import rename_options
 from raftstorm.results.storage.migration.reproducers import SPLIT_SCENARIOS
+from raftstorm.results.storage.migration.simulations import migrate_simulation
 from raftstorm.results.storage.migration.verdicts import rule_from_text
 from raftstorm.results.storage.untrusted_values import listing, mapping, mappings, number, whole
 
@@ -241,6 +242,7 @@ def _to_format_1(run: Run) -> Run:
 
 def _to_format_2(run: Run, files: OtherFiles) -> Run:
     """Each of these returns the members that it adds or replaces."""
+    run = migrate_simulation(run, Writer.of(run).release)
     for derive in (_options, _simulation, _backend, _topology, _steps, _accident, _settings_readings, _failure_rate):
         run = run | derive(run)
     for derive_from_files in (_implied_failover, _work_limit, _log_arrivals):

@@ -6,7 +6,6 @@ and its replay says that it differs from the recording.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping
 from typing import Any, Final
 
@@ -18,7 +17,6 @@ _RENAMED_COMMANDS: Final = {
     ("run", "until", "answer"): ["run", "until", "response"],
     ("run", "until", "finding"): ["run", "until", "violation"],
 }
-_UP_TO_0_11: Final = re.compile(r"0\.(\d|1[01])\.")
 
 
 def migrate_simulator_options(options: Mapping[str, Any], *, is_simulated: bool) -> dict[str, Any]:
@@ -31,7 +29,7 @@ def migrate_simulator_options(options: Mapping[str, Any], *, is_simulated: bool)
     return migrated
 
 
-def migrate_simulation(run: Mapping[str, Any]) -> dict[str, Any]:
+def migrate_simulation(run: Mapping[str, Any], release: tuple[int, int]) -> dict[str, Any]:
     """Converts the object in run.json, of real nodes too, since they stored the simulator's version as well."""
     migrated = dict(run)
     options = run.get("options")
@@ -46,7 +44,7 @@ def migrate_simulation(run: Mapping[str, Any]) -> dict[str, Any]:
     if isinstance(simulation.get("by_hand"), list):
         had_no_faults = not (isinstance(options, dict) and options.get("nemesis"))
         # Up to release 0.11, switching random faults on started none in a run that began without any.
-        ignored_switch = had_no_faults and _UP_TO_0_11.match(str(run.get("version"))) is not None
+        ignored_switch = had_no_faults and release <= (0, 11)
         simulation["by_hand"] = [_migrate_command(each, ignored_switch) for each in simulation["by_hand"]]
     return migrated | {"simulation": simulation}
 

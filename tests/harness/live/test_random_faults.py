@@ -8,12 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from raftstorm.harness.execution.replay.planning import plan_replay
-from raftstorm.harness.live.time_travel.reopen_at_anomaly import reopen_request
 from raftstorm.harness.nemesis import load_kinds
 from raftstorm.harness.run.config.loading import read_plan
 from raftstorm.harness.run.steering.random_faults import default_kinds
-from raftstorm.results.storage.store import RunFolder
 
 
 @pytest.mark.processes
@@ -30,26 +27,3 @@ def test_faults_follow_until_they_are_healed(tmp_path: Path) -> None:
 def test_the_only_node_is_not_killed_if_durability_is_withdrawn() -> None:
     plan = read_plan({"cluster": "local", "nodes": 1, "nemesis": ["none"], "not-promised": ["durability"]})
     assert [*default_kinds(plan, load_kinds(["kill", "pause"]))] == ["pause"]
-
-
-@pytest.mark.parametrize(
-    ("version", "nemesis", "verb", "state"),
-    [
-        ("0.11.0", "none", "random-faults", "off"),
-        ("0.3.0", "none", "drawn", "off"),
-        ("0.11.0", "kill", "random-faults", "on"),
-        ("0.12.0", "none", "random-faults", "on"),
-    ],
-)
-def test_a_stored_session_gains_no_faults(version: str, nemesis: str, verb: str, state: str, tmp_path: Path) -> None:
-    options = read_plan({"cluster": "sim", "seed": 1, "nemesis": [nemesis]}).experiment.stored_options()
-    simulation = {
-        "asked": options,
-        "findings": [],
-        "by_hand": [{"event": 9, "at_ns": 5, "do": [verb, "on"]}],
-        "stood_ns": 7,
-    }
-    folder = RunFolder(tmp_path)
-    folder.save_run({"version": version, "options": options, "simulation": simulation})
-    assert plan_replay(folder, {}, tmp_path)[0].commands[0].words == (verb, state)
-    assert reopen_request(folder, folder, "", {}).opening.commands[0].do == (verb, state)
