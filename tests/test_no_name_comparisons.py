@@ -74,7 +74,7 @@ RULES = {
     ),
     "backends": Rule(
         frozenset(plugins.names("backend")),
-        owners=("harness/backends/", "results/storage/recorded_cluster.py"),
+        owners=("harness/backends/", "results/storage/migration/"),
         homonyms={
             # The option --compose:
             "harness/cli/explore.py": {"compose"},

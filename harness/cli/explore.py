@@ -48,7 +48,7 @@ REAL_NODE_OPTIONS: Final = frozenset({"system", "compose", "cluster", "server", 
 OWN_OPTIONS: Final = ("seed", "runs", "name", "results")
 """The options of a run that apply to the search as a whole."""
 NOT_OFFERED: Final = frozenset(
-    {*OWN_OPTIONS, "schedule", "keep", "interactive", "idle-timeout", "opens", "fork", "focus", "simulator-version"}
+    {*OWN_OPTIONS, "schedule", "keep", "interactive", "idle-timeout", "opens", "fork", "focus"}
 )
 """The options that the user cannot pass on to the runs."""
 VARIES: Final = "varies between runs"

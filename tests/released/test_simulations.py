@@ -48,6 +48,7 @@ def test_a_run_of_the_first_simulator_says_that_it_differs(stored: Path, capsys:
     output = replay("invalid", capsys)
     assert DIFFERS in output
     assert "the raftstorm version differs: recorded 0.1.0" in output
+    assert "need not be fixed" in " ".join(output.split())
 
 
 @pytest.mark.parametrize(

@@ -226,9 +226,15 @@ def test_failures_of_earlier_nightly_runs_stay_known(stored: Path) -> None:
 @pytest.mark.heavy
 @releases_with("runs/live")
 @pytest.mark.parametrize("name", ["valid", "invalid", "live"])
-def test_a_simulated_run_replays_with_the_same_history(stored: Path, name: str) -> None:
-    assert command("replay", name, "--results", "runs", "--name", "again") == (name == "invalid")
-    assert client_events(stored / "runs" / "again") == client_events(stored / "runs" / name)
+def test_a_simulated_run_replays_with_the_same_history(
+    stored: Path, name: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """Only the swarm of release 0.1 chose differently, and the replay says so."""
+    recorded = json.loads(Path("runs", name, "run.json").read_text())
+    is_repeatable = recorded["version"] != "0.1.0" or not recorded["simulation"]["asked"]["swarm"]
+    assert command("replay", name, "--results", "runs", "--name", "again", "--json") == (name == "invalid")
+    assert last_line(capsys)["replay"]["identical"] == is_repeatable
+    assert (client_events(stored / "runs" / "again") == client_events(stored / "runs" / name)) == is_repeatable
 
 
 @pytest.mark.heavy

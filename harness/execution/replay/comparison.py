@@ -219,5 +219,7 @@ def _provenance_warnings(recorded: RunInfo, replay: RunInfo, identical: bool | N
         if old and old != new:
             width = 12 if label == _PROVENANCE["commit"] else 80
             yield f"the {label} differs: recorded {plain(old)[:width]}, now {plain(new or 'unknown')[:width]}."
+    if identical is False and recorded.version != replay.version:
+        yield "this version may simulate the seed differently, so a failure that does not recur need not be fixed."
     if not identical and before.get("commit") == now.get("commit") and False in (before.get("clean"), now.get("clean")):
         yield "the tested sources may differ, because of uncommitted changes."

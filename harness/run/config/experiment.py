@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 import shlex
 from collections.abc import Mapping, Sequence
-from typing import Annotated, Any, Final, Literal
+from typing import Annotated, Any, Final
 
 import msgspec
 
@@ -123,9 +123,6 @@ class Experiment(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_field
         SIMULATOR, "Make random triggers interrupt these protocol windows, comma-separated.",
         metavar="WINDOW:INTERRUPTION", choices=("focus", FOCUSES),
     )] = ()
-    simulator_version: Annotated[Literal[1, 2], Option(
-        SIMULATOR, "1 repeats the simulations of release 0.1.0.", metavar="N",
-    )] = 2
     system: Annotated[str, Option(
         COMMON, "The system under test: a name, FILE.py or module:NAME.", metavar="SYSTEM",
     )] = "raft"
@@ -354,8 +351,6 @@ INTERACTIVE_DEFAULTS: Final[Mapping[str, Any]] = {"nemesis": [NONE], "time-limit
 """Option defaults of an interactive run."""
 INTERACTIVE_SIM_DEFAULTS: Final[Mapping[str, Any]] = {**INTERACTIVE_DEFAULTS, "rate": 10.0}
 """Option defaults of an interactive simulation. The rate is low so that users can follow single messages."""
-STORED_DEFAULTS: Final[Mapping[str, Any]] = {"simulator-version": 1}
-"""The values of options that an earlier release did not store with its simulations."""
 BOOKKEEPING_OPTIONS: Final = ("runs", "name", "results", "keep")
 """Options that do not affect what happens in a run."""
 OPTIONS: Final = declared_options(Experiment)

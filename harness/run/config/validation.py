@@ -33,7 +33,7 @@ BACKEND_OPTIONS: Final = {
     "tcpdump": "--cluster {} cannot do --tcpdump, which captures the nodes' traffic: give --cluster docker.",
 }
 """The options that a backend must list in `accepts`, each with the error for one that does not."""
-SIMULATOR_OPTIONS: Final = ("swarm", "fork", "node-settings", "focus", "simulator-version")
+SIMULATOR_OPTIONS: Final = ("swarm", "fork", "node-settings", "focus")
 MAX_RANDOM_FAULTS: Final = 1_000_000
 
 
