@@ -342,7 +342,7 @@ def bug_entries(
         amend("the status", lambda entry: replace(entry, status=_status(entry, earlier)))
     if save:
         amend("the bug report", lambda entry: entry.write_unreduced_report(store))
-    if save and not errors:  # a release without the error should not find an incomplete list
+    if save and not errors:  # a stored list is never made again, so it must be complete
         with suppress(StoreError):  # the list can be made again from the journals
             write_atomically(store.folder / FILE, _LIST_FORMAT.encode(_StoredList(journal_lengths, entries)))
     return [replace(entry, error=errors.get(entry.number, "")) for entry in entries]

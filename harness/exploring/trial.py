@@ -93,8 +93,6 @@ class Finding(msgspec.Struct, frozen=True, omit_defaults=True):
     """True if the value that the anomaly calls lost was read again."""
     after: tuple[tuple[str, ...], ...] = ()
     """On real nodes, the different circumstances of its anomalies (results/analysis/triggers.py)."""
-    episode: int | None = None
-    """The position of the episode that is most likely to have caused it."""
     suspects: tuple[Suspect, ...] = ()
     hides_others: bool = False
     """True if it kept the run from showing other failures."""
@@ -122,7 +120,7 @@ class Finding(msgspec.Struct, frozen=True, omit_defaults=True):
                     forms=forms,
                     errors=self.errors,
                     names_forms=bool(self.forms),
-                    episode=suspect.episode if suspect else None if self.suspects else self.episode,
+                    episode=suspect.episode if suspect else None,
                     has_one_suspect=bool(suspect and suspect.is_alone),
                     hides_others=self.hides_others,
                     limit=dict(self.limits).get(after),

@@ -406,7 +406,7 @@ def _describe_target(invocation: Invocation) -> str:
     return f"the key {invocation.key!r}" if invocation.key is not None else f"what this {invocation.f} is about"
 
 
-# The format version of schedule files. It is stored in an optional comment, so that every release can parse it.
+# The format version of schedule files. It is stored in an optional comment, so that it is no key of the schedule.
 
 
 def format_comment() -> str:

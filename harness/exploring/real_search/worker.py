@@ -401,7 +401,6 @@ def _findings(trial: RealTrial, verdict: Mapping[str, Any], results: Sequence[Re
         finding = msgspec.structs.replace(
             bare_finding,
             after=tuple(dict.fromkeys(each.after for each in observed)),
-            episode=_first_suspect_episode(anomalies, trial.script),
             suspects=tuple(_suspects(anomalies, trial.script)),
             has_leader=next((each.has_leader for each in observed if each.has_leader is not None), None),
             forms=tuple(dict.fromkeys((each.after, each.forms) for each in observed if each.names_forms)),

@@ -22,7 +22,7 @@ from raftstorm.results.storage.migration.failures import (
 from raftstorm.results.storage.migration.options import rename_options
 from raftstorm.results.storage.migration.simulations import SIMULATOR_VERSION, migrate_simulator_options
 from raftstorm.results.storage.migration.verdicts import rule_from_text
-from raftstorm.results.storage.untrusted_values import mapping
+from raftstorm.results.storage.untrusted_values import listing, mapping
 
 _BEFORE_LOG_QUOTE: Final = re.compile(r"(?<=\scontaining\s).*(?:It logged|Its log ends with): (?=\S)")
 
@@ -67,6 +67,9 @@ def _convert_finding(finding: Record) -> Record:
     finding = _renamed(finding, "spoils", "hides_others")
     if finding.get("checker") == "simulation" and not finding.get("rule"):  # as in 0.1
         finding["rule"] = rule_from_text(str(finding.get("text")))
+    episode = finding.pop("episode", None)
+    if episode is not None and not finding.get("suspects"):  # at first, all its circumstances had one suspect
+        finding["suspects"] = [[after, episode, False] for after in listing(finding.get("after")) or [[]]]
     return finding
 
 

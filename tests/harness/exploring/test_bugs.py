@@ -18,7 +18,7 @@ from raftstorm.harness.exploring.bugs import DELETED_VALUE, Reduction, list_bugs
 from raftstorm.harness.exploring.real_search.retrial import _bugs_to_try
 from raftstorm.harness.exploring.search_page import render_search_page, write_search_page
 from raftstorm.harness.exploring.search_store import EarlierBug, SearchSettings, create_search, open_search
-from raftstorm.harness.exploring.trial import Finding, Outcome
+from raftstorm.harness.exploring.trial import Finding, Outcome, Suspect
 from raftstorm.harness.nightly.search_entries import entry_of, kept_runs
 from raftstorm.harness.serve.failure_pages import _searched_bugs
 from raftstorm.results.analysis.expected_patterns import matching_pattern
@@ -57,8 +57,11 @@ AFTER = {
 SHORT = {"no fault": "none", "network or process fault": "net", "power failure": "power", "disk fault": "disk"}
 
 
-def finding(name, *afters, **more):
-    return Finding(text=name, after=tuple(AFTER[each] for each in afters), **SYMPTOMS[name], **more)
+def finding(name, *afters, episode=None, **more):
+    after = tuple(AFTER[each] for each in afters)
+    if episode is not None:
+        more["suspects"] = tuple(Suspect(each, episode, is_alone=False) for each in after)
+    return Finding(text=name, after=after, **SYMPTOMS[name], **more)
 
 
 def outcome(number, findings):

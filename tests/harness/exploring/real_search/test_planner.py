@@ -32,7 +32,7 @@ from raftstorm.harness.exploring.real_search.worker import plan_trial
 from raftstorm.harness.exploring.real_shrink.episodes import play, split_episodes
 from raftstorm.harness.exploring.search_page import render_search_page, totals_of
 from raftstorm.harness.exploring.search_store import SearchSettings, create_search
-from raftstorm.harness.exploring.trial import Finding, Outcome
+from raftstorm.harness.exploring.trial import Finding, Outcome, Suspect
 from raftstorm.harness.nemesis.commands import Load
 from raftstorm.harness.nightly import search_record
 from raftstorm.harness.run.config.loading import normalize
@@ -564,7 +564,10 @@ def test_a_background_needs_an_episode():
 @pytest.mark.parametrize(("number", "avoided"), [(1, ("power off all nodes",)), (11, ())])
 def test_the_episode_that_a_crash_followed_is_avoided_in_most_runs(number, avoided):
     calibration = long_search()[1][0]
-    crash = Finding("server-exits", "node-failed", "panic", after=(("restart",),), episode=1, hides_others=True)
+    suspect = Suspect(("restart",), episode=1, is_alone=False)
+    crash = Finding(
+        "server-exits", "node-failed", "panic", after=(suspect.after,), suspects=(suspect,), hides_others=True
+    )
     failed = msgspec.structs.replace(calibration, verdict=Verdict.INVALID, findings=(crash,))
     assert RealStrategy(space_of(), [failed]).trial(number, 1).avoided == avoided
 

@@ -21,7 +21,7 @@ from raftstorm.harness.exploring.real_search.summary import avoided_in
 from raftstorm.harness.exploring.real_shrink.episodes import split_episodes
 from raftstorm.harness.exploring.real_shrink.recording import Recording
 from raftstorm.harness.exploring.search_store import SearchSettings, create_search
-from raftstorm.harness.exploring.trial import Finding, Outcome
+from raftstorm.harness.exploring.trial import Finding, Outcome, Suspect
 from tests.harness.exploring.real_search.fake_cluster import FakeRun
 from tests.harness.exploring.real_search.test_planner import space_of
 from tests.sampling import sizes
@@ -106,9 +106,10 @@ class Search(Reducer):
             for position, episode in episodes:
                 if (episode is None or bug.is_triggered(episode)) and self.rng.random() < bug.chance:
                     for symptom in bug.symptoms:
+                        after = bug.after if trial.script.faults else ("no fault",)
                         fields = {
-                            "after": (bug.after if trial.script.faults else ("no fault",),),
-                            "episode": position,
+                            "after": (after,),
+                            "suspects": () if position is None else (Suspect(after, position, is_alone=False),),
                             "group": len(findings) + 1,
                         }
                         findings.setdefault(symptom, msgspec.structs.replace(symptom, **fields))

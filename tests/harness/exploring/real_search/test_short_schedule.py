@@ -10,6 +10,7 @@ from raftstorm.harness.exploring.real_search.reach import Played, Reach
 from raftstorm.harness.exploring.real_search.short_schedule import short_schedule_of
 from raftstorm.harness.exploring.real_shrink.search import Rate, Shrunk
 from raftstorm.harness.exploring.real_shrink.trials import FinishedTrial
+from raftstorm.harness.exploring.trial import Suspect
 from raftstorm.harness.schedules import Script, ScriptedFault
 from tests.harness.exploring.real_search.test_reducer import KILL, POWER, crash, lost, runs_with
 
@@ -42,7 +43,8 @@ def test_only_the_most_frequent_known_class_of_trigger_counts(trials, shares):
     [(["b"], REACH, {"b": 1}), (["new"], REACH, {"a": 1}), ([], REACH, {}), (["b"], None, {})],
 )
 def test_the_labels_to_avoid_are_those_of_its_episode_or_else_of_the_suspect(episodes, reach, labels):
-    assert recorded(crash(KILL, hides_others=True, episode=0), episodes=episodes, reach=reach).labels == labels
+    finding = crash(KILL, hides_others=True, suspects=(Suspect(KILL, episode=0, is_alone=False),))
+    assert recorded(finding, episodes=episodes, reach=reach).labels == labels
 
 
 @pytest.mark.parametrize(("details", "is_silent"), [(None, False), ({"silent": True}, True)])

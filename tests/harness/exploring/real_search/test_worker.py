@@ -143,7 +143,8 @@ def test_a_finding_points_to_the_first_suspect_episode(execute, suspects, episod
     stale = lost(after=["restart"], suspect="f2") | {"checker": "lock: fencing", "kind": "stale"}
     outcome, _ = execute(verdict_of(*(lost(after=["fault", "kill"], suspect=each) for each in suspects), stale))
     [finding] = [each for each in outcome.findings if each.kind == "lost"]
-    assert (finding.episode, finding.after) == (episode, (("fault", "kill"),))
+    [observed] = finding.observed()
+    assert (observed.episode, observed.after) == (episode, ("fault", "kill"))
 
 
 @pytest.mark.parametrize(

@@ -40,6 +40,16 @@ def test_todays_settings_are_unchanged():
     assert migrate_settings(settings, options_of_runs=[]) == settings
 
 
+@pytest.mark.parametrize(
+    ("members", "episodes"),
+    [({}, [None, None]), ({"episode": 0}, [0, 0]), ({"episode": 0, "suspects": [[["pause"], 2, True]]}, [None, 2])],
+)
+def test_one_suspect_episode_applies_to_all_circumstances(members, episodes):
+    line = OLD_LINE | {"findings": [FINDING | {"after": [["kill"], ["pause"]]} | members]}
+    [finding] = OUTCOME_LINES.decode(json.dumps(line).encode(), "trials.jsonl").findings
+    assert [each.episode for each in finding.observed()] == episodes
+
+
 def journal_with(tmp_path, line):
     (tmp_path / "trials.jsonl").write_text(json.dumps(line) + "\n")
     return Journal(tmp_path / "trials.jsonl", OUTCOME_LINES)
