@@ -78,7 +78,6 @@ class _SearchOptions(NamedTuple):
 @jobs_option
 @workers_option
 @click.option("--seed", type=int, help="First seed.  [default: random]")
-@click.option("--learn/--blind", "learns", default=None, hidden=True)
 @click.option(
     "--keep-going",
     is_flag=True,
@@ -113,7 +112,6 @@ def explore(
     minutes: float | None,
     jobs: int | None,
     workers: str | None,
-    learns: bool | None,
     keep_going: bool,
     resume: Path | None,
     verbose: bool,
@@ -142,13 +140,10 @@ def explore(
         store = None
         is_real = _selects_real_nodes(given, from_file=experiment is not None)
     else:
-        learning_flag = "learn" if learns else "blind"  # `learns` is None if neither flag was given
-        _reject_if_given(fixed_at_start | {learning_flag: learns}, "--resume, which keeps the original options")
+        _reject_if_given(fixed_at_start, "--resume, which keeps the original options")
         store = open_search(resume)
         is_real = store.settings.real
         given = _resumed_options(store, given, from_file=experiment is not None)
-    if learns:
-        echo("--learn has no effect: searches always use consecutive seeds.", err=True)
     session = _real_session(given, search, store) if is_real else _simulated_session(given, search, store)
     if minutes is None and runs is None:
         minutes = DEFAULT_MINUTES

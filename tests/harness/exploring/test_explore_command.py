@@ -78,10 +78,8 @@ def test_clean_search_can_be_resumed(capsys: pytest.CaptureFixture[str]) -> None
 
 
 @pytest.mark.heavy
-@pytest.mark.parametrize(("option", "output"), [("--blind", False), ("--learn", True)])
-def test_learn_option_has_no_effect(option: str, output: bool, capsys: pytest.CaptureFixture[str]) -> None:
-    assert explore(*SMALL, option, "--runs", "2", "--seed", "5", "--name", "kept") == 0
-    assert ("--learn has no effect" in capsys.readouterr().err) is output
+def test_a_search_uses_consecutive_seeds() -> None:
+    assert explore(*SMALL, "--runs", "2", "--seed", "5", "--name", "kept") == 0
     outcomes = open_search(Path("results/explore/kept")).journal.read()
     assert [(outcome.seed, outcome.fork) for outcome in outcomes] == [(5, ()), (6, ())]
 
@@ -116,8 +114,6 @@ def test_worker_processes_give_the_same_outcomes() -> None:
         (("--runs", "0"), "--runs must be greater than 0"),
         (("--resume", "nowhere"), "not a search directory"),
         (("--resume", "nowhere", "--seed", "3"), "--seed cannot be combined"),
-        (("--resume", "nowhere", "--learn"), "--learn cannot be combined"),
-        (("--resume", "nowhere", "--blind"), "--blind cannot be combined"),
         (("--nodes", "99"), "--nodes"),
         (("--workload", "registre"), "register"),
     ],
