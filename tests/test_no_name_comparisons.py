@@ -31,6 +31,7 @@ RULES = {
         frozenset(plugins.names("fault")),
         owners=(
             "harness/nemesis/",
+            "results/storage/migration/",
             # For histories whose events declare no effects:
             "checkers/fault_effects.py",
         ),

@@ -25,10 +25,10 @@ MAX_PARSED_CHARACTERS: Final = 2000
 MIN_CLAUSE_WORDS: Final = 4
 
 
-def bounded(line: str) -> str:
-    """Truncates a log line that is too long to quote, such as a dump of data."""
-    excess = len(line) - MAX_QUOTED_CHARACTERS
-    return f"{line[:MAX_QUOTED_CHARACTERS]} [{excess:,} more characters]" if excess > 0 else line
+def bounded(line: str, limit: int = MAX_QUOTED_CHARACTERS) -> str:
+    """Truncates a log line or an error that is too long to quote, such as a dump of data."""
+    excess = len(line) - limit
+    return f"{line[:limit]} [{excess:,} more characters]" if excess > 0 else line
 
 
 _NESTED: Final = re.compile(

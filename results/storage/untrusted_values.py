@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import math
 import sys
-import unicodedata
 from collections.abc import Mapping
 from typing import Any, Final
 
@@ -112,11 +111,6 @@ def inline(value: Any) -> str:
         nested = any(isinstance(item, list | tuple | dict) for item in value)
         return (" | " if nested else ", ").join(inline(item) for item in value) or "none"
     return plain(value, 400)
-
-
-def display_width(text: str) -> int:
-    """Returns the width of a text in a monospace font, where East Asian characters take two columns."""
-    return sum(2 if unicodedata.east_asian_width(character) in "WF" else 1 for character in text)
 
 
 def _is_undefined(value: Any) -> bool:

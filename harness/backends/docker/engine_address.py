@@ -2,6 +2,9 @@
 
 The precedence is that of the docker command: DOCKER_HOST, DOCKER_CONTEXT, then the current context. Without any of
 them, the standard, rootless and Podman sockets are tried in turn.
+
+The docker library's `ContextAPI` is not used. It finds no context unless config.json exists, and it drops TLS from a
+context that has no client certificate.
 """
 
 from __future__ import annotations
@@ -14,7 +17,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from hashlib import sha256
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 import msgspec
 
@@ -42,6 +45,23 @@ class EngineAddress:
     named_by: str = ""
     """The setting that chose this engine; empty if none did, and it was found at a usual address."""
     tls: Tls | None = None
+
+
+class _Config(msgspec.Struct, rename="camel"):
+    current_context: str = ""
+
+
+class _Endpoint(msgspec.Struct, rename={"host": "Host", "skips_verification": "SkipTLSVerify"}):
+    host: str
+    skips_verification: bool = False
+
+
+class _Endpoints(msgspec.Struct):
+    docker: _Endpoint
+
+
+class _Context(msgspec.Struct, rename="pascal"):
+    endpoints: _Endpoints
 
 
 def find_engine() -> EngineAddress:
@@ -90,29 +110,29 @@ def _configuration() -> Path:
     return Path(os.environ.get("DOCKER_CONFIG") or Path.home() / ".docker")
 
 
-def _current_context() -> str | None:
-    """Returns the current context. Like the docker command, ignore an unreadable configuration."""
-    with suppress(OSError, msgspec.DecodeError):
-        config = msgspec.json.decode((_configuration() / "config.json").read_bytes())
-        name = config.get("currentContext") if isinstance(config, dict) else None
-        return name if isinstance(name, str) else None
-    return None
+def _current_context() -> str:
+    """Returns the current context, if any. Like the docker command, ignore an unreadable configuration."""
+    try:
+        return msgspec.json.decode((_configuration() / "config.json").read_bytes(), type=_Config).current_context
+    except (OSError, msgspec.DecodeError):
+        return ""
 
 
 def _context_engine(name: str, named_by: str) -> EngineAddress:
-    contexts, folder = _configuration() / "contexts", sha256(name.encode()).hexdigest()
+    contexts = _configuration() / "contexts"
+    folder = sha256(name.encode()).hexdigest()
     try:
-        endpoint: dict[str, Any] = msgspec.json.decode((contexts / "meta" / folder / "meta.json").read_bytes())
-        endpoint = endpoint["Endpoints"]["docker"]
-        url, verify = str(endpoint["Host"]), not endpoint.get("SkipTLSVerify", False)
-    except (OSError, msgspec.DecodeError, LookupError, TypeError, AttributeError) as error:
+        context = msgspec.json.decode((contexts / "meta" / folder / "meta.json").read_bytes(), type=_Context)
+    except (OSError, msgspec.DecodeError) as error:
         raise CannotRun(
             f"{named_by} selects the docker context {name!r}, which does not exist or names no engine: "
             "`docker context ls` lists all contexts."
         ) from error
+    endpoint = context.endpoints.docker
     files = contexts / "tls" / folder / "docker"
-    tls = _tls(files, verify=verify) if files.is_dir() or not verify else None
-    return EngineAddress(url, f"the context {name!r} ({named_by})", tls)
+    uses_tls = files.is_dir() or endpoint.skips_verification
+    tls = _tls(files, verify=not endpoint.skips_verification) if uses_tls else None
+    return EngineAddress(endpoint.host, f"the context {name!r} ({named_by})", tls)
 
 
 def _tls_from_environment() -> Tls | None:

@@ -16,6 +16,7 @@ from typing import Any, Final
 import msgspec
 
 from raftstorm.checkers.formatting.exception_text import describe_exception, package_of
+from raftstorm.checkers.servers.stack_traces import bounded
 from raftstorm.harness.plugins.forms import CURRENT_CALL, Call, FormChooser
 from raftstorm.harness.plugins.install_advice import missing_library_advice
 from raftstorm.harness.plugins.node import Node
@@ -52,10 +53,7 @@ def error_text(error: BaseException) -> str:
 
 def shortened(masked: str, limit: int = MAX_MESSAGE_CHARACTERS) -> str:
     """Masking must come first, so that no secret is split."""
-    excess = len(masked) - limit
-    if excess <= 0 and masked.isascii():
-        return masked
-    return encodable(f"{masked[:limit]} [{excess:,} more characters]" if excess > 0 else masked)
+    return encodable(bounded(masked, limit))
 
 
 class NotConnected(Definite):

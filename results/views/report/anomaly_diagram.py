@@ -13,13 +13,15 @@ from dataclasses import dataclass, field
 from itertools import pairwise
 from typing import Final
 
+from rich.cells import cell_len
+
 from raftstorm.checkers.cluster.node_timelines import RolePeriod
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.formatting.operation_text import seconds
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.history import Operation
 from raftstorm.results.model.fault_intervals import Fault
-from raftstorm.results.storage.untrusted_values import display_width, plain, shorten
+from raftstorm.results.storage.untrusted_values import plain, shorten
 from raftstorm.results.views.formatting import duration_text, label, outcome_text, seconds_text
 from raftstorm.results.views.report.time_scale import Scale, fit
 
@@ -201,7 +203,7 @@ def _scale(operations: Sequence[Operation], more: Sequence[int]) -> Scale:
 
 def _required_width(operation: Operation) -> float:
     text, caption = shorten(label(operation), 28), _caption(operation)
-    return max(34 + LABEL_PX * display_width(text), 4 + SMALL_PX * display_width(caption))
+    return max(34 + LABEL_PX * cell_len(text), 4 + SMALL_PX * cell_len(caption))
 
 
 def _caption(operation: Operation) -> str:
@@ -229,7 +231,7 @@ def _bar(operation: Operation, scale: Scale, y: float, height: float, number: in
     width = max(right - x, 3.0)
     text = shorten(label(operation), 28)
     is_involved = number > 0  # only the anomaly's own operations are numbered
-    fits = is_involved or LABEL_PX * 0.86 * display_width(text) <= width - 6
+    fits = is_involved or LABEL_PX * 0.86 * cell_len(text) <= width - 6
     return Bar(
         x=x,
         y=y,
@@ -323,7 +325,7 @@ def _place_band(fault: Fault, context: DiagramContext, scale: Scale, lanes: _Lan
     """Reserves room for a fault with the longest label that fits. Returns None if no lane has room."""
     left, right = scale.at(fault.from_ns), scale.at(fault.to_ns(context.end_ns))
     for text in (fault.name, f"{fault.label} {fault.kind}", fault.label):
-        text_width = 12 + SMALL_PX * display_width(text)
+        text_width = 12 + SMALL_PX * cell_len(text)
         if left + text_width <= scale.positions[-1]:
             anchor, text_x = "start", left + 6
             lane = lanes.reserve(left, max(right, left + text_width) + 6)

@@ -11,7 +11,9 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-from raftstorm.results.storage.untrusted_values import display_width, listing, mappings, plain, shorten, whole
+from rich.cells import cell_len
+
+from raftstorm.results.storage.untrusted_values import listing, mappings, plain, shorten, whole
 
 MAX_BOXES: Final = 12
 MAX_LINES: Final = 7
@@ -63,7 +65,7 @@ class Arrow:
 
     @property
     def width(self) -> float:
-        return SMALL * display_width(self.label) + 12
+        return SMALL * cell_len(self.label) + 12
 
 
 @dataclass
@@ -104,7 +106,7 @@ def _box(node: Mapping[str, Any]) -> Box | None:
         lines = [*lines[: MAX_LINES - 1], f"and {len(lines) - MAX_LINES + 1} more"]
     head = f"process {plain(node.get('process'), 12)}"
     box = Box(plain(name, 8), head, lines, index)
-    widest = max([len(box.name) + len(head) + 3, *map(display_width, lines)])
+    widest = max([len(box.name) + len(head) + 3, *map(cell_len, lines)])
     box.width, box.height = max(130.0, CHARACTER * widest + 24), 34 + LINE * len(lines)
     return box
 
