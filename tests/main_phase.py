@@ -13,10 +13,11 @@ from dataclasses import dataclass
 
 from raftstorm.checkers.coverage.stats import Statistics
 from raftstorm.checkers.events import NEMESIS, Event, EventType
+from raftstorm.checkers.units import NS
 from raftstorm.harness.plugins import generator as gen
 from raftstorm.harness.plugins.client import Invocation
 from raftstorm.harness.plugins.fault import stage_of
-from raftstorm.harness.plugins.generator.base import NS, Context, Generator, Step
+from raftstorm.harness.plugins.generator.base import Context, Generator, Step
 from raftstorm.harness.plugins.generator.timing import TimeLimit
 from raftstorm.harness.plugins.system import traits
 from raftstorm.harness.run.config.plan import Plan

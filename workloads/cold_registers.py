@@ -15,8 +15,9 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from raftstorm.checkers.events import Event
+from raftstorm.checkers.units import NS
 from raftstorm.harness.plugins.client import Invocation
-from raftstorm.harness.plugins.generator.base import NS, PENDING, Context, Generator, Step
+from raftstorm.harness.plugins.generator.base import PENDING, Context, Generator, Step
 from raftstorm.harness.plugins.generator.from_values import fill
 from raftstorm.harness.plugins.system import Response
 from raftstorm.workloads.client import registers

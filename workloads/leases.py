@@ -21,10 +21,10 @@ from raftstorm.checkers.coverage.stats import Statistics
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.invariants import FencedLocks, LeaseExpiry, LeaseTimes
 from raftstorm.checkers.invariants.lease_expiry import GRACE_S
+from raftstorm.checkers.units import NS
 from raftstorm.harness.plugins import generator as gen
 from raftstorm.harness.plugins.client import ClientFactory, Invocation
 from raftstorm.harness.plugins.generator import Context, Generator, Rng, Source
-from raftstorm.harness.plugins.generator.base import NS
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.session import Leases, RenewableLeases
 from raftstorm.harness.plugins.system import Response, System

@@ -16,9 +16,10 @@ from raftstorm.checkers.checker import Checker
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.invariants import FencedLocks
 from raftstorm.checkers.objects import ObjectLinearizability
+from raftstorm.checkers.units import NS
 from raftstorm.harness.plugins.client import Invocation
 from raftstorm.harness.plugins.generator import PENDING, Context, Generator, Pending, Rng, Source, Step, fill
-from raftstorm.harness.plugins.generator.base import NS, bits
+from raftstorm.harness.plugins.generator.base import bits
 from raftstorm.harness.plugins.session import Locks
 from raftstorm.harness.plugins.system import Response
 from raftstorm.harness.plugins.workload import WorkloadOptions

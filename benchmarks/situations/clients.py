@@ -7,8 +7,8 @@ from contextlib import suppress
 from typing import Any
 
 from benchmarks.situations.detector import ClusterView, Detector, first_overwritten_index
+from raftstorm.checkers.units import NS
 from raftstorm.harness.simulation.machine import Machine
-from raftstorm.harness.world.virtual import NS
 from raftstorm.node_image.raft import Raft, Role
 from raftstorm.node_image.raft.messages import AppendEntries
 from raftstorm.node_image.replica.command import Command, decode

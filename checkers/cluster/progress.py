@@ -33,8 +33,8 @@ from raftstorm.checkers.fault_effects import Effect, effects_of
 from raftstorm.checkers.operations.canonical_json import canonical
 from raftstorm.checkers.operations.key_access import written_keys
 from raftstorm.checkers.promises import CONVERGENCE, REPLICATION, is_promised
+from raftstorm.checkers.units import NS
 
-NS: Final = 10**9
 PROGRESS: Final = "progress"
 """The name of the check."""
 STALLED: Final = "stalled"

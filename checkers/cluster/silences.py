@@ -29,7 +29,7 @@ import msgspec
 from raftstorm.checkers.cluster.damage import damaged_targets, restored_targets
 from raftstorm.checkers.cluster.fault_intervals import HEAL, FaultInterval, fault_intervals
 from raftstorm.checkers.cluster.node_timelines import UNAVAILABLE
-from raftstorm.checkers.cluster.progress import NS, QuietPeriods
+from raftstorm.checkers.cluster.progress import QuietPeriods
 from raftstorm.checkers.cluster.responses import CLIENT_BUG, TIMEOUTS, ResponseClass, classify, error_code
 from raftstorm.checkers.cluster.standbys import Standbys, error_template
 from raftstorm.checkers.cluster.tolerance import Tolerance
@@ -39,6 +39,7 @@ from raftstorm.checkers.operations.key_access import Key, read_keys, written_key
 from raftstorm.checkers.operations.operation import REMOVALS, Operation, is_read_only, operation
 from raftstorm.checkers.operations.transaction_conditions import CONDITIONS
 from raftstorm.checkers.promises import NODE_RECOVERY, RECOVERY, is_promised
+from raftstorm.checkers.units import NS
 
 NO_RECOVERY: Final = "no-recovery"
 HAS_LEADER: Final = "has_leader"

@@ -39,12 +39,13 @@ from raftstorm.checkers.events import FINAL_RESTART, Event, EventType
 from raftstorm.checkers.history import History, Operation
 from raftstorm.checkers.invariants.failover_time import longest_vacancies
 from raftstorm.checkers.invariants.final_recovery import track_silences
-from raftstorm.checkers.invariants.outages import NS, longest_gap
+from raftstorm.checkers.invariants.outages import longest_gap
 from raftstorm.checkers.invariants.recovery_time import load_pauses
 from raftstorm.checkers.operations.key_access import read_keys, written_keys
 from raftstorm.checkers.overload import LATE_TIMERS, overload
 from raftstorm.checkers.promises import CONVERGENCE, FAILOVER, NODE_RECOVERY, is_promised, withdrawal_line
 from raftstorm.checkers.replica_agreement import convergence_time_s
+from raftstorm.checkers.units import NS
 from raftstorm.checkers.verdict import Gap
 
 LONG_OUTAGE_S: Final = 5.0

@@ -20,9 +20,10 @@ from raftstorm.checkers.cluster.tolerance import Tolerance, sole_victims
 from raftstorm.checkers.coverage.run_outline import RunOutline
 from raftstorm.checkers.fault_effects import Effect
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.invariants.outages import NS, Gap, longest_gap
+from raftstorm.checkers.invariants.outages import Gap, longest_gap
 from raftstorm.checkers.invariants.recovery_time import load_pauses
 from raftstorm.checkers.promises import Witness
+from raftstorm.checkers.units import NS
 
 _VERBS = {Effect.STOPS_PROCESS: "stopped", Effect.PAUSES_PROCESS: "paused"}
 

@@ -12,7 +12,7 @@ from typing import Final
 from raftstorm.checkers import promises
 from raftstorm.checkers.checker import Recording
 from raftstorm.checkers.cluster.fault_intervals import evidence_with, injected_faults
-from raftstorm.checkers.cluster.progress import NS, ReplicaLag, is_update
+from raftstorm.checkers.cluster.progress import ReplicaLag, is_update
 from raftstorm.checkers.cluster.responses import ResponseClass, is_served
 from raftstorm.checkers.cluster.service_columns import service_columns
 from raftstorm.checkers.cluster.silences import Silences
@@ -32,6 +32,7 @@ from raftstorm.checkers.operations.per_key import by_key
 from raftstorm.checkers.promises import IGNORED, UNCLEAR, Witness, is_promised
 from raftstorm.checkers.raft_invariants import invariant_title
 from raftstorm.checkers.replica_agreement import settled_reads
+from raftstorm.checkers.units import NS
 from raftstorm.checkers.verdict import NOT_PROVEN, Gap, Result, Verdict
 
 NOTHING: Final = "there was nothing to check"

@@ -26,9 +26,10 @@ from raftstorm.checkers.formatting.operation_text import fault_label
 from raftstorm.checkers.history import PENDING, Operation
 from raftstorm.checkers.invariants.failover_time import measure_failovers, summarize_failovers
 from raftstorm.checkers.invariants.findings import Findings
-from raftstorm.checkers.invariants.outages import NS, WRITES, Gap, served_row, width_s, without_follower_rejections
+from raftstorm.checkers.invariants.outages import WRITES, Gap, served_row, width_s, without_follower_rejections
 from raftstorm.checkers.invariants.recovery_time import Recovery, by_kind
 from raftstorm.checkers.promises import AVAILABILITY, RECOVERY
+from raftstorm.checkers.units import NS
 from raftstorm.checkers.verdict import Result
 
 INFORMATIONAL: Final = "Informational: the share of operations served, and the recovery time after faults."

@@ -29,8 +29,8 @@ from raftstorm.checkers.cluster.responses import is_write, served_writes
 from raftstorm.checkers.cluster.tolerance import STOPPING
 from raftstorm.checkers.fault_effects import Effect
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.invariants.outages import NS
 from raftstorm.checkers.invariants.recovery_time import Period, any_overlaps
+from raftstorm.checkers.units import NS
 
 OPAQUE: Final = frozenset({Effect.CHANGES_MEMBERSHIP, Effect.RESTARTS_PROCESS})
 """While a fault with one of these effects is active, the history does not show which nodes can vote."""

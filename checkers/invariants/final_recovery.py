@@ -44,8 +44,8 @@ from raftstorm.checkers.coverage.run_outline import RunOutline
 from raftstorm.checkers.events import FINAL_RESTART, Event, EventType
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.invariants.outages import NS
 from raftstorm.checkers.promises import AWAY, CONVERGENCE, FAILOVER, NODE_RECOVERY, RECOVERY, RECOVERY_LIMIT
+from raftstorm.checkers.units import NS
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 
 Polls = Sequence[Mapping[str, Any]]

@@ -26,12 +26,12 @@ from raftstorm.checkers.cluster.responses import is_redirected, is_served, is_wr
 from raftstorm.checkers.cluster.service_columns import ServiceColumns
 from raftstorm.checkers.cluster.tolerance import STOPPING
 from raftstorm.checkers.history import Operation
+from raftstorm.checkers.units import NS
 
 Times = NDArray[np.int64]
 WIDTHS_S: Final = (1, 2, 5, 10, 30, 60, 300, 600, 3600)
 MAX_BUCKETS: Final = 120
 WRITES: Final = "writes"
-NS: Final = 1_000_000_000
 IDLE_NS: Final = NS
 IDLE_FACTOR: Final = 5
 BRIEF_NS: Final = NS // 2

@@ -23,7 +23,8 @@ from raftstorm.checkers.cluster.period_index import PeriodIndex
 from raftstorm.checkers.cluster.service_columns import ServiceColumns
 from raftstorm.checkers.events import LOAD, Event, EventType
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.invariants.outages import NS, Times, idle_periods
+from raftstorm.checkers.invariants.outages import Times, idle_periods
+from raftstorm.checkers.units import NS
 
 NORMAL_SHARE: Final = 0.5
 TIMES: Final = ("first_ok_ms", "first_write_ms", "normal_ms")

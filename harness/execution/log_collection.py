@@ -11,13 +11,13 @@ from contextlib import AbstractContextManager, contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
+from raftstorm.checkers.units import NS
 from raftstorm.harness.errors import RaftstormError
 from raftstorm.harness.plugins.backend import Cluster, StampsLogs
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.system import System
 from raftstorm.harness.shell.assertion_files import list_outputs
 from raftstorm.harness.shell.server import LOG
-from raftstorm.results.model.logs.clocks import NS
 from raftstorm.results.model.logs.lines import ARRIVAL_NS, DISORDER_NS, find_timestamp
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.masking import mask

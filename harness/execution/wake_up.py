@@ -14,9 +14,9 @@ from typing import Final
 import msgspec
 
 from raftstorm.checkers.cluster.silences import kind_of
+from raftstorm.checkers.units import NS
 from raftstorm.harness.plugins.client import Client, Invocation
 from raftstorm.harness.plugins.generator import Context, Generator, Rng, lift
-from raftstorm.harness.plugins.generator.base import NS
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.system import UNAVAILABLE, traits
 from raftstorm.harness.run.config.plan import Plan

@@ -8,8 +8,8 @@ from itertools import zip_longest
 from math import inf
 from typing import Final, NamedTuple
 
+from raftstorm.checkers.units import NS
 from raftstorm.harness.exploring.trial import Outcome, Trial
-from raftstorm.harness.plugins.generator.base import NS
 from raftstorm.harness.schedules import Script
 from raftstorm.results.analysis.failure_signature import Failure
 

@@ -14,6 +14,7 @@ from typing import Any
 import msgspec
 
 from raftstorm.checkers.history import decode
+from raftstorm.checkers.units import NS
 from raftstorm.checkers.verdict import Result, Verdict
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.execution.in_memory_check import check_simulated
@@ -24,7 +25,6 @@ from raftstorm.harness.run.checking.stored_run import simulation_result
 from raftstorm.harness.run.config.plan import create_plan
 from raftstorm.harness.run.driver.final_restart import wants_final_restart
 from raftstorm.harness.simulation.simulate import Simulated, Simulation
-from raftstorm.harness.world.virtual import NS
 
 
 class _Decided(BaseException):

@@ -14,10 +14,10 @@ from itertools import pairwise
 from math import ceil, comb, log2
 from typing import Final
 
+from raftstorm.checkers.units import NS
 from raftstorm.results.nightly.journal_entry import is_conclusive
 from raftstorm.results.storage.failure_curve import Point, Step
 
-NS: Final = 1_000_000_000
 TRIES: Final = 30
 LEAD_NS: Final = 50_000_000
 """The distance from the last fork time to the failure. Anything later is part of the failure itself."""

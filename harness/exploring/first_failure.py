@@ -10,6 +10,7 @@ import msgspec
 from raftstorm.checkers.checker import Recording
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.history import History, Operation, decode
+from raftstorm.checkers.units import NS
 from raftstorm.checkers.verdict import Result, Verdict
 from raftstorm.harness import plugins
 from raftstorm.harness.execution.in_memory_check import CHECKER_LIMIT_S, check_simulated, traces_of
@@ -23,7 +24,6 @@ from raftstorm.results.storage.stored_verdict import StoredAnomaly, decode_verdi
 if TYPE_CHECKING:
     from raftstorm.harness.simulation.simulate import Simulated
 
-NS: Final = 1_000_000_000
 SIMULATION: Final = "simulation"
 """The checker name for the invariant violations that the simulator detects."""
 MAX_TARGETS: Final = 5

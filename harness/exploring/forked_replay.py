@@ -21,6 +21,7 @@ from typing import Any, Final, NoReturn
 
 import msgspec
 
+from raftstorm.checkers.units import NS
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.execution.batch.journal import Journal
 from raftstorm.harness.exploring.first_failure import reproduces
@@ -33,7 +34,7 @@ from raftstorm.harness.schedules import Script
 from raftstorm.harness.simulation.forking import fork
 from raftstorm.harness.simulation.simulate import Simulated, Simulation
 from raftstorm.harness.world.random_streams import Fork
-from raftstorm.harness.world.virtual import NS, VirtualWorld
+from raftstorm.harness.world.virtual import VirtualWorld
 from raftstorm.results.analysis.failure_signature import Failure
 from raftstorm.results.storage.journal_lines import LineFormat
 

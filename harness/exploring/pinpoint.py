@@ -18,10 +18,11 @@ from typing import Any, Final
 import msgspec
 
 from raftstorm.checkers.history import History
+from raftstorm.checkers.units import NS
 from raftstorm.harness.errors import BadInput, CannotRun
 from raftstorm.harness.execution.batch.progress import BatchProgress
 from raftstorm.harness.execution.batch.runner import BatchRunner, Executor
-from raftstorm.harness.exploring.change_point import NS, ChangePointSearch, Inconclusive, Stopped, describe_curve
+from raftstorm.harness.exploring.change_point import ChangePointSearch, Inconclusive, Stopped, describe_curve
 from raftstorm.harness.exploring.first_failure import TimedFailure, events_between, find_first_failure
 from raftstorm.harness.exploring.forked_replay import Baseline, ForkResult, ReplayError, ReplayRequest, Response
 from raftstorm.harness.exploring.stored_plan import load_plan, require_simulated

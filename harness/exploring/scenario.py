@@ -9,10 +9,10 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from raftstorm.checkers.formatting.plural import plural
+from raftstorm.checkers.units import NS
 from raftstorm.harness.nemesis.fault_arguments import STEPS
 from raftstorm.harness.nemesis.trigger import restrict_steps
 from raftstorm.harness.plugins.client import Invocation
-from raftstorm.harness.plugins.generator.base import NS
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.config.plan import node_names
 from raftstorm.harness.schedules import Script, ScriptedFault

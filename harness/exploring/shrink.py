@@ -21,6 +21,7 @@ import msgspec
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.history import History, decode
 from raftstorm.checkers.shrinking import minimize
+from raftstorm.checkers.units import NS
 from raftstorm.checkers.verdict import Verdict, merge
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput
@@ -41,7 +42,6 @@ from raftstorm.harness.exploring.trial import (
 )
 from raftstorm.harness.nemesis.fault_arguments import STEPS
 from raftstorm.harness.nemesis.trigger import is_triggered, simpler_steps
-from raftstorm.harness.plugins.generator.base import NS
 from raftstorm.harness.plugins.workload import owner
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.config.plan import Plan, node_names

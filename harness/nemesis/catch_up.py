@@ -10,9 +10,9 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Final, NamedTuple
 
+from raftstorm.checkers.units import NS
 from raftstorm.harness.world import World
 
-NS: Final = 10**9
 MAX_LIMITS: Final = 10
 """The wait ends after this many times its limit, even if a node still advances."""
 MAX_RETRANSMISSION_S: Final = 120

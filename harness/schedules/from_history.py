@@ -16,6 +16,7 @@ from raftstorm.checkers.crash_points import was_strict
 from raftstorm.checkers.events import LOAD, NOTE, Event, EventType
 from raftstorm.checkers.fault_outcomes import DEVIATION
 from raftstorm.checkers.history import History
+from raftstorm.checkers.units import NS
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.commands import Load, Note
@@ -25,7 +26,6 @@ from raftstorm.harness.nemesis.power import cuts_power
 from raftstorm.harness.nemesis.targets import LEADER
 from raftstorm.harness.plugins.client import Invocation
 from raftstorm.harness.plugins.fault import IN_ROLE, stage_of
-from raftstorm.harness.plugins.generator.base import NS
 from raftstorm.harness.schedules.timeline import Script, ScriptedFault, TimedCommand
 
 Roles = Callable[[int], Mapping[str, str]]

@@ -13,9 +13,9 @@ from typing import Final
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import History
 from raftstorm.checkers.operations.operation import is_read_only
+from raftstorm.checkers.units import NS
 from raftstorm.harness.nemesis.fault_arguments import STEPS
 from raftstorm.harness.nemesis.schedule import Condition
-from raftstorm.harness.plugins.generator.base import NS
 from raftstorm.harness.schedules.timeline import Script, ScriptedFault
 
 ENOUGH_WRITES: Final = 20

@@ -17,6 +17,7 @@ import msgspec
 from raftstorm.checkers.crash_points import LINUX, LINUX_ANY_BYTE, POSIX, SEMANTICS
 from raftstorm.checkers.formatting.durations import to_seconds
 from raftstorm.checkers.operations.operation import BLIND_WRITES, OBSERVING
+from raftstorm.checkers.units import NS
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.by_role import by_role
@@ -26,7 +27,6 @@ from raftstorm.harness.nemesis.power import cuts_power
 from raftstorm.harness.nemesis.schedule import Condition
 from raftstorm.harness.plugins.client import READ_MODES, Invocation, Part
 from raftstorm.harness.plugins.fault import ClusterView, FaultKind, NoTarget
-from raftstorm.harness.plugins.generator.base import NS
 from raftstorm.harness.plugins.topology import Topology
 from raftstorm.harness.schedules.timeline import MAX, Script, ScriptedFault, TimedCommand
 from raftstorm.harness.toml_file import TomlFile, read_toml, with_final_period

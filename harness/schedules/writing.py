@@ -10,11 +10,11 @@ from typing import Any
 import msgspec
 
 from raftstorm.checkers.crash_points import LINUX, LINUX_ANY_BYTE, POSIX, SEMANTICS
+from raftstorm.checkers.units import NS
 from raftstorm.harness.nemesis.commands import Load, Note
 from raftstorm.harness.nemesis.fault_arguments import STEPS
 from raftstorm.harness.nemesis.schedule import Condition
 from raftstorm.harness.plugins.client import Invocation
-from raftstorm.harness.plugins.generator.base import NS
 from raftstorm.harness.schedules.reading import format_comment
 from raftstorm.harness.schedules.timeline import MAX, Script, ScriptedFault, TimedCommand
 

@@ -13,6 +13,7 @@ from typing import Any, Final
 
 import msgspec
 
+from raftstorm.checkers.units import NS
 from raftstorm.harness.errors import ControlError
 from raftstorm.harness.plugins.node import CommandResult, Control, Node
 from raftstorm.harness.plugins.system import Status
@@ -31,7 +32,7 @@ from raftstorm.harness.simulation.safety import Safety
 from raftstorm.harness.simulation.triggers.events import REQUESTED, ProtocolEvents
 from raftstorm.harness.systems.raft import RaftSystem
 from raftstorm.harness.world import World
-from raftstorm.harness.world.virtual import NS, VirtualConnection, VirtualWorld
+from raftstorm.harness.world.virtual import VirtualConnection, VirtualWorld
 
 CLIENT_PORT: Final = 8000
 VERSION: Final = 1

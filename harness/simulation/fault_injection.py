@@ -11,6 +11,7 @@ from random import Random
 from typing import Any, Final
 
 from raftstorm.checkers.raft_invariants import APPLICATION
+from raftstorm.checkers.units import NS
 from raftstorm.harness.on_nodes.link_impairment import Impairment, combine
 from raftstorm.harness.plugins.node.capabilities import (
     Capabilities,
@@ -28,7 +29,6 @@ from raftstorm.harness.simulation.machine import DiskSpeed, Machine
 from raftstorm.harness.simulation.triggers.actions import ActionContext
 from raftstorm.harness.simulation.triggers.chain import SimulatedTriggers
 from raftstorm.harness.simulation.triggers.message_faults import MessageFaults
-from raftstorm.harness.world.virtual import NS
 
 RESTART_S: Final = 0.05
 """The delay between a restart or the return of power and the process running."""

@@ -17,6 +17,7 @@ from typing import Final
 
 from raftstorm.checkers.formatting.exception_text import describe_exception
 from raftstorm.checkers.raft_invariants import APPLICATION, CONVENTIONS, describe_violation
+from raftstorm.checkers.units import NS
 from raftstorm.harness.plugins.node.capabilities import Corruption, FileKind
 from raftstorm.harness.simulation.bundled.failure_probe import FailureProbe
 from raftstorm.harness.simulation.bundled.protocol_probe import ProbeFailed, ProtocolProbe
@@ -24,7 +25,6 @@ from raftstorm.harness.simulation.bundled.trace_check import check_traces
 from raftstorm.harness.simulation.cluster import SimulatedCluster, SimulatedSystem
 from raftstorm.harness.simulation.disk import Disk
 from raftstorm.harness.simulation.interface import CorruptStorage, Node, Problem, RaftState, Report
-from raftstorm.harness.world.virtual import NS
 
 FINAL_INVARIANTS: Final = (
     "data-survives-a-restart",

@@ -9,10 +9,10 @@ from typing import Any, Final, Protocol
 
 import msgspec
 
+from raftstorm.checkers.units import NS
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.simulation.cluster import SimulatedCluster
 from raftstorm.harness.simulation.interface import Observer
-from raftstorm.harness.world.virtual import NS
 
 GRACE_NS: Final = NS
 """Liveness checks ignore a link for this long after the user has interfered with it."""

@@ -12,6 +12,7 @@ from functools import partial
 from typing import Any, Final, NamedTuple, Protocol
 
 from raftstorm.checkers.raft_invariants import describe_violation
+from raftstorm.checkers.units import NS
 from raftstorm.harness.simulation.cluster import SimulatedCluster
 from raftstorm.harness.simulation.interface import (
     LEADER,
@@ -22,7 +23,6 @@ from raftstorm.harness.simulation.machine import Machine
 from raftstorm.harness.simulation.membership_change_check import MembershipChanges
 from raftstorm.harness.simulation.progress_check import Progress
 from raftstorm.harness.simulation.rules.node_state import has_quorum
-from raftstorm.harness.world.virtual import NS
 
 LOOK_S: Final = 0.1
 

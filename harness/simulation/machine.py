@@ -15,6 +15,7 @@ from typing import Any, Final, Protocol
 
 import msgspec
 
+from raftstorm.checkers.units import NS
 from raftstorm.harness.simulation.disk import Disk, DiskError
 from raftstorm.harness.simulation.interface import (
     Clocks,
@@ -28,7 +29,7 @@ from raftstorm.harness.simulation.interface import (
 from raftstorm.harness.simulation.network import Network
 from raftstorm.harness.simulation.safety import Safety, Violation
 from raftstorm.harness.simulation.triggers.events import ProtocolEvents, StateSample
-from raftstorm.harness.world.virtual import NS, VirtualWorld
+from raftstorm.harness.world.virtual import VirtualWorld
 
 NodeInput = Callable[[Node, Clocks], list[Effect]]
 

@@ -12,11 +12,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any, Final, NamedTuple
 
+from raftstorm.checkers.units import NS
 from raftstorm.harness.simulation.cluster import SimulatedCluster
 from raftstorm.harness.simulation.interface import RaftState
 from raftstorm.harness.simulation.machine import Machine
 from raftstorm.harness.simulation.rules.node_state import has_quorum
-from raftstorm.harness.world.virtual import NS
 
 CHANGE_TIMEOUTS: Final = 15
 """In election timeouts. The bundled node waits for ten before it gives up on a learner."""

@@ -13,13 +13,14 @@ from functools import partial
 from random import Random
 from typing import Any, Final, NamedTuple, Protocol
 
+from raftstorm.checkers.units import NS
 from raftstorm.harness.on_nodes.link_impairment import NO_IMPAIRMENT, Impairment
 from raftstorm.harness.plugins.node.capabilities import Link
 from raftstorm.harness.simulation.interface import (
     MessageCodec,
     Observer,
 )
-from raftstorm.harness.world.virtual import NS, VirtualWorld
+from raftstorm.harness.world.virtual import VirtualWorld
 
 Deliver = Callable[[str, str, Any, int], None]
 

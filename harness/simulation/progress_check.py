@@ -10,13 +10,13 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Any, NamedTuple
 
+from raftstorm.checkers.units import NS
 from raftstorm.harness.simulation.cluster import SimulatedCluster
 from raftstorm.harness.simulation.interface import (
     RaftState,
 )
 from raftstorm.harness.simulation.machine import Machine
 from raftstorm.harness.simulation.rules.node_state import has_quorum
-from raftstorm.harness.world.virtual import NS
 
 
 class Stall(NamedTuple):

@@ -23,6 +23,7 @@ from raftstorm.checkers.coverage.run_outline import PlannedStep
 from raftstorm.checkers.events import NEMESIS, NOTE, Event, EventType
 from raftstorm.checkers.raft_invariants import APPLICATION, INVARIANTS, describe_violation
 from raftstorm.checkers.scenario_log import ScenarioLog
+from raftstorm.checkers.units import NS
 from raftstorm.harness.errors import CannotRun, HealFailed, RaftstormError
 from raftstorm.harness.nemesis.commands import kinds_for
 from raftstorm.harness.nemesis.trigger import is_triggered
@@ -51,7 +52,7 @@ from raftstorm.harness.simulation.machine import Oscillator
 from raftstorm.harness.simulation.random_node_settings import apply_settings
 from raftstorm.harness.simulation.safety import Violation, ViolationReport
 from raftstorm.harness.simulation.triggers.windows import WindowTracker
-from raftstorm.harness.world.virtual import NS, Halted, VirtualWorld
+from raftstorm.harness.world.virtual import Halted, VirtualWorld
 from raftstorm.results.analysis.cause.consequences import may_delay
 from raftstorm.results.analysis.cause.direct_violations import SIMULATION
 from raftstorm.results.analysis.expected_patterns import matching_pattern

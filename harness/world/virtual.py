@@ -18,12 +18,12 @@ from random import Random
 from types import TracebackType
 from typing import Any, Final, Generic, Protocol, TypeVar, cast
 
+from raftstorm.checkers.units import NS
 from raftstorm.harness.world import Cancelled, Connection, Disconnected, Future, Unreachable
 from raftstorm.harness.world.random_streams import Fork, stream
 
 T = TypeVar("T")
 
-NS: Final = 1_000_000_000
 SHUTDOWN_NS: Final = 30 * NS
 
 Handler = Callable[[Connection], Coroutine[Any, Any, None]]

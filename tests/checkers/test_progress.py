@@ -4,8 +4,9 @@ from random import Random
 
 import pytest
 
-from raftstorm.checkers.cluster.progress import NS, Backlog, ReplicaLag
+from raftstorm.checkers.cluster.progress import Backlog, ReplicaLag
 from raftstorm.checkers.events import FINAL_RESTART, NEMESIS, Event, EventType
+from raftstorm.checkers.units import NS
 
 KEYS = ("set0", "set1")
 

@@ -20,11 +20,11 @@ import msgspec
 from raftstorm.checkers.crash_points import LINUX_ANY_BYTE, SEMANTICS
 from raftstorm.checkers.history import History
 from raftstorm.checkers.scenario_log import violated_in
+from raftstorm.checkers.units import NS
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.execution.dispatch import prepare_plan
 from raftstorm.harness.execution.replay.recorded_timing import fault_period, roles_in
 from raftstorm.harness.nemesis.commands import Begin
-from raftstorm.harness.plugins.generator.base import NS
 from raftstorm.harness.plugins.system_loader import split
 from raftstorm.harness.plugins.topology import Topology, TopologyNode
 from raftstorm.harness.run.checking.missing_files import RunMetadata, parse_metadata

@@ -8,8 +8,8 @@ from typing import Any
 from raftstorm.checkers.cluster.leadership import polled_groups
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.history import History
+from raftstorm.checkers.units import NS
 from raftstorm.harness.nemesis.fault_arguments import role_of
-from raftstorm.harness.plugins.generator.base import NS
 from raftstorm.harness.run.checking.missing_files import RunMetadata
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.schedules.from_history import Roles

@@ -13,8 +13,8 @@ from raftstorm.checkers.events import EventType, EventWithRequests
 from raftstorm.checkers.promises import were_checked
 from raftstorm.checkers.scenario_log import NAME as REACH_CHECKER
 from raftstorm.checkers.scenario_log import Ending, Play, violated_in
+from raftstorm.checkers.units import NS
 from raftstorm.checkers.verdict import Verdict
-from raftstorm.harness.plugins.generator.base import NS
 from raftstorm.harness.run.driver import final_restart
 from raftstorm.harness.run.driver.turns import BLOCKED_S
 from raftstorm.results.analysis.failure_signature import Harm, ObservedFailure, harm_of

@@ -28,8 +28,9 @@ from raftstorm.checkers.crash_points import crash_point_of
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.fault_effects import OUTAGES
 from raftstorm.checkers.invariants.failover_time import measure_failovers
-from raftstorm.checkers.invariants.outages import NS, Gap
+from raftstorm.checkers.invariants.outages import Gap
 from raftstorm.checkers.invariants.recovery_time import load_pauses
+from raftstorm.checkers.units import NS
 from raftstorm.harness.exploring.real_search.avoidance import blamed_labels_of
 from raftstorm.harness.exploring.real_search.log_events import POINT, point_event
 from raftstorm.harness.exploring.real_search.schedule import Episode

@@ -12,7 +12,8 @@ from typing import Final, NamedTuple
 
 from raftstorm.checkers.crash_points import REMOVED
 from raftstorm.checkers.fault_effects import CRASHES, OUTAGES, Effect
-from raftstorm.checkers.invariants.outages import NS, Gap
+from raftstorm.checkers.invariants.outages import Gap
+from raftstorm.checkers.units import NS
 from raftstorm.harness.execution.crash_points import read_crash_points
 from raftstorm.harness.exploring.real_search.log_events import (
     LOG,

@@ -25,6 +25,7 @@ from typing import Any, Final
 from raftstorm.checkers.coverage.gaps import list_names
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.scenario_log import Ending, reached_in
+from raftstorm.checkers.units import NS
 from raftstorm.harness.exploring.real_search.schedule import TICK_S
 from raftstorm.harness.exploring.real_shrink.episodes import (
     RESUMED_S,
@@ -40,7 +41,6 @@ from raftstorm.harness.exploring.real_shrink.settings import Setting
 from raftstorm.harness.nemesis.commands import Load
 from raftstorm.harness.nemesis.fault_arguments import STEPS
 from raftstorm.harness.plugins.forms import narrowed
-from raftstorm.harness.plugins.generator.base import NS
 from raftstorm.harness.run.driver.final_restart import Loss, power_loss_option
 from raftstorm.harness.run.driver.turns import has_turns
 from raftstorm.harness.schedules import Script, ScriptedFault

@@ -24,6 +24,7 @@ import msgspec
 from raftstorm.checkers.fault_effects import Effect, Effects, effects_of
 from raftstorm.checkers.history import History
 from raftstorm.checkers.scenario_log import Play, reached_in, up_to_violation
+from raftstorm.checkers.units import NS
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.execution.crash_points import read_crash_points
@@ -41,7 +42,6 @@ from raftstorm.harness.exploring.real_shrink.recorded_faults import RecordedFaul
 from raftstorm.harness.exploring.real_shrink.request_guesses import Surroundings
 from raftstorm.harness.exploring.real_shrink.settings import Setting, settings_of
 from raftstorm.harness.plugins.client import Invocation
-from raftstorm.harness.plugins.generator.base import NS
 from raftstorm.harness.run.checking.missing_files import parse_metadata
 from raftstorm.harness.run.checking.stored_run import parse_options
 from raftstorm.harness.run.config.plan import Plan

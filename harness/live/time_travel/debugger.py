@@ -12,6 +12,7 @@ from typing import Any, Final, NoReturn
 
 import msgspec
 
+from raftstorm.checkers.units import NS
 from raftstorm.harness.errors import BadInput, RaftstormError
 from raftstorm.harness.live.time_travel import inspect_commands
 from raftstorm.harness.live.time_travel.breakpoints import Observer
@@ -25,7 +26,6 @@ from raftstorm.harness.run.steering.help_text import HELP_COMMANDS, help_text
 from raftstorm.harness.simulation.in_flight import InFlightMessages
 from raftstorm.harness.simulation.interactive_client import InteractiveClient
 from raftstorm.harness.simulation.simulate import Simulation
-from raftstorm.harness.world.virtual import NS
 from raftstorm.results.storage.phase_names import phase_label
 
 SavePosition = Callable[[Sequence[LoggedCommand], int], object]

@@ -8,12 +8,12 @@ from typing import Any, Final
 
 from tabulate import tabulate
 
+from raftstorm.checkers.units import NS
 from raftstorm.harness.simulation.cluster import SimulatedCluster
 from raftstorm.harness.simulation.in_flight import InFlightMessages
 from raftstorm.harness.simulation.inspection import inspect_node, resolve_node
 from raftstorm.harness.simulation.machine import Machine
 from raftstorm.harness.simulation.simulate import WALL_BASE_NS, Simulation
-from raftstorm.harness.world.virtual import NS
 
 NODE_COLUMNS: Final = ("", "role", "term", "vote", "log", "committed", "applied", "votes")
 NUMERIC_COLUMNS: Final = ("entry", "term", "log", "committed", "applied")

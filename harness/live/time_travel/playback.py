@@ -9,6 +9,7 @@ from collections.abc import Sequence
 
 import msgspec
 
+from raftstorm.checkers.units import NS
 from raftstorm.harness.errors import RaftstormError
 from raftstorm.harness.live.time_travel.step_commands import SteppingWorld
 from raftstorm.harness.run.config.plan import Plan, RecordedCommand
@@ -17,7 +18,6 @@ from raftstorm.harness.simulation.in_flight import InFlightMessages
 from raftstorm.harness.simulation.interactive_client import InteractiveClient
 from raftstorm.harness.simulation.record import keep
 from raftstorm.harness.simulation.simulate import Simulation, Tick
-from raftstorm.harness.world.virtual import NS
 from raftstorm.results.storage.store import RunFolder
 
 

@@ -7,11 +7,12 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
+from raftstorm.checkers.units import NS
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.live.time_travel.breakpoints import CONDITION_ABBREVIATIONS, CONDITIONS, Observer
 from raftstorm.harness.run.steering import parser
 from raftstorm.harness.world.random_streams import Fork
-from raftstorm.harness.world.virtual import NS, VirtualWorld
+from raftstorm.harness.world.virtual import VirtualWorld
 
 MAX_DURATION_S: Final = 600.0
 BREAKPOINT_TIMEOUT_S: Final = 60.0

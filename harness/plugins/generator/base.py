@@ -29,7 +29,6 @@ import msgspec
 from raftstorm.checkers.events import NEMESIS, Event
 from raftstorm.harness.plugins.client import Invocation
 
-NS: Final = 1_000_000_000
 MASK64: Final = (1 << 64) - 1
 
 

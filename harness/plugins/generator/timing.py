@@ -15,8 +15,9 @@ from msgspec.structs import replace
 
 from raftstorm.checkers.cluster.responses import is_answer
 from raftstorm.checkers.events import LOAD, MAX_TIME_NS, NEMESIS, Event, EventType
+from raftstorm.checkers.units import NS
 from raftstorm.harness.plugins.client import is_read_only
-from raftstorm.harness.plugins.generator.base import NS, PENDING, Context, Generator, Pending, Step, with_time
+from raftstorm.harness.plugins.generator.base import PENDING, Context, Generator, Pending, Step, with_time
 from raftstorm.harness.plugins.generator.from_values import Source, lift, sequence
 
 CATCH_UP_NS: Final = 50_000_000

@@ -24,10 +24,10 @@ from raftstorm.checkers.limits import SettingsReading
 from raftstorm.checkers.overload import SchedulingDelay
 from raftstorm.checkers.scenario_log import ScenarioLog
 from raftstorm.checkers.servers.server_exits import ServerExit
+from raftstorm.checkers.units import NS
 from raftstorm.checkers.verdict import Result, Verdict
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.plugins.generator.base import NS
 from raftstorm.harness.plugins.system import ReplicaSummary
 from raftstorm.harness.run.checking.accident import Accident
 from raftstorm.harness.run.config.experiment import Experiment

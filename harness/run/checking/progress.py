@@ -25,7 +25,7 @@ import msgspec
 
 from raftstorm.checkers.checker import Recording
 from raftstorm.checkers.cluster.node_timelines import REPLICA
-from raftstorm.checkers.cluster.progress import NS, PROGRESS, STALLED, Backlog, Pause, ReplicaLag
+from raftstorm.checkers.cluster.progress import PROGRESS, STALLED, Backlog, Pause, ReplicaLag
 from raftstorm.checkers.cluster.silences import Service
 from raftstorm.checkers.coverage.run_outline import RunOutline
 from raftstorm.checkers.coverage.stats import quantiles
@@ -34,6 +34,7 @@ from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.history import History
 from raftstorm.checkers.invariants.final_recovery import track_silences
 from raftstorm.checkers.promises import ACCEPTED_WORK, REPLICATION
+from raftstorm.checkers.units import NS
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 from raftstorm.harness.run.driver.coordinator import FINAL_READS
 from raftstorm.harness.run.driver.final_restart import READS_PHASE

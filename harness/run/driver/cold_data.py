@@ -7,8 +7,8 @@ from contextlib import closing
 from typing import Any, Final
 
 from raftstorm.checkers.cold_data import ColdData, Count
+from raftstorm.checkers.units import NS
 from raftstorm.harness.plugins.forms import Unsupported
-from raftstorm.harness.plugins.generator.base import NS
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.system import Definite, Indefinite, NotLeader, traits
 from raftstorm.harness.run.config.plan import Plan

@@ -19,11 +19,11 @@ from raftstorm.checkers.coverage.fault_coverage import TRIGGERED_BY
 from raftstorm.checkers.events import LOAD, NEMESIS, Event, EventType
 from raftstorm.checkers.fault_effects import Effect
 from raftstorm.checkers.operations.operation import is_read_only
+from raftstorm.checkers.units import NS
 from raftstorm.harness.nemesis.commands import Begin, Command, End, Load
 from raftstorm.harness.nemesis.fault_arguments import STEPS
 from raftstorm.harness.nemesis.leadership import LEADER
 from raftstorm.harness.nemesis.schedule import Condition, ScheduledCommand
-from raftstorm.harness.plugins.generator.base import NS
 from raftstorm.harness.plugins.system import SUPPORTING, UNAVAILABLE
 from raftstorm.harness.run.driver.status_monitor import FAST_INTERVAL_S, Monitor
 from raftstorm.harness.world import World

@@ -21,9 +21,9 @@ from raftstorm.checkers.operations.canonical_json import comparable
 from raftstorm.checkers.operations.key_access import Key
 from raftstorm.checkers.operations.operation import Operation, operation
 from raftstorm.checkers.promises import CONVERGENCE, NODE_RECOVERY, is_promised
+from raftstorm.checkers.units import NS
 from raftstorm.harness.plugins import generator as gen
 from raftstorm.harness.plugins.client import Invocation
-from raftstorm.harness.plugins.generator.base import NS
 from raftstorm.harness.plugins.system import traits
 from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.run.config.plugin_selection import default_read_mode

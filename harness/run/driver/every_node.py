@@ -13,8 +13,9 @@ import msgspec
 
 from raftstorm.checkers.cluster.silences import Kind, kind_of
 from raftstorm.checkers.events import Event, EventType
+from raftstorm.checkers.units import NS
 from raftstorm.harness.plugins.client import Invocation
-from raftstorm.harness.plugins.generator.base import NS, Context, Generator, Step, bits
+from raftstorm.harness.plugins.generator.base import Context, Generator, Step, bits
 
 INTERVAL_NS: Final = NS
 TURN: Final = 3

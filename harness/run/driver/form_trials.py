@@ -22,6 +22,7 @@ from raftstorm.checkers.cluster.responses import ResponseClass, classify, error_
 from raftstorm.checkers.cluster.silences import Kind, kind_of
 from raftstorm.checkers.coverage.form_coverage import FormCoverage
 from raftstorm.checkers.events import Event, EventType
+from raftstorm.checkers.units import NS
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.plugins.client import Client, Invocation
 from raftstorm.harness.plugins.forms import (
@@ -34,7 +35,6 @@ from raftstorm.harness.plugins.forms import (
     select_forms,
 )
 from raftstorm.harness.plugins.generator import Context, Generator, Rng
-from raftstorm.harness.plugins.generator.base import NS
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.system import traits
 from raftstorm.harness.run.config.plan import Plan

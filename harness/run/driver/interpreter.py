@@ -25,12 +25,13 @@ import msgspec
 
 from raftstorm.checkers.cluster.responses import error_code
 from raftstorm.checkers.events import NEMESIS, NOT_LEADER, Event, EventType
+from raftstorm.checkers.units import NS
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import PluginError
 from raftstorm.harness.plugins.client import NULL, Client, ClientFactory, Completion, Invocation, is_read_only, keys_of
 from raftstorm.harness.plugins.forms import CURRENT_CALL, Call, FormChooser
 from raftstorm.harness.plugins.generator import Context, Generator, Rng, Source, lift
-from raftstorm.harness.plugins.generator.base import NS, new_context
+from raftstorm.harness.plugins.generator.base import new_context
 from raftstorm.harness.plugins.generator.timing import TimeLimit
 from raftstorm.harness.run.driver.recorder import Recorder
 from raftstorm.harness.world import Future, Task, World

@@ -21,9 +21,9 @@ from raftstorm.checkers.cluster.silences import BULK_READS, Kind, Service, kind_
 from raftstorm.checkers.events import NEMESIS, Event, EventType
 from raftstorm.checkers.operations.key_access import Key, read_keys, written_keys
 from raftstorm.checkers.operations.operation import REMOVALS
+from raftstorm.checkers.units import NS
 from raftstorm.harness.plugins.client import Invocation
 from raftstorm.harness.plugins.generator import Context, Generator, Rng
-from raftstorm.harness.plugins.generator.base import NS
 from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.run.driver.interpreter import Interpreter
 from raftstorm.harness.run.driver.progress_wait import wait_while

@@ -21,10 +21,11 @@ from typing import Any, Final
 
 import msgspec
 
-from raftstorm.checkers.cluster.progress import IN_PROGRESS_NS, NO_ADVANCE, NS, Backlog, Key, ReplicaLag
+from raftstorm.checkers.cluster.progress import IN_PROGRESS_NS, NO_ADVANCE, Backlog, Key, ReplicaLag
 from raftstorm.checkers.cluster.silences import RecoveryTerms
 from raftstorm.checkers.events import LOAD, NEMESIS, Event, EventType
 from raftstorm.checkers.promises import ACCEPTED_WORK
+from raftstorm.checkers.units import NS
 from raftstorm.harness.plugins.client import Invocation
 from raftstorm.harness.run.driver.interpreter import Interpreter
 from raftstorm.harness.run.driver.recorder import Recorder

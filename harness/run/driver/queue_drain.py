@@ -15,9 +15,9 @@ import msgspec
 from raftstorm.checkers.cluster.responses import ResponseClass, classify
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.operations.canonical_json import canonical
+from raftstorm.checkers.units import NS
 from raftstorm.harness.plugins.client import Invocation
 from raftstorm.harness.plugins.generator import PENDING, Context, Generator, Step, fill
-from raftstorm.harness.plugins.generator.base import NS
 from raftstorm.harness.plugins.system import Traits
 from raftstorm.harness.run.driver.interpreter import Interpreter
 from raftstorm.harness.run.driver.recorder import Recorder

@@ -16,9 +16,9 @@ import msgspec
 
 from raftstorm.checkers.events import NEMESIS, Event, EventType
 from raftstorm.checkers.operations.key_access import Key, read_keys, written_keys
+from raftstorm.checkers.units import NS
 from raftstorm.harness.plugins.client import Invocation
 from raftstorm.harness.plugins.generator import PENDING, Context, Generator, Step, fill
-from raftstorm.harness.plugins.generator.base import NS
 from raftstorm.harness.run.driver.convergence import Convergence
 from raftstorm.harness.run.driver.interpreter import Interpreter
 from raftstorm.harness.run.driver.recorder import Recorder

@@ -22,9 +22,9 @@ from raftstorm.checkers.cluster.silences import (
 )
 from raftstorm.checkers.events import LOAD, NEMESIS, Event, EventType
 from raftstorm.checkers.promises import NODE_RECOVERY, RECOVERY, RECOVERY_LIMIT
+from raftstorm.checkers.units import NS
 from raftstorm.harness import plugins
 from raftstorm.harness.plugins import generator as gen
-from raftstorm.harness.plugins.generator.base import NS
 from raftstorm.harness.plugins.session import Leases
 from raftstorm.harness.plugins.system import traits
 from raftstorm.harness.run.config.plan import Plan

@@ -16,9 +16,9 @@ from raftstorm.checkers.cluster.replica_values import ReplicaReads, ReplicaValue
 from raftstorm.checkers.cluster.responses import CLIENT_BUG, error_code
 from raftstorm.checkers.events import NOT_LEADER, EventType
 from raftstorm.checkers.promises import CONVERGENCE, NODE_RECOVERY, is_promised
+from raftstorm.checkers.units import NS
 from raftstorm.harness import plugins
 from raftstorm.harness.plugins.client import NULL, READ_MODES, Completion, Invocation
-from raftstorm.harness.plugins.generator.base import NS
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.system import traits
 from raftstorm.harness.run.config.plan import Plan

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from math import inf
 from typing import Final
 
-from raftstorm.checkers.cluster.progress import NS
+from raftstorm.checkers.units import NS
 from raftstorm.harness.nemesis.catch_up import Lag, wait_caught_up
 from raftstorm.harness.run.driver.progress_wait import UNCONFIRMED_LIMITS, ProgressWait
 from raftstorm.harness.run.driver.recovery_wait import RecoveryWait

@@ -16,8 +16,9 @@ import msgspec
 
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.operations.key_access import Key, read_keys, written_keys
+from raftstorm.checkers.units import NS
 from raftstorm.harness.plugins.client import Invocation, is_read_only
-from raftstorm.harness.plugins.generator.base import NS, Context, Generator, Pending, Step, earlier
+from raftstorm.harness.plugins.generator.base import Context, Generator, Pending, Step, earlier
 from raftstorm.harness.plugins.generator.from_values import fill
 from raftstorm.harness.plugins.generator.thread_routing import ranges
 

@@ -17,10 +17,11 @@ from typing import Final
 from msgspec.structs import replace
 
 from raftstorm.checkers.events import Event, EventType
+from raftstorm.checkers.units import NS
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.plugins.client import Invocation
 from raftstorm.harness.plugins.forms import FormChooser
-from raftstorm.harness.plugins.generator.base import NS, Context, Generator, Pending, Step
+from raftstorm.harness.plugins.generator.base import Context, Generator, Pending, Step
 from raftstorm.harness.schedules import Script
 
 BLOCKED_S: Final = 0.5

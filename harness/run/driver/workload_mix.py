@@ -18,10 +18,10 @@ from typing import Final
 
 from raftstorm.checkers.coverage.stats import Statistics
 from raftstorm.checkers.events import NEMESIS, Event, EventType
+from raftstorm.checkers.units import NS
 from raftstorm.harness.plugins import generator as gen
 from raftstorm.harness.plugins.client import Client, ClientFactory, Completion, Invocation, keys_of
 from raftstorm.harness.plugins.generator import Generator
-from raftstorm.harness.plugins.generator.base import NS
 from raftstorm.harness.plugins.generator.timing import Arrivals
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.system import System

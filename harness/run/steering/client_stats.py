@@ -10,7 +10,7 @@ import msgspec
 from raftstorm.checkers.cluster.responses import ResponseClass, classify
 from raftstorm.checkers.events import NEMESIS, Event, EventType
 from raftstorm.checkers.operations.operation import is_read_only
-from raftstorm.harness.plugins.generator.base import NS
+from raftstorm.checkers.units import NS
 
 KEPT_S: Final = 60
 

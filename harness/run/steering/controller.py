@@ -17,6 +17,7 @@ from raftstorm.checkers.events import LOAD, NEMESIS, NOTE, Event, EventType
 from raftstorm.checkers.fault_effects import Effects, effects_of
 from raftstorm.checkers.fault_outcomes import deviation_of
 from raftstorm.checkers.scenario_log import Ending, Play
+from raftstorm.checkers.units import NS
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput, RaftstormError
 from raftstorm.harness.nemesis.commands import MAX_LOAD, Begin, Command, End, Load, Note, check_command
@@ -25,7 +26,6 @@ from raftstorm.harness.nemesis.nemesis import leader_of
 from raftstorm.harness.nemesis.schedule import play_schedule
 from raftstorm.harness.nemesis.targets import LEADER, without_leader
 from raftstorm.harness.plugins.fault import IN_ROLE, ClusterView, FaultKind, NoTarget, all_variants
-from raftstorm.harness.plugins.generator.base import NS
 from raftstorm.harness.plugins.topology import Topology
 from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.run.config.scenario_options import scenarios_of

@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from math import inf
 from typing import Any, Final
 
+from raftstorm.checkers.units import NS
 from raftstorm.harness.nemesis.partition_shapes import both_ways
 from raftstorm.harness.on_nodes.link_impairment import NO_IMPAIRMENT, Impairment
 from raftstorm.harness.plugins.node.capabilities import Link
@@ -20,7 +21,6 @@ from raftstorm.harness.simulation.bundled.protocol_model import Request
 from raftstorm.harness.simulation.bundled.protocol_probe import CONFORMS, ProbeFailed, show
 from raftstorm.harness.simulation.cluster import SimulatedCluster
 from raftstorm.harness.systems.raft.connection import BAD_REQUEST
-from raftstorm.harness.world.virtual import NS
 
 Response = Mapping[str, Any]
 

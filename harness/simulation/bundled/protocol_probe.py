@@ -14,12 +14,12 @@ from typing import Any, Final
 import msgspec
 
 from raftstorm.checkers.raft_invariants import APPLICATION
+from raftstorm.checkers.units import NS
 from raftstorm.harness.simulation.bundled.protocol_model import MAX_COUNTER, ProtocolModel, Request, json_equal
 from raftstorm.harness.simulation.cluster import CLIENT_PORT, SimulatedCluster
 from raftstorm.harness.simulation.interface import Problem
 from raftstorm.harness.systems.raft.connection import BAD_REQUEST, RaftConnection, dial
 from raftstorm.harness.world import Disconnected, Unreachable
-from raftstorm.harness.world.virtual import NS
 
 SERVED: Final = "requests-are-served"
 CONFORMS: Final = "responses-follow-the-protocol"

@@ -11,6 +11,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, Final
 
+from raftstorm.checkers.units import NS
 from raftstorm.harness.plugins.node.capabilities import Evidence
 from raftstorm.harness.plugins.node.trigger_steps import APPLIED, CHAIN_EVENTS, EXCLUSIVE_ACTIONS, HEALED, Step
 from raftstorm.harness.simulation.interface import LEADER
@@ -18,7 +19,6 @@ from raftstorm.harness.simulation.triggers.actions import Action, ActionContext,
 from raftstorm.harness.simulation.triggers.events import Occurrence
 from raftstorm.harness.world import Task
 from raftstorm.harness.world.sync import Event
-from raftstorm.harness.world.virtual import NS
 
 RETRY_S: Final = 0.1
 """The delay between attempts to undo an action while the chain is running."""

@@ -15,10 +15,11 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Final
 
+from raftstorm.checkers.units import NS
 from raftstorm.harness.plugins.node.trigger_steps import MAX_AGE_S, REDELIVER, Step
 from raftstorm.harness.simulation.interface import MessageCodec
 from raftstorm.harness.simulation.network import Network, Packet
-from raftstorm.harness.world.virtual import NS, VirtualWorld
+from raftstorm.harness.world.virtual import VirtualWorld
 
 RECOVERY_NS: Final = NS // 5
 """A link counts as impaired for this long after a rule has ended, so that periodic checks cannot miss a short one."""

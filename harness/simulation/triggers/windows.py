@@ -12,6 +12,7 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Final, NamedTuple
 
+from raftstorm.checkers.units import NS
 from raftstorm.harness.plugins.node.trigger_steps import (
     CRASH,
     LATE_MESSAGE,
@@ -25,7 +26,6 @@ from raftstorm.harness.plugins.node.trigger_steps import (
 from raftstorm.harness.simulation.cluster import SimulatedCluster
 from raftstorm.harness.simulation.interface import CANDIDATE, FOLLOWER, LEADER, Configuration, RaftState
 from raftstorm.harness.simulation.triggers.events import CHANGED, REQUESTED, Listener, Occurrence, StateSample
-from raftstorm.harness.world.virtual import NS
 
 
 class _Opening(NamedTuple):

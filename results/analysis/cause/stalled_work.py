@@ -14,9 +14,10 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from raftstorm.checkers.cluster.progress import IN_PROGRESS_NS, NO_ADVANCE, NS, STALLED, Pause
+from raftstorm.checkers.cluster.progress import IN_PROGRESS_NS, NO_ADVANCE, STALLED, Pause
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.servers.stack_traces import severity
+from raftstorm.checkers.units import NS
 from raftstorm.results.analysis.cause.account import describe_candidates, event_from_side
 from raftstorm.results.analysis.cause.disruptions import crash_effect, not_known, victims
 from raftstorm.results.analysis.cause.evidence import Evidence

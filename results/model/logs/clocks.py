@@ -18,12 +18,12 @@ from typing import Any, Final, NamedTuple
 
 from raftstorm.checkers.cluster.period_index import PeriodIndex
 from raftstorm.checkers.fault_effects import Effect
+from raftstorm.checkers.units import NS
 from raftstorm.results.model.fault_intervals import Fault
 from raftstorm.results.storage.recorded_cluster import recorded_backend
 from raftstorm.results.storage.run_info import RunInfo
 from raftstorm.results.storage.untrusted_values import number, whole
 
-NS: Final = 10**9
 SLACK_NS: Final = 900 * NS
 """Servers log for up to this long before the history begins and after it ends."""
 COLLECTION_NS: Final = 10 * NS

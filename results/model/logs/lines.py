@@ -26,7 +26,8 @@ from functools import lru_cache
 from operator import itemgetter
 from typing import Final, NamedTuple
 
-from raftstorm.results.model.logs.clocks import NS, UNBOUNDED_NS, Clock, Range
+from raftstorm.checkers.units import NS
+from raftstorm.results.model.logs.clocks import UNBOUNDED_NS, Clock, Range
 
 DISORDER_NS: Final = 50_000_000
 """Threads and processes that share a log may write their lines this far out of order."""

@@ -7,8 +7,9 @@ from collections.abc import Iterator, Sequence
 from itertools import accumulate
 from typing import Any, Final, NamedTuple
 
+from raftstorm.checkers.units import NS
 from raftstorm.results.model.fault_intervals import Fault
-from raftstorm.results.model.logs.clocks import NS, UNBOUNDED_NS, Clock
+from raftstorm.results.model.logs.clocks import UNBOUNDED_NS, Clock
 from raftstorm.results.model.logs.excerpts import LINE_COST, Moment, read_excerpt
 from raftstorm.results.model.logs.lines import ARRIVAL_NS, DISORDER_NS, WARNING, Line
 from raftstorm.results.model.run_data import Log, RunData

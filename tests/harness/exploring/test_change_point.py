@@ -7,9 +7,9 @@ from random import Random
 
 import pytest
 
+from raftstorm.checkers.units import NS
 from raftstorm.harness.exploring.change_point import (
     MAX_POINTS,
-    NS,
     RESOLUTION_NS,
     STEP_SIGNIFICANCE,
     ChangePointSearch,

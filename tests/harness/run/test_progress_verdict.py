@@ -6,13 +6,13 @@ import msgspec
 import pytest
 
 from raftstorm.checkers.checker import Recording
-from raftstorm.checkers.cluster.progress import NS
 from raftstorm.checkers.cluster.silences import RecoveryTerms
 from raftstorm.checkers.coverage.liveness import without_overloaded
 from raftstorm.checkers.coverage.run_outline import PlannedStep, RunOutline
 from raftstorm.checkers.events import FINAL_RESTART, NEMESIS, Event, EventType
 from raftstorm.checkers.history import History
 from raftstorm.checkers.overload import SchedulingDelay
+from raftstorm.checkers.units import NS
 from raftstorm.harness.run.checking.progress import ProgressCheck
 from raftstorm.harness.run.driver.coordinator import FINAL_READS
 from raftstorm.results.analysis.cause.evidence import Evidence

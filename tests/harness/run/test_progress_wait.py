@@ -5,9 +5,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from raftstorm.checkers.cluster.progress import NS
 from raftstorm.checkers.cluster.silences import RecoveryTerms
 from raftstorm.checkers.events import LOAD, NEMESIS, EventType
+from raftstorm.checkers.units import NS
 from raftstorm.harness.plugins.system import Status
 from raftstorm.harness.run.driver.progress_wait import FIRST_FRESH_ELEMENT, MAX_FRESH_REQUESTS, ProgressWait
 from raftstorm.harness.run.driver.recorder import MemoryRecorder

@@ -9,11 +9,11 @@ import pytest
 
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.history import History, decode
+from raftstorm.checkers.units import NS
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis import Command, Nemesis, ScheduledCommand, Stop, generate_schedule, load_kinds
 from raftstorm.harness.nemesis.schedule import play_schedule
 from raftstorm.harness.plugins.client import Invocation
-from raftstorm.harness.plugins.generator.base import NS
 from raftstorm.harness.plugins.system import Traits
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.driver.interpreter import Interpreter

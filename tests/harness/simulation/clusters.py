@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable, Coroutine
 from typing import Any
 
+from raftstorm.checkers.units import NS
 from raftstorm.harness.simulation.cluster import SimulatedCluster
 from raftstorm.harness.simulation.interface import Implementation, Observer
 from raftstorm.harness.simulation.machine import Machine, Oscillator
-from raftstorm.harness.world.virtual import NS, VirtualConnection, VirtualWorld
+from raftstorm.harness.world.virtual import VirtualConnection, VirtualWorld
 from raftstorm.node_image.driver.config import NodeConfig
 
 TIMEOUT_S = 10.0

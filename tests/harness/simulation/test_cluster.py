@@ -6,10 +6,10 @@ import json
 
 import pytest
 
+from raftstorm.checkers.units import NS
 from raftstorm.harness.errors import ControlError
 from raftstorm.harness.simulation.cluster import SimulatedSystem
 from raftstorm.harness.world import Disconnected, Unreachable
-from raftstorm.harness.world.virtual import NS
 from tests.harness.simulation.clusters import connect, follower, lead, make, pass_time, run, started
 
 PING = json.dumps({"id": 1, "op": "write", "key": "k", "value": 7, "session": "s", "seq": 1, "opened": 0}).encode()

@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 
+from raftstorm.checkers.units import NS
 from raftstorm.harness.plugins.node.capabilities import Corruption, DiskFailure
 from raftstorm.harness.simulation.cluster import SimulatedCluster
 from raftstorm.harness.simulation.machine import Machine, Oscillator
-from raftstorm.harness.world.virtual import NS
 from raftstorm.node_image.driver.effects import Effect
 from raftstorm.node_image.raft import Role
 from tests.harness.simulation.clusters import follower, lead, make, pass_time, started, until

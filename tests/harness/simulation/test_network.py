@@ -9,11 +9,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from raftstorm.checkers.units import NS
 from raftstorm.harness.on_nodes.link_impairment import Impairment
 from raftstorm.harness.plugins.node.capabilities import Link
 from raftstorm.harness.simulation.bundled import message_codec as codec
 from raftstorm.harness.simulation.network import DELAY_S, NO_IMPAIRMENT, Network
-from raftstorm.harness.world.virtual import NS, VirtualWorld
+from raftstorm.harness.world.virtual import VirtualWorld
 from raftstorm.node_image.raft.messages import PreVoteResponse
 
 THERE, BACK = Link("a", "b"), Link("b", "a")

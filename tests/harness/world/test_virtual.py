@@ -6,8 +6,9 @@ import time
 
 import pytest
 
+from raftstorm.checkers.units import NS
 from raftstorm.harness.world import Connection, Unreachable
-from raftstorm.harness.world.virtual import NS, Deadlock, VirtualWorld
+from raftstorm.harness.world.virtual import Deadlock, VirtualWorld
 
 
 def test_an_hour_takes_no_time_and_is_exact() -> None:

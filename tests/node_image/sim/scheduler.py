@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from raftstorm.harness.world.virtual import NS, VirtualWorld
+from raftstorm.checkers.units import NS
+from raftstorm.harness.world.virtual import VirtualWorld
 
 Action = Callable[[], None]
 

@@ -8,8 +8,9 @@ from random import Random
 from typing import TypeAlias
 
 from raftstorm.checkers.events import NEMESIS, Event, EventType
+from raftstorm.checkers.units import NS
 from raftstorm.harness.plugins.client import Completion, Invocation
-from raftstorm.harness.plugins.generator.base import NS, Context, Generator, Rng
+from raftstorm.harness.plugins.generator.base import Context, Generator, Rng
 from raftstorm.harness.plugins.generator.from_values import Source, lift
 
 Outcome: TypeAlias = "Callable[[Invocation, Random], tuple[float, Completion]]"

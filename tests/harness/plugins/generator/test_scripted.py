@@ -5,9 +5,9 @@ from __future__ import annotations
 from random import Random
 
 from raftstorm.checkers.events import EventType
+from raftstorm.checkers.units import NS
 from raftstorm.harness.plugins import generator as gen
 from raftstorm.harness.plugins.client import Completion, Invocation
-from raftstorm.harness.plugins.generator.base import NS
 from tests.harness.plugins.generator.simulation import Outcome, crashing, perfect, simulate
 
 

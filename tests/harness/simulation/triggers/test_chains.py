@@ -8,11 +8,11 @@ from typing import Any
 import msgspec
 import pytest
 
+from raftstorm.checkers.units import NS
 from raftstorm.harness.plugins.node.trigger_steps import ACTIONS, NODE_EVENTS
 from raftstorm.harness.schedules import ScriptedFault
 from raftstorm.harness.simulation.in_flight import MessageLog
 from raftstorm.harness.simulation.simulate import Simulation, simulate
-from raftstorm.harness.world.virtual import NS
 from tests.harness.simulation.triggers.helpers import fired_steps, plan, step, trigger
 from tests.sampling import sizes
 
