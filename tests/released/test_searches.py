@@ -8,12 +8,15 @@ from pathlib import Path
 
 import pytest
 
+from raftstorm.harness.execution.replay.planning import plan_replay
 from raftstorm.harness.exploring.search_page import render_search_page
 from raftstorm.harness.exploring.search_store import open_search
 from raftstorm.harness.run.config.loading import load_file, read_plan
 from raftstorm.results.nightly.comparison import compare_results
 from raftstorm.results.nightly.reader import read_result
-from tests.command import command
+from raftstorm.results.storage.store import RunFolder
+from tests.command import command, command_output
+from tests.harness.scenarios.virtual_textbook import use_textbook_backend
 from tests.released.conftest import oldest_and_newest_by_default, releases_with
 
 HUNT = ("bugs", "hunt", "forget-vote", "--runs-per-bug", "2", "--minutes-per-bug", "1", "--jobs", "1")
@@ -26,6 +29,7 @@ def change_first(path: Path, **members: object) -> None:
     path.write_text(json.dumps(first | members) + text[end:])
 
 
+@releases_with("hunt.jsonl")
 def test_a_hunt_of_another_version_resumes(stored: Path) -> None:
     change_first(stored / "hunt.jsonl", version="0.0.9", **{"of a later version": 1})
     assert command(*HUNT, "--store", "hunt.jsonl") == 0
@@ -152,12 +156,17 @@ def test_a_night_resumes_with_its_own_configuration(stored: Path) -> None:
 @pytest.mark.slow
 @pytest.mark.processes
 @releases_with("reproducer")
-def test_a_reproducer_with_a_renamed_option_keeps_its_rate_and_replays(
-    stored: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_a_reproducer_with_a_renamed_option_keeps_its_rate_and_replays(stored: Path) -> None:
     words = ("run", "reproducer/reproducer.toml", "--results", "reproducer")
-    assert command(*words, "--runs", "1") == 1
-    assert "It has occurred in 8 of 8 runs so far" in capsys.readouterr().out
+    exit_code, output, _ = command_output(*words, "--runs", "1")
+    assert (exit_code, "It has occurred in 8 of 8 runs so far" in output) == (1, True)
     Path("two_bugs.py").write_text(Path("two_bugs.py").read_text().replace("data.clear", "lambda: None"))
-    assert command(*words) == 0
-    assert "Gone: lost element" in capsys.readouterr().out
+    exit_code, output, _ = command_output(*words)
+    assert (exit_code, "Gone: lost element" in output) == (0, True)
+
+
+@releases_with("runs/scenario-violated-small")
+def test_a_replay_plays_each_part_of_a_scenario_that_was_split(stored: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    use_textbook_backend(monkeypatch)
+    plan, _ = plan_replay(RunFolder(stored / "runs/scenario-violated-small"), {"system": "textbook.py"}, stored)
+    assert set(plan.experiment.scenario) == {"crash-after-acknowledgement", "crash-after-commit"}

@@ -20,6 +20,7 @@ from raftstorm.results.storage.migration.failures import (
     regroup,
 )
 from raftstorm.results.storage.migration.options import rename_options
+from raftstorm.results.storage.migration.runs import Writer
 from raftstorm.results.storage.migration.simulations import SIMULATOR_VERSION, migrate_simulator_options
 from raftstorm.results.storage.migration.verdicts import rule_from_text
 from raftstorm.results.storage.untrusted_values import listing, mapping
@@ -99,7 +100,12 @@ def _convert_bug_list(bug_list: Record) -> Record:
 
 
 def _convert_hunt_line(line: Record) -> Record:
-    return convert_members(line, options=_convert_options, outcome=_convert_outcome)
+    """A hunt stores all options. Up to 0.15, the default of `block-outbound` was False, which was no choice."""
+    line = convert_members(line, options=_convert_options, outcome=_convert_outcome)
+    options = mapping(line.get("options"))
+    if options.get("block-outbound") is False and Writer.of(line).release < (0, 16):
+        line["options"] = options | {"block-outbound": None}
+    return line
 
 
 _SETTINGS_STEPS: Final = _steps(_convert_settings)
