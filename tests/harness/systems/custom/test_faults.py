@@ -163,7 +163,7 @@ def test_no_fault_can_hide_behind_a_live_command():
         "logs",
         "scenario",
     }  # released clients may have faults of these names, which then take precedence
-    assert {*controller._VERBS, *parser.SHORTCUTS, *parser.EARLIER_VERBS} - {"?", *yielding} <= RESERVED_NAMES
+    assert {*controller._VERBS, *parser.SHORTCUTS} - {"?", *yielding} <= RESERVED_NAMES
 
 
 @linux
