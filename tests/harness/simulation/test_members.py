@@ -74,14 +74,12 @@ def test_state_comparison_finds_what_clients_miss() -> None:
 
 @pytest.mark.heavy
 @pytest.mark.usefixtures("in_tmp_path")
-def test_nodes_without_state_requests_are_not_compared() -> None:
-    """Like those of version 0.1.0."""
-    folder = copied("older", ("replica/replica.py", 'case "state"', 'case "something else"'))
+def test_nodes_that_refuse_state_requests_get_no_pass() -> None:
+    folder = copied("mine", ("replica/replica.py", 'case "state"', 'case "something else"'))
     with node_loader.use_node_source(experiment(**QUIET, node_source=str(folder))):
         from raftstorm.harness.simulation.simulate import simulate as simulate_reloaded
 
         outcome = simulate_reloaded(create_plan(experiment(**QUIET)))
     assert "comparing members" in [phase["name"] for phase in outcome.phases]
     reported = verdicts(outcome)
-    assert "member-states" not in reported
-    assert set(reported.values()) == {Verdict.VALID}
+    assert reported["member-states"] is Verdict.UNKNOWN

@@ -15,7 +15,9 @@ from raftstorm.node_image.raft import Configuration
     ids=["entry of its own term", "library without a no-op", "bundled node without its no-op"],
 )
 def test_a_leader_with_an_uncommitted_entry(last_term, features, unfinished):
-    raft = SimpleNamespace(id="n1", leader="n1", term=2, commit=0, last_index=1, term_at=lambda index: last_term)
+    raft = SimpleNamespace(
+        id="n1", leader="n1", term=2, commit=0, last_index=1, durable_index=1, term_at=lambda index: last_term
+    )
     raft.configuration = Configuration(frozenset({"n1"}))
     machine = SimpleNamespace(node=SimpleNamespace(raft=raft, replica=SimpleNamespace(applied=0)))
     cluster = SimpleNamespace(

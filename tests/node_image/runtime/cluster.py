@@ -56,7 +56,7 @@ class NodeProcess:
         self._process: subprocess.Popen[bytes] | None = None
 
     def start(self) -> None:
-        command = [sys.executable, "-m", "node_image.runtime", "--config", str(self._configuration)]
+        command = [sys.executable, "-m", "raftstorm.node_image.runtime", "--config", str(self._configuration)]
         with open(self.log, "ab") as log:
             self._process = subprocess.Popen(command, stderr=log)
 
