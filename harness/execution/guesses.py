@@ -71,7 +71,7 @@ def corrected_plan(plan: Plan, services: Sequence[str]) -> Plan:
     fresh = create_plan(experiment, plan.script, backend=backend)
     if plan.disk_problem:
         fresh = without_faulty_disks(fresh, plan.disk_problem)
-    return replace(fresh, same_seed=plan.same_seed, coincidences=plan.coincidences)
+    return replace(fresh, same_seed=plan.same_seed)
 
 
 def settled_plan(plan: Plan) -> Plan:

@@ -6,13 +6,14 @@ A variant is a shape and a target, such as `jump-back-leader` or `strobe-all`. T
 - strobe: jumps back and forth several times a second, so that any other fault coincides with a backward jump.
 - drift: the clock runs fast or slow, in steps of at most 2 ms (docs/internals/how-faults-work.md explains why).
 
-Offsets are log-uniform from milliseconds to minutes, and most exceed an election timeout.
+Offsets are log-uniform from milliseconds to minutes, and most exceed an election timeout. A paused node's clock can be
+set too, as when a virtual machine is frozen and resumes with another time.
 """
 
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property
 from random import Random
 from typing import Any, Final
@@ -27,7 +28,7 @@ from raftstorm.harness.nemesis.fault_arguments import (
     require_free,
     seconds,
 )
-from raftstorm.harness.nemesis.targets import choose_nodes, log_uniform, target_variants
+from raftstorm.harness.nemesis.targets import LEADER, choose_nodes, log_uniform, target_variants
 from raftstorm.harness.plugins.fault import ClusterView, Variant, require
 from raftstorm.harness.plugins.node.capabilities import Capabilities, Evidence
 from raftstorm.harness.world import Future, World
@@ -138,6 +139,8 @@ class ClockFault:
 
     def plan(self, variant: str, view: ClusterView, rng: Random) -> Jump:
         shape, _, target = variant.rpartition("-")
+        if target == LEADER and view.paused_leader in view.nodes:
+            view = replace(view, leader=view.paused_leader)
         return _SHAPES[shape][1](choose_nodes(target, view, rng), rng)
 
     def from_schedule(self, details: Mapping[str, Any], view: ClusterView) -> Jump:
@@ -146,6 +149,7 @@ class ClockFault:
         check_names(details, ["nodes", "offset_s", "period_s", "step_s"], "a clock fault")
         if ("offset_s" in details) == ("step_s" in details):
             raise BadInput("a clock fault takes 'offset_s' (a jump, or with 'period_s' a strobe) or 'step_s' (a drift)")
+        view = replace(view, leader=view.leader or view.paused_leader, busy=view.busy - view.paused)
         nodes = require_free(node_set(details, "nodes", view), view)
         period_s = positive_seconds(details, "period_s") if "period_s" in details else None
         if "step_s" in details:

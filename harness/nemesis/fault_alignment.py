@@ -19,6 +19,15 @@ When a partition heals, nodes are killed or restarted. Those that rejoin have ju
 installed a snapshot, and voters may forget a vote.
 
 While many links are slow, the leader is killed or voters are restarted, so that votes arrive in a later election.
+
+A clock fault costs a correct cluster nothing, so on real nodes `aim_clocks` adds some instead of moving them:
+
+- The leader's clock goes back just after a partition or its pause has begun. Any earlier, and the next heartbeat could
+  renew a lease by the wrong clock, which then ends on time.
+- The clock of its successor jumps forward, while that has just taken over the timers of expiring values and locks.
+
+Even so, a lease outlives its term at only about one in three changes of the leader. The leader is therefore also
+isolated in the long intervals between the other faults.
 """
 
 from __future__ import annotations
@@ -60,6 +69,9 @@ class Coincidence:
     """The probability that a matching fault gets a companion."""
     companions: tuple[Companion, ...]
     at_end: bool = False
+
+    def matches(self, anchor: Slot) -> bool:
+        return anchor.kind == self.kind and (not self.variants or anchor.variant in self.variants)
 
 
 COINCIDENCES: Final = (
@@ -104,17 +116,69 @@ COINCIDENCES: Final = (
 )
 
 
+CLOCK: Final = "clock"
+_LEADER_BACK: Final = Companion(CLOCK, ("jump-back-leader",), lag_s=(0.1, 0.25), outlasts_s=(0.5, 1.0))
+_SUCCESSOR_FORWARD: Final = Companion(CLOCK, ("jump-forward-leader",), lag_s=(1.5, 3.0), lasts_s=(1.0, 2.0))
+CLOCK_COINCIDENCES: Final = (
+    # Most shapes of partition can leave the leader without a majority.
+    Coincidence("partition", (), share=0.95, companions=(_LEADER_BACK,)),
+    Coincidence("pause", ("leader",), share=0.85, companions=(_LEADER_BACK,)),
+    Coincidence("partition", ("isolate-leader",), share=0.6, companions=(_SUCCESSOR_FORWARD,)),
+    Coincidence("kill", ("leader",), share=0.6, companions=(_SUCCESSOR_FORWARD,)),
+)
+
+
+_ISOLATION_S: Final = (1.4, 1.8)
+"""Outlasts the usual election timeouts."""
+_CALM_S: Final = 0.6
+"""The time without other faults that an added isolation needs before it, and half of it after it."""
+
+
+def aim_clocks(
+    rng: Random, tracks: Mapping[str, Sequence[Slot]], kinds: Mapping[str, FaultKind], window: Window
+) -> list[Slot]:
+    """Returns further faults, so that clocks are wrong at the moments at which that is most likely to do harm."""
+    others = [slot for name, track in tracks.items() if name != CLOCK for slot in track]
+    can_isolate = "partition" in kinds and "isolate-leader" in kinds["partition"].variants
+    added = _isolations_between(rng, others, window) if can_isolate else []
+    anchors = [*others, *added]
+    for coincidence in CLOCK_COINCIDENCES:
+        companion = _with_available_variants(coincidence.companions[0], kinds)
+        for anchor in anchors:
+            if companion is None or not coincidence.matches(anchor) or rng.random() >= coincidence.share:
+                continue
+            slot, _ = _move(rng, companion, replace(anchor, kind=CLOCK), anchor, anchor.begin_s, window)
+            if slot.begin_s < slot.end_s:  # otherwise the faults are over by then
+                added.append(slot)
+    return added
+
+
+def _isolations_between(rng: Random, slots: Sequence[Slot], window: Window) -> list[Slot]:
+    """Isolates the leader once in each period without other faults that is long enough."""
+    isolations = []
+    calm_since_s = window.begin_s
+    periods = sorted((slot.begin_s, slot.end_s) for slot in slots)
+    for begin_s, end_s in [*periods, (window.end_s, window.end_s)]:
+        length_s = rng.uniform(*_ISOLATION_S)
+        earliest_s = calm_since_s + _CALM_S
+        latest_s = begin_s - _CALM_S / 2 - length_s
+        if earliest_s <= latest_s:
+            at_s = rng.uniform(earliest_s, latest_s)
+            isolations.append(Slot(at_s, at_s + length_s, "partition", "isolate-leader"))
+        calm_since_s = max(calm_since_s, end_s)
+    return isolations
+
+
 def align_faults(
     rng: Random,
     tracks: Mapping[str, Sequence[Slot]],
     kinds: Mapping[str, FaultKind],
     window: Window,
-    extra: Sequence[Coincidence] = (),
 ) -> dict[str, list[Slot]]:
     """Returns the per-kind schedules with some faults moved to coincide with others. No fault is moved twice."""
     unmoved = {name: list(track) for name, track in tracks.items()}
     moved: dict[str, list[Slot]] = {name: [] for name in tracks}
-    for coincidence in (*extra, *COINCIDENCES):
+    for coincidence in COINCIDENCES:
         possible = [
             _with_available_variants(companion, kinds)
             for companion in coincidence.companions
@@ -122,8 +186,7 @@ def align_faults(
         ]
         for index, anchor in enumerate(unmoved.get(coincidence.kind, ())):
             candidates = [companion for companion in possible if companion is not None and unmoved[companion.kind]]
-            matches = not coincidence.variants or anchor.variant in coincidence.variants
-            if matches and candidates and rng.random() < coincidence.share:
+            if coincidence.matches(anchor) and candidates and rng.random() < coincidence.share:
                 companion = rng.choice(candidates)
                 at_s = anchor.end_s if coincidence.at_end else anchor.begin_s
                 others = unmoved[companion.kind]

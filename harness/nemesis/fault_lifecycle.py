@@ -288,6 +288,8 @@ class FaultLifecycle:
     def _plan(self, view: ClusterView, rng: Random) -> Injection:
         if self._command.exact is not None:
             return self._kind.from_schedule(self._command.exact, view)
+        if self._is_random and self._context.simulated:  # so that stored seeds replay unchanged
+            view = replace(view, paused_leader=None)
         stages = self._context.stages
         if stages.get(self._command.fault, 0) > min(stages.values(), default=0):
             raise NoTarget("the faults of an earlier stage have not reached every node yet")

@@ -105,10 +105,13 @@ class Nemesis:
         exits_on_removal = membership is not None and membership.exits_on_removal
         if leader is not None and leader != self._leader:
             self._deposed, self._leader = self._leader, leader
+        paused = frozenset(name for lifecycle in self._active() if lifecycle.is_pausing for name in lifecycle.held)
         view = ClusterView(
             tuple(statuses),
             leader=None if leader in busy else leader,
             busy=busy,
+            paused=paused,
+            paused_leader=self._leader if self._leader in paused else None,
             exits_on_removal=exits_on_removal,
             deposed=self._deposed,
             topology=self._topology,

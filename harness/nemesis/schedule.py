@@ -19,7 +19,7 @@ from random import Random
 from typing import Final, NamedTuple
 
 from raftstorm.harness.nemesis.commands import Begin, Command, End, Load
-from raftstorm.harness.nemesis.fault_alignment import Coincidence, Slot, Window, align_faults
+from raftstorm.harness.nemesis.fault_alignment import CLOCK, Slot, Window, aim_clocks, align_faults
 from raftstorm.harness.nemesis.weighted_shuffle import WeightedShuffle
 from raftstorm.harness.plugins.fault import FaultKind, Variant, has_single_target, stage_of
 from raftstorm.harness.world import World
@@ -117,14 +117,14 @@ def generate_schedule(
     rarity: float = 1.0,
     shape: str = RANDOM,
     load: float = 0.0,
-    coincidences: Sequence[Coincidence] = (),
+    aims_clocks: bool = False,
     nodes: int = 1,
 ) -> list[ScheduledCommand]:
     """Returns a run's commands, sorted by time. Every kind occurs at least once, and every fault ends.
 
     `interval_s` is the mean time between faults of one kind, and also scales their durations. `rarity` spaces them
     further apart without making them longer. A non-zero `load` is the normal request rate, and enables load shaping.
-    A kind with a `stage` gets one fault for each of the `nodes`.
+    A kind with a `stage` gets one fault for each of the `nodes`. `aims_clocks` adds clock faults to those of others.
     """
     window, pace = fault_window(time_limit_s), Pace(interval_s, rarity)
     generate_track = _swizzled_track if shape == SWIZZLED else _random_track
@@ -135,7 +135,10 @@ def generate_schedule(
     for kind, stage in zip(staged, _divide(window, len(staged)), strict=True):
         tracks[kind.name] = _staged_track(rng, kind, stage, pace, nodes)
     if shape == RANDOM:
-        tracks = align_faults(rng, tracks, kinds, window, coincidences)
+        tracks = align_faults(rng, tracks, kinds, window)
+    if aims_clocks and CLOCK in tracks:
+        for added in aim_clocks(rng, tracks, kinds, window):
+            tracks[added.kind].append(added)
     slots = sorted((slot for track in tracks.values() for slot in track), key=_slot_order)
     loads = load_changes(rng, tracks.get("partition", ()), load, window) if load else ()
     changes = [ScheduledCommand(change.at_s, Load(change.per_second)) for change in loads]

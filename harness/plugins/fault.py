@@ -54,6 +54,10 @@ class ClusterView:
     """The last observed leader of the highest term, or None if it is unknown or busy."""
     busy: frozenset[str] = frozenset()
     """The nodes that an exclusive fault, such as a kill or a pause, is holding."""
+    paused: frozenset[str] = frozenset()
+    """Those of the `busy` nodes whose servers are only paused. Their clocks can still be set."""
+    paused_leader: str | None = None
+    """The last observed leader, if it is one of those."""
     exits_on_removal: bool = False
     """True if a server exits when its node is removed from the cluster."""
     recovering: bool = False

@@ -273,10 +273,19 @@ def included_in_all(workload: Workload, system: System) -> bool:
     return not _missing(workload, system) and not getattr(workload, "opt_in", False)
 
 
+def can_serve(system: System, workload: Workload, read_mode: str | None) -> bool:
+    """Returns whether `check` accepts the workload."""
+    return _read_mode(workload, read_mode) in system.read_modes and not _missing(workload, system)
+
+
+def _read_mode(workload: Workload, read_mode: str | None) -> str:
+    return read_mode or getattr(workload, "reads", READ_MODES[0])
+
+
 def check(workloads: Sequence[Workload], system: System, read_mode: str | None = None) -> None:
     """Raises BadInput if the system does not support a workload. A `read_mode` of None means each one's default."""
     for workload in workloads:
-        mode = read_mode or getattr(workload, "reads", READ_MODES[0])
+        mode = _read_mode(workload, read_mode)
         if mode not in system.read_modes:
             raise BadInput(
                 f"The workload {workload.name} cannot run on the system {system.name} with {mode} reads: "

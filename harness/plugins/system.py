@@ -375,6 +375,8 @@ class Traits(ClientTraits):
 
     workloads: Sequence[str] = ()
     """The default workloads. If empty, they follow from the operations and read modes that the system supports."""
+    derives_workloads: bool = False
+    """True if `workloads` were not chosen, but follow from the operations. A run with clock faults then adds some."""
     at_least_once: bool = False
     """True if queues may deliver an element again, and in any order, and sets and streams may hold it twice."""
     idempotent: bool = False

@@ -12,6 +12,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
+from raftstorm.checkers.cluster.fault_intervals import LAPSED
 from raftstorm.harness.on_nodes.clock.offset_files import LOG
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.node.capabilities import Evidence
@@ -52,6 +53,8 @@ class _NodeClock(ABC):
     """One change at a time, so that the value read back belongs to the value written."""
     offsets_s: dict[str, float] = field(default_factory=dict)
     """The offset of each active fault."""
+    unproven: set[str] = field(default_factory=set)
+    """The faults that began while the server was paused. It can show their offsets only once it has resumed."""
 
     @property
     def total_s(self) -> float:
@@ -180,22 +183,38 @@ class ShellClocks:
 
 async def _shift(clock: _NodeClock, fault: str, seconds: float, prove: bool) -> Details:
     async with clock.lock:
+        late_proof = await _prove_after_pause(clock, fault) if prove and not seconds else {}
         clock.offsets_s[fault] = seconds
         if not seconds:
             del clock.offsets_s[fault]
-        details: Details = {"set_s": round(clock.total_s, 6)}
+        details: Details = {"set_s": round(clock.total_s, 6), **late_proof}
         await clock.write()
         if not prove:
             return details
         if seconds and (unskewed := await clock.unskewed_servers()):
             raise FaultError(f"{clock.node.name}: {unskewed[0]} serves clients, and its clock could not be skewed")
-        if (offset_s := await clock.read()) is not None:
-            return details | _compare(clock, offset_s, clock.total_s)
-        # Healing accepts a dead, paused, starting or idle server, since it sees the new offset once it runs.
         state = await clock.process_state()
-        if seconds or (state not in (GONE, STOPPED) and await clock.needs_reading()):
+        if state != STOPPED and (offset_s := await clock.read()) is not None:
+            return details | _compare(clock, offset_s, clock.total_s)
+        if state != STOPPED:  # it may have been paused or killed meanwhile
+            state = await clock.process_state()
+        if seconds and state == STOPPED:
+            clock.unproven.add(fault)
+        # Healing accepts a dead, paused, starting or idle server, since it sees the new offset once it runs.
+        elif seconds or (state not in (GONE, STOPPED) and await clock.needs_reading()):
             raise FaultError(f"{clock.node.name}: {await clock.explain_silence()} (process state {state})")
         return details | {"process": state}
+
+
+async def _prove_after_pause(clock: _NodeClock, fault: str) -> Details:
+    """Reads the clock just before a fault ends, if that could not be done when it began."""
+    if fault not in clock.unproven:
+        return {}
+    clock.unproven.remove(fault)
+    offset_s = None if await clock.process_state() in (GONE, STOPPED) else await clock.read()
+    if offset_s is None or not _near(offset_s, clock.total_s):
+        return {LAPSED: f"the server on {clock.node.name} was not seen to run with the wrong clock after its pause"}
+    return {"read_after_pause_s": round(offset_s, 6)}
 
 
 async def _verify_healed(clock: _NodeClock) -> Details:

@@ -21,6 +21,7 @@ TEXT = '# Größe\r\nname = "größer"\r\n\r\n[[host]]\r\naddress = "1.2.3.4"\r\
         codecs.BOM_UTF8 + TEXT.encode(),
         TEXT.encode("utf-16"),
         codecs.BOM_UTF16_BE + TEXT.encode("utf-16-be"),
+        TEXT.encode("utf-16-le"),
         TEXT.encode("utf-32"),
     ],
 )
@@ -36,7 +37,7 @@ def test_encodings_with_a_byte_order_mark(tmp_path: Path, data: bytes) -> None:
     ("data", "message"),
     [
         (TEXT.encode("cp1252"), "cannot be read at line 1: it is not UTF-8: save it as UTF-8."),
-        ("a = 1\nb = 2".encode("utf-16-le"), "cannot be read at line 1: a NUL byte, so this is not a text file."),
+        (b"a = 1\0\0\0\nb = 2", "cannot be read at line 1: a NUL byte, so this is not a text file."),
         (b"a = " + b"[" * 5000, "is nested too deeply."),
         (b"a = 1\nb" + b" . b" * 200_000 + b" = 1", f"has a key of more than {MAX_KEY_PARTS} parts at line 2."),
         (b"['a'" + b'."a"' * MAX_KEY_PARTS + b"]", f"has a key of more than {MAX_KEY_PARTS} parts at line 1."),

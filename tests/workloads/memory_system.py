@@ -111,7 +111,7 @@ class MemorySystem:
         self._changed = self._world.future()
 
     async def _read(self, replica: Replica, request: dict[str, Any]) -> dict[str, Any]:
-        if request["mode"] == "linearizable" and self._bug != "stale-reads":
+        if request["mode"] in ("linearizable", "lease") and self._bug != "stale-reads":
             return {"value": _read(self._objects.state, request), "index": len(self.log)}
         while replica.applied < request["min_index"] and self._bug != "ignores-index":
             await self._changed

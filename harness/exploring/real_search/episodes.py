@@ -18,6 +18,7 @@ failovers, lag and crashes under load have none: they find bugs of the state mac
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
+from dataclasses import replace
 from functools import partial
 from typing import Final, NamedTuple
 
@@ -52,6 +53,10 @@ POLLED_LEADER: Final = Has.LEADER | Has.CLIENTS
 RECOVERY_STRIKES: Final = 2
 CLUSTER_CRASHES: Final = 3
 NETWORK_EFFECTS: Final = frozenset({Effect.CUTS_LINKS, Effect.IMPAIRS_LINKS, Effect.CUTS_CLIENTS})
+SET_BACK_S: Final = -60.0
+CUT_DELAY_S: Final = 0.15
+"""How long a partition or a pause usually takes to have its effect."""
+SKEWED_S: Final = 1.5
 
 
 class Row(NamedTuple):
@@ -193,6 +198,20 @@ CRASH_UNDER_LOAD: Final = "crash under load"
 TORN_WRITE: Final = "torn write"
 TIMERS: Final = "long outage or quiet period"
 
+
+def _set_back_while_away(context: RunContext, kind: str) -> Steps:
+    """The clock goes back after the last renewal of the leader's lease. A paused leader resumes with that clock."""
+    away = outage(kind, context.leader)
+    set_back = replace(exact("clock", nodes=[context.leader], offset_s=SET_BACK_S), is_prompt=True)
+    return [away, CUT_DELAY_S, set_back, *context.failover(), Heal(away), context.timing.served]
+
+
+def _skew_successor(context: RunContext) -> Steps:
+    """A new leader has just restarted the timers of whatever expires."""
+    away = context.leader_outage()
+    return [away, *context.failover(), Heal(away), context.variant("clock", "jump-forward-leader"), SKEWED_S]
+
+
 # fmt: off
 TABLE: Final = (
     Row(FAILOVER, "take the leader and then its successor away", _second_failover),
@@ -206,6 +225,10 @@ TABLE: Final = (
         lambda run: _failover(run, _skew(run, "followers"), run.leader_outage())),
     Row(SECOND_FAULT, "isolate the leader and set the clocks back",
         lambda run: [run.leader_outage(), run.variant("clock", "jump-back-all"), run.timing.served]),
+    Row(SECOND_FAULT, "set the leader's clock back as it loses its majority",
+        lambda run: _set_back_while_away(run, "partition")),
+    Row(SECOND_FAULT, "set a paused leader's clock back", lambda run: _set_back_while_away(run, "pause")),
+    Row(SECOND_FAULT, "isolate the leader and set its successor's clock forward", _skew_successor),
     Row(SECOND_FAULT, "slow the followers' disks and isolate the leader",
         lambda run: _failover(run, exact("disk", nodes=run.followers, shape="slow", sync_s=0.03), run.leader_outage())),
     Row(SECOND_FAULT, "lose responses and take the leader away",

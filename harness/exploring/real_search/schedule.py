@@ -36,6 +36,8 @@ class Fault:
     kind: str
     variant: str | None = None
     details: Mapping[str, Any] | None = None
+    is_prompt: bool = False
+    """True if it must not wait until the previous fault has been verified, which may take a second."""
 
     @property
     def actions(self) -> list[str]:
@@ -133,7 +135,7 @@ class _Timeline:
         now_s = self._tick()
         entry = ScriptedFault(now_s, now_s, fault.kind, fault.variant, fault.details)  # `_heal` sets its end
         self._unhealed[len(self.faults)] = fault
-        self.faults.append(replace(entry, begin_when=self._condition or Condition()))
+        self.faults.append(entry if fault.is_prompt else replace(entry, begin_when=self._condition or Condition()))
         self._condition = None
 
     def _heal(self, fault: Fault) -> None:

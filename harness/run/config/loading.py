@@ -26,6 +26,7 @@ from raftstorm.checkers.errors import describe_validation_error
 from raftstorm.harness import plugins
 from raftstorm.harness.backends.selection import is_simulator, load_backend
 from raftstorm.harness.errors import BadInput
+from raftstorm.harness.nemesis.clock import FAULT as CLOCK
 from raftstorm.harness.nemesis.power import FAULT as POWER
 from raftstorm.harness.nemesis.upgrade import UPGRADE
 from raftstorm.harness.plugins.backend import Backend
@@ -43,6 +44,7 @@ from raftstorm.harness.run.config.plugin_selection import (
     NONE,
     OWN_PLUGINS,
     USUAL,
+    clock_workloads,
     default_read_mode,
     default_workloads,
     name_of,
@@ -73,6 +75,9 @@ from raftstorm.results.storage.masking import has_mask, known_secrets
 from raftstorm.results.storage.migration.reproducers import migrate_reproducer
 from raftstorm.results.storage.store import RunFolder
 
+CLOCK_WORKLOADS_MIN_S: Final = 20
+CLOCK_WORKLOADS_MIN_RATE: Final = 100
+"""In a shorter or slower run, too few locks would change hands, and the verdict would be unknown."""
 REPRODUCES: Final = "reproduces"
 """The table of a reproducer that says which failure it was made for. It is no option."""
 
@@ -156,6 +161,7 @@ def read_plan(*layers: Mapping[str, Any]) -> Plan:
             *options["param"],
             *(each for each in given_settings if each.partition("=")[0] not in stored),
         ]
+    has_chosen_workloads = "workload" in options or _lists_workloads(system)
     if is_system_given:
         for key, default in _defaults_of(system, options).items():
             options.setdefault(key, default)
@@ -165,7 +171,12 @@ def read_plan(*layers: Mapping[str, Any]) -> Plan:
     select_forms(system, experiment.forms)
     size = experiment.nodes if "nodes" in options else None  # with None, the backend decides
     backend = backend_class(msgspec.to_builtins(experiment) | {"nodes": size}, system)
-    return _resolve(experiment, backend)
+    return _resolve(experiment, backend, has_chosen_workloads=has_chosen_workloads)
+
+
+def _lists_workloads(system: System) -> bool:
+    declared = traits(system)
+    return bool(declared.workloads) and not declared.derives_workloads
 
 
 def _learn_secrets(experiment: Experiment) -> None:
@@ -219,7 +230,7 @@ def _defaults_of(system: System, options: Mapping[str, Any]) -> dict[str, Any]:
     return defaults | {"read-mode": default_read_mode(system), "guarantee": traits(system).isolation}
 
 
-def _resolve(experiment: Experiment, backend: Backend) -> Plan:
+def _resolve(experiment: Experiment, backend: Backend, *, has_chosen_workloads: bool) -> Plan:
     """Builds the plan, filling in what the backend decides and replacing keywords such as "all" with names."""
     check_cluster(experiment, backend)
     experiment = msgspec.structs.replace(
@@ -251,7 +262,10 @@ def _resolve(experiment: Experiment, backend: Backend) -> Plan:
         faults = script.kinds
         check_faults(faults, experiment, backend, limitations)
 
-    plan = create_plan(msgspec.structs.replace(experiment, nemesis=faults, swarm=swarm), script, backend=backend)
+    experiment = msgspec.structs.replace(experiment, nemesis=faults, swarm=swarm)
+    if not has_chosen_workloads and not (script and script.operations):
+        experiment = _with_clock_workloads(experiment, backend)
+    plan = create_plan(experiment, script, backend=backend)
     check_faults(list(plan.kinds), experiment, backend, limitations)  # triggers add the kinds of their actions
     if plan.final_power_loss:
         check_faults([POWER.name], experiment, backend, limitations)
@@ -263,6 +277,16 @@ def _resolve(experiment: Experiment, backend: Backend) -> Plan:
     server = None if experiment.server is None else read_program(experiment.server)
     upgrade = None if experiment.upgrade_to is None else read_program(experiment.upgrade_to)
     return replace(plan, server=server, upgrade=upgrade)
+
+
+def _with_clock_workloads(experiment: Experiment, backend: Backend) -> Experiment:
+    """Skew can only show in what depends on clocks. Scenarios and swarms choose such operations themselves."""
+    if CLOCK.name not in experiment.fault_kinds or experiment.scenario or experiment.swarm:
+        return experiment
+    if experiment.time_limit < CLOCK_WORKLOADS_MIN_S or 0 < experiment.rate < CLOCK_WORKLOADS_MIN_RATE:
+        return experiment
+    added = clock_workloads(backend.system, experiment.read_mode)
+    return msgspec.structs.replace(experiment, workload=tuple(dict.fromkeys([*experiment.workload, *added])))
 
 
 def _with_upgrade(faults: tuple[str, ...], experiment: Experiment) -> tuple[str, ...]:

@@ -14,7 +14,6 @@ from raftstorm.harness.backends.selection import load_backend
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.by_role import by_role
 from raftstorm.harness.nemesis.commands import load_kinds
-from raftstorm.harness.nemesis.fault_alignment import Coincidence
 from raftstorm.harness.nemesis.node_trigger import MAX_ARMED, action_kinds
 from raftstorm.harness.nemesis.power import FAULT as POWER
 from raftstorm.harness.nemesis.trigger import is_triggered
@@ -70,8 +69,6 @@ class Plan:
     """The commands that stand in for the user when a simulated run is replayed."""
     same_seed: bool = False
     """Whether all runs of a series use one seed, instead of consecutive ones."""
-    coincidences: Sequence[Coincidence] = ()
-    """Combinations of simultaneous faults to schedule, in addition to the standard ones."""
     cluster_name: str | None = None
     """Replaces the run's name as the name of its cluster, which must be unique on the machine."""
     shared_list: SharedList | None = None

@@ -15,7 +15,7 @@ from raftstorm.harness.nemesis.trigger import is_triggered
 from raftstorm.harness.plugins.backend import Backend
 from raftstorm.harness.plugins.client import READ_MODES
 from raftstorm.harness.plugins.fault import declared_by, is_opt_in, kind_names
-from raftstorm.harness.plugins.session import included_in_all, supported_workloads
+from raftstorm.harness.plugins.session import can_serve, included_in_all, supported_workloads
 from raftstorm.harness.plugins.system import System, traits
 from raftstorm.harness.plugins.system_loader import is_location
 
@@ -57,6 +57,15 @@ def name_of(kind: str, entry: str, locations: list[str]) -> str:
 def default_workloads(system: System, read_mode: str | None = None) -> tuple[str, ...]:
     """Returns the workloads that the system declares, or else those that follow from its operations."""
     return tuple(traits(system).workloads or supported_workloads(system, read_mode))
+
+
+def clock_workloads(system: System, read_mode: str | None) -> list[str]:
+    """Returns the workloads that depend on clocks, as far as a system offers them."""
+    names = []
+    if read_mode is None and {READ_MODES[0], "lease"} <= {*system.read_modes}:  # otherwise all reads have one mode
+        names.append("lease-reads")
+    names += ["leases", "sessions"]
+    return [name for name in names if can_serve(system, plugins.load("workload", name), read_mode)]
 
 
 def default_read_mode(system: System) -> str | None:

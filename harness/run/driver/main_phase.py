@@ -242,7 +242,7 @@ class MainPhase:
             rarity=self._plan.experiment.rarity,
             shape=self._plan.experiment.schedule_shape,
             load=self._plan.experiment.rate if self._plan.experiment.swarm else 0.0,
-            coincidences=self._plan.coincidences,
+            aims_clocks=not self._plan.backend.simulated,  # a simulation has triggers for that
             nodes=len(self._parts.nodes),
         )
 

@@ -44,6 +44,7 @@ from raftstorm.harness.run.steering.help_text import HELP_COMMANDS, SIMULATOR_VE
 from raftstorm.harness.run.steering.phrasing import Phrasing
 from raftstorm.harness.run.steering.random_faults import default_kinds, endless_schedule
 from raftstorm.harness.world import Future, Task, World
+from raftstorm.harness.world.sync import gather
 from raftstorm.results.model.fault_intervals import load_text
 from raftstorm.results.storage.masking import mask
 from raftstorm.results.storage.sanitize import printable
@@ -77,6 +78,13 @@ class ActiveFault:
     value: Mapping[str, Any]
     effects: Effects
     until_ns: int | None = None
+
+
+async def _or_error(response: Awaitable[dict[str, Any]]) -> dict[str, Any] | BadInput:
+    try:
+        return await response
+    except BadInput as error:
+        return error
 
 
 class Controller:
@@ -118,7 +126,7 @@ class Controller:
         self._pending: dict[tuple[str, str], Future[Event]] = {}
         self._closed = False
         self._count = 0
-        self._last: parser.FaultRequest | None = None
+        self._last: Sequence[parser.FaultRequest] = ()
         self._leadership = monitor.leadership
         self._leaders: dict[str | None, tuple[str, int]] = {}
         """The last announced leader and term of each group. A system without groups has the one group None."""
@@ -152,10 +160,17 @@ class Controller:
         if verb in _VERBS and verb not in self._kinds:  # a client's fault may be older than a command of its name
             response: dict[str, Any] = await _VERBS[verb](self, rest)
             return response
-        return await self._inject(self._parse_fault(words))
+        return await self._inject_together([self._parse_fault(each) for each in parser.joined_commands(words)])
 
     def interpret(self, typed: Sequence[str], verbs: Sequence[str]) -> list[str]:
         """Returns the standard form of a command. Raises BadInput, with the nearest command that is valid."""
+        first, *others = [self._interpret_one(each, verbs) for each in parser.joined_commands(typed)]
+        for verb, *_ in (first, *others) if others else ():
+            if verb not in self._kinds and verb not in parser.SHORTCUTS:
+                raise BadInput(f"Only faults can begin together: give `{verb}` as a command of its own.")
+        return [*first, *(word for other in others for word in (parser.TOGETHER, *other))]
+
+    def _interpret_one(self, typed: Sequence[str], verbs: Sequence[str]) -> list[str]:
         phrasing = Phrasing(self._kinds, ClusterView(self._nodes, topology=self._topology), self._fault_status())
         words = phrasing.standard(typed)
         if words[0] not in verbs and words[0] in SIMULATOR_VERBS:
@@ -204,11 +219,25 @@ class Controller:
         unavailable = _REAL_VERBS if self.read_log is None else ()  # the simulator has `look` and `run` instead
         return [*self._kinds, *parser.SHORTCUTS, *(verb for verb in _VERBS if verb not in unavailable)]
 
-    async def _inject(self, request: parser.FaultRequest) -> dict[str, Any]:
-        self._count += 1
-        fault = f"h{self._count}"
+    async def _inject_together(self, requests: Sequence[parser.FaultRequest]) -> dict[str, Any]:
+        """Begins faults without waiting for one to be verified before the next. If one fails, all are ended."""
+        self._last = requests
+        by_id = {f"h{self._count + number}": request for number, request in enumerate(requests, start=1)}
+        self._count += len(requests)
+        if len(requests) == 1:
+            return await self._inject(*by_id.popitem())
+        injections = {fault: self._inject(fault, request) for fault, request in by_id.items()}
+        outcomes = await gather(self._world, {fault: _or_error(each) for fault, each in injections.items()}, name="all")
+        responses = [outcome for outcome in outcomes.values() if not isinstance(outcome, BadInput)]
+        errors = [outcome for outcome in outcomes.values() if isinstance(outcome, BadInput)]
+        if errors:
+            for response in responses:
+                self._put(End(response["fault"]))
+            raise BadInput(f"{errors[0]} The other faults are being ended." if responses else str(errors[0]))
+        return responses[-1] | {"text": "\n".join(response["text"] for response in responses), "faults": responses}
+
+    async def _inject(self, fault: str, request: parser.FaultRequest) -> dict[str, Any]:
         begin = Begin(fault, request.kind, request.variant, insist=True, once=True, exact=request.exact)
-        self._last = request
         leaders = self._leadership.leaders()
         self._monitor.poll_faster(FAST_POLL_PERIOD_S)
         event = await self._submit(fault, "begin", begin)
@@ -281,13 +310,13 @@ class Controller:
         return {"text": "all faults healed" + ("; random faults are off until `random-faults on`" if drawn else "")}
 
     async def _again(self, rest: Sequence[str]) -> dict[str, Any]:
-        if self._last is None:
+        if not self._last:
             raise BadInput("There is no earlier fault to repeat.")
-        seconds = self._last.seconds
-        if rest:
-            others, seconds = parser.split_duration(["again", *rest])
-            parser.check_no_arguments("again", others[1:])
-        return await self._inject(self._last._replace(seconds=seconds))
+        if not rest:
+            return await self._inject_together(self._last)
+        others, seconds = parser.split_duration(["again", *rest])
+        parser.check_no_arguments("again", others[1:])
+        return await self._inject_together([request._replace(seconds=seconds) for request in self._last])
 
     async def _set_load(self, rest: Sequence[str]) -> dict[str, Any]:
         self._load = _rate(rest)

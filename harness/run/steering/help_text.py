@@ -14,6 +14,7 @@ pause n2 follower-1     targets are node names or roles
 isolate leader          cut nodes off from all others; one link: cut n1 n2
 partition n1 / n2 n3    split the nodes into groups
 clock n3 -30s           shift a clock; slow down a link: delay n1 n2 100ms
+pause n1; clock n1 -9s  begin several faults together
 undo [ID], heal, again  end one fault (or: heal n2), end all, repeat the last
 random-faults on|off    start or stop random faults
 load 500|0|max          set the operations per second

@@ -22,6 +22,8 @@ from raftstorm.harness.plugins.topology import Topology
 NO_COMMAND: Final = "No command was given: `help` lists the commands."
 FOR: Final = "--for"
 HOLD: Final = "--hold"
+TOGETHER: Final = ";"
+"""Joins fault commands that begin at the same moment."""
 DEFAULT_DURATION_S: Final = 30.0
 MAX_DURATION_S: Final = 86_400.0
 DURATION: Final = re.compile(r"[+-]?\d[\d.]*([dhms][\d.dhms]*)?")
@@ -39,6 +41,14 @@ class FaultRequest(NamedTuple):
     variant: str | None
     exact: Mapping[str, Any] | None
     seconds: float | None
+
+
+def joined_commands(words: Sequence[str]) -> list[list[str]]:
+    """Splits a line into the commands that `TOGETHER` joins. The text of a note or a request may contain anything."""
+    line = " ".join(words)
+    if TOGETHER not in line or words[0] in ("note", "ask"):
+        return [list(words)]
+    return [part.split() for part in line.split(TOGETHER) if part.strip()] or [list(words)]
 
 
 def duration(text: str) -> float:

@@ -139,6 +139,20 @@ def node_clock(
     return Clock(base_ns, _sum(pieces), skewed=bool(skews), measured=bool(polls), foreign=differs and not polls)
 
 
+def injected_offset(node: str, faults: Sequence[Fault], period: Range, end_ns: int) -> Range | None:
+    """Returns the least and the greatest offset that faults may have given a node's clock during a period.
+
+    It returns None if a fault does not say by how much it skews a clock."""
+    begin_ns, until_ns = period
+    pieces = [Piece(begin_ns, until_ns + 1, [_CORRECT])]
+    for fault in faults:
+        if _may_have_skewed(fault, node):
+            pieces += _injected(fault, max(end_ns, until_ns + 1))
+    during = [piece for piece in _sum(pieces) if piece.begin <= until_ns and begin_ns < piece.end]
+    bounds = [bound for piece in during for offset in piece.offsets for bound in offset]
+    return None if max(map(abs, bounds)) >= UNBOUNDED_NS / 2 else (min(bounds), max(bounds))
+
+
 def _may_have_skewed(fault: Fault, node: str) -> bool:
     targets = fault.names("targets") or [node]  # a fault that names no targets may have hit any node
     return fault.in_force and Effect.SKEWS_CLOCK in fault.effects and node in targets

@@ -5,17 +5,20 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
 from raftstorm.checkers.cluster.node_timelines import RolePeriod
+from raftstorm.checkers.fault_effects import Effect
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.raft_invariants import INVARIANTS
+from raftstorm.checkers.units import NS
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.polled_violations import Poll, polls_of
 from raftstorm.results.analysis.cause.verdict_json import find_causes
 from raftstorm.results.analysis.sent_requests import REQUESTS, forms_of, request_lines
 from raftstorm.results.model.fault_intervals import Fault
+from raftstorm.results.model.logs.clocks import injected_offset
 from raftstorm.results.model.run_data import RunData
 from raftstorm.results.model.run_model import RunModel
 from raftstorm.results.storage.claims import Cause
@@ -57,6 +60,8 @@ class AnomalyView:
     """The dependency cycle of a transactional anomaly."""
     faults: Sequence[Fault] = ()
     leaders: Sequence[RolePeriod] = ()
+    clock_offsets: Mapping[str, str] = field(default_factory=dict)
+    """Each node's offset, if the anomaly overlaps a clock fault."""
     forms: Sequence[str] = ()
     requests: Sequence[str] = ()
     polls: Sequence[Poll] = ()
@@ -169,12 +174,28 @@ def _describe(
     if not operations and not moments:
         return view  # nothing places the anomaly in time
     begin_ns, end_ns = window(operations) if operations else (moments[0], moments[-1])
+    faults = faults_within(context, begin_ns, end_ns)
     return replace(
         view,
         drawing=draw(operations, _neighbours(operations, model), context, moments) if drawn else None,
-        faults=faults_within(context, begin_ns, end_ns),
+        faults=faults,
+        clock_offsets=_clock_offsets(model, faults, begin_ns, end_ns),
         leaders=leaders_within(context, begin_ns, end_ns)[:MAX_LEADERS],
     )
+
+
+def _clock_offsets(model: RunModel, faults: Sequence[Fault], begin_ns: int, end_ns: int) -> dict[str, str]:
+    if not any(Effect.SKEWS_CLOCK in fault.effects for fault in faults):
+        return {}
+    offsets = {node: injected_offset(node, faults, (begin_ns, end_ns), model.end_ns) for node in model.nodes}
+    return {plain(node, 40): _offset_text(offset) for node, offset in offsets.items()}
+
+
+def _offset_text(offset_ns: tuple[int, int] | None) -> str:
+    if offset_ns is None:
+        return "unknown"
+    least, greatest = (f"{round(each / NS, 3):+g} s" if each else "0" for each in offset_ns)
+    return least if least == greatest else f"between {least} and {greatest}"
 
 
 def _term_boundaries(details: Mapping[str, Any], context: DiagramContext) -> list[int]:

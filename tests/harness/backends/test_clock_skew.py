@@ -250,6 +250,25 @@ def test_a_traced_script_can_be_paused(build: Callable[[str], str]) -> None:
 
 
 @pytest.mark.processes
+@pytest.mark.parametrize("resumes", [True, False])
+def test_a_paused_servers_clock_is_proven_once_it_runs_again(build: Callable[[str], str], resumes: bool) -> None:
+    async def check(server: Server, faults: ShellClocks) -> None:
+        pid = await server.start()
+        await signal(server.node, pid, "STOP", STOPPED)
+        begun = await faults.shift("fault", {"n1": -DAY_S})
+        assert (begun.effective, begun.details) == (True, {"n1": {"set_s": -DAY_S, "process": STOPPED}})
+        if resumes:
+            await signal(server.node, pid, "CONT", UNTIL_RESUMED)
+            await server.assert_offset(-DAY_S)
+        ended = await faults.shift("fault", {"n1": 0})
+        assert ended.effective
+        assert ended.details["n1"].get("read_after_pause_s") == (-DAY_S if resumes else None)
+        assert (ended.lapsed is None) == resumes
+
+    with_server([build("static")], check)
+
+
+@pytest.mark.processes
 def test_helper_processes_are_no_evidence(build: Callable[[str], str]) -> None:
     async def check(server: Server, faults: ShellClocks) -> None:
         await signal(server.node, pid := await server.start(), "STOP", STOPPED)

@@ -164,7 +164,8 @@ def test_a_reproducer_keeps_the_power_loss_that_its_failure_needs(monkeypatch):
     assert command_output("run", str(reproducer))[0] == 1
 
     # Earlier releases did not have the option, and their final restart was then a kill.
-    reproducer.write_text(reproducer.read_text().replace("final-power-loss = true\n", ""))
+    earlier = reproducer.read_text().replace("final-power-loss = true\n", "")
+    reproducer.write_text(earlier.replace("\nformat = 1\n", "\n"))
     command_output("run", str(reproducer), "--runs=1", "--name=again")
     assert final_restart(RunFolder(Path("results/runs/again")))["power_loss"] is False
 

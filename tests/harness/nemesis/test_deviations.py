@@ -15,6 +15,8 @@ from raftstorm.harness.nemesis import Begin, End
 from raftstorm.harness.plugins.fault import ClusterView
 from raftstorm.harness.run.driver.final_restart import restart_all
 from raftstorm.harness.schedules.from_history import script_from_history
+from raftstorm.results.storage.migration.events import migrate_history
+from raftstorm.results.storage.migration.runs import Writer
 from tests.harness.nemesis.test_failed_injections import KINDS, LINKS, NODES, Site
 
 S = 10**9
@@ -23,6 +25,10 @@ N1 = {"nodes": ["n1"]}
 
 def stored(events):
     return decode(b"".join(map(encode, events)))
+
+
+def of_release_0_8(events):
+    return migrate_history(stored(events), Writer(1, (0, 8)))
 
 
 def replayed(history, **options):
@@ -64,7 +70,7 @@ def test_an_earlier_release_is_read_by_its_evidence(error, expected):
     shared = {"process": "nemesis", "f": "power", "fault": "f1", "value": value}
     evidence = {"begin": {"n1": {"trouble": f"n1: {error}"}}, "undo": {}}
     request = Event(index=0, time=S, type=EventType.INVOKE, **shared)
-    history = stored([request, Event(index=1, time=5 * S, type=EventType.FAIL, evidence=evidence, **shared)])
+    history = of_release_0_8([request, Event(index=1, time=5 * S, type=EventType.FAIL, evidence=evidence, **shared)])
     assert replayed(history) == expected
     assert [fault.until_ns for fault in injected_faults(history.nemesis)] == [5 * S] * len(expected)
 
@@ -80,7 +86,8 @@ def test_an_earlier_release_is_read_by_its_evidence(error, expected):
 def test_a_partial_fault_of_an_earlier_release(kind, seen, done):
     evidence = {"begin": {"n1": seen, "n2": {"trouble": "n2: no server process is running"}}}
     shared = {"process": "nemesis", "f": kind, "fault": "f1", "value": {"action": "begin", "targets": ["n1", "n2"]}}
-    assert replayed(stored([Event(index=0, time=S, type=EventType.FAIL, evidence=evidence, **shared)])) == [(done, N1)]
+    failure = Event(index=0, time=S, type=EventType.FAIL, evidence=evidence, **shared)
+    assert replayed(of_release_0_8([failure])) == [(done, N1)]
 
 
 def test_a_child_kill_without_a_child_is_a_notice_and_excuses_nothing():

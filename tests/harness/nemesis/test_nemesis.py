@@ -206,6 +206,17 @@ def test_ineffective_fault_is_abandoned() -> None:
     assert lines == [*(f"{fault} begin fail no-effect" for fault in ("f1", "f1.2", "f1.3", "f1.4", "f1.5")), "heal ok"]
 
 
+@pytest.mark.parametrize(("kind", "outcome"), [("pause", "ok"), ("kill", "fail no-target")])
+def test_only_a_paused_servers_clock_can_be_set(kind: str, outcome: str) -> None:
+    lines = stage().play(
+        (1, Begin("f1", kind, exact={"nodes": ["n2"]})),
+        (2, Begin("f2", "clock", exact={"nodes": ["n2"], "offset_s": -30})),
+        (3, End("f2")),
+        (4, End("f1")),
+    )
+    assert lines[:2] == ["f1 begin ok", f"f2 begin {outcome}"]
+
+
 def test_kill_and_pause_never_share_a_node() -> None:
     played = stage()
     lines = played.play(

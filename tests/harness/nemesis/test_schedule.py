@@ -136,6 +136,44 @@ def test_nodes_are_killed_just_after_partitions() -> None:
     assert 0.45 < near / total < 0.75
 
 
+def aimed(seed, names, **options):
+    """Returns the begin, the end and the command of each fault of a run on real nodes."""
+    schedule = generate_schedule(Random(seed), load_kinds(names), time_limit_s=30, aims_clocks=True, **options)
+    return [(at_s, ends(schedule)[fault], command) for fault, (at_s, command) in begins(schedule).items()]
+
+
+@pytest.mark.parametrize(("kind", "variant"), [("partition", "isolate-leader"), ("pause", "leader")])
+def test_the_leaders_clock_goes_back_just_after_it_was_taken_away(kind, variant):
+    outages = skewed = 0
+    for seed in SEEDS:
+        faults = aimed(seed, [kind, "clock"])
+        set_back = [(begin_s, end_s) for begin_s, end_s, each in faults if each.variant == "jump-back-leader"]
+        for away_s, back_s, command in faults:
+            if (command.kind, command.variant) == (kind, variant):
+                outages += 1
+                skewed += any(away_s < begin_s <= away_s + 0.25 and end_s >= back_s for begin_s, end_s in set_back)
+    assert skewed / outages > 0.75
+
+
+def test_aiming_adds_isolations_only_between_the_other_faults():
+    names, added = ["partition", "kill", "clock"], 0
+    for seed in SEEDS:
+        plain = generate_schedule(Random(seed), load_kinds(names), time_limit_s=30)
+        others = {(at_s, ends(plain)[name]) for name, (at_s, each) in begins(plain).items() if each.kind != "clock"}
+        periods = {(begin_s, end_s) for begin_s, end_s, each in aimed(seed, names) if each.kind != "clock"}
+        assert others <= periods
+        for begin_s, end_s in periods - others:
+            added += 1
+            assert all(end_s < other_begin_s or other_end_s < begin_s for other_begin_s, other_end_s in others)
+    assert added > 0
+
+
+def test_without_clock_faults_nothing_is_aimed():
+    kinds = load_kinds(["partition", "pause"])
+    schedules = [generate_schedule(Random(1), kinds, time_limit_s=30, aims_clocks=each) for each in (False, True)]
+    assert schedules[0] == schedules[1]
+
+
 def test_load_returns_to_normal_after_each_lull() -> None:
     for seed in SEEDS:
         schedule = generate_schedule(Random(seed), ALL, time_limit_s=60, load=60.0)

@@ -33,7 +33,7 @@ def read(second, value, key="s"):
     return [msgspec.structs.replace(event, final=second > MAIN_S) for event in events]
 
 
-def check(jobs, *others, end=25, finished=True, limit_s=10, settings=(), polls=(), delay=None):
+def check(jobs, *others, end=25, finished=True, limit_s=10, polls=(), delay=None):
     """`jobs` maps the second in which each request is accepted to the second from which reads show it."""
     events = [event for group in others for event in group]
     for accepted in jobs:
@@ -48,7 +48,7 @@ def check(jobs, *others, end=25, finished=True, limit_s=10, settings=(), polls=(
         recovery=RecoveryTerms(15, work_limit_s=limit_s),
         delay=delay,
     )
-    return ProgressCheck(replace(Recording(history), statuses=polls), outline, Evidence.of(history), settings)
+    return ProgressCheck(replace(Recording(history), statuses=polls), outline, Evidence.of(history))
 
 
 def outcome(progress, has_crashed=False):
@@ -140,21 +140,6 @@ def test_final_reads_count_only_if_waiting_could_not_have_changed_them(jobs, fin
     assert sum(op.f == "add" for op in history.operations) == len(jobs)
 
 
-@pytest.mark.parametrize(
-    ("options", "limit_s"),
-    [
-        ({"settings": ["convergence_timeout_s=12.5"]}, 12.5),
-        ({"settings": ["convergence_timeout_s=30"]}, 30),
-        ({}, 4),
-        ({"finished": False}, 15),
-    ],
-)
-def test_the_limit_of_a_run_that_stored_none_is_inferred(options, limit_s):
-    verdict, text = outcome(check(STUCK, limit_s=None, **options))
-    assert verdict == "invalid"
-    assert text.endswith(f"(the limit is {limit_s} s)")
-
-
 def polls_with_a_stuck_follower(**more):
     return [
         {"node": node, "time": second * NS, "role": role, "applied": 10 * min(second, last), **more}
@@ -218,9 +203,3 @@ def test_a_limit_may_be_shorter_than_the_pauses_that_get_a_warning():
 def test_other_operations_are_kept_if_the_final_reads_are_premature():
     history = check(STUCK, done(3500, 3501, "read", 7, index=None, key="register")).settled_recording().history
     assert [op.value for op in history.operations if op.key == "register"] == [7]
-
-
-@pytest.mark.parametrize(("jobs", "finished"), [(STUCK, False), ({1: 2, 3: 22}, True)])
-def test_only_the_pause_at_which_an_earlier_release_gave_up_may_be_below_the_limit(jobs, finished):
-    progress = check(jobs, limit_s=None, settings=["convergence_timeout_s=30"], finished=finished)
-    assert outcome(progress)[0] != "invalid"

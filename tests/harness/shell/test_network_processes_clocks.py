@@ -299,9 +299,11 @@ def test_silent_server_verifies_healing_but_not_skew(pid: int | None, state: str
     async def work(capabilities: Capabilities) -> None:
         assert (await clocks(capabilities).shift("f1", {"n1": 3.0})).effective
         site["n1"].pid, site["n1"].state = pid, state
-        assert failed_with(await clocks(capabilities).shift("f2", {"n1": 1.0}), f"process state {shown}")
+        begun = await clocks(capabilities).shift("f2", {"n1": 1.0})
+        assert begun.effective if shown == "T" else failed_with(begun, f"process state {shown}")
         healed = await clocks(capabilities).shift("f2", {"n1": 0.0})
         assert healed.effective
+        assert (healed.lapsed is not None) == (shown == "T"), "a paused server never ran with the offset"
         assert healed.details["n1"] == {"set_s": 3.0, "process": shown}
         assert float(site["n1"].offset_file) == 3.0
         assert failed_with(await clocks(capabilities).verify_healed(), "n1: the server does not report its time")

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from raftstorm.checkers.crash_points import REMOVED
+from raftstorm.checkers.crash_points import REMOVED, read_crash_point
 from raftstorm.checkers.invariants.outages import Gap
 from raftstorm.harness.execution.crash_points import Occurrences
 from raftstorm.harness.exploring.real_search import situations
@@ -15,6 +15,11 @@ from raftstorm.harness.exploring.real_search.situations import CATCH_UP, ELECTIO
 from raftstorm.harness.schedules import Script, ScriptedFault
 from raftstorm.results.storage.store import create
 from raftstorm.results.storage.stored_verdict import Failover
+
+
+def occurrences(node, point, count, times_ns):
+    return Occurrences(node, point, count, times_ns, read_crash_point(point))
+
 
 NS = 10**9
 
@@ -162,9 +167,9 @@ def test_of_the_lines_of_one_moment_only_the_last_is_an_event(tmp_path):
 
 def test_a_crash_point_counts_after_the_first_sync_unless_it_is_routine_or_its_file_is_gone(tmp_path, monkeypatch):
     seen = [
-        Occurrences("n1", "sync wal", 500, (1, 2)),
-        Occurrences("n1", "sync snap", 3, (1, 3 * NS, 11 * NS)),
-        Occurrences("n1", f"sync {REMOVED}", 1, (3 * NS,)),
+        occurrences("n1", "sync wal", 500, (1, 2)),
+        occurrences("n1", "sync snap", 3, (1, 3 * NS, 11 * NS)),
+        occurrences("n1", f"sync {REMOVED}", 1, (3 * NS,)),
     ]
     monkeypatch.setattr(situations, "read_crash_points", lambda _: seen)
     events = measured(tmp_path, [fault("compact")]).events
@@ -301,7 +306,7 @@ def test_writes_have_stopped_from_the_first_attempt_in_vain_until_one_is_served(
 
 
 def test_a_crash_point_during_an_outage_needs_no_fault(tmp_path, monkeypatch):
-    monkeypatch.setattr(situations, "read_crash_points", lambda _: [Occurrences("n2", "sync wal", 1, (3 * NS,))])
+    monkeypatch.setattr(situations, "read_crash_points", lambda _: [occurrences("n2", "sync wal", 1, (3 * NS,))])
     assert measured(tmp_path, [fault("kill", "stops-process")], ticks=0).events == {"disk sync wal": {STEADY: 1}}
 
 

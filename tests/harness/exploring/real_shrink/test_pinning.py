@@ -2,16 +2,22 @@
 
 from types import SimpleNamespace
 
+from raftstorm.checkers.crash_points import read_crash_point
 from raftstorm.harness.execution.crash_points import Occurrences
 from raftstorm.harness.exploring.real_shrink.pinning import pinned_steps
+
+
+def occurrences(node, point, count, times_ns):
+    return Occurrences(node, point, count, times_ns, read_crash_point(point))
+
 
 STEP = {"on": "disk sync", "node": "absent", "do": "power", "for": 0.05, "other_than": ["sync wal"]}
 BLAMED = "sync db; unsynced: new data of snap, truncation of wal"
 SEEN = [
-    Occurrences("n1", "sync wal; unsynced: truncation of wal", 90, (140, 150)),
-    Occurrences("n1", "rename snap; unsynced: new data of snap", 2, (90, 170)),
-    Occurrences("n2", "rename snap; unsynced: new data of snap", 1, (175,)),
-    Occurrences("n1", BLAMED, 1, (195,)),
+    occurrences("n1", "sync wal; unsynced: truncation of wal", 90, (140, 150)),
+    occurrences("n1", "rename snap; unsynced: new data of snap", 2, (90, 170)),
+    occurrences("n2", "rename snap; unsynced: new data of snap", 1, (175,)),
+    occurrences("n1", BLAMED, 1, (195,)),
 ]
 
 

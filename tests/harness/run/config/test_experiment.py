@@ -36,7 +36,7 @@ EVERY_KIND = {
 def test_defaults(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(fuse_check, "is_missing", lambda: False)
     experiment = build_experiment()
-    assert experiment.workload == ("register", "follower-reads")
+    assert experiment.workload == ("register", "follower-reads", "lease-reads", "leases", "sessions")
     assert set(experiment.nemesis) == {"partition", "kill", "power", "pause", "clock"}
     assert set(build_experiment({"nemesis": "all"}).nemesis) == EVERY_KIND
     simulated = build_experiment({"cluster": "sim"})
@@ -93,9 +93,27 @@ def test_flags_win_over_the_file(tmp_path: Path) -> None:
     assert (experiment.workload, experiment.time_limit, experiment.nodes) == (("register",), 120.0, 7)
 
 
+@pytest.mark.parametrize(
+    ("options", "added"),
+    [
+        ({}, ("lease-reads", "leases", "sessions")),
+        ({"read-mode": "linearizable"}, ("leases", "sessions")),
+        ({"system": "etcd"}, ("leases",)),
+        ({"nemesis": "partition,kill"}, ()),
+        ({"time-limit": 10}, ()),
+        ({"rate": 20}, ()),
+        ({"workload": "register,follower-reads"}, ()),
+        ({"cluster": "sim", "nemesis": "usual"}, ()),  # a swarm
+    ],
+)
+def test_clock_faults_add_the_workloads_that_use_clocks(options: dict[str, Any], added: tuple[str, ...]) -> None:
+    experiment = build_experiment({"nemesis": "partition,clock", **options})
+    assert experiment.workload == ("register", "follower-reads", *added)
+
+
 def test_all_workloads_are_those_that_the_system_can_run() -> None:
     """The workload that demonstrates the limits of locks is excluded, and so are Maelstrom's duplicates."""
-    excluded = ("mutex", "watch", "stream", "lin-kv", "txn-list-append", "txn-rw-register")
+    excluded = ("mutex", "lease-reads", "watch", "stream", "lin-kv", "txn-list-append", "txn-rw-register")
     assert build_experiment({"workload": "all"}).workload == tuple(
         name for name in plugins.names("workload") if name not in excluded
     )
@@ -184,7 +202,7 @@ def test_drift_excludes_clock_faults_except_in_the_simulator(monkeypatch: pytest
 
 def test_a_system_whose_members_cannot_change(monkeypatch: pytest.MonkeyPatch) -> None:
     """It has every other kind of fault, and no nodes that leave."""
-    fixed, load = SimpleNamespace(unsupported={}), plugins.load
+    fixed, load = SimpleNamespace(unsupported={}, read_modes=()), plugins.load
     monkeypatch.setattr(plugins, "load", lambda kind, name: fixed if kind == "system" else load(kind, name))
     monkeypatch.setattr(fuse_check, "is_missing", lambda: False)
     assert set(build_experiment({"nemesis": "all"}).nemesis) == EVERY_KIND - {"membership"}

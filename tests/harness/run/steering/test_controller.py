@@ -94,6 +94,34 @@ def test_a_fault_returns_its_evidence_and_expires() -> None:
     assert run_controller(body).lines == ["h1 begin ok", "h1 end ok"]
 
 
+@pytest.mark.parametrize(
+    "typed", [["pause leader --for 2s; clock leader -30s"], ["pause", "n1", ";", "clock", "n1", "-30s;"]]
+)
+def test_joined_faults_begin_together_and_are_repeated_together(typed: list[str]) -> None:
+    async def body(steering: Controller, cluster: FakeCluster) -> None:
+        response = await steering.execute(typed)
+        assert [(each["fault"], each["targets"]) for each in response["faults"]] == [("h1", ["n1"]), ("h2", ["n1"])]
+        await steering.execute(["heal"])
+        assert [each["fault"] for each in (await steering.execute(["again"]))["faults"]] == ["h3", "h4"]
+
+    first, second = run_controller(body).events[:2]
+    assert [(first.f, first.type), (second.f, second.type)] == [("pause", "invoke"), ("clock", "invoke")]
+    assert first.time == second.time
+
+
+def test_if_one_of_the_joined_faults_fails_none_stays() -> None:
+    async def body(steering: Controller, cluster: FakeCluster) -> None:
+        with pytest.raises(BadInput, match="Only faults can begin together: give `stop` as"):
+            await steering.execute(["kill n1; stop"])
+        with pytest.raises(BadInput, match=r"n1 is held by another fault\. The other faults are being ended"):
+            await steering.execute(["kill n1; pause n1"])
+        await cluster.world.sleep(1)
+        assert cluster.healthy
+        await steering.execute(["note", "first;", "then"])
+
+    assert run_controller(body).events[-1].value == {"text": "first; then"}
+
+
 def test_a_fault_without_a_target_is_not_postponed() -> None:
     async def body(steering: Controller, cluster: FakeCluster) -> None:
         await steering.execute(["kill", "n1", "--for", "2s"])

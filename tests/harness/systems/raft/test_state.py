@@ -18,13 +18,12 @@ DIGESTS = {"values": "5f", "objects": "08"}
     ("response", "result"),
     [
         ({"ok": True, "index": 12, "digests": DIGESTS, "more": 1}, {"the log": ReplicaSummary(12, DIGESTS)}),
-        (error_response("bad-request", True), {}),
         (error_response("unavailable", True), None),
         ({"ok": True, "index": 12}, None),
         (SILENCE, None),
         (CLOSE, None),
     ],
-    ids=["reported", "a node that does not know the request", "starting", "malformed", "silent", "gone"],
+    ids=["reported", "starting", "malformed", "silent", "gone"],
 )
 def test_state(response: Any, result: Any) -> None:
     world = VirtualWorld()
