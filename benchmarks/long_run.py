@@ -87,7 +87,7 @@ async def observe(folder: RunFolder) -> None:
 
 
 def check_online(folder: RunFolder) -> dict | None:
-    experiment, written = stored_experiment(folder.run()), io.BytesIO()
+    experiment, written = stored_experiment(folder.info()), io.BytesIO()
     tail = HistoryTail(written)
     with folder.history_path.open("rb") as history:
         while lines := b"".join(islice(history, IDLE_EVENTS)):

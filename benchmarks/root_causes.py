@@ -40,6 +40,8 @@ from raftstorm.results.analysis.cause.disruptions import NEAR_NS
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.verdict_json import find_causes
 from raftstorm.results.storage.claims import Cause
+from raftstorm.results.storage.run_info import decode_run
+from raftstorm.results.storage.stored_verdict import decode_verdict
 
 TARGET: Final = 0.9
 NUMBERS: Final[Mapping[str, type]] = {"keys": int, "nemesis-interval": float, "drift": float, "drift-bound": float}
@@ -234,10 +236,12 @@ def diagnose(bug: str, seeds: Sequence[int], store: Path | None, *, withheld: bo
     for runs, seed in enumerate(seeds, 1):
         if (run := load_or_record(bug, seed, store, withheld=withheld)).anomalies:
             history = decode(run.history.encode())
-            evidence = traced = Evidence.of(history, run.traces, {"mono_base_ns": 0})
+            evidence = traced = Evidence.of(history, run.traces, decode_run({"mono_base_ns": 0}))
             if withheld:
-                evidence = Evidence.of(history, {}, {"nodes": [{"name": node} for node in run.traces]}, run.statuses)
-            causes = find_causes({"verdict": "invalid", "anomalies": run.anomalies}, evidence)
+                evidence = Evidence.of(
+                    history, {}, decode_run({"nodes": [{"name": node} for node in run.traces]}), run.statuses
+                )
+            causes = find_causes(decode_verdict({"verdict": "invalid", "anomalies": run.anomalies}), evidence)
             return Diagnosis(bug, runs, causes[0].text, withheld and any(_is_refuted(each, traced) for each in causes))
     return Diagnosis(bug, len(seeds), None)
 

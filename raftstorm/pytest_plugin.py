@@ -144,10 +144,12 @@ def _apply_verdict(item: pytest.Item, *, decides: bool) -> None:
 def _summarize(verdict: dict[str, Any], folder: Path) -> str:
     """Returns the summary that `raftstorm run` prints, after a first line for pytest's one-line report."""
     from raftstorm.results.storage.sanitize import for_terminal
+    from raftstorm.results.storage.stored_verdict import decode_verdict
     from raftstorm.results.views.headline import headlines
     from raftstorm.results.views.summary import summary
 
-    reasons = [failure.title for failure in headlines(verdict)] or [
+    decoded = decode_verdict(verdict)
+    reasons = [failure.title for failure in headlines(decoded)] or [
         f"{result['checker']} is inconclusive"
         for result in verdict.get("checkers", ())
         if result["verdict"] == "unknown"
@@ -155,7 +157,7 @@ def _summarize(verdict: dict[str, Any], folder: Path) -> str:
     report = folder / "report.html"
     lines = [
         ", ".join([f"raftstorm: {verdict['verdict'].upper()}", *reasons[:1]]),
-        summary(verdict, report if report.exists() else None, width=SUMMARY_COLUMNS),
+        summary(decoded, report if report.exists() else None, width=SUMMARY_COLUMNS),
     ]
     if not report.exists():
         lines.append(f"Run: {folder}")

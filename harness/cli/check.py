@@ -38,6 +38,7 @@ from raftstorm.harness.run.checking.history_source import Source, history_files,
 from raftstorm.harness.run.checking.time_budgets import TIME_LIMIT_S
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.store import RunFolder, find, is_run, write_atomically
+from raftstorm.results.storage.stored_verdict import decode_verdict
 from raftstorm.results.views.summary import summary
 
 STANDARD_INPUT = "-"
@@ -171,7 +172,7 @@ def check(
         except StoreError as error:
             write_error = error
     # A history file always gets the verbose summary: it has few checkers, and their table names the algorithm used.
-    echo(summary(verdict, report_path, verbose=verbose or not verdict.get("run")), err=as_json)
+    echo(summary(decode_verdict(verdict), report_path, verbose=verbose or not verdict.get("run")), err=as_json)
     if draft := verdict.get("format_file"):
         echo(f"\nInstead of --map, you can complete this file and pass it as --format FILE.py:\n\n{draft}", err=as_json)
     if explain and verdict["anomalies"]:

@@ -277,7 +277,8 @@ class RunSession:
     def _print_summary(self, verdict: Mapping[str, Any]) -> None:
         from raftstorm.results.views.summary import summary  # late, so that it does not delay the first run
 
-        text = summary(verdict, RunFolder(Path(verdict["run"] or "")).report_path, verbose=self._verbose)
+        report = RunFolder(Path(verdict["run"] or "")).report_path
+        text = summary(decode_verdict(verdict), report, verbose=self._verbose)
         self._echo(f"\n{text}" if self._is_series or "scenarios" in verdict else text)
 
     def _combine(self) -> dict[str, Any]:
@@ -331,7 +332,7 @@ def _plays_of(verdicts: Sequence[Mapping[str, Any]]) -> list[Play]:
 def _new_failures(verdict: Mapping[str, Any], known: Sequence[ObservedFailure]) -> list[ObservedFailure]:
     """Each scenario has faults of its own, so there the trigger does not tell two violations of a rule apart."""
     rules = {each.failure.rule for each in known if each.failure.checker == RAFT_POLLS and "scenarios" in verdict}
-    return [each for each in distinct_failures([verdict], known) if each.failure.rule not in rules]
+    return [each for each in distinct_failures([decode_verdict(verdict)], known) if each.failure.rule not in rules]
 
 
 def _lacks_only_scenarios(verdict: Mapping[str, Any]) -> bool:

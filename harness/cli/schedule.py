@@ -14,7 +14,7 @@ from raftstorm.harness import plugins
 from raftstorm.harness.cli.options import debug_option, results_option, split_names
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.execution.replay.recorded_timing import fault_period, main_phase, roles_in
-from raftstorm.harness.run.checking.missing_files import parse_metadata
+from raftstorm.harness.run.checking.missing_files import require_intact
 from raftstorm.harness.run.checking.stored_run import parse_options
 from raftstorm.harness.run.config.experiment import Experiment, to_flags
 from raftstorm.harness.run.driver import final_restart
@@ -57,13 +57,13 @@ def schedule(
     `raftstorm docs schedules` describes the format.
     """
     folder = find(results, run)
-    stored = folder.run()
+    stored = folder.info()
     experiment, history = parse_options(stored), folder.history()
     plugins.select(None, plugin or ())
     if experiment.plugin and not plugin and set(experiment.fault_kinds) - set(plugins.names("fault")):
         locations = shlex.quote(",".join(experiment.plugin))
         raise BadInput(f"This run used plug-ins that are imported only if you name them: add --plugin {locations}.")
-    metadata = parse_metadata(stored)
+    metadata = require_intact(stored)
     begins_ns, ends_ns = main_phase(metadata, history, experiment.time_limit)
     _, faults_end_ns = fault_period(metadata, history, experiment)
     if faults_end_ns > ends_ns:  # a random fault began after the time limit, so the replay needs a longer one

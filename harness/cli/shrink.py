@@ -318,7 +318,7 @@ def make_reproducer(
 
 
 def _mention_other_forms(source: RunFolder, shrunk: Shrunk, as_json: bool) -> None:
-    used = (each.forms for each in sightings_in(source.verdict() or {}))
+    used = (each.forms for each in sightings_in(source.stored_verdict()))
     if other := next((forms for forms in used if forms and not {*shrunk.needed_forms} <= {*forms}), None):
         command = f"{replay_command(source.path, command='shrink')} --forms {shlex.quote(','.join(other))}"
         echo(f"An anomaly with {describe_forms(other)} may be another bug:\n  {command}", err=as_json)
@@ -369,7 +369,7 @@ def _what_is_left(
             yield f"     {fault.at_s:g} s to {fault.until_s:g} s: {fault.kind}, {plain(fault.variant or details, 300)}"
         if script.has_conditions:
             yield "     these times are postponed while the schedule waits for writes"
-    experiment = parse_options(folder.run())
+    experiment = parse_options(folder.info())
     kept = [setting.flags for setting in settings_of(experiment, replay.system, workload="")]
     kept += [f"--forms {','.join(experiment.forms)}"] if experiment.forms else []
     yield f"     with {' '.join(['--workload', ','.join(experiment.workload), *kept])}"

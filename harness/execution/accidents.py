@@ -11,11 +11,11 @@ from collections.abc import Awaitable, Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from typing import Final
 
+from raftstorm.checkers.accident import ERROR_REPORT_LINES, Accident
 from raftstorm.checkers.servers.server_exits import ServerExit
 from raftstorm.harness.errors import ControlError, HelperFailed
 from raftstorm.harness.plugins.backend import Cluster, HasHelpers
 from raftstorm.harness.plugins.node import Node
-from raftstorm.harness.run.checking.accident import ERROR_REPORT_LINES, Accident
 from raftstorm.harness.shell.client_faults import has_lost_forwarder
 from raftstorm.harness.shell.disk_faults import STATUS, describe_unsupported_calls, request_disk
 from raftstorm.harness.shell.execution import FaultError

@@ -210,7 +210,7 @@ def _end_event(verdict: Mapping[str, Any], folder: RunFolder) -> dict[str, Any]:
     """Builds the final event for control clients."""
     from raftstorm.results.views.summary import summary  # slow to import
 
-    text = summary(verdict, folder.report_path, width=SUMMARY_COLUMNS)
+    text = summary(decode_verdict(verdict), folder.report_path, width=SUMMARY_COLUMNS)
     outcome = verdict["verdict"]
     return {"event": "end", "text": outcome, "verdict": outcome, "run": verdict["run"], "summary": text}
 

@@ -18,6 +18,7 @@ from raftstorm.harness.run.driver.replica_comparison import compare_states
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.expected import with_expected
 from raftstorm.results.analysis.cause.verdict_json import with_causes
+from raftstorm.results.storage.run_info import decode_run
 
 if TYPE_CHECKING:
     from raftstorm.harness.simulation.simulate import Simulated
@@ -46,7 +47,7 @@ def traces_of(simulated: Simulated) -> dict[str, list[dict[str, Any]]]:
 
 def evidence_of(simulated: Simulated, history: History) -> Evidence:
     """Collects the input for root cause analysis. Simulated monotonic clocks start at 0."""
-    return Evidence.of(history, traces_of(simulated), {"mono_base_ns": 0, "phases": simulated.phases})
+    return Evidence.of(history, traces_of(simulated), decode_run({"mono_base_ns": 0, "phases": simulated.phases}))
 
 
 def explained(verdict: Mapping[str, Any], simulated: Simulated, history: History) -> dict[str, Any]:

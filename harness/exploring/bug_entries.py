@@ -41,8 +41,8 @@ from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.journal_lines import LineFormat
 from raftstorm.results.storage.migration import searches
 from raftstorm.results.storage.replay_command import command_for, replay_command
+from raftstorm.results.storage.run_info import RunInfo
 from raftstorm.results.storage.store import BUG_REPORT, RunFolder, write_atomically
-from raftstorm.results.storage.stored_verdict import decode_verdict
 from raftstorm.results.storage.untrusted_values import plain
 from raftstorm.results.views.contained import contained
 from raftstorm.results.views.headings import Heading, by_heading
@@ -445,11 +445,11 @@ def _example(bug: Bug, runs: Sequence[Path | None]) -> ObservedFailure:
     wanted = replace(bug.failure, forms=bug.failure.forms or _used_forms(bug)[:1])
     for folder in map(RunFolder, filter(None, runs)):
         with suppress(StoreError):
-            verdict = decode_verdict(folder.verdict())
+            verdict = folder.stored_verdict()
             position, example = next(iter(examples_of(wanted, verdict).items()), (0, None))
             if example and bug.failure.trigger and not example.cause and folder.history_path.exists():
                 alone = explained_alone(verdict, position, read_evidence(folder))
-                return failure_groups({}, alone)[0].evidence[0]
+                return failure_groups(RunInfo(), alone)[0].evidence[0]
             if example:
                 return example
     in_journal = (each.group.evidence[0] for each in bug.occurrences if each.failure.is_listed_with(bug.failure))

@@ -45,7 +45,7 @@ def load_simulation_plan(folder: RunFolder, node_command: str | None = None) -> 
     if not (run.simulation and (asked := run.simulation.asked)):
         raise BadInput(f"{folder.name} cannot be repeated: its run.json does not contain the options.")
     require_trusted(asked, {"node-command": node_command}, Origin.of_run(folder))
-    experiment = with_node_command(stored_experiment(run.content | {"options": asked}), node_command)
+    experiment = with_node_command(stored_experiment(msgspec.structs.replace(run, options=asked)), node_command)
     if experiment.schedule is not None:
         experiment = msgspec.structs.replace(experiment, schedule=str(folder.path / SCHEDULE))
     return create_plan(experiment, read_schedule(experiment))

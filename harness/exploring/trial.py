@@ -38,8 +38,9 @@ from raftstorm.results.analysis.same_failure import failure, failure_groups, fla
 from raftstorm.results.analysis.triggers import classes_in
 from raftstorm.results.storage.journal_lines import LineFormat
 from raftstorm.results.storage.migration import searches
+from raftstorm.results.storage.run_info import RunInfo
 from raftstorm.results.storage.store import create
-from raftstorm.results.storage.stored_verdict import StoredAnomaly
+from raftstorm.results.storage.stored_verdict import StoredAnomaly, decode_verdict
 
 if TYPE_CHECKING:
     from raftstorm.harness.simulation.simulate import Simulated
@@ -308,7 +309,7 @@ def first_findings(results: Iterable[Result], simulated: Simulated, history: His
 
 def findings_in(verdict: Mapping[str, Any]) -> tuple[Finding, ...]:
     """Returns the findings in the content of a verdict.json."""
-    return tuple(map(_finding_of, flatten_groups(failure_groups(run={}, verdict=verdict))))
+    return tuple(map(_finding_of, flatten_groups(failure_groups(RunInfo(), decode_verdict(verdict)))))
 
 
 def _finding_of(observed: ObservedFailure) -> Finding:

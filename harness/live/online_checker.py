@@ -131,7 +131,7 @@ def _anomaly_event(checker: str, anomaly: Anomaly, history: History) -> dict[str
 
 def _check_continuously(folder: RunFolder, kinds: Collection[str] = ()) -> dict[str, Any]:
     """Checks repeatedly until there is an event to report."""
-    experiment = stored_experiment(folder.run())
+    experiment = stored_experiment(folder.info())
     with folder.history_path.open("rb") as file:
         tail = HistoryTail(file)
         while True:

@@ -26,6 +26,7 @@ from raftstorm.results.analysis.same_failure import failure_groups, flatten_grou
 from raftstorm.results.analysis.triggers import circumstances_of, narrowest
 from raftstorm.results.nightly.journal_entry import BUILD, JournalEntry, Outcome, ShortSchedule
 from raftstorm.results.nightly.reproductions import separate_expected
+from raftstorm.results.storage.run_info import RunInfo
 from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.stored_verdict import StoredVerdict, decode_verdict
 from raftstorm.results.storage.untrusted_values import plain
@@ -64,7 +65,7 @@ def verdict_entry(
     if outcome not in (Outcome.VALID, Outcome.INVALID):
         reasons = [error] if error and outcome is not Outcome.STARVED else _why_unknown(verdict)
 
-    metadata = {"options": {"system": run.tested.system}}
+    metadata = RunInfo(options={"system": run.tested.system})
     stored = decode_verdict(verdict)
     groups = failure_groups(metadata, stored)
     circumstances = []  # pairs of a failure's primary symptom and what it came after
@@ -84,7 +85,7 @@ def verdict_entry(
         recurred=bool(same) if run.schedule else None,
         may_hide_it=run.schedule is not None and not same and _may_hide(run.schedule, stored, witness),
         circumstances=tuple(dict.fromkeys(circumstances)),
-        figures={} if _was_overloaded(verdict) or run.schedule or run.search else extract_metrics(verdict),
+        figures={} if _was_overloaded(verdict) or run.schedule or run.search else extract_metrics(stored),
         assertions=next((each["details"]["covered"] for each in verdict["checkers"] if _has_assertions(each)), {}),
     )
     if folder:
@@ -135,7 +136,7 @@ def _classify(verdict: Mapping[str, Any], error: str) -> Outcome:
 
 def _same_failures(schedule: ShortSchedule, verdict: StoredVerdict) -> set[tuple[str, ...]]:
     """Returns the symptoms of a run that are the failure for which its schedule was made."""
-    symptoms, sightings = signatures({}, verdict), sightings_in(verdict)
+    symptoms, sightings = signatures(RunInfo(), verdict), sightings_in(verdict)
     return {
         symptoms[positions[0]].symptom for each, positions in sightings.items() if schedule.sighting.recurs_as(each)
     }

@@ -65,7 +65,7 @@ def _shrink(folder: Path, entry: JournalEntry, progress: BatchProgress) -> Journ
     child = _run_shrink(RunFolder(folder / entry.run), target, minutes, progress)
     if child.exit_code != 0:
         return msgspec.structs.replace(entry, shrink_error=_why_not_shrunk(child))
-    shrunk_groups = failure_groups(target.info(), target.verdict() or {})
+    shrunk_groups = failure_groups(target.info(), target.stored_verdict())
     for original in entry.groups:
         if not any(original.matches(group) for group in shrunk_groups):
             return msgspec.structs.replace(entry, shrink_error="the shrunk run lacks one of its failures")
@@ -123,7 +123,7 @@ def find_short_schedule(
 
 
 def with_needs(schedule: ShortSchedule, shrunk: RunFolder) -> ShortSchedule:
-    verdict = shrunk.verdict() or {}
+    verdict = shrunk.stored_verdict()
     return msgspec.structs.replace(schedule, needs=needs_of(schedule.sighting, verdict, witness_of(verdict, shrunk)))
 
 

@@ -26,7 +26,7 @@ from typing import Any, Final
 from raftstorm.harness.errors import UntrustedCode
 from raftstorm.harness.plugins.system_loader import is_location, split
 from raftstorm.results.storage.replay_command import explicit_options
-from raftstorm.results.storage.run_info import AnyRun, decode_run
+from raftstorm.results.storage.run_info import RunInfo
 from raftstorm.results.storage.store import RunFolder
 
 SIGNATURES: Final = "signatures"
@@ -63,9 +63,8 @@ def sign_images(ids: Mapping[str, str]) -> str | None:
     return _signature("images", repr(sorted(ids.items())))
 
 
-def trusted_images(run: AnyRun) -> dict[str, str]:
+def trusted_images(run: RunInfo) -> dict[str, str]:
     """Returns the id of each service's image, if this user ran them from this directory. An image is code too."""
-    run = decode_run(run)
     ids, signature = run.image_ids, run.tested.get(IMAGES_SIGNATURE)
     return ids if signature and signature == sign_images(ids) else {}
 

@@ -31,7 +31,6 @@ from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.run.driver.coordinator import LEADER_DEADLINE_S, Coordinator
 from raftstorm.harness.run.driver.final_restart import RestartFailed, wants_final_restart
-from raftstorm.harness.run.driver.main_phase import Interrupted
 from raftstorm.harness.run.driver.parts import Environment
 from raftstorm.harness.run.driver.readiness import wait_leader
 from raftstorm.harness.run.driver.recorder import MemoryRecorder
@@ -58,6 +57,7 @@ from raftstorm.results.analysis.cause.direct_violations import SIMULATION
 from raftstorm.results.analysis.expected_patterns import matching_pattern
 from raftstorm.results.analysis.failure_signature import Failure
 from raftstorm.results.storage.run_info import SimulatorViolation
+from raftstorm.results.storage.stored_verdict import Interruption
 
 WALL_BASE_NS: Final = 1_700_000_000 * NS
 PROBING: Final = "probing"
@@ -85,7 +85,7 @@ class Simulated:
     implementation: str = ""
     invariants: dict[str, Any] = field(default_factory=dict)
     """Statements of the `checked` invariants and reasons for the `not_applicable` ones, by id."""
-    interrupted: Interrupted | None = None
+    interrupted: Interruption | None = None
     planned_steps: list[PlannedStep] = field(default_factory=list)
     states: States | None = None
     """Each node's final state, or None if the run ended early."""

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from raftstorm.results.storage.stored_verdict import AnyVerdict, StoredVerdict, decode_verdict
+from raftstorm.results.storage.stored_verdict import StoredVerdict
 from raftstorm.results.storage.untrusted_values import plain
 
 THROUGHPUT: Final = "throughput"
@@ -20,9 +20,8 @@ FAILOVER: Final = "failover"
 _CLIENT_PHASES: Final = ("main", "healing", "final reads", "reads after restart")
 
 
-def extract_metrics(checked: AnyVerdict) -> dict[str, float]:
+def extract_metrics(verdict: StoredVerdict) -> dict[str, float]:
     """Extracts the available metrics from the content of a verdict.json."""
-    verdict = decode_verdict(checked)
     found = {
         THROUGHPUT: _throughput(verdict),
         FAILOVER: _seconds(verdict.availability.failover_ms.p50),

@@ -38,12 +38,10 @@ from raftstorm.results.analysis.triggers import (
     classes_in,
 )
 from raftstorm.results.storage.claims import Cause
-from raftstorm.results.storage.run_info import AnyRun, decode_run
+from raftstorm.results.storage.run_info import RunInfo
 from raftstorm.results.storage.stored_verdict import (
-    AnyVerdict,
     StoredAnomaly,
     StoredVerdict,
-    decode_verdict,
 )
 from raftstorm.results.storage.untrusted_values import listing, plain, whole
 
@@ -89,9 +87,9 @@ class _Anomaly(NamedTuple):
     position: int
 
 
-def _anomalies(run: AnyRun, verdict: StoredVerdict) -> Iterator[_Anomaly]:
+def _anomalies(run: RunInfo, verdict: StoredVerdict) -> Iterator[_Anomaly]:
     """Yields every anomaly, starting with the clearest example of each cause."""
-    system = plain(decode_run(run).options.get("system") or "raft", 80)
+    system = plain(run.options.get("system") or "raft", 80)
     causes = {position: cause for cause in verdict.causes for position in cause.anomalies}
     sites = crash_sites(verdict.anomalies)
     positions = range(len(verdict.anomalies))
@@ -182,13 +180,13 @@ def observed_failures(verdict: StoredVerdict) -> dict[int, ObservedFailure]:
     """Maps the position of each anomaly to its record, which names no system."""
     return {
         position: replace(observed, failure=replace(observed.failure, system=""))
-        for observed, _, _, position in _anomalies({}, verdict)
+        for observed, _, _, position in _anomalies(RunInfo(), verdict)
     }
 
 
-def sightings_in(verdict: AnyVerdict) -> dict[ObservedFailure, list[int]]:
+def sightings_in(verdict: StoredVerdict) -> dict[ObservedFailure, list[int]]:
     """Returns what a run shows, each with the positions of its anomalies."""
-    records = observed_failures(decode_verdict(verdict))
+    records = observed_failures(verdict)
     sightings: dict[ObservedFailure, list[int]] = {}
     for position, observed in records.items():
         sightings.setdefault(observed.sighting, []).append(position)
@@ -198,24 +196,23 @@ def sightings_in(verdict: AnyVerdict) -> dict[ObservedFailure, list[int]]:
     return sightings
 
 
-def sightings_by_failure(verdict: AnyVerdict) -> list[list[ObservedFailure]]:
+def sightings_by_failure(verdict: StoredVerdict) -> list[list[ObservedFailure]]:
     """Returns the sightings of each failure in a run's summary, the clearest first."""
-    stored = decode_verdict(verdict)
-    sightings, symptoms = sightings_in(stored), signatures({}, stored)
+    sightings, symptoms = sightings_in(verdict), signatures(RunInfo(), verdict)
 
     def obscurity(sighting: ObservedFailure) -> tuple[object, ...]:
-        related = (listing(stored.anomalies[each].details.get(CANDIDATES)) for each in sightings[sighting])
+        related = (listing(verdict.anomalies[each].details.get(CANDIDATES)) for each in sightings[sighting])
         rarities = [RARITY[each] for each in sighting.classes]
         is_indirect = not sighting.failure.rule, sighting.failure.checker != RAFT_POLLS
         return is_indirect, sighting.obscurity, len(rarities), min(map(len, related)), rarities
 
     def of_group(group: FailureGroup) -> list[ObservedFailure]:
         """Other forms than those that the summary shows may have another bug, so they come last."""
-        shown = next((forms_of(each) for each in stored.anomalies if plain(each.text, 1200) == group.text), ())
+        shown = next((forms_of(each) for each in verdict.anomalies if plain(each.text, 1200) == group.text), ())
         own = (each for each in sightings if symptoms[sightings[each][0]] in group.symptoms)
         return sorted(own, key=lambda each: (each.forms != shown, obscurity(each)))
 
-    return [*map(of_group, failure_groups({}, stored))]
+    return [*map(of_group, failure_groups(RunInfo(), verdict))]
 
 
 def consequences(sighting: ObservedFailure, verdict: StoredVerdict) -> tuple[ObservedFailure, ...]:
@@ -229,18 +226,19 @@ def consequences(sighting: ObservedFailure, verdict: StoredVerdict) -> tuple[Obs
     return tuple(dict.fromkeys(found))
 
 
-def signatures(run: AnyRun, verdict: StoredVerdict) -> dict[int, Failure]:
+def signatures(run: RunInfo, verdict: StoredVerdict) -> dict[int, Failure]:
     """Maps the position of each anomaly in a verdict to its signature."""
     return {anomaly.position: anomaly.observed.failure for anomaly in _anomalies(run, verdict)}
 
 
 def titles(verdict: StoredVerdict) -> dict[int, str]:
     """Maps the position of each anomaly in a verdict to the title of the failure to which it belongs."""
-    groups = failure_groups({}, verdict)
+    groups = failure_groups(RunInfo(), verdict)
     by_symptom = {each: group.title for group in groups for each in group.symptoms}
     by_symptom |= {group.primary: group.title for group in groups}
     return {
-        each.position: by_symptom.get(each.observed.failure, each.observed.title) for each in _anomalies({}, verdict)
+        each.position: by_symptom.get(each.observed.failure, each.observed.title)
+        for each in _anomalies(RunInfo(), verdict)
     }
 
 
@@ -251,7 +249,7 @@ def examples_of(wanted: Failure, verdict: StoredVerdict) -> dict[int, ObservedFa
     text."""
     clearest = {position for cause in verdict.causes for position in cause.anomalies[:1]}
     examples, of_class = {}, {}
-    for observed, _, _, position in _anomalies({}, verdict):
+    for observed, _, _, position in _anomalies(RunInfo(), verdict):
         anomaly = verdict.anomalies[position]
         is_deleted_value = wanted.kind == DELETED_VALUE and anomaly.details.get(MISSED_DELETE)
         if is_deleted_value or observed.failure.symptom == wanted.symptom:
@@ -264,15 +262,15 @@ def examples_of(wanted: Failure, verdict: StoredVerdict) -> dict[int, ObservedFa
     return {at: each for at, each in found.items() if {*wanted.forms} <= {*each.forms}} or found
 
 
-def texts_by_failure(run: AnyRun, verdict: AnyVerdict) -> dict[Failure, list[str]]:
+def texts_by_failure(run: RunInfo, verdict: StoredVerdict) -> dict[Failure, list[str]]:
     """Maps each symptom of a stored run to the texts of all its anomalies, clearest first."""
     texts: dict[Failure, list[str]] = {}
-    for anomaly in _anomalies(run, decode_verdict(verdict)):
+    for anomaly in _anomalies(run, verdict):
         texts.setdefault(anomaly.observed.failure, []).append(anomaly.observed.text)
     return texts
 
 
-def causes_by_failure(run: AnyRun, verdict: StoredVerdict) -> dict[Failure, str]:
+def causes_by_failure(run: RunInfo, verdict: StoredVerdict) -> dict[Failure, str]:
     """Maps each symptom to its cause or, if none is established, to its context."""
     return {each.failure: each.established or each.cause for each, *_ in _anomalies(run, verdict) if each.cause}
 
@@ -280,14 +278,14 @@ def causes_by_failure(run: AnyRun, verdict: StoredVerdict) -> dict[Failure, str]
 # Grouping the symptoms by bug
 
 
-def failure_groups(run: AnyRun, verdict: AnyVerdict) -> list[FailureGroup]:
+def failure_groups(run: RunInfo, verdict: StoredVerdict) -> list[FailureGroup]:
     """Groups the anomalies of one run by bug: first the unexpected ones, and then those of each `--expected` pattern.
 
     1. An anomaly with a violated invariant starts as a group of its own. The others are grouped if they are related.
     2. Groups with the same key are merged.
     3. Groups that are only consequences of a crash or a stall are folded into it."""
     by_pattern: dict[str, list[_Anomaly]] = {"": []}
-    for anomaly in _anomalies(run, decode_verdict(verdict)):
+    for anomaly in _anomalies(run, verdict):
         by_pattern.setdefault(anomaly.observed.failure.pattern, []).append(anomaly)
     result = []
     for anomalies in by_pattern.values():

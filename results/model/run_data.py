@@ -23,7 +23,7 @@ from raftstorm.results.model.run_model import RunModel
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.failure_curve import Curve, read_curve
 from raftstorm.results.storage.replay_command import command_for, replay_command
-from raftstorm.results.storage.run_info import NodeMetadata, RunInfo, decode_run
+from raftstorm.results.storage.run_info import NodeMetadata, RunInfo
 from raftstorm.results.storage.store import DATA, STACKS, RunFolder
 from raftstorm.results.storage.stored_verdict import StoredVerdict, decode_verdict
 from raftstorm.results.storage.untrusted_values import mapping, plain, whole
@@ -72,6 +72,11 @@ class RunData:
     line_of: Callable[[int], int] = lambda index: index + 1
     """Maps an event index to its line in the file."""
 
+    @property
+    def result(self) -> StoredVerdict:
+        """The verdict, which is empty if the run was not checked."""
+        return self.verdict or StoredVerdict()
+
     @cached_property
     def nodes(self) -> list[NodeMetadata]:
         """Each node's addresses and its entry in the topology.
@@ -98,7 +103,7 @@ def load_run(path: Path, recording: Recording | None = None, *, is_running: bool
     folder = RunFolder(path)
     missing: list[str] = []
     history = _history(folder, missing, recording)
-    run: Mapping[str, Any] = _or_note(folder.run, {}, missing)
+    run = _or_note(folder.info, RunInfo(), missing)
     verdict = _or_note(folder.verdict, None, missing)
     if recording is None:
         recording = Recording(
@@ -113,7 +118,7 @@ def load_run(path: Path, recording: Recording | None = None, *, is_running: bool
         replay_command=plain(replay_command(path), 4000) if (path / "run.json").is_file() else None,
         bug_report=folder.public_bug_report(),
         stacks=sorted(file.parent.name for file in path.glob(f"nodes/*/{STACKS}")),
-        kept_data=_kept_data(folder, decode_run(run), str(mapping(mapping(verdict).get("cause")).get("text"))),
+        kept_data=_kept_data(folder, run, str(mapping(mapping(verdict).get("cause")).get("text"))),
         messages=folder.messages_path if folder.messages_path.is_file() else None,
         curve=_or_note(partial(read_curve, path), None, missing),
     )

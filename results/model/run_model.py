@@ -31,7 +31,7 @@ from raftstorm.results.model.isolation import Isolation, find_isolation
 from raftstorm.results.model.logs.clocks import Clock, node_clock
 from raftstorm.results.model.logs.lines import Line, place
 from raftstorm.results.model.logs.templates import Template, templates_of
-from raftstorm.results.storage.run_info import RunInfo, decode_run
+from raftstorm.results.storage.run_info import RunInfo
 from raftstorm.results.storage.stored_verdict import convert
 from raftstorm.results.storage.untrusted_values import listing, plain
 
@@ -47,8 +47,8 @@ class RunModel:
     end_ns: int = 0
     """When the last event was recorded."""
     traces: Mapping[str, Sequence[Mapping[str, Any]]] = field(default_factory=dict)
-    run: Mapping[str, Any] = field(default_factory=dict)
-    """The content of run.json, or empty for a standalone history. `info` is its typed form."""
+    info: RunInfo = field(default_factory=RunInfo)
+    """The content of run.json, which is empty for a standalone history."""
     statuses: Sequence[Mapping[str, Any]] = ()
     logs: Mapping[str, str] = field(default_factory=dict)
     """The logs of nodes and supporting services, named as in logs/files.py."""
@@ -62,16 +62,12 @@ class RunModel:
         cls,
         history: History,
         traces: Mapping[str, Sequence[Mapping[str, Any]]] | None = None,
-        run: Mapping[str, Any] | None = None,
+        run: RunInfo | None = None,
         statuses: Sequence[Mapping[str, Any]] = (),
         logs: Mapping[str, str] | None = None,
     ) -> Self:
         end_ns = history.events[-1].time if history.events else 0
-        return cls(history.operations, history.nemesis, end_ns, traces or {}, run or {}, statuses, logs or {})
-
-    @cached_property
-    def info(self) -> RunInfo:
-        return decode_run(self.run)
+        return cls(history.operations, history.nemesis, end_ns, traces or {}, run or RunInfo(), statuses, logs or {})
 
     @cached_property
     def roles(self) -> Mapping[str, str]:
@@ -158,7 +154,7 @@ class RunModel:
 
     @cached_property
     def _traced(self) -> Mapping[str, NodeTimeline]:
-        return timelines_from_traces(self.traces, self.run, self.end_ns)
+        return timelines_from_traces(self.traces, self.info.content, self.end_ns)
 
     @cached_property
     def node_timelines(self) -> Mapping[str, NodeTimeline]:

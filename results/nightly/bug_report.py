@@ -53,7 +53,7 @@ from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.masking import mask_settings
 from raftstorm.results.storage.sanitize import encodable, for_terminal
 from raftstorm.results.storage.store import BUG_REPORT, PRIVATE_PART, SOURCES, STACKS, RunFolder, write_atomically
-from raftstorm.results.storage.stored_verdict import StoredAnomaly, StoredVerdict, decode_verdict
+from raftstorm.results.storage.stored_verdict import StoredAnomaly, StoredVerdict
 from raftstorm.results.storage.untrusted_values import listing, mapping, number, plain, whole
 from raftstorm.results.views.contained import contained
 from raftstorm.results.views.headline import Headline, headline
@@ -104,7 +104,7 @@ def stored_bug_report(run: Path | None) -> str:
 
 def report_blocks(folder: RunFolder, failure: Failure, used_forms: tuple[str, ...] = ()) -> list[str]:
     """Returns a title and the paragraphs of a report, or nothing if the run lacks this failure. Raises StoreError."""
-    verdict = decode_verdict(folder.verdict())
+    verdict = folder.stored_verdict()
     position = next(iter(examples_of(replace(failure, forms=failure.forms or used_forms), verdict)), None)
     if position is None:
         return []
@@ -140,7 +140,7 @@ def report_blocks(folder: RunFolder, failure: Failure, used_forms: tuple[str, ..
 def read_evidence(folder: RunFolder) -> Evidence:
     try:
         logs = folder.logs() | unchecked_logs(folder.path)
-        return Evidence.of(folder.history(), run=folder.run(), statuses=folder.statuses(), logs=logs)
+        return Evidence.of(folder.history(), run=folder.info(), statuses=folder.statuses(), logs=logs)
     except HistoryError as error:
         raise StoreError(f"{folder.history_path} is damaged: {error}") from error
 

@@ -8,7 +8,7 @@ from typing import Any, Final
 
 import msgspec
 
-from raftstorm.results.storage.run_info import AnyRun, RunInfo, decode_run
+from raftstorm.results.storage.run_info import RunInfo
 from raftstorm.results.storage.untrusted_values import plain
 
 
@@ -24,18 +24,16 @@ _UNKNOWN_BACKEND: Final = RecordedBackend("docker", simulated=False, shares_cloc
 """Stands in if run.json is missing or damaged."""
 
 
-def recorded_backend(run: AnyRun) -> RecordedBackend:
+def recorded_backend(run: RunInfo) -> RecordedBackend:
     """Returns the backend of a run, given its run.json."""
-    run = decode_run(run)
     try:
         return msgspec.convert(run.backend, RecordedBackend)
     except msgspec.ValidationError:
         return _UNKNOWN_BACKEND
 
 
-def system_name(run: AnyRun) -> str:
+def system_name(run: RunInfo) -> str:
     """Returns the name of a run's system. That of a client file comes from its class, and not from its path."""
-    run = decode_run(run)
     return plain(run.system.get("name") or run.options.get("system") or "", 80)
 
 

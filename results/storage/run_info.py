@@ -1,18 +1,29 @@
-"""The content of run.json as typed structs, which everything that displays, lists or repeats a run reads.
+"""The content of run.json as one typed record, which everything that checks, displays, lists or repeats a run reads.
 
 As in stored_verdict.py, every field has a default, a value of the wrong type counts as absent, and text is untrusted.
-Checking cannot be so lenient, and uses the harness's subclass `RunMetadata`.
+Checking cannot be so lenient. It refuses a run whose `damage` is set.
 """
 
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any
+from typing import Any, Final
 
+import msgspec
 from msgspec import Struct
 
+from raftstorm.checkers.accident import Accident
+from raftstorm.checkers.cluster.replica_values import ReplicaReads
+from raftstorm.checkers.cluster.silences import RecoveryTerms
+from raftstorm.checkers.cold_data import ColdData
+from raftstorm.checkers.coverage.form_coverage import FormCoverage
+from raftstorm.checkers.coverage.run_outline import PlannedStep
+from raftstorm.checkers.limits import SettingsReading
+from raftstorm.checkers.overload import SchedulingDelay
+from raftstorm.checkers.scenario_log import ScenarioLog
+from raftstorm.checkers.servers.server_exits import ServerExit
 from raftstorm.results.storage import stored_verdict
-from raftstorm.results.storage.stored_verdict import convert
+from raftstorm.results.storage.stored_verdict import Interruption, convert
 from raftstorm.results.storage.untrusted_values import listing, mapping, mappings
 
 
@@ -67,7 +78,9 @@ class SimulationMetadata(Struct):
 
 class RunInfo(Struct):
     content: Any = {}
-    """The whole object, for writing it again, and for the members that the harness parses into types of its own."""
+    """The whole object, for the members that the harness or a checker parses into types of its own."""
+    damage: str | None = None
+    """What is wrong with a member on which a verdict may depend. It is not stored."""
 
     # What was tested, and how.
     name: str | None = None
@@ -110,6 +123,31 @@ class RunInfo(Struct):
     clock_rates: dict[str, Any] = {}
     log_arrivals: dict[str, Any] = {}
 
+    # What the run has recorded for its checks.
+    steps: list[PlannedStep] = []
+    scheduling_delay: SchedulingDelay | None = None
+    recovery: RecoveryTerms | None = None
+    accident: Accident | None = None
+    interrupted: Interruption | None = None
+    evidence: dict[str, int | None] | None = None
+    """The size of each file that checkers read, or None for one that could not be collected."""
+    states: Any = None
+    """Each node's final state as `ReplicaSummary` records, if the system reports it."""
+    replica_reads: ReplicaReads | None = None
+    cold_data: ColdData | None = None
+    scenarios: ScenarioLog | None = None
+    forms: FormCoverage | None = None
+    exits: list[ServerExit] | None = None
+    """The exits of the servers, on backends where the run watched for them."""
+    omitted_faults: dict[str, list[str]] = {}
+    clients_moved_from: list[str] = []
+    """The nodes that were guessed to serve clients, but did not."""
+    left_out: dict[str, str] = {}
+    """The services that no fault could hit, each with the reason."""
+    settings_readings: list[SettingsReading] = []
+    manual_faults: dict[str, dict[str, Any] | None] = {}
+    """The details of faults that a user injected into real nodes, by id. None if the user named a variant."""
+
     # What shrinking and bisection have added.
     shrunk: str | None = None
     unconfirmed: bool = False
@@ -140,14 +178,31 @@ class RunInfo(Struct):
         return mappings(self.content.get(member))
 
 
-AnyRun = Mapping[str, Any] | RunInfo
+_EVIDENCE: Final = (
+    *("options", "phases", "nodes", "topology", "connections", "operations_in_turn", "run_seconds", "simulation"),
+    *("trouble", "steps", "scheduling_delay", "recovery", "accident", "interrupted", "evidence", "replica_reads"),
+    *("cold_data", "scenarios", "forms", "exits", "omitted_faults", "clients_moved_from", "left_out"),
+    *("settings_readings", "manual_faults"),
+)
+"""The members on which a verdict may depend."""
 
 
-def decode_run(run: AnyRun) -> RunInfo:
-    """Decodes the object in run.json, unless that has been done."""
-    if isinstance(run, RunInfo):
-        return run
+def decode_run(run: Mapping[str, Any]) -> RunInfo:
+    """Decodes the object in run.json."""
+    members = {**run, "content": run, "damage": None}
+    try:
+        return msgspec.convert(members, RunInfo)
+    except msgspec.ValidationError:
+        members["damage"] = _damage(run)
     if (simulation := run.get("simulation")) is not None:  # however damaged, it shows that the run was simulated
         findings = convert(listing(mapping(simulation).get("findings")), list[SimulatorViolation])
-        simulation = convert({**mapping(simulation), "findings": findings}, SimulationMetadata)
-    return convert({**run, "content": run, "simulation": simulation}, RunInfo)
+        members["simulation"] = convert({**mapping(simulation), "findings": findings}, SimulationMetadata)
+    return convert(members, RunInfo)
+
+
+def _damage(run: Mapping[str, Any]) -> str | None:
+    try:
+        msgspec.convert({name: run[name] for name in _EVIDENCE if name in run}, RunInfo)
+    except msgspec.ValidationError as error:
+        return str(error)
+    return None

@@ -40,6 +40,7 @@ if TYPE_CHECKING:
     from raftstorm.checkers.events import Event
     from raftstorm.checkers.history import History
     from raftstorm.results.storage.run_info import RunInfo
+    from raftstorm.results.storage.stored_verdict import StoredVerdict
 
 DEFAULT_ROOT: Final = Path("results/runs")
 LATEST: Final = "latest"
@@ -133,6 +134,13 @@ class RunFolder:
             return None
         verdict = _read_object(path)
         return verdict if self._writer().is_current else migrate_verdict(verdict)
+
+    def stored_verdict(self) -> StoredVerdict:
+        """Reads verdict.json as a typed record, which is empty if the run was not checked. Raises StoreError."""
+
+        from raftstorm.results.storage.stored_verdict import decode_verdict  # some commands do not need it
+
+        return decode_verdict(self.verdict())
 
     def history(self) -> History:
         """Reads the run's history. Raises StoreError if it is missing, and HistoryError if it is malformed."""

@@ -102,7 +102,9 @@ class Phase(Struct):
     end: int | None = None
 
 
-class Interruption(Struct):
+class Interruption(Struct, frozen=True):
+    """The main phase was interrupted after `seconds` of its planned length `of`."""
+
     seconds: float
     of: float
 
@@ -227,12 +229,9 @@ class StoredVerdict(Struct, dict=True):
         return convert(next((one.details for one in self.checkers if one.checker == AVAILABILITY), {}), Availability)
 
 
-AnyVerdict = Mapping[str, Any] | StoredVerdict
-
-
-def decode_verdict(verdict: AnyVerdict | None) -> StoredVerdict:
-    """Decodes the object in verdict.json, unless that has been done."""
-    return verdict if isinstance(verdict, StoredVerdict) else convert(verdict or {}, StoredVerdict)
+def decode_verdict(verdict: Mapping[str, Any] | None) -> StoredVerdict:
+    """Decodes the object in verdict.json. None gives the result of a run that was not checked."""
+    return convert(verdict or {}, StoredVerdict)
 
 
 def convert(value: Any, kind: type[T]) -> T:

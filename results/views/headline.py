@@ -22,7 +22,8 @@ from raftstorm.results.analysis.same_failure import amount_of, brief_text, failu
 from raftstorm.results.analysis.sent_requests import forms_of, request_lines
 from raftstorm.results.analysis.triggers import MISSED_DELETE, NEVER_RETURNED, UNACKNOWLEDGED
 from raftstorm.results.storage.claims import CAVEAT, FRAME, LIMITATION, REDUCED, Cause, Claim
-from raftstorm.results.storage.stored_verdict import AnyVerdict, StoredAnomaly, StoredVerdict, decode_verdict
+from raftstorm.results.storage.run_info import RunInfo
+from raftstorm.results.storage.stored_verdict import StoredAnomaly, StoredVerdict
 from raftstorm.results.storage.untrusted_values import listing, plain, whole
 
 _VIOLATION_TITLES: Final = {
@@ -73,11 +74,10 @@ class Headline:
         return _join(self.details).removeprefix(". ")
 
 
-def headlines(checked: AnyVerdict) -> list[Headline]:
+def headlines(verdict: StoredVerdict) -> list[Headline]:
     """Returns one headline for each distinct failure of a run, however many checkers detected it."""
-    verdict = decode_verdict(checked)
     texts = [plain(anomaly.text, 1200) for anomaly in verdict.anomalies]
-    groups = failure_groups(run={}, verdict=verdict)  # run.json would only supply the system's name
+    groups = failure_groups(run=RunInfo(), verdict=verdict)  # run.json would only supply the system's name
     if any(group.primary.kind == STALLED for group in groups):
         # A stalled replica also diverges, but its own error says more, and a full screen explains only one failure.
         groups.sort(key=lambda group: (bool(group.evidence[0].limit), group.primary.kind == "diverged"))

@@ -24,7 +24,6 @@ from raftstorm.results.storage.run_info import RunInfo
 from raftstorm.results.storage.store import RunFolder, write_atomically
 from raftstorm.results.storage.stored_verdict import (
     NOT_APPLICABLE,
-    AnyVerdict,
     CheckerResult,
     StoredAnomaly,
     StoredVerdict,
@@ -43,7 +42,8 @@ def write_junit(run_folder: Path) -> Path:
     except StoreError as error:
         verdict = _unchecked(str(error))
     name = suite_name(folder)
-    write_atomically(folder.junit_path, junit(name, verdict or _unchecked("The run was not checked.")))
+    result = decode_verdict(verdict or _unchecked("The run was not checked."))
+    write_atomically(folder.junit_path, junit(name, result))
     return folder.junit_path
 
 
@@ -56,9 +56,8 @@ def suite_name(folder: RunFolder) -> str:
     return folder.name if run.options.get("name") else system_name(run) or "run"
 
 
-def junit(name: str, checked: AnyVerdict) -> bytes:
+def junit(name: str, verdict: StoredVerdict) -> bytes:
     """Returns the XML document for a suite called `name`."""
-    verdict = decode_verdict(checked)
     results = verdict.checkers
     verdicts = [result.verdict for result in results]
     suite = ElementTree.Element(

@@ -36,13 +36,11 @@ from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.stored_verdict import (
     NOT_APPLICABLE,
     NOT_PROVEN,
-    AnyVerdict,
     FaultCounts,
     OperationCounts,
     Phase,
     Served,
     StoredVerdict,
-    decode_verdict,
 )
 from raftstorm.results.storage.untrusted_values import mapping, plain
 from raftstorm.results.views import availability_text
@@ -84,12 +82,13 @@ class Field(NamedTuple):
     """The part of the text that stays if the field is omitted."""
 
 
-def summary(checked: AnyVerdict, report: Path | None = None, *, width: int | None = None, verbose: bool = False) -> str:
+def summary(
+    verdict: StoredVerdict, report: Path | None = None, *, width: int | None = None, verbose: bool = False
+) -> str:
     """Formats the content of a verdict.json. `width` defaults to that of the terminal.
 
     With `verbose`, tables replace the statistics and nothing is omitted.
     """
-    verdict = decode_verdict(checked)
     columns = max(width or shutil.get_terminal_size().columns, MIN_COLUMNS)
     status = _status(verdict)
     run = RunInfo()

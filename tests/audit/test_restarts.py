@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from raftstorm.harness.plugins.system import Response
+from raftstorm.results.storage.stored_verdict import decode_verdict
 from raftstorm.results.views.summary import summary
 from tests.audit.restarts import GRADED, SUBJECTS, Restart, Store, StoreSession, draw, mistake, outcomes, run
 
@@ -33,7 +34,7 @@ def test_only_reading_again_tells_an_old_snapshot_from_a_loss(workload):
     assert judged(replace(old, level="strict-serializable")) == ("invalid", "not checked", "violated")
     verdict = run(replace(old, loses="everything"), explain=True).verdict
     assert outcomes(verdict, "durability", workload) == LOST
-    assert "after all nodes had crashed" in summary(verdict, width=400).lower()
+    assert "after all nodes had crashed" in summary(decode_verdict(verdict), width=400).lower()
 
 
 def test_a_withdrawn_promise_is_not_waited_for_and_hides_no_other():

@@ -7,6 +7,7 @@ import pytest
 
 from raftstorm.harness.run.checking.stored_run import check_run
 from raftstorm.results.storage.store import RunFolder
+from raftstorm.results.storage.stored_verdict import decode_verdict
 from raftstorm.results.views.summary import summary
 from tests.audit.auditor import audit
 from tests.paths import ROOT
@@ -79,7 +80,7 @@ def test_what_is_said_instead(name, said, not_said, tmp_path):
     if name not in SUMMARIES:
         run, verdict = checked_again(SHARED / name, tmp_path)
         assert audit(run, verdict) == []
-        SUMMARIES[name] = summary(verdict, width=400)
+        SUMMARIES[name] = summary(decode_verdict(verdict), width=400)
     text = SUMMARIES[name]
     assert said in text
     assert not_said not in text

@@ -20,6 +20,8 @@ from raftstorm.results.analysis.cause.verdict_json import find_causes
 from raftstorm.results.model.run_data import Log, RunData
 from raftstorm.results.nightly.bug_report import escape, fenced
 from raftstorm.results.storage.masking import mask_settings
+from raftstorm.results.storage.run_info import decode_run
+from raftstorm.results.storage.stored_verdict import decode_verdict
 from raftstorm.results.views.report.log_panel import log_panel
 from tests.results.cause.story import done, story
 
@@ -34,13 +36,15 @@ PIECES = (
 
 def _evidence(lines):
     evidence = story([done(1000, 1100, "write", 5, index=2), done(1900, 2000, "read", 4, index=1)])
-    return replace(evidence, run={**evidence.run, "wall_base_ns": BASE_NS}, logs={"n1": "\n".join(lines)})
+    return replace(
+        evidence, info=decode_run({**evidence.info.content, "wall_base_ns": BASE_NS}), logs={"n1": "\n".join(lines)}
+    )
 
 
 def _causes(lines, _):
     evidence = _evidence(lines)
     anomaly = {"kind": "stale-read", "operations": [op.invoked for op in evidence.operations]}
-    [cause] = find_causes({"verdict": "invalid", "anomalies": [anomaly]}, evidence)
+    [cause] = find_causes(decode_verdict({"verdict": "invalid", "anomalies": [anomaly]}), evidence)
     assert "analysis failed" not in cause.text
     others = [lasting_error(["n1"], 0, 3 * 10**9, evidence), *logged_reason(0, 3 * 10**9, "n1", evidence)]
     return [claim.text for claim in (*cause.claims, *cause.account, *cause.excerpt, *others) if claim]

@@ -15,6 +15,8 @@ from raftstorm.results.analysis.same_failure import failure_groups, flatten_grou
 from raftstorm.results.nightly.comparison import nightly_verdict
 from raftstorm.results.nightly.outputs import write_outputs
 from raftstorm.results.nightly.reader import read_result
+from raftstorm.results.storage.run_info import RunInfo
+from raftstorm.results.storage.stored_verdict import decode_verdict
 from raftstorm.results.views.headline import headlines
 from tests.results.nightly.test_grouping import store
 
@@ -29,7 +31,7 @@ def crash(text):
 
 
 def marked(anomalies, patterns):
-    evidence = Evidence.of(History([]), {}, {})
+    evidence = Evidence.of(History([]), {}, RunInfo())
     verdict = with_causes({"verdict": "invalid", "anomalies": anomalies}, evidence)
     return with_expected(verdict, patterns, "raft", evidence)
 
@@ -71,7 +73,7 @@ def test_a_pattern_covers_its_failure_and_only_what_can_follow_from_it(pattern, 
 def test_the_unexpected_failure_is_reported_first():
     verdict = marked([VOTE, violation("logs-match", 2)], ["votes-are-durable-first"])
     assert verdict["cause"]["rule"] == "logs-match"
-    assert [each.title.endswith("(expected)") for each in headlines(verdict)] == [False, True]
+    assert [each.title.endswith("(expected)") for each in headlines(decode_verdict(verdict))] == [False, True]
 
 
 @pytest.mark.parametrize(
@@ -98,7 +100,7 @@ def test_unknown_and_too_broad_patterns_are_refused(pattern, error):
 def test_nightly_tells_a_known_crash_from_a_new_one_and_names_unused_patterns(tmp_path):
     patterns = [PANIC, "votes-are-kep"]
     crashes = [crash("log.rs:7"), crash("log.rs:71")]
-    folder = store(tmp_path, 1, flatten_groups(failure_groups({}, marked(crashes, patterns))))
+    folder = store(tmp_path, 1, flatten_groups(failure_groups(RunInfo(), decode_verdict(marked(crashes, patterns)))))
     text = write_outputs(folder, [], patterns)
     assert text.startswith("1 unexpected failure, 1 expected failure.")
     assert "log.rs:71" in text
@@ -111,7 +113,11 @@ def test_nightly_tells_a_known_crash_from_a_new_one_and_names_unused_patterns(tm
 
 def test_adding_a_pattern_keeps_the_history_of_its_failure(tmp_path):
     before, now = (
-        store(tmp_path, day, flatten_groups(failure_groups({}, marked([crash("log.rs:7")], patterns))))
+        store(
+            tmp_path,
+            day,
+            flatten_groups(failure_groups(RunInfo(), decode_verdict(marked([crash("log.rs:7")], patterns)))),
+        )
         for day, patterns in ((1, []), (2, [PANIC]))
     )
     write_outputs(now, [before], [PANIC])

@@ -6,7 +6,8 @@ import msgspec
 
 from raftstorm.results.analysis.failure_signature import Failure, FailureGroup, ObservedFailure
 from raftstorm.results.analysis.same_failure import failure, texts_by_failure
-from raftstorm.results.storage.stored_verdict import StoredAnomaly
+from raftstorm.results.storage.run_info import RunInfo, decode_run
+from raftstorm.results.storage.stored_verdict import StoredAnomaly, decode_verdict
 
 
 def vote(node: str, term: int, *, rule: str | None = "votes-are-kept") -> StoredAnomaly:
@@ -30,7 +31,10 @@ def test_each_symptom_is_listed_once() -> None:
     verdict = {
         "anomalies": [stale, {**stale, "text": "second", "key": "r2"}, msgspec.to_builtins(vote("n1", 3)), "damaged"]
     }
-    assert [(one, texts[0]) for one, texts in texts_by_failure({"options": {"system": "etcd"}}, verdict).items()] == [
+    assert [
+        (one, texts[0])
+        for one, texts in texts_by_failure(decode_run({"options": {"system": "etcd"}}), decode_verdict(verdict)).items()
+    ] == [
         (Failure("etcd", "register", "linearizable", "stale-read"), "first"),
         (Failure("etcd", "", "simulation", "safety", "votes-are-kept"), vote("n1", 3).text),
     ]
@@ -42,7 +46,8 @@ def test_clearest_anomaly_comes_first() -> None:
     anomalies = [{**stale, "text": text, "key": text} for text in ("early", "clear", "other")]
     cause = {"rule": "reads-are-confirmed", "text": "n5 still answered", "claims": [], "anomalies": [1, 0]}
     found = [
-        (one.rule, texts[0]) for one, texts in texts_by_failure({}, {"cause": cause, "anomalies": anomalies}).items()
+        (one.rule, texts[0])
+        for one, texts in texts_by_failure(RunInfo(), decode_verdict({"cause": cause, "anomalies": anomalies})).items()
     ]
     assert found == [("reads-are-confirmed", "clear"), ("", "other")]
 

@@ -29,6 +29,7 @@ from raftstorm.harness.simulation.simulate import simulate
 from raftstorm.node_image.raft.types import EntryKind
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.verdict_json import with_causes
+from raftstorm.results.storage.run_info import decode_run
 from raftstorm.results.storage.stored_verdict import decode_verdict
 from raftstorm.results.views.headline import anomaly_title
 from tests.sampling import sizes
@@ -116,7 +117,7 @@ class Run:
             polls = [poll | {"term": 0} for poll in polls]
         withheld = replace(simulated, traces={}, logs={}, findings=[], states=None)
         withheld.statuses = [*map(msgspec.json.encode, polls)]
-        self.model = Evidence.of(history, {}, {"nodes": [{"name": node} for node in self.traces]}, polls)
+        self.model = Evidence.of(history, {}, decode_run({"nodes": [{"name": node} for node in self.traces]}), polls)
         checkers = {"set": [ObjectLinearizability("set"), SetFull()], "counter": [ObjectLinearizability("counter")]}
         self.model = replace(self.model, checkers=checkers)
         verdict = verdict_object(check_simulated(withheld, history), history, ())

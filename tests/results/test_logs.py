@@ -147,5 +147,5 @@ def test_a_line_gets_the_time_of_its_arrival_unless_its_own_is_finer_and_plausib
     )
     cluster = SimpleNamespace(stamped_logs=lambda: asyncio.sleep(0, {"n1": output.encode()}))
     run = {"wall_base_ns": BASE * S, "log_arrivals": asyncio.run(collect_log_times(cluster, BASE * S))}
-    model = RunModel(run=run, logs={"n1": "\n".join(text for _, text, _ in lines)})
+    model = RunModel(info=decode_run(run), logs={"n1": "\n".join(text for _, text, _ in lines)})
     assert [line.time / S for line in model.log_lines("n1")] == [time for _, _, time in lines]

@@ -9,7 +9,7 @@ import msgspec
 import pytest
 
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.run.checking.missing_files import parse_metadata
+from raftstorm.harness.run.checking.missing_files import require_intact
 from raftstorm.results.storage.run_info import RunInfo, decode_run
 
 RELEASED = sorted((Path(__file__).parents[1] / "released").glob("**/run.json"))
@@ -26,7 +26,7 @@ def test_no_member_that_a_release_stored_is_dropped() -> None:
 def test_a_damaged_description_counts_as_absent(member: str) -> None:
     run = {"name": "one", member: [[]]}
     assert decode_run(run) == RunInfo(content=run, name="one")
-    assert parse_metadata(run).name == "one"
+    assert require_intact(decode_run(run)).name == "one"
 
 
 @pytest.mark.parametrize("member", ["phases", "nodes", "connections", "run_seconds", "simulation", "trouble", "exits"])
@@ -34,7 +34,7 @@ def test_only_checking_refuses_damaged_evidence(member: str) -> None:
     run = {"name": "one", member: [[]]}
     assert decode_run(run).name == "one"
     with pytest.raises(BadInput, match=rf"^run.json is corrupt: .* at `\$.{member}"):
-        parse_metadata(run)
+        require_intact(decode_run(run))
 
 
 def test_a_damaged_simulation_is_not_taken_for_a_real_run() -> None:

@@ -15,6 +15,7 @@ from raftstorm.results.analysis.fix_evidence import Needs
 from raftstorm.results.analysis.same_failure import sightings_by_failure
 from raftstorm.results.analysis.triggers import classes_in
 from raftstorm.results.nightly.journal_entry import Revision, ShortSchedule
+from raftstorm.results.storage.stored_verdict import decode_verdict
 from raftstorm.results.views.headings import by_heading
 from tests.harness.exploring.test_bugs import AFTER, SYMPTOMS, finding, outcome, reduced, runs
 
@@ -65,7 +66,7 @@ def test_an_expected_failure_does_not_stand_in_for_another():
 
 
 def test_an_example_with_one_class_is_clearer():
-    assert sightings_by_failure(verdict_of("lost/mixed", "lost/power")) == [
+    assert sightings_by_failure(decode_verdict(verdict_of("lost/mixed", "lost/power"))) == [
         [sighting("lost/power"), sighting("lost/mixed")]
     ]
 
@@ -118,9 +119,12 @@ def test_a_heading_does_not_call_a_logged_failure_a_crash(rule, harm):
 )
 def test_a_replay_counts_towards_a_fix_only_if_it_checked_the_violated_promise(checker, kind, promise):
     failed = {"verdict": "invalid", "anomalies": [{"checker": checker, "kind": kind, "text": "x", "promise": promise}]}
-    [[target]] = sightings_by_failure(failed)
+    [[target]] = sightings_by_failure(decode_verdict(failed))
     schedule = ShortSchedule(failure=target.failure, sighting=target, text="", options={}, size="", failed=5, runs=5)
-    schedule = replace(schedule.of_system("raft"), needs=needs_of(target, failed, witness_of(failed, None)))
+    schedule = replace(
+        schedule.of_system("raft"),
+        needs=needs_of(target, decode_verdict(failed), witness_of(decode_verdict(failed), None)),
+    )
     run = Mock(
         forms=(), schedule=schedule, tested=Revision(), experiment=Experiment(), expectation=None, retry_reason=""
     )

@@ -10,6 +10,7 @@ import pytest
 
 from raftstorm.checkers.promises import Outcome
 from raftstorm.results.storage.store import RunFolder
+from raftstorm.results.storage.stored_verdict import decode_verdict
 from raftstorm.results.views.junit import junit, write_junit
 from raftstorm.results.views.summary import summary
 from tests.results.fake_runs import make, write_hostile
@@ -69,7 +70,7 @@ OBJECT: dict[str, Any] = {
     ],
 )
 def test_a_checker_is_a_test_case(result: dict[str, Any], element: str | None, text: str | None) -> None:
-    root = ElementTree.fromstring(junit("run", {"checkers": [{**RESULT, **result}]}))
+    root = ElementTree.fromstring(junit("run", decode_verdict({"checkers": [{**RESULT, **result}]})))
     suite, case = root[0], root[0].find("testcase")
     assert case is not None
     assert [child.tag for child in case] == ([element] if element else [])
@@ -129,30 +130,32 @@ def test_junit_is_xml(tmp_path: Path, folder: Any) -> None:
     ],
 )
 def test_verbose_summary_contains(words: str) -> None:
-    assert words in summary(OBJECT, Path("out/report.html"), width=100, verbose=True)
+    assert words in summary(decode_verdict(OBJECT), Path("out/report.html"), width=100, verbose=True)
 
 
 @pytest.mark.parametrize("width", [60, 80, 200])
 @pytest.mark.parametrize("verbose", [False, True])
 def test_no_line_is_wider_than_the_terminal(width: int, verbose: bool) -> None:
     long = {**OBJECT, "checkers": [{**RESULT, "verdict": "unknown", "reason": "too few operations succeeded " * 9}]}
-    assert max(map(len, summary(long, width=width, verbose=verbose).splitlines())) <= width
+    assert max(map(len, summary(decode_verdict(long), width=width, verbose=verbose).splitlines())) <= width
 
 
 def test_checkers_are_sorted_by_severity() -> None:
     words = ["valid", "unknown", "valid", "invalid"]
     results = [{"checker": f"{word}{number}", "verdict": word} for number, word in enumerate(words)]
-    table = summary({"verdict": "invalid", "checkers": results}, width=80, verbose=True).partition("checked")[2]
+    table = summary(decode_verdict({"verdict": "invalid", "checkers": results}), width=80, verbose=True).partition(
+        "checked"
+    )[2]
     order = [word for word in table.split() if word[-1].isdigit()]
     assert order == ["invalid3", "unknown1", "valid0", "valid2"]
 
 
 def test_an_empty_verdict_has_a_summary() -> None:
-    assert summary({}, width=80) == "? NOT CHECKED"
+    assert summary(decode_verdict({}), width=80) == "? NOT CHECKED"
 
 
 def test_the_default_summary_leads_with_the_result() -> None:
-    assert summary(OBJECT, Path("out/report.html"), width=80).splitlines() == [
+    assert summary(decode_verdict(OBJECT), Path("out/report.html"), width=80).splitlines() == [
         "✗ INVALID, seed 7: results/runs/x",
         "",
         "Anomaly       Stale read: process 7 read 41",
@@ -186,7 +189,7 @@ def test_the_default_summary_fits_80_by_24(failures: int) -> None:
         "faults": [{"kind": f"kind{i}", "asked": 2, "effective": 2} for i in range(20)],
         "remark": long,
     }
-    lines = summary(verdict, Path(run, "report.html"), width=80).splitlines()
+    lines = summary(decode_verdict(verdict), Path(run, "report.html"), width=80).splitlines()
     assert sum(-(-len(line) // 80) or 1 for line in lines) <= 24
     assert "…" not in "".join(lines)
     assert lines[-1] == f"Replay: raftstorm replay {run}"
@@ -201,7 +204,9 @@ def test_an_unknown_cause_is_followed_by_the_circumstances() -> None:
         "checker": "linearizable-by-index",
     }
     cause = {"rule": "", "text": "", "claims": claims, "anomalies": [1, 0]}
-    assert summary({"verdict": "invalid", "anomalies": [index_behind, STALE], "cause": cause}).splitlines()[2:] == [
+    assert summary(
+        decode_verdict({"verdict": "invalid", "anomalies": [index_behind, STALE], "cause": cause})
+    ).splitlines()[2:] == [
         "Anomaly       Stale read: process 7 read 41",
         "Cause         not known: no traces. n1 was partitioned",
     ]
@@ -218,7 +223,10 @@ def test_an_unknown_cause_is_followed_by_the_circumstances() -> None:
 def test_reads_are_compared_with_their_guarantee(verdict: str, reached: str, expected: str) -> None:
     mode = {"mode": "linearizable", "promised": ["linearizable"], "reached": [reached], "verdict": verdict}
     checker = {"checker": "read-consistency", "verdict": verdict, "details": {"modes": [mode]}}
-    assert f"Reads         {expected}" in summary({"verdict": verdict, "checkers": [checker]}, width=120).splitlines()
+    assert (
+        f"Reads         {expected}"
+        in summary(decode_verdict({"verdict": verdict, "checkers": [checker]}), width=120).splitlines()
+    )
 
 
 def test_the_reads_of_workloads_with_the_same_result_are_counted_together() -> None:
@@ -226,14 +234,14 @@ def test_the_reads_of_workloads_with_the_same_result_are_counted_together() -> N
     checkers = [
         {"checker": f"{name}: read-consistency", "verdict": "valid", "details": {"modes": [mode]}} for name in "ab"
     ]
-    lines = summary({"verdict": "valid", "checkers": checkers}, width=120).splitlines()
+    lines = summary(decode_verdict({"verdict": "valid", "checkers": checkers}), width=120).splitlines()
     assert "Reads         1,200 linearizable (each saw the latest write)" in lines
 
 
 @pytest.mark.parametrize(("kind", "is_shown"), [("node-logs", True), ("outage", False)])
 def test_only_warnings_that_may_explain_an_anomaly_accompany_it(kind: str, is_shown: bool) -> None:
     verdict = {"verdict": "invalid", "anomalies": [STALE], "gaps": [{"kind": kind, "text": "n1 logged KeyError."}]}
-    assert ("n1 logged KeyError." in summary(verdict, width=80)) == is_shown
+    assert ("n1 logged KeyError." in summary(decode_verdict(verdict), width=80)) == is_shown
 
 
 @pytest.mark.parametrize(
@@ -249,7 +257,7 @@ def test_only_warnings_that_may_explain_an_anomaly_accompany_it(kind: str, is_sh
 )
 def test_writes_are_called_linearizable_only_where_that_was_shown(checkers: dict, expected: str | None) -> None:
     results = [{"checker": name, "verdict": "valid", "operations": 9, **own} for name, own in checkers.items()]
-    first = summary({"verdict": "valid", "checkers": results}).splitlines()[2]
+    first = summary(decode_verdict({"verdict": "valid", "checkers": results})).splitlines()[2]
     assert first.startswith(f"Writes        {expected}") if expected else "Writes" not in first
 
 
@@ -265,7 +273,10 @@ def test_writes_are_called_linearizable_only_where_that_was_shown(checkers: dict
 def test_even_a_full_summary_names_the_build(tested: dict, expected: str, tmp_path: Path) -> None:
     RunFolder(tmp_path).save_run({"tested": {"system": "kv", **tested}})
     verdict = {"verdict": "valid", "tested": ["Something was tested."] * 90}
-    assert f"Tested        {expected}." in summary(verdict, tmp_path / "report.html", width=80).splitlines()
+    assert (
+        f"Tested        {expected}."
+        in summary(decode_verdict(verdict), tmp_path / "report.html", width=80).splitlines()
+    )
 
 
 def test_a_valid_run_names_its_promises_even_on_a_full_screen():
@@ -273,5 +284,5 @@ def test_a_valid_run_names_its_promises_even_on_a_full_screen():
         {"name": "recovery", "outcome": "held", "limit_s": 20, "limit_source": "a long name " * 200},
         {"name": "failover", "outcome": Outcome.NOT_CHECKED, "reason": "a long reason " * 200},
     ]
-    lines = summary({"verdict": "valid", "promises": promises}, width=80).splitlines()
+    lines = summary(decode_verdict({"verdict": "valid", "promises": promises}), width=80).splitlines()
     assert lines[-2:] == ["Held          recovery", "Not checked   failover"]

@@ -15,7 +15,9 @@ from raftstorm.results.analysis.same_failure import failure_groups, flatten_grou
 from raftstorm.results.index.entry import read_entry
 from raftstorm.results.model.fault_intervals import pair
 from raftstorm.results.nightly.outputs import write_outputs
+from raftstorm.results.storage.run_info import RunInfo
 from raftstorm.results.storage.store import RunFolder
+from raftstorm.results.storage.stored_verdict import decode_verdict
 from raftstorm.results.views.junit import junit
 from raftstorm.results.views.report import render
 from raftstorm.results.views.summary import summary
@@ -41,12 +43,12 @@ def test_one_title(kind: str, rule: str, title: str, tmp_path: Path) -> None:
         "cause": {"rule": rule, "text": "why", "claims": [{"text": "why"}], "anomalies": [0]},
     }
     (run.path / "verdict.json").write_text(json.dumps(verdict))
-    groups = failure_groups({}, verdict)
+    groups = failure_groups(RunInfo(), decode_verdict(verdict))
     night = store(tmp_path, 1, flatten_groups(groups))
     outputs = {
-        "anomaly       ": summary(verdict),
+        "anomaly       ": summary(decode_verdict(verdict)),
         '"headline"><b>': render(run.path).read_text(),
-        'message="': junit("run", verdict).decode(),
+        'message="': junit("run", decode_verdict(verdict)).decode(),
         "": read_entry(run).entry.failures[0].title,
         "found  ": write_outputs(night, [], []),
         f'"{kind.lower()}" message="': (night / "junit.xml").read_text(),
@@ -81,6 +83,6 @@ def test_the_crash_of_the_only_node(how: str, tmp_path: Path) -> None:
     verdict = run.verdict() | {"cause": {"rule": CRASH, "text": "why", "claims": [{"text": "why"}], "anomalies": [0]}}
     (run.path / "verdict.json").write_text(json.dumps(verdict))
     assert read_entry(run).entry.failures[0].title == "crash: bad index"
-    assert "Crash on n1: bad index" in summary(verdict)
+    assert "Crash on n1: bad index" in summary(decode_verdict(verdict))
     page = render(run.path).read_text()
     assert ("Crash on n1" in page, "Node failed" in page, "<b>1</b> node<" in page) == (True, False, True)

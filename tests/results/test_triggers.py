@@ -17,6 +17,7 @@ from raftstorm.results.analysis.expected_patterns import (
 )
 from raftstorm.results.analysis.failure_signature import Failure
 from raftstorm.results.analysis.triggers import class_of, narrowest
+from raftstorm.results.storage.run_info import RunInfo, decode_run
 
 NS = 10**9
 EFFECTS = {"partition": ["cuts-links"], "power": ["stops-process", "loses-unsynced-data"], "disk": ["impairs-disk"]}
@@ -43,7 +44,7 @@ def checked(kind, faults, election_s=None, error=None):
         for at_s in range(40)
         for node, is_new in (("n1", False), ("n2", True))
     ]
-    evidence = Evidence.of(history, {}, {}, statuses)
+    evidence = Evidence.of(history, {}, RunInfo(), statuses)
     operations = [operation.invoked for operation in history.operations]
     anomaly = {"checker": "set: set-full", "kind": kind, "text": "", "operations": operations}
     return with_circumstances({"verdict": "invalid", "anomalies": [anomaly]}, evidence), evidence
@@ -173,7 +174,7 @@ def details_of(operations, faults):
     anomaly = {"checker": "register: linearizable", "kind": "stale-read", "text": "", "operations": last_two}
     cause = {"rule": "", "text": "", "anomalies": [0], "claims": [{"text": "", "fault": "f1"}]}
     verdict = {"verdict": "invalid", "anomalies": [anomaly], "cause": cause}
-    return with_circumstances(verdict, Evidence.of(history, {}, {}, []))["anomalies"][0]["details"]
+    return with_circumstances(verdict, Evidence.of(history, {}, RunInfo(), []))["anomalies"][0]["details"]
 
 
 SLOW_LINKS = (0, 40, Effect.IMPAIRS_LINKS, ["n1", "n2", "n3"])
@@ -231,7 +232,9 @@ def suspect_of_failed_add(kind, faults):
     events.sort(key=lambda event: event["time"])
     history = decode("".join(json.dumps({"index": at, **each}) + "\n" for at, each in enumerate(events)).encode())
     anomaly = {"checker": "set: any", "kind": kind, "text": "", "operations": [history.operations[-1].invoked]}
-    verdict = with_circumstances({"verdict": "invalid", "anomalies": [anomaly]}, Evidence.of(history, {}, {}, []))
+    verdict = with_circumstances(
+        {"verdict": "invalid", "anomalies": [anomaly]}, Evidence.of(history, {}, RunInfo(), [])
+    )
     return verdict["anomalies"][0]["details"]["suspect"]
 
 
@@ -273,5 +276,5 @@ def test_the_class_of_a_crash_at_20_s(faults, circumstance, trigger):
     starts = (19.5, 21) if circumstance else ()
     exits = [{"node": "n1", "code": 1, "started": int(at_s * NS), "time": int((at_s + 0.5) * NS)} for at_s in starts]
     polls = [{"time": 17 * NS, "node": "n1", "role": "follower"}]
-    [anomaly] = with_circumstances(verdict, Evidence.of(history, {}, {"exits": exits}, polls))["anomalies"]
+    [anomaly] = with_circumstances(verdict, Evidence.of(history, {}, decode_run({"exits": exits}), polls))["anomalies"]
     assert class_of(anomaly["details"]["after"]) == trigger

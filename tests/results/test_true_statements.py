@@ -24,6 +24,7 @@ from raftstorm.results.analysis.read_consistency import stale_reads
 from raftstorm.results.analysis.same_failure import failure_groups
 from raftstorm.results.model.run_data import RunData, from_history, load_run
 from raftstorm.results.storage.recorded_cluster import display_names, system_name
+from raftstorm.results.storage.run_info import RunInfo, decode_run
 from raftstorm.results.storage.stored_verdict import Availability as StoredAvailability
 from raftstorm.results.storage.stored_verdict import CheckerResult, Failover, decode_verdict
 from raftstorm.results.views.availability_text import failover_text
@@ -48,7 +49,7 @@ def checked(evidence, checker):
 
 
 def cause_of(evidence, kind, *positions):
-    return find_causes(verdict_of(evidence, (kind, positions)), evidence)[0]
+    return find_causes(decode_verdict(verdict_of(evidence, (kind, positions))), evidence)[0]
 
 
 def test_a_routine_error_does_not_hide_a_rare_one():
@@ -111,7 +112,9 @@ def test_the_level_that_was_missed_is_named():
     levels = [{"level": "monotonic writes", "holds": "yes"}, {"level": "eventual", "holds": "no"}]
     mode = {"mode": "stale", "verdict": "invalid", "reached": ["causal"], "levels": levels}
     details = {"modes": [mode | {"promised": ["monotonic writes", "eventual"]}]}
-    text = summary({"checkers": [{"checker": "register: read-consistency", "details": details}]}, width=200)
+    text = summary(
+        decode_verdict({"checkers": [{"checker": "register: read-consistency", "details": details}]}), width=200
+    )
     assert "stale reads missed their guarantee (eventual), and reached causal" in text
 
 
@@ -199,7 +202,7 @@ def test_a_cause_is_never_cut_off():
         {"rule": f"r{k}", "text": text, "claims": [{"text": text}], "anomalies": [k]} for k, text in enumerate(causes)
     ]
     verdict = {"verdict": "invalid", "anomalies": anomalies, "cause": stored[0], "other_causes": stored[1:]}
-    text = summary(verdict, width=60)
+    text = summary(decode_verdict(verdict), width=60)
     assert len(text.splitlines()) <= 24
     assert text.count("Cause") == " ".join(text.split()).count("and ends here") >= 1
 
@@ -212,15 +215,15 @@ def test_numeric_sets_are_shown_in_numeric_order():
 
 
 def test_a_system_is_called_by_its_class():
-    assert system_name({"options": {"system": "system.py"}, "system": {"name": "valkey"}}) == "valkey"
-    assert system_name({"options": {"system": "etcd"}}) == "etcd"
+    assert system_name(decode_run({"options": {"system": "system.py"}, "system": {"name": "valkey"}})) == "valkey"
+    assert system_name(decode_run({"options": {"system": "etcd"}})) == "etcd"
 
 
 def test_a_declared_log_pattern_is_no_crash_but_matches_its_old_name():
     evidence = replace(story([ADD]), logs={"n1": "checksum mismatch\n"})
     verdict = checked(evidence, NodeLogs(failure_patterns=["mismatch"]))
-    [group] = failure_groups({}, verdict)
-    assert "crash" not in f"{group.title} {summary(verdict)}".lower()
+    [group] = failure_groups(RunInfo(), decode_verdict(verdict))
+    assert "crash" not in f"{group.title} {summary(decode_verdict(verdict))}".lower()
     assert group.includes(Failure("raft", "", "node-logs", "node-failed", "nodes-keep-running"))
     assert with_expected(verdict, ["Crash freedom containing checksum"], "raft", evidence)["anomalies"][0]["expected"]
 

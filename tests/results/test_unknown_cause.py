@@ -15,6 +15,6 @@ from tests.results.cause.story import story
 def test_the_shrink_command_is_printed(fact, is_printed):
     cause = {"rule": "", "text": "why", "claims": [{"text": "why", "fact": fact}], "anomalies": [0]}
     verdict = {"verdict": "invalid", "run": "runs/a", "anomalies": [{"kind": "odd", "text": "it"}], "cause": cause}
-    assert ("Shrink: raftstorm shrink runs/a" in summary(verdict, Path("report.html"))) == is_printed
+    assert ("Shrink: raftstorm shrink runs/a" in summary(decode_verdict(verdict), Path("report.html"))) == is_printed
     html = page(RunData("a", story([]), decode_verdict(verdict), [], replay_command="raftstorm replay runs/a"))
     assert ("raftstorm shrink runs/a" in html) == is_printed

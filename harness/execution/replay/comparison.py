@@ -95,9 +95,9 @@ def compare_replays(
     # A known crash must not pass for the unexpected one that was fixed.
     same_patterns = all(_patterns(run) == _patterns(recorded_run) for run in runs)
     is_same = FailureGroup.is_same if same_patterns else FailureGroup.matches
-    recorded = list(failure_groups(recorded_run, recorded_verdict))
+    recorded = list(failure_groups(recorded_run, decode_verdict(recorded_verdict)))
     # Signatures include the system's name. Using the recorded one lets a renamed copy of the system match.
-    replayed = [failure_groups(recorded_run, verdict) for verdict in verdicts]
+    replayed = [failure_groups(recorded_run, decode_verdict(verdict)) for verdict in verdicts]
     unexpected = [group for group in recorded if not group.primary.pattern]
     identical = _are_identical(RunFolder(Path(source)), recorded_run, replays)
     warnings = list(_provenance_warnings(recorded_run, runs[0], identical)) if runs else []
@@ -135,7 +135,7 @@ def with_answers(
         comparison,
         reproduced=any(recurrence(each).runs for each in unexpected or recorded),
         failures=[recurrence(each.sighting, answer(each, attempts, earlier)) for each in baselines],
-        new_failures=[recurrence(each) for each in distinct_failures(verdicts, recorded)],
+        new_failures=[recurrence(each) for each in distinct_failures([*map(decode_verdict, verdicts)], recorded)],
     )
 
 

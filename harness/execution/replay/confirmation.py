@@ -36,7 +36,7 @@ from raftstorm.results.storage.journal_lines import LineFormat
 from raftstorm.results.storage.migration.reproducers import FORMAT, baseline_to_digest, migrate_baseline
 from raftstorm.results.storage.run_info import RunInfo
 from raftstorm.results.storage.store import RunFolder
-from raftstorm.results.storage.stored_verdict import AnyVerdict, decode_verdict
+from raftstorm.results.storage.stored_verdict import StoredVerdict, decode_verdict
 from raftstorm.results.storage.untrusted_values import plain
 
 REPLAYS: Final = ".replays"
@@ -169,11 +169,11 @@ def baselines_of(folder: RunFolder) -> list[Baseline]:
     """Returns the failure for which a run was shrunk, or else each of its failures with each class of trigger."""
     if stored := stored_baseline(run := folder.run(), "run.json"):
         return [replace(stored, build=run)]
-    return [baseline_of(each, folder) for each in distinct_failures([folder.verdict() or {}])]
+    return [baseline_of(each, folder) for each in distinct_failures([folder.stored_verdict()])]
 
 
 def baseline_of(sighting: ObservedFailure, folder: RunFolder) -> Baseline:
-    run, verdict = folder.info(), decode_verdict(folder.verdict())
+    run, verdict = folder.info(), folder.stored_verdict()
     images = {name: {"id": image} for name, image in trusted_images(run).items()}
     return Baseline(
         **asdict(needs_of(sighting, verdict, witness_of(verdict, folder))),
@@ -182,7 +182,9 @@ def baseline_of(sighting: ObservedFailure, folder: RunFolder) -> Baseline:
     )
 
 
-def distinct_failures(verdicts: Sequence[AnyVerdict], known: Sequence[ObservedFailure] = ()) -> list[ObservedFailure]:
+def distinct_failures(
+    verdicts: Sequence[StoredVerdict], known: Sequence[ObservedFailure] = ()
+) -> list[ObservedFailure]:
     """Returns a clear example of each failure of some runs that is none of the `known` ones."""
     found = list(known)
     for sightings in (each for verdict in verdicts for each in sightings_by_failure(verdict)):
@@ -195,7 +197,8 @@ def distinct_failures(verdicts: Sequence[AnyVerdict], known: Sequence[ObservedFa
 def attempt_of(verdict: Mapping[str, Any]) -> Attempt:
     folder = None if verdict.get("not_kept") else RunFolder(Path(verdict["run"]))
     fingerprint = fingerprint_of(folder.info() if folder else RunInfo())
-    return Attempt(**asdict(witness_of(verdict, folder)), fingerprint=fingerprint, sightings=[*sightings_in(verdict)])
+    result = decode_verdict(verdict)
+    return Attempt(**asdict(witness_of(result, folder)), fingerprint=fingerprint, sightings=[*sightings_in(result)])
 
 
 def remember(attempts: Sequence[Attempt], baselines: Sequence[Baseline], results: Path) -> list[Attempt]:

@@ -130,7 +130,7 @@ def _one_per_failure(runs: Sequence[LocatedRun]) -> list[LocatedRun]:
 
 def _failure_titles(run: LocatedRun) -> tuple[str, ...]:
     try:
-        return tuple(sorted(group.title for group in failure_groups(run.folder.info(), run.folder.verdict() or {})))
+        return tuple(sorted(group.title for group in failure_groups(run.folder.info(), run.folder.stored_verdict())))
     except StoreError:
         return ()
 

@@ -27,7 +27,7 @@ from raftstorm.harness.execution.replay.recorded_timing import fault_period, rol
 from raftstorm.harness.nemesis.commands import Begin
 from raftstorm.harness.plugins.system_loader import split
 from raftstorm.harness.plugins.topology import Topology, TopologyNode
-from raftstorm.harness.run.checking.missing_files import RunMetadata, parse_metadata
+from raftstorm.harness.run.checking.missing_files import require_intact
 from raftstorm.harness.run.checking.stored_run import parse_options
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.config.loading import REPRODUCES, normalize, override, select_plugins
@@ -40,8 +40,8 @@ from raftstorm.harness.run.stored_code import Origin, require_trusted
 from raftstorm.harness.schedules import Bounds, Script, read_script, script_from_history, write_script
 from raftstorm.results.nightly.versions import checkout_command, is_commit_id
 from raftstorm.results.storage.replay_command import NOT_REPLAYED, explicit_options
+from raftstorm.results.storage.run_info import RunInfo
 from raftstorm.results.storage.store import RunFolder, write_atomically
-from raftstorm.results.storage.stored_verdict import decode_verdict
 from raftstorm.results.storage.untrusted_values import mapping
 
 SCHEDULE: Final = "schedule.toml"
@@ -93,7 +93,7 @@ def plan_replay(folder: RunFolder, overrides: Mapping[str, Any], scratch: Path) 
 class _StoredRun:
     def __init__(self, folder: RunFolder) -> None:
         self.folder = folder
-        self.metadata = parse_metadata(folder.run())
+        self.metadata = require_intact(folder.info())
         self.experiment = parse_options(self.metadata)
         if not self.metadata.options:
             raise BadInput(f"{folder.name} cannot be replayed: its run.json does not contain the options.")
@@ -102,7 +102,7 @@ class _StoredRun:
         self.was_interactive = bool(has_option or has_commands)
 
 
-def _check_files(run: RunMetadata, overrides: Mapping[str, Any]) -> None:
+def _check_files(run: RunInfo, overrides: Mapping[str, Any]) -> None:
     """Raises BadInput with the commit to check out if the system's files are not here, as in a downloaded artifact."""
     commit = str(run.tested.get("commit"))
     if not is_commit_id(commit):
@@ -134,7 +134,7 @@ def _load_plugins(options: Mapping[str, Any]) -> None:
     select_plugins({key: options[key] for key in ("system", "plugin") if options[key] not in (NONE, [NONE])})
 
 
-def stored_schedule(folder: RunFolder, experiment: Experiment, metadata: RunMetadata) -> Script:
+def stored_schedule(folder: RunFolder, experiment: Experiment, metadata: RunInfo) -> Script:
     nodes = [node.name for node in metadata.nodes] or node_names(experiment)
     recorded = [TopologyNode(node.name, node.role, node.clients) for node in metadata.topology]
     bounds = Bounds(tuple(nodes), MAX_SECONDS, topology=Topology(recorded) if recorded else None)
@@ -146,9 +146,8 @@ def stored_schedule(folder: RunFolder, experiment: Experiment, metadata: RunMeta
 
 def _read_simulation_inputs(source: _StoredRun, overrides: Mapping[str, Any]) -> _Recording:
     simulation = _simulation_record(source.folder, source.metadata)
-    requested = parse_options(
-        {**source.metadata.content, "options": simulation.options}
-    )  # before the swarm's random choices
+    asked = msgspec.structs.replace(source.metadata, options=simulation.options)  # before the swarm's random choices
+    requested = parse_options(asked)
     options = _inherited_options(requested, overrides, Origin.of_run(source.folder))
     script = None if requested.schedule is None else stored_schedule(source.folder, requested, source.metadata)
     commands = _commands(simulation, source)
@@ -157,7 +156,7 @@ def _read_simulation_inputs(source: _StoredRun, overrides: Mapping[str, Any]) ->
     return _Recording(requested, options | {"interactive": source.was_interactive}, script, commands)
 
 
-def _simulation_record(folder: RunFolder, run: RunMetadata) -> _SimulationRecord:
+def _simulation_record(folder: RunFolder, run: RunInfo) -> _SimulationRecord:
     try:
         return msgspec.convert(run.content.get("simulation"), _SimulationRecord)
     except msgspec.ValidationError as error:
@@ -187,7 +186,7 @@ def _commands(simulation: _SimulationRecord, source: _StoredRun) -> tuple[Record
 
 def _read_faults(source: _StoredRun, inherited: Mapping[str, Any]) -> _Recording:
     options = {name: value for name, value in inherited.items() if name not in _SIMULATOR_OPTIONS}
-    violated = violated_in(decode_verdict(source.folder.verdict()).scenarios) if source.metadata.scenarios else ()
+    violated = violated_in(source.folder.stored_verdict().scenarios) if source.metadata.scenarios else ()
     if names := violated or source.experiment.scenario:  # their faults depend on what the nodes do
         if source.experiment.interactive:
             options = {name: value for name, value in options.items() if name not in ("nemesis", "time-limit")}

@@ -30,7 +30,7 @@ from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.run.fingerprint import SETTINGS, Fingerprint, digests_of, fingerprint_of
 from raftstorm.harness.run.stored_code import trusted_images
 from raftstorm.results.storage.errors import StoreError
-from raftstorm.results.storage.run_info import RunInfo
+from raftstorm.results.storage.run_info import RunInfo, decode_run
 
 MAX_MINUTES: Final = 30
 
@@ -116,7 +116,7 @@ class Confirmation:
         settings = fingerprint_of(RunInfo(options=plan.experiment.stored_options())).settings
         digests = {name: digest for name, digest in digests_of(plan).items() if name in Fingerprint.__struct_fields__}
         build = replace(now, settings=settings, **digests)
-        if images := trusted_images(self.baselines[0].build) if plan.experiment.compose else {}:
+        if images := trusted_images(decode_run(self.baselines[0].build)) if plan.experiment.compose else {}:
             build = replace(build, program=recorded.program, built=recorded.built, sources=recorded.sources)
         if changes := build.changes_since(recorded):
             raise CannotRun(f"{changes[0]} has changed, and only the images of your own compose runs can be restored.")

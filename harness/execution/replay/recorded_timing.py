@@ -10,10 +10,9 @@ from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.history import History
 from raftstorm.checkers.units import NS
 from raftstorm.harness.nemesis.fault_arguments import role_of
-from raftstorm.harness.run.checking.missing_files import RunMetadata
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.schedules.from_history import Roles
-from raftstorm.results.storage.run_info import Phase
+from raftstorm.results.storage.run_info import Phase, RunInfo
 
 
 def roles_in(statuses: Sequence[Mapping[str, Any]], nodes: Sequence[str], nemesis: Sequence[Event]) -> Roles:
@@ -45,7 +44,7 @@ def last_fault_start(history: History, before_ns: int) -> int:
     return max((event.time for event in begins if event.type is EventType.OK and event.fault in requested), default=0)
 
 
-def main_phase(run: RunMetadata, history: History, time_limit_s: float) -> tuple[int, int]:
+def main_phase(run: RunInfo, history: History, time_limit_s: float) -> tuple[int, int]:
     """Returns the start and end of the main phase in run time. The end never exceeds the time limit.
 
     A killed run may not have recorded its phases; it counts from its first operation.
@@ -55,7 +54,7 @@ def main_phase(run: RunMetadata, history: History, time_limit_s: float) -> tuple
     return phase.begin, min(phase.end or limit_ns, limit_ns)
 
 
-def fault_period(run: RunMetadata, history: History, experiment: Experiment) -> tuple[int, int]:
+def fault_period(run: RunInfo, history: History, experiment: Experiment) -> tuple[int, int]:
     """Returns the part of the run whose faults are repeated: the main phase, for as long as faults began in it."""
     begins_ns, ends_ns = main_phase(run, history, experiment.time_limit)
     if (main := run.phase("main")) is None:  # the run was killed

@@ -24,7 +24,7 @@ from raftstorm.results.analysis.sent_requests import FORMS, read_completions
 from raftstorm.results.analysis.triggers import FAILED_BY
 from raftstorm.results.storage.run_info import RunInfo
 from raftstorm.results.storage.store import RunFolder
-from raftstorm.results.storage.stored_verdict import AnyVerdict, StoredVerdict, decode_verdict
+from raftstorm.results.storage.stored_verdict import StoredVerdict
 from raftstorm.results.storage.untrusted_values import plain, whole
 
 AT_ONCE_NS: Final = NS // 20
@@ -37,27 +37,27 @@ def _why_unknown(verdict: StoredVerdict) -> str:
     return next((each.reason or each.checker for each in unknown), "it was interrupted" if verdict.interrupted else "")
 
 
-def witness_of(verdict: AnyVerdict, folder: RunFolder | None) -> Witness:
+def witness_of(verdict: StoredVerdict, folder: RunFolder | None) -> Witness:
     """`folder` is None for a run that was not kept. Raises StoreError."""
-    stored, run = decode_verdict(verdict), folder.info() if folder else RunInfo()
-    unknown = _why_unknown(stored)
-    steps, overtaken = run.records("steps"), tuple[tuple[int, int], ...]()
-    is_complete = bool(steps) and all(each.get("done") for each in steps)
+    run = folder.info() if folder else RunInfo()
+    unknown = _why_unknown(verdict)
+    overtaken: tuple[tuple[int, int], ...] = ()
+    is_complete = bool(run.steps) and all(step.done for step in run.steps)
     if folder and (scripted := run.operations_in_turn):
         completions = read_completions(folder.history_path, folder.history().operations[:scripted])
         overtaken = tuple(overtaken_requests([event for _, event in sorted(completions.items())]))
-    are_scenarios_the_test = run.options.get("scenario") or violated_in(stored.scenarios)  # a live run does more
+    are_scenarios_the_test = run.options.get("scenario") or violated_in(verdict.scenarios)  # a live run does more
     return Witness(
-        {row.kind: row.effective for row in stored.faults or () if row.effective},
+        {row.kind: row.effective for row in verdict.faults or () if row.effective},
         plain(unknown, 200).rstrip("."),
-        promises=were_checked(stored.promises),
-        withdrawn=tuple(entry for each in stored.promises for entry in each.withdrawn),
-        skipped_restart=any(each.get("name") == final_restart.READS_PHASE and not each.get("done") for each in steps),
+        promises=were_checked(verdict.promises),
+        withdrawn=tuple(entry for each in verdict.promises for entry in each.withdrawn),
+        skipped_restart=any(step.name == final_restart.READS_PHASE and not step.done for step in run.steps),
         cut_power=_has_cut_power(folder) if folder and run.phase(final_restart.PHASE) else None,
         forms=tuple(run.tested_forms),
         overtaken=overtaken,
-        works_at_end=is_complete and all(gap.kind != UNRECOVERED for gap in stored.gaps),
-        scenarios=tuple(play.brief for play in stored.scenarios if are_scenarios_the_test),
+        works_at_end=is_complete and all(gap.kind != UNRECOVERED for gap in verdict.gaps),
+        scenarios=tuple(play.brief for play in verdict.scenarios if are_scenarios_the_test),
         read_mode=str(run.options.get("read-mode") or "default") if folder else "",
     )
 
@@ -66,12 +66,12 @@ def _has_cut_power(folder: RunFolder) -> bool:
     return final_restart.recorded_loss(folder.history().nemesis) is not final_restart.Loss.NOTHING
 
 
-def needs_of(sighting: ObservedFailure, verdict: AnyVerdict, run: Witness) -> Needs:
+def needs_of(sighting: ObservedFailure, verdict: StoredVerdict, run: Witness) -> Needs:
     """Takes the verdict and the witness of a run that has the failure."""
-    stored, shown = decode_verdict(verdict), sightings_in(verdict)
+    shown = sightings_in(verdict)
     positions = shown.get(sighting) or [at for each in filter(sighting.recurs_as, shown) for at in shown[each]]
-    anomalies = [stored.anomalies[position] for position in positions]
-    restart_ns = next((phase.begin for phase in stored.phases if phase.name == final_restart.PHASE), None)
+    anomalies = [verdict.anomalies[position] for position in positions]
+    restart_ns = next((phase.begin for phase in verdict.phases if phase.name == final_restart.PHASE), None)
     failed_ns = [whole(each.details.get(FAILED_BY)) for each in anomalies]
     names_forms = harm_of(sighting.failure) is Harm.WRONG_DATA and any(FORMS in each.details for each in anomalies)
     needs_restart = restart_ns is not None and not any(time and time < restart_ns for time in failed_ns)
@@ -84,7 +84,7 @@ def needs_of(sighting: ObservedFailure, verdict: AnyVerdict, run: Witness) -> Ne
         needs_power_loss=needs_restart and bool(run.cut_power),
         forms=() if names_forms else run.forms,
         overtaken=run.overtaken,
-        consequences=consequences(sighting, stored),
+        consequences=consequences(sighting, verdict),
         read_mode=run.read_mode,
     )
     return _with_scenarios(needs, run.scenarios)

@@ -228,7 +228,7 @@ def measure(
     """Returns the figures of a stored run, or None if it has no main phase.
 
     `failovers` come from its verdict, and the script was compiled from `episodes`."""
-    run = RunModel.of(folder.history(), None, folder.run(), folder.statuses(), folder.logs())
+    run = RunModel.of(folder.history(), None, folder.info(), folder.statuses(), folder.logs())
     phase = run.info.main_phase
     if phase is None:
         return None
@@ -252,7 +252,7 @@ def measure(
 def measure_early(folder: RunFolder) -> Reach | None:
     """Returns the timing of a run in progress, once it has shown a failover, or a fault without any leader."""
     history, statuses = folder.history(), folder.statuses()
-    run = RunModel.of(history, None, folder.run(), statuses, {})
+    run = RunModel.of(history, None, folder.info(), statuses, {})
     rows = measure_failovers(history.operations, injected_faults(history.nemesis), statuses)
     failovers, followers = convert(rows, list[Failover]), _followers(run)
     faults = [fault for fault in run.faults if fault.effective]

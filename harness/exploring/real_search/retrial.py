@@ -36,7 +36,7 @@ from raftstorm.harness.exploring.real_shrink.trials import (
 )
 from raftstorm.harness.exploring.search_store import EarlierBug, SearchStore, list_searches, open_search
 from raftstorm.harness.plugins.forms import select_forms
-from raftstorm.harness.run.checking.missing_files import parse_metadata
+from raftstorm.harness.run.checking.missing_files import require_intact
 from raftstorm.harness.run.checking.stored_run import parse_options
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.schedules import Script
@@ -107,9 +107,9 @@ class Retrial:
                 journal.append(EarlierBug(search.folder.name, bug.sightings, passed))
 
     def _template(self, folder: RunFolder) -> RealTrial:
-        run = folder.run()
+        run = folder.info()
         recorded = parse_options(run)
-        script = stored_schedule(folder, recorded, parse_metadata(run)) if recorded.schedule else Script()
+        script = stored_schedule(folder, recorded, require_intact(run)) if recorded.schedule else Script()
         experiment = msgspec.structs.replace(self.space.plan.experiment, seed=recorded.seed)
         return RealTrial(experiment, self.space.options, 0, self._choices(recorded), script)
 

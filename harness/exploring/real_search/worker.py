@@ -43,7 +43,7 @@ from raftstorm.harness.exploring.trial import (
 )
 from raftstorm.harness.live.online_checker_process import run_online_checker
 from raftstorm.harness.nemesis.schedule import Condition
-from raftstorm.harness.run.checking.missing_files import parse_metadata
+from raftstorm.harness.run.checking.missing_files import require_intact
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.config.loading import override
 from raftstorm.harness.run.config.plan import Plan
@@ -236,7 +236,7 @@ def _execute(trial: RealTrial) -> TrialResult:
         trial.ends_at
         and display.has_ended_early
         and not interrupted
-        and not any(map(trial.ends_at.recurs_as, sightings_in(verdict)))
+        and not any(map(trial.ends_at.recurs_as, sightings_in(decode_verdict(verdict))))
     ):
         # Another bug looks alike at first, as when a missing value comes back. So trials now run to their end.
         return _execute(replace(trial, cache={**(trial.cache or {}), repr(trial.ends_at): "looks like another"}))
@@ -313,7 +313,8 @@ def _describe_stall(reach: Reach) -> str:
 def _classify(trial: RealTrial, verdict: Mapping[str, Any], folder: RunFolder) -> Outcome:
     """Converts a run's verdict.json to an outcome. An expected failure does not make the outcome invalid."""
     results = msgspec.convert(verdict["checkers"], list[Result])
-    plays = decode_verdict(verdict).scenarios
+    decoded = decode_verdict(verdict)
+    plays = decoded.scenarios
     if not trial.is_for_shrinker:  # a search says what none of its runs has reached
         results = [each for each in results if each.checker != SCENARIOS]
     findings = _findings(trial, verdict, results) if verdict["verdict"] == Verdict.INVALID else []
@@ -339,11 +340,11 @@ def _classify(trial: RealTrial, verdict: Mapping[str, Any], folder: RunFolder) -
         counts=coverage_counts(results),
         shortfalls=missing_counts if search_verdict is Verdict.UNKNOWN else {},
         faults={row["kind"]: row["effective"] for row in verdict["faults"] if row["effective"]},
-        promises=were_checked(decode_verdict(verdict).promises),
-        forms=parse_metadata(folder.run()).forms,
+        promises=were_checked(decoded.promises),
+        forms=require_intact(folder.info()).forms,
         reach=reach,
         scenarios=tuple(play.brief for play in plays),
-        witness=witness_of(verdict, folder) if trial.is_for_shrinker else None,
+        witness=witness_of(decoded, folder) if trial.is_for_shrinker else None,
     )
 
 

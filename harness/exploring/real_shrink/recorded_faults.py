@@ -18,11 +18,12 @@ from raftstorm.harness.execution.replay.recorded_timing import roles_in
 from raftstorm.harness.nemesis.commands import Load
 from raftstorm.harness.nemesis.fault_arguments import STEPS
 from raftstorm.harness.plugins.node.trigger_steps import ABSENT
-from raftstorm.harness.run.checking.missing_files import RunMetadata, parse_metadata
+from raftstorm.harness.run.checking.missing_files import require_intact
 from raftstorm.harness.schedules import Script, ScriptedFault, script_from_history
 from raftstorm.harness.schedules.from_history import Roles
 from raftstorm.harness.schedules.observed_conditions import with_observed_conditions
 from raftstorm.harness.schedules.timeline import TimedCommand
+from raftstorm.results.storage.run_info import RunInfo
 from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.untrusted_values import mappings
 
@@ -67,7 +68,7 @@ def read_timeline(
     folder: RunFolder, history: History, script: Script | None, begins_ns: int, ends_ns: int
 ) -> tuple[list[RecordedFault], list[TimedCommand]]:
     """Returns the faults and the changes of the request rate in a part of a run. `script` is its schedule, if any."""
-    metadata = parse_metadata(folder.run())
+    metadata = require_intact(folder.info())
     statuses = folder.statuses()
     roles = roles_in(statuses, [node.name for node in metadata.nodes], history.nemesis)
     tiers = _tiers(metadata)
@@ -101,7 +102,7 @@ def _last_known(roles: Roles, statuses: Sequence[Mapping[str, Any]]) -> Roles:
     return roles_at
 
 
-def _tiers(metadata: RunMetadata) -> dict[str, list[str]]:
+def _tiers(metadata: RunInfo) -> dict[str, list[str]]:
     """Returns the nodes of each tier, such as "api" and "db", for a cluster that has several."""
     tiers: dict[str, list[str]] = {}
     for node in metadata.topology:

@@ -42,7 +42,7 @@ from raftstorm.harness.exploring.real_shrink.recorded_faults import RecordedFaul
 from raftstorm.harness.exploring.real_shrink.request_guesses import Surroundings
 from raftstorm.harness.exploring.real_shrink.settings import Setting, settings_of
 from raftstorm.harness.plugins.client import Invocation
-from raftstorm.harness.run.checking.missing_files import parse_metadata
+from raftstorm.harness.run.checking.missing_files import require_intact
 from raftstorm.harness.run.checking.stored_run import parse_options
 from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.run.driver.final_restart import PHASE as RESTART_PHASE
@@ -204,7 +204,7 @@ def main_failure(folder: RunFolder, forms: Sequence[str] = ()) -> ObservedFailur
     def is_left_out(sighting: ObservedFailure) -> bool:
         return bool(forms) and not {*sighting.forms} <= {*forms}
 
-    verdict = decode_verdict(folder.verdict())
+    verdict = folder.stored_verdict()
     if not verdict.verdict:
         raise BadInput(f"{folder.name} has no verdict: `raftstorm check` must find a failure before it can be shrunk.")
     failures = [min(sightings, key=is_left_out) for sightings in sightings_by_failure(verdict)]
@@ -217,19 +217,19 @@ def main_failure(folder: RunFolder, forms: Sequence[str] = ()) -> ObservedFailur
 
 def read_recording(folder: RunFolder, replay: Plan, target: ObservedFailure) -> Recording:
     """Reads a run that shows `target`. `replay` is the plan that replays it, whose plug-ins must be selected."""
-    run = folder.run()
+    run = require_intact(folder.info())
     history = folder.history()
     evidence = Evidence.of(history, run=run, statuses=folder.statuses())
     related_ids, failed_ns = _read_failure(folder, target, evidence)
-    begins_ns, ends_ns = fault_period(parse_metadata(run), history, parse_options(run))
+    begins_ns, ends_ns = fault_period(run, history, parse_options(run))
 
-    restart = parse_metadata(run).phase(RESTART_PHASE)
+    restart = run.phase(RESTART_PHASE)
     faults, loads = read_timeline(folder, history, replay.script, begins_ns, ends_ns)
     points = read_crash_points(folder.path)
     operations = replay.script.operations if replay.script else ()
     options = replay.experiment.stored_options()
     forms = _possible_forms(folder, target)
-    plays = up_to_violation(decode_verdict(folder.verdict()).scenarios) if replay.experiment.scenario else []
+    plays = up_to_violation(folder.stored_verdict().scenarios) if replay.experiment.scenario else []
     return Recording(
         plan=replay,
         scenarios=plays if reached_in(plays) else (),
@@ -267,7 +267,7 @@ def read_recording(folder: RunFolder, replay: Plan, target: ObservedFailure) -> 
 def _with_requests(
     folder: RunFolder, history: History, target: ObservedFailure, faults: Sequence[RecordedFault]
 ) -> list[Surroundings]:
-    verdict, found = decode_verdict(folder.verdict()), list[Surroundings]()
+    verdict, found = folder.stored_verdict(), list[Surroundings]()
     shown = sightings_in(verdict)
     alike = [each for each in shown if each.failure.symptom == target.failure.symptom and target.recurs_as(each)]
     for position in dict.fromkeys(at for each in (target, *alike) for at in shown.get(each, ())):
@@ -285,16 +285,16 @@ def _possible_classes(folder: RunFolder, target: ObservedFailure) -> tuple[str, 
     """A trial must not swap the target for another failure of the run, which differs from it only by its class."""
     any_class = msgspec.structs.replace(target, classes=())
     taken = {
-        name for each in sightings_in(folder.verdict() or {}) if any_class.recurs_as(each) for name in each.classes
+        name for each in sightings_in(folder.stored_verdict()) if any_class.recurs_as(each) for name in each.classes
     }
     return tuple(each for each in CLASSES if each in target.classes or each not in taken) if target.classes else ()
 
 
 def _possible_forms(folder: RunFolder, target: ObservedFailure) -> tuple[str, ...]:
     """Leaves out the forms of anomalies that share none with the target. They may have a bug that passes for it."""
-    if (coverage := parse_metadata(folder.run()).forms) is None:
+    if (coverage := require_intact(folder.info()).forms) is None:
         return ()
-    others = [each.forms for each in sightings_in(folder.verdict() or {}) if target.recurs_as(each)]
+    others = [each.forms for each in sightings_in(folder.stored_verdict()) if target.recurs_as(each)]
     left_out = {name for forms in others if target.forms and not {*forms} & {*target.forms} for name in forms}
     return tuple(
         name
@@ -305,7 +305,7 @@ def _possible_forms(folder: RunFolder, target: ObservedFailure) -> tuple[str, ..
 
 def _read_failure(folder: RunFolder, target: ObservedFailure, evidence: Evidence) -> tuple[list[str], int]:
     """Returns the candidates of a failure's anomalies, beginning with the shortest list, and when the first showed."""
-    verdict = decode_verdict(folder.verdict())
+    verdict = folder.stored_verdict()
     if any(CANDIDATES not in anomaly.details for anomaly in verdict.anomalies):  # they were not recorded
         verdict = decode_verdict(with_circumstances(folder.verdict() or {}, evidence))
     alike = {each: positions for each, positions in sightings_in(verdict).items() if target.recurs_as(each)}

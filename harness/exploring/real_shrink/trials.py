@@ -32,7 +32,6 @@ from raftstorm.results.nightly.artifacts import REPRODUCER, portable_path, repea
 from raftstorm.results.nightly.bug_report import write_bug_report
 from raftstorm.results.storage.replay_command import replay_command
 from raftstorm.results.storage.store import BUG_REPORT, SOURCES, RunFolder, write_atomically
-from raftstorm.results.storage.stored_verdict import decode_verdict
 
 UNCONFIRMED: Final = "no experiment has shown that it needs these faults"
 NOT_IN_REPRODUCER: Final = (*BOOKKEEPING_OPTIONS, "schedule", "nemesis", "expected", "swarm")
@@ -142,7 +141,7 @@ def keep_as_test(
     head = [f"Reproduces: {sighting.description}. Trigger: {recipe}. It {rate}."]
     if caveat:
         head.append(f"It may not be minimal: {caveat}.")
-    _write_reproducer(folder.path / REPRODUCER, head, parse_options(run), schedule, baseline)
+    _write_reproducer(folder.path / REPRODUCER, head, parse_options(folder.info()), schedule, baseline)
     facts = {"command": repeat_command(folder.path), "name": folder.name, "shrunk": f"{recipe}: {rate}"}
     if standalone:
         run = run | {STANDALONE: msgspec.to_builtins(standalone)}
@@ -166,7 +165,7 @@ def write_unreduced(folder: RunFolder, recording: Recording, sighting: ObservedF
     effective = set(kind_names([*baseline.faults]))
     recording = replace(recording, faults=[each for each in recording.faults if each.by_name.kind in effective])
     schedule = schedule_of(up_to_failure(recording), recording)
-    options = msgspec.to_builtins(parse_options(folder.run())) | {"scenario": []} | schedule.options
+    options = msgspec.to_builtins(parse_options(folder.info())) | {"scenario": []} | schedule.options
     experiment = msgspec.convert(options, Experiment)
     counts = Counter(fault.by_name.kind for fault in recording.faults if fault.at_s <= recording.failed_s)
     faults = {kind: min(count, baseline.faults.get(kind, count)) for kind, count in counts.items()}
@@ -184,7 +183,7 @@ def _write_reproducer(
         options.append(f"runs = {runs}  # a single run may pass by chance\n")
     if schedule.scenarios:
         options.append(f"nemesis = {toml(list(experiment.nemesis))}\n")
-        plays = decode_verdict(RunFolder(path.parent).verdict()).scenarios
+        plays = RunFolder(path.parent).stored_verdict().scenarios
         if tolerated := sorted({rule for play in plays for rule in play.tolerated} - {baseline.sighting.failure.rule}):
             options.append(f"expected = {toml(tolerated)}  # other bugs, which would end the scenario first\n")
     elif script == Script() or (has_turns(script.operations) and not script.faults):

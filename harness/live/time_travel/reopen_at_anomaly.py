@@ -45,7 +45,7 @@ def reopen_request(folder: RunFolder, into: RunFolder, command: str, named: Mapp
         ) from error
     require_trusted(stored.asked, named, Origin.of_run(folder))
     own = {name: named[name] for name in ("system", "node-source") if name in named}
-    options = parse_options(run.content | {"options": stored.asked | own})
+    options = parse_options(msgspec.structs.replace(run, options=stored.asked | own))
     experiment = with_node_command(options, named.get("node-command"))
     target = _seek_target(folder, run, stored)
     if run.version != version("raftstorm"):

@@ -17,6 +17,7 @@ from typing import Any
 import msgspec
 
 from raftstorm.checkers import runner
+from raftstorm.checkers.accident import Accident
 from raftstorm.checkers.checker import Budget, Checker, Recording
 from raftstorm.checkers.cluster.progress import ReplicaLag
 from raftstorm.checkers.cluster.silences import NO_RECOVERY
@@ -50,10 +51,10 @@ from raftstorm.checkers.verdict import Anomaly, Gap, Result, Verdict
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.plugins.client import keys_of
-from raftstorm.harness.plugins.system import traits
+from raftstorm.harness.plugins.system import ReplicaSummary, traits
 from raftstorm.harness.plugins.workload import Workload, WorkloadOptions
-from raftstorm.harness.run.checking.accident import Accident
-from raftstorm.harness.run.checking.missing_files import HISTORY, RunMetadata, check_completeness, parse_metadata
+from raftstorm.harness.run.checking.missing_files import HISTORY, check_completeness, require_intact
+from raftstorm.harness.run.checking.outline import outline_of
 from raftstorm.harness.run.checking.progress import ProgressCheck
 from raftstorm.harness.run.checking.recorded_system import NOT_IMPORTED, RecordedSystem, with_recorded_system
 from raftstorm.harness.run.checking.time_budgets import Budgets, budgets
@@ -61,7 +62,6 @@ from raftstorm.harness.run.checking.verdict_json import verdict_object
 from raftstorm.harness.run.config.experiment import OPTION_NAMES, OPTIONS, Experiment
 from raftstorm.harness.run.config.loading import select_plugins
 from raftstorm.harness.run.config.validation import check_isolation_level
-from raftstorm.harness.run.driver.main_phase import Interrupted
 from raftstorm.harness.run.driver.replica_comparison import compare_states
 from raftstorm.results.analysis.cause.direct_violations import CANNOT_RESTART
 from raftstorm.results.analysis.cause.evidence import Evidence
@@ -77,12 +77,11 @@ from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.format_versions import written_by
 from raftstorm.results.storage.recorded_cluster import recorded_backend
 from raftstorm.results.storage.replay_command import check_elsewhere
-from raftstorm.results.storage.run_info import AnyRun, decode_run
+from raftstorm.results.storage.run_info import RunInfo, decode_run
 from raftstorm.results.storage.sanitize import encodable
 from raftstorm.results.storage.store import RunFolder
-from raftstorm.results.storage.stored_verdict import decode_verdict
+from raftstorm.results.storage.stored_verdict import Interruption, decode_verdict
 from raftstorm.results.storage.untrusted_values import plain
-from raftstorm.results.views.formatting import interrupted_text
 from raftstorm.results.views.junit import write_junit
 from raftstorm.results.views.report import render
 
@@ -92,7 +91,7 @@ class _StoredRun:
     """What was read from a run directory."""
 
     folder: RunFolder
-    metadata: RunMetadata
+    metadata: RunInfo
     experiment: Experiment
     recording: Recording
     damage: str | None
@@ -132,7 +131,7 @@ def check_run(
     an earlier verdict is kept. Raises StoreError or BadInput if `folder` is not a run.
     """
     began = time.monotonic()
-    metadata = parse_metadata(folder.run() if run is None else run)
+    metadata = require_intact(folder.info() if run is None else decode_run(run))
     experiment = stored_experiment(metadata, system, plugin, checkers)
     is_other_level = guarantee is not None and guarantee != experiment.guarantee
     if is_other_level:
@@ -162,7 +161,7 @@ def _check(stored: _StoredRun, time_limit_s: float, jobs: int | None) -> tuple[l
     backend = recorded_backend(metadata)
     missing_files = check_completeness(stored.folder, metadata, backend, stored.recording, stored.damage)
     # The simulator checks recovery and progress itself.
-    real_run = metadata.outline(stored.experiment) if metadata.simulation is None else None
+    real_run = outline_of(metadata, stored.experiment) if metadata.simulation is None else None
     progress = None
     if real_run is not None and real_run.recovery is not None:
         progress = ProgressCheck(trusted, real_run, _evidence(stored))
@@ -179,7 +178,7 @@ def _check(stored: _StoredRun, time_limit_s: float, jobs: int | None) -> tuple[l
     waive_minimums(results, trusted.history, metadata.operations_in_turn)
     results += [*_check_durability(results, stored, without_premature_reads, time_limit_s, jobs)]
     if metadata.states is not None:
-        results.append(compare_states(metadata.states))
+        results.append(compare_states(_final_states(metadata)))
     if metadata.replica_reads is not None and not accident:
         results.append(check_replica_reads(metadata.replica_reads, trusted.history))
     results += _check_cold_data(stored) if not accident else ()
@@ -199,6 +198,13 @@ def _check(stored: _StoredRun, time_limit_s: float, jobs: int | None) -> tuple[l
     # An accident comes first, because it explains the other unknown results, and a search prints only one reason.
     results = [*ended_early, *results] if accident else [*results, *ended_early]
     return (results if missing_files is None else [*results, missing_files]), progress
+
+
+def _final_states(run: RunInfo) -> dict[str, dict[str, ReplicaSummary] | None]:
+    try:
+        return msgspec.convert(run.states, dict[str, dict[str, ReplicaSummary] | None])
+    except msgspec.ValidationError as error:
+        raise BadInput(f"run.json is corrupt: its `states` are not valid: {error}.") from error
 
 
 def _check_polls(stored: _StoredRun, trusted: Recording) -> Iterator[Result]:
@@ -328,7 +334,7 @@ def _build_verdict(
 ) -> dict[str, Any]:
     """Returns verdict.json without its explanations. `began` is when checking began, on the monotonic clock."""
     metadata, experiment = stored.metadata, stored.experiment
-    outline = metadata.outline(experiment)
+    outline = outline_of(metadata, experiment)
     findings = [] if outline is None else [*assess_run(stored.recording, outline)]
     if metadata.forms is not None:
         findings += metadata.forms.notes()
@@ -390,7 +396,7 @@ def _with_requests(verdict: dict[str, Any], stored: _StoredRun, evidence: Eviden
 
 
 def _untested_services(stored: _StoredRun) -> Iterator[str]:
-    if (outline := stored.metadata.outline(stored.experiment)) and outline.unused_proxies:
+    if (outline := outline_of(stored.metadata, stored.experiment)) and outline.unused_proxies:
         yield f"The clients were not sent through {', '.join(outline.unused_proxies)}."
     if left_out := stored.metadata.left_out:
         for reason in dict.fromkeys(left_out.values()):
@@ -409,7 +415,7 @@ def _moved_clients(stored: _StoredRun) -> Iterator[str]:
 
 def _evidence(stored: _StoredRun) -> Evidence:
     recording = stored.recording
-    return Evidence.of(recording.history, recording.traces, stored.metadata.content, recording.statuses, recording.logs)
+    return Evidence.of(recording.history, recording.traces, stored.metadata, recording.statuses, recording.logs)
 
 
 def _with_logs_and_checkers(evidence: Evidence, stored: _StoredRun) -> Evidence:
@@ -436,7 +442,7 @@ def _save(folder: RunFolder, verdict: dict[str, Any], recording: Recording) -> N
     render(folder.path, recording)
 
 
-def _history(folder: RunFolder, metadata: RunMetadata) -> tuple[History, str | None]:
+def _history(folder: RunFolder, metadata: RunInfo) -> tuple[History, str | None]:
     """Returns the history and a description of any damage. Raises BadInput if the run never started.
 
     A lost or damaged history counts as empty, since logs and traces may still reveal a failure.
@@ -452,10 +458,10 @@ def _history(folder: RunFolder, metadata: RunMetadata) -> tuple[History, str | N
     raise BadInput(f"The run {folder.name} never started, so there is nothing to check{why}")
 
 
-def incomplete_run_results(harness_error: str | None, interrupted: Interrupted | None) -> list[Result]:
+def incomplete_run_results(harness_error: str | None, interrupted: Interruption | None) -> list[Result]:
     """Returns the results that make a run's verdict unknown: a harness failure, a failure to heal, or an
     interruption."""
-    reasons = filter(None, [harness_error, interrupted_text(msgspec.to_builtins(interrupted))])
+    reasons = filter(None, [harness_error, str(interrupted or "")])
     reason = "; ".join(reasons)
     return [Result(checker="run", verdict=Verdict.UNKNOWN, reason=reason, promises=())] if reason else []
 
@@ -464,7 +470,7 @@ def incomplete_run_results(harness_error: str | None, interrupted: Interrupted |
 
 
 def stored_experiment(
-    run: AnyRun, system: str | None = None, plugin: Sequence[str] = (), checkers: Sequence[str] = ()
+    run: RunInfo, system: str | None = None, plugin: Sequence[str] = (), checkers: Sequence[str] = ()
 ) -> Experiment:
     """Returns a stored run's options for checking, without importing anything that only run.json names."""
     experiment = parse_options(run)
@@ -477,14 +483,14 @@ def stored_experiment(
         locations = (*named["plugin"], *experiment.plugin)
         experiment = msgspec.structs.replace(experiment, system=system or experiment.system, plugin=locations)
         experiment = with_checkers(experiment, named["checker"])
-    return with_recorded_system(experiment, decode_run(run))
+    return with_recorded_system(experiment, run)
 
 
-def parse_options(run: AnyRun) -> Experiment:
+def parse_options(run: RunInfo) -> Experiment:
     """Parses run.json's options. Raises BadInput, also for an unknown option, since the verdict may depend on it."""
-    run = decode_run(run)
-    options, writer = run.content.get("options", {}), written_by(run.version)
-    if isinstance(options, Mapping) and (unknown := options.keys() - set(OPTION_NAMES)):
+    options = require_intact(run).options
+    writer = written_by(run.version)
+    if unknown := options.keys() - set(OPTION_NAMES):
         names = plain(", ".join(sorted(unknown)), 200)
         raise BadInput(f"run.json was written by {writer}, and has options that this version does not know: {names}.")
     try:

@@ -9,8 +9,6 @@ from collections.abc import Callable, Coroutine, Iterable, Mapping
 from random import Random
 from typing import Any
 
-import msgspec
-
 from raftstorm.checkers.events import LOAD, NEMESIS, Event, EventType
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.commands import Begin, Command, End, Load, Stop
@@ -25,17 +23,9 @@ from raftstorm.harness.run.driver.parts import Parts
 from raftstorm.harness.run.driver.scenario_player import ScenarioPlayer
 from raftstorm.harness.run.steering.controller import Controller
 from raftstorm.harness.world.sync import Queue
+from raftstorm.results.storage.stored_verdict import Interruption
 
 Step = Callable[["MainPhase"], Coroutine[Any, Any, None]]
-
-
-class Interrupted(msgspec.Struct, frozen=True):
-    """A record that the main phase was interrupted after `seconds` of its planned length `of`.
-
-    It is stored in run.json and verdict.json."""
-
-    seconds: float
-    of: float
 
 
 class _ScheduleSwitch:
@@ -68,7 +58,7 @@ class MainPhase:
         self.is_over = False
         self.player: ConditionalSchedule | None = None
         """Plays a schedule that has conditions."""
-        self.interrupted: Interrupted | None = None
+        self.interrupted: Interruption | None = None
         self.manual_requests: dict[str, Mapping[str, Any] | None] = {}
         """The details of the user's faults by id. Unlike the history, they show whether a node or a role was named."""
         self.stopped_after_s: float | None = None
@@ -133,7 +123,7 @@ class MainPhase:
         is_early |= self.player is not None and self.player.is_holding and not self.is_over
         is_early |= bool(self._plan.experiment.scenario) and not self.is_over
         if is_early and self.interrupted is None:
-            self.interrupted = Interrupted(self.elapsed_s, self._plan.experiment.time_limit)
+            self.interrupted = Interruption(self.elapsed_s, self._plan.experiment.time_limit)
         self._parts.interpreter.stop()
 
     def end(self) -> None:

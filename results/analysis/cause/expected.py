@@ -23,6 +23,7 @@ from raftstorm.results.analysis.same_failure import failure_groups, signatures
 from raftstorm.results.analysis.sent_requests import forms_of
 from raftstorm.results.analysis.triggers import circumstances_of
 from raftstorm.results.storage.claims import Cause
+from raftstorm.results.storage.run_info import RunInfo
 from raftstorm.results.storage.stored_verdict import StoredAnomaly, StoredVerdict, decode_verdict
 from raftstorm.results.storage.untrusted_values import listing
 
@@ -63,7 +64,7 @@ def _split(cause: Cause, covered: Set[int], verdict: StoredVerdict, evidence: Ev
 
 def _covered(verdict: StoredVerdict, patterns: Sequence[str], system: str, evidence: Evidence) -> dict[int, str]:
     """Maps the position of each covered anomaly to its pattern. The first of the four rules that applies wins."""
-    run = {"options": {"system": system}}  # all that a signature needs of run.json
+    run = RunInfo(options={"system": system})  # all that a signature needs of run.json
     failures = signatures(run, verdict)
     groups = failure_groups(run, verdict)
 

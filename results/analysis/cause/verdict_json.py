@@ -29,7 +29,8 @@ from raftstorm.results.analysis.read_consistency import stale_reads
 from raftstorm.results.analysis.same_failure import failure_groups, signatures
 from raftstorm.results.analysis.triggers import ERRORS, NEVER_RETURNED, UNACKNOWLEDGED
 from raftstorm.results.storage.claims import UNKNOWN, Cause, Claim, cause
-from raftstorm.results.storage.stored_verdict import AnyVerdict, decode_verdict
+from raftstorm.results.storage.run_info import RunInfo
+from raftstorm.results.storage.stored_verdict import StoredVerdict, decode_verdict
 from raftstorm.results.storage.untrusted_values import listing, mapping, plain, show
 
 _HYPOTHESIS_KINDS: Final = frozenset(VERBS)
@@ -42,7 +43,7 @@ def with_causes(verdict: Mapping[str, Any], evidence: Evidence, related: Sequenc
     """Returns the verdict object with `cause` and `other_causes` inserted after `verdict`, and with `failures`.
 
     The anomalies of an invalid verdict, or the checkers' reasons for an unknown one, get further details."""
-    found = find_causes(verdict, evidence, related)
+    found = find_causes(decode_verdict(verdict), evidence, related)
     serialized = [msgspec.to_builtins(each) for each in found]
     head = {"verdict": verdict.get("verdict"), "cause": next(iter(serialized), None), "other_causes": serialized[1:]}
     rest = {name: value for name, value in verdict.items() if name not in head}
@@ -146,7 +147,7 @@ def _with_suspected_writes(anomalies: Sequence[Any], found: Sequence[Cause], evi
 def with_failures(verdict: Mapping[str, Any]) -> dict[str, Any]:
     """Returns the verdict object with `failures`, which lists each bug's stable id, title and anomalies."""
     stored = decode_verdict(verdict)
-    run: dict[str, Any] = {}  # run.json would only supply the system's name, which `failures` does not include
+    run = RunInfo()  # run.json would only supply the system's name, which `failures` does not include
     signature_at = signatures(run, stored)
     failures = []
     for group in failure_groups(run, stored):
@@ -156,9 +157,8 @@ def with_failures(verdict: Mapping[str, Any]) -> dict[str, Any]:
     return {**verdict, "failures": failures}
 
 
-def find_causes(checked: AnyVerdict, evidence: Evidence, related: Sequence[Related] = ()) -> list[Cause]:
+def find_causes(verdict: StoredVerdict, evidence: Evidence, related: Sequence[Related] = ()) -> list[Cause]:
     """Returns the causes of an invalid verdict. An error in the analysis becomes an unknown cause."""
-    verdict = decode_verdict(checked)
     if verdict.verdict != Verdict.INVALID:
         return []
     anomalies = verdict.anomalies

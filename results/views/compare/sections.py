@@ -16,7 +16,7 @@ from raftstorm.results.model.fault_intervals import Fault, pair
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.run_info import RunInfo
 from raftstorm.results.storage.store import RunFolder
-from raftstorm.results.storage.stored_verdict import Recovery, StoredVerdict, decode_verdict
+from raftstorm.results.storage.stored_verdict import Recovery, StoredVerdict
 from raftstorm.results.storage.untrusted_values import option, plain
 from raftstorm.results.views.availability_text import FAILOVER_DEFINITION, RECOVERY, RECOVERY_DEFINITION, time_text
 from raftstorm.results.views.compare.rows import NOTHING, Row, Tone, metric_row, text_row
@@ -42,7 +42,7 @@ class ComparedRun:
 
 
 def load_compared_run(folder: RunFolder) -> ComparedRun:
-    return ComparedRun(folder.name, folder.info(), decode_verdict(folder.verdict()), pair(_nemesis(folder)))
+    return ComparedRun(folder.name, folder.info(), folder.stored_verdict(), pair(_nemesis(folder)))
 
 
 def _nemesis(folder: RunFolder) -> Iterator[Event]:

@@ -22,7 +22,7 @@ from raftstorm.results.model.logs.clocks import injected_offset
 from raftstorm.results.model.run_data import RunData
 from raftstorm.results.model.run_model import RunModel
 from raftstorm.results.storage.claims import Cause
-from raftstorm.results.storage.stored_verdict import StoredAnomaly, decode_verdict
+from raftstorm.results.storage.stored_verdict import StoredAnomaly
 from raftstorm.results.storage.untrusted_values import is_flat, listing, plain, whole
 from raftstorm.results.views.headline import anomaly_title
 from raftstorm.results.views.report.anomaly_diagram import (
@@ -97,7 +97,7 @@ class Group:
 
 def causes_of(data: RunData) -> Sequence[Cause]:
     """Returns the causes in verdict.json, or computes them if it records none."""
-    verdict = decode_verdict(data.verdict)
+    verdict = data.result
     if verdict.causes or not verdict.anomalies:
         return verdict.causes
     logs = {}
@@ -106,7 +106,7 @@ def causes_of(data: RunData) -> Sequence[Cause]:
             if log.node is not None and log.size <= MAX_QUOTED_LOG_BYTES:
                 logs[log.name] = log.path.read_text("utf-8", "replace")
     model = data.model
-    evidence = Evidence(model.operations, model.nemesis, model.end_ns, model.traces, model.run, model.statuses, logs)
+    evidence = Evidence(model.operations, model.nemesis, model.end_ns, model.traces, model.info, model.statuses, logs)
     return find_causes(verdict, evidence)
 
 
@@ -115,7 +115,7 @@ def describe_anomalies(data: RunData, context: DiagramContext, causes: Sequence[
     clearest = set(_clearest_positions(causes))
     return [
         _describe(position + 1, anomaly, data.model, context, drawn=position < MAX_DRAWN or position in clearest)
-        for position, anomaly in enumerate(decode_verdict(data.verdict).anomalies)
+        for position, anomaly in enumerate(data.result.anomalies)
         if position < MAX_LISTED or position in clearest
     ]
 

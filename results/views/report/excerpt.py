@@ -14,7 +14,6 @@ from raftstorm.results.analysis.read_consistency import modes
 from raftstorm.results.model.fault_intervals import Fault
 from raftstorm.results.model.run_data import RunData
 from raftstorm.results.storage.claims import Cause
-from raftstorm.results.storage.stored_verdict import decode_verdict
 from raftstorm.results.storage.untrusted_values import microseconds, plain
 from raftstorm.results.views.report.anomalies import AnomalyView
 from raftstorm.results.views.report.history_columns import OUTCOMES
@@ -61,7 +60,7 @@ def _cited_positions(data: RunData, views: Sequence[AnomalyView], causes: Sequen
     times += [claim.time for cause in causes for claim in cause.claims]
     times += [op.invoke.time for view in views for op in view.operations]
     times += [view.details.get("time") for view in views]
-    examples = [each for mode in modes(decode_verdict(data.verdict)) for each in (*mode.worst, *mode.explanations)]
+    examples = [each for mode in modes(data.result) for each in (*mode.worst, *mode.explanations)]
     indexes = [int(index) for each in examples for index in each.jump.split(",") if index]
     return [
         *(bisect_left(model.operations, time, key=attrgetter("invoke.time")) for time in times if type(time) is int),

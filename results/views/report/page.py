@@ -33,7 +33,7 @@ from raftstorm.results.model.run_data import RunData, from_history, load_run
 from raftstorm.results.storage.claims import Claim
 from raftstorm.results.storage.recorded_cluster import recorded_backend, system_name, tested_build
 from raftstorm.results.storage.store import write_atomically
-from raftstorm.results.storage.stored_verdict import Availability, decode_verdict
+from raftstorm.results.storage.stored_verdict import Availability
 from raftstorm.results.storage.untrusted_values import (
     inline,
     is_flat,
@@ -136,7 +136,7 @@ def _environment() -> Environment:
 
 
 def _template_variables(data: RunData) -> dict[str, Any]:
-    model, verdict = data.model, decode_verdict(data.verdict)
+    model, verdict = data.model, data.result
     colours = kind_colours(model.faults)
     context = DiagramContext(model.faults, colours, model.leader_periods, model.end_ns)
     word, sentence = formatting.describe_verdict(data.verdict)
@@ -185,7 +185,7 @@ def _template_variables(data: RunData) -> dict[str, Any]:
 
 def _findings(data: RunData, context: DiagramContext) -> dict[str, Any]:
     """Returns the variables for the anomalies and their causes, and for the history, messages and logs around them."""
-    verdict, causes = decode_verdict(data.verdict), causes_of(data)
+    verdict, causes = data.result, causes_of(data)
     views = _with_violation_diagrams(data, context, describe_anomalies(data, context, causes))
     groups = group_by_cause(views, causes)
     messages = _message_diagram(data, views)
@@ -210,7 +210,7 @@ def _with_violation_diagrams(
     data: RunData, context: DiagramContext, views: Sequence[AnomalyView]
 ) -> Sequence[AnomalyView]:
     """Adds message diagrams to the violations that the simulator detected, which have no operations to draw."""
-    anomalies = decode_verdict(data.verdict).anomalies
+    anomalies = data.result.anomalies
 
     def with_diagram(view: AnomalyView) -> AnomalyView:
         if data.messages is None or view.checker != "simulation" or view.operations:
@@ -242,7 +242,7 @@ def _availability(details: Availability, context: DiagramContext) -> dict[str, A
 
 def _facts(data: RunData) -> list[tuple[str, str]]:
     """Returns the key figures of the run, counted from the history."""
-    model, verdict = data.model, decode_verdict(data.verdict)
+    model, verdict = data.model, data.result
     outcomes = Counter(operation.outcome for operation in model.operations)
     facts = [
         (f"{outcomes.total():,}", "operation" if outcomes.total() == 1 else "operations"),
@@ -263,7 +263,7 @@ def _facts(data: RunData) -> list[tuple[str, str]]:
 
 def _timeline_data(data: RunData, context: DiagramContext, excerpt: Excerpt) -> dict[str, Any]:
     """Returns the data for the interactive timeline."""
-    verdict = decode_verdict(data.verdict)
+    verdict = data.result
     anomaly_numbers: dict[int, int] = {}
     # In reverse, so that an operation of several anomalies is left with the number of the first.
     for number, anomaly in reversed([*enumerate(verdict.anomalies, 1)]):

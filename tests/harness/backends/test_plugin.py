@@ -14,6 +14,7 @@ from raftstorm.harness.errors import BadInput
 from raftstorm.harness.run.config.loading import read_plan
 from raftstorm.harness.systems.raft.system import RaftSystem
 from raftstorm.results.storage.recorded_cluster import RecordedBackend, recorded_backend
+from raftstorm.results.storage.run_info import decode_run
 from tests.command import command
 from tests.paths import ROOT
 from tests.plugin import install
@@ -56,7 +57,7 @@ def test_faults_hit_a_node_that_clients_do_not_use(cluster, tmp_path):
     )
     run, history = folder.run(), folder.history()
     assert [(node["name"], node["clients"]) for node in run["topology"]] == [("n1", True), ("n2", True), ("n3", False)]
-    assert recorded_backend(run) == RecordedBackend(cluster, simulated=cluster == "sim", shares_clock=True)
+    assert recorded_backend(decode_run(run)) == RecordedBackend(cluster, simulated=cluster == "sim", shares_clock=True)
     assert {event.node for event in history.events if event.f == "read" and event.type == "ok"} == {"n1", "n2"}
     (kill,) = [event for event in history.nemesis if event.f == "kill" and event.type == "ok"][:1]
     assert kill.value["targets"] == ["n3"]
@@ -106,7 +107,7 @@ def test_an_invalid_topology_is_refused(assign, error):
     ],
 )
 def test_recorded_backend(run, expected):
-    assert recorded_backend(run) == RecordedBackend(*expected)
+    assert recorded_backend(decode_run(run)) == RecordedBackend(*expected)
 
 
 @pytest.mark.processes

@@ -10,6 +10,7 @@ from raftstorm.harness.execution.replay.witnesses import needs_of, witness_of
 from raftstorm.results.analysis.fix_evidence import missing_evidence
 from raftstorm.results.analysis.same_failure import sightings_in
 from raftstorm.results.storage.store import RunFolder
+from raftstorm.results.storage.stored_verdict import decode_verdict
 from tests.command import command_output
 from tests.harness.execution import page_cache
 from tests.harness.execution.page_cache import use_faulty_disks
@@ -105,13 +106,20 @@ def test_a_kill_is_no_evidence_against_a_failure_that_a_power_loss_has_shown(mon
     options = NEVER_SYNCS, "--nemesis=pause", "--final-restart"
     use_faulty_disks(monkeypatch)
     failed = verdict_of(*RUN, *options)[1]
-    needs = needs_of(next(iter(sightings_in(failed))), failed, witness_of(failed, FOLDER))
+    needs = needs_of(
+        next(iter(sightings_in(decode_verdict(failed)))),
+        decode_verdict(failed),
+        witness_of(decode_verdict(failed), FOLDER),
+    )
     for name, more, missing in (
         ("killed", "--no-final-power-loss", "the final restart did not cut the power"),
         ("fixed", "--param=quirk=none", ""),
     ):
         verdict = verdict_of(*RUN, *options, more, f"--name={name}")[1]
-        assert missing_evidence(needs, witness_of(verdict, RunFolder(Path("results/runs", name)))) == missing
+        assert (
+            missing_evidence(needs, witness_of(decode_verdict(verdict), RunFolder(Path("results/runs", name))))
+            == missing
+        )
 
 
 def test_a_refused_call_does_not_hide_a_crash_that_has_another_reason(monkeypatch):

@@ -17,6 +17,7 @@ from raftstorm.harness.execution import node_data, stacks
 from raftstorm.results.analysis.same_failure import failure_groups
 from raftstorm.results.nightly.artifacts import link_or_copy, run_files
 from raftstorm.results.nightly.bug_report import report_blocks, write_bug_report
+from raftstorm.results.storage.run_info import RunInfo
 from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.views.report.page import render
 from raftstorm.results.views.summary import summary
@@ -78,7 +79,7 @@ def check_quoted_sources(directory, phrases, **options):
     options |= {"nemesis": "none", "time-limit": 1, "final-restart": False, "param": ["password=hunter2"]}
     assert finish(start(directory, json.dumps(options), program=TRIAL))[0] == 0
     folder = RunFolder(directory / "trial")
-    write_bug_report(folder, failure_groups({}, folder.verdict())[0].primary)
+    write_bug_report(folder, failure_groups(RunInfo(), folder.stored_verdict())[0].primary)
     render(folder.path)
     assert [phrase for phrase in phrases if phrase not in folder.text_of("bug-report.md")] == []
     assert (files_with(folder.path, SOURCE), files_with(folder.path, "hunter2")) == (["bug-report.md"], [])
@@ -103,10 +104,10 @@ def check_failed_run(folder, prefix, phrases, omitted):
     assert "state" not in [file.name for file in run_files(folder.path.parent, folder.name)]
     assert [file for file in folder.path.rglob("*") if file.is_file() and b"hunter2" in file.read_bytes()] == []
     assert (folder.path / f"nodes/n1/data/{prefix}empty").is_dir()
-    assert "files is incomplete" in summary(folder.verdict(), folder.report_path)
+    assert "files is incomplete" in summary(folder.stored_verdict(), folder.report_path)
     assert files_with(folder.path, SOURCE) == []
     (folder.path / "reproducer.toml").write_text("seed = 1")
-    report = "\n".join(report_blocks(folder, failure_groups({}, folder.verdict())[0].primary))
+    report = "\n".join(report_blocks(folder, failure_groups(RunInfo(), folder.stored_verdict())[0].primary))
     phrases += ['Check "all is well" failed', "`ask @someone`", "- `helper.py`"]
     assert "finds nothing. Nobody needs asking." in report
     assert [phrase for phrase in phrases if phrase not in report] == []

@@ -38,6 +38,7 @@ from raftstorm.results.analysis.expected_patterns import matching_pattern
 from raftstorm.results.analysis.same_failure import signatures
 from raftstorm.results.nightly.journal_entry import Revision
 from raftstorm.results.nightly.reader import ENTRY_LINES, JOURNAL
+from raftstorm.results.storage.run_info import RunInfo
 from raftstorm.results.storage.store import create
 from raftstorm.results.storage.stored_verdict import decode_verdict
 from tests.harness.exploring.test_bugs import AFTER, SYMPTOMS
@@ -74,7 +75,7 @@ def _verdict(anomalies, patterns):
     verdict |= {"cause": causes[0], "other_causes": causes[1:]} if causes else {}
     expected = {
         at: matching_pattern(failure, "", patterns, each["details"]["after"], each["details"].get("forms", ()))
-        for at, failure in signatures({}, decode_verdict(verdict)).items()
+        for at, failure in signatures(RunInfo(), decode_verdict(verdict)).items()
         for each in [anomalies[at]]
     }
     return verdict | {"anomalies": [each | {"expected": expected[at]} for at, each in enumerate(anomalies)]}

@@ -14,7 +14,6 @@ from raftstorm.results.analysis.sent_requests import forms_of
 from raftstorm.results.analysis.triggers import circumstances_of
 from raftstorm.results.nightly.outputs import write_outputs
 from raftstorm.results.storage.store import RunFolder
-from raftstorm.results.storage.stored_verdict import decode_verdict
 from tests.harness.exploring.generated_searches import end_search, generate_search, pages_of, store_night
 from tests.sampling import slow_after
 
@@ -26,7 +25,7 @@ def is_passed_over(occurrence, patterns, store):
     own = [each for each in occurrence.group.evidence if each.failure == occurrence.group.primary]
     if occurrence.failure != occurrence.group.primary and len({each.after for each in own}) > 1:
         return True  # a further symptom is covered only with all anomalies of the first, and other entries have some
-    verdict = decode_verdict(RunFolder(store.run_path(occurrence.outcome)).verdict())
+    verdict = RunFolder(store.run_path(occurrence.outcome)).stored_verdict()
     covered = _covered(verdict, patterns, "it", SimpleNamespace(operations_at=lambda _: []))
     shown = {(circumstances_of(verdict.anomalies[at]), forms_of(verdict.anomalies[at])) for at in covered}
     return (occurrence.after, occurrence.forms) in shown

@@ -19,6 +19,7 @@ from raftstorm.harness.exploring.search_store import open_search
 from raftstorm.harness.exploring.trial import Trial, trial_runner
 from raftstorm.harness.run.checking.stored_run import stored_experiment
 from raftstorm.harness.run.interrupts import interruptible
+from raftstorm.results.storage.run_info import decode_run
 from raftstorm.results.storage.store import RunFolder
 from tests.command import command
 from tests.harness.exploring.helpers import experiment, outcome
@@ -52,7 +53,7 @@ def test_failure_is_stored_as_a_run(capsys: pytest.CaptureFixture[str]) -> None:
     run = folder.run()
     assert run["command"] == finding["command"]
     assert run["simulation"]["digest"] == finding["digest"]
-    assert stored_experiment(run).bug == "short-majority"
+    assert stored_experiment(decode_run(run)).bug == "short-majority"
     verdict = folder.verdict()
     assert verdict is not None
     assert verdict["verdict"] == "invalid"

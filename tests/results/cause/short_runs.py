@@ -6,6 +6,7 @@ from msgspec import structs
 
 from raftstorm.checkers.events import FINAL_RESTART, NEMESIS, Event, EventType
 from raftstorm.results.analysis.cause.related_faults import intervals
+from raftstorm.results.storage.run_info import decode_run
 from raftstorm.results.storage.stored_verdict import StoredAnomaly
 from tests.results.cause.story import MS, NODES, done, fault, story
 
@@ -61,8 +62,8 @@ def run(*events, leaders=None, terms=None, logs=None, **run_json):
             polls.append({"time": time * MS, "node": node, "term": (terms or {}).get(node, 0), "role": role})
     polls.sort(key=lambda poll: poll["time"])
     evidence = story(events)
-    run_json = {**evidence.run, "wall_base_ns": 1_700_000_000 * 10**9, **run_json}
-    return replace(evidence, end_ns=END * MS, statuses=polls, logs=logs or {}, run=run_json)
+    run_json = {**evidence.info.content, "wall_base_ns": 1_700_000_000 * 10**9, **run_json}
+    return replace(evidence, end_ns=END * MS, statuses=polls, logs=logs or {}, info=decode_run(run_json))
 
 
 def anomaly(kind, operations=(), **details):

@@ -8,6 +8,7 @@ from typing import Any
 from raftstorm.checkers.events import NEMESIS, Event, EventType
 from raftstorm.checkers.history import History
 from raftstorm.results.analysis.cause.evidence import Evidence
+from raftstorm.results.storage.run_info import decode_run
 
 MS = 1_000_000
 NODES = ["n1", "n2", "n3", "n4", "n5"]
@@ -55,7 +56,7 @@ def story(
     ordered = sorted(flat, key=lambda event: event.time)
     numbered = [replaced(event, index) for index, event in enumerate(ordered)]
     nodes = [{"name": name} for name in NODES]
-    return Evidence.of(History(numbered), traces, {"mono_base_ns": BASE, "nodes": nodes})
+    return Evidence.of(History(numbered), traces, decode_run({"mono_base_ns": BASE, "nodes": nodes}))
 
 
 def replaced(event: Event, index: int) -> Event:

@@ -21,6 +21,8 @@ from raftstorm.results.analysis.cause.verdict_json import with_causes
 from raftstorm.results.analysis.failure_signature import FailureGroup, ObservedFailure
 from raftstorm.results.analysis.same_failure import failure_groups
 from raftstorm.results.storage.masking import known_secrets
+from raftstorm.results.storage.run_info import RunInfo, decode_run
+from raftstorm.results.storage.stored_verdict import decode_verdict
 from raftstorm.results.views.headline import headlines
 from tests.results.cause.story import MS, done, fault, story
 
@@ -38,7 +40,11 @@ def explained(model, events, log=""):
     checker = ObjectLinearizability(model, name="own: linearizable")
     evidence = replace(story(events), checkers={"own": [checker]})
     if log:
-        evidence = replace(evidence, run={**evidence.run, "wall_base_ns": 1_700_000_000 * 10**9}, logs={"n1": log})
+        evidence = replace(
+            evidence,
+            info=decode_run({**evidence.info.content, "wall_base_ns": 1_700_000_000 * 10**9}),
+            logs={"n1": log},
+        )
     recorded = [event for each in evidence.operations for event in (each.invoke, each.completion)]
     history = History(sorted(recorded, key=lambda event: event.index))
     return with_causes(verdict_object([checker.check(Recording(history), Budget())], history, ()), evidence)
@@ -102,9 +108,9 @@ def test_no_crash_is_blamed_if_the_server_had_replaced_its_data_before_it():
 
 def test_an_element_that_returns_is_not_called_lost():
     missed = [op(0, 10, "add", 1), op(20, 30, "read", [])]
-    assert headlines(explained("set", missed))[0].title == "Lost element on r1"
+    assert headlines(decode_verdict(explained("set", missed)))[0].title == "Lost element on r1"
     returned = explained("set", [*missed, op(40, 50, "read", [1])])
-    assert headlines(returned)[0].title == "Temporarily missing element on r1"
+    assert headlines(decode_verdict(returned))[0].title == "Temporarily missing element on r1"
     [failure] = returned["failures"]
     assert (failure["id"], failure["title"]) == ("own:lost-element", "temporarily missing element")
 
@@ -128,7 +134,7 @@ def test_a_crash_is_identified_by_its_error_and_function():
     verdict, evidence = crashed(traceback("term", 57, 3), traceback("term", 61, 99), traceback("append", 57, 3))
     assert verdict["anomalies"][0]["text"].endswith("IndexError: no entry 3 (at raft/log.py:57 in term)")
     assert [each["anomalies"] for each in verdict["failures"]] == [[0, 1], [2]]
-    first, second = failure_groups({}, verdict)
+    first, second = failure_groups(RunInfo(), decode_verdict(verdict))
     assert not first.matches(second)
     released = FailureGroup((ObservedFailure(msgspec.structs.replace(first.primary, site=""), ""),))
     assert released.matches(first)
@@ -161,7 +167,9 @@ def test_a_crash_after_a_restart_names_the_disk_error_before_that():
 def test_an_assertion_has_no_time_so_no_fault_is_listed_before_it():
     anomaly = {"kind": "assertion-failed", "text": "", "checker": "assertions", "details": {"node": "n1", "start": 1}}
     evidence = story([op(0, 10, "read", 1), fault("kill", 8100, 8200, targets=["n1"])])
-    assert not headlines(with_causes({"verdict": "invalid", "anomalies": [anomaly]}, evidence))[0].events
+    assert not headlines(decode_verdict(with_causes({"verdict": "invalid", "anomalies": [anomaly]}, evidence)))[
+        0
+    ].events
 
 
 def test_a_crash_that_made_the_final_restart_fail_is_traced_to_that_restart():
@@ -173,8 +181,11 @@ def test_a_crash_that_made_the_final_restart_fail_is_traced_to_that_restart():
 def test_a_crash_loop_is_dated_by_its_first_exit():
     verdict, evidence = crashed(["panic: log not found"])
     exits = [{"node": "n1", "code": code, "time": time * MS} for code, time in ((137, 900), (1, 2000), (1, 9000))]
-    verdict = with_causes(verdict, replace(evidence, run={**evidence.run, "exits": exits}))
-    assert headlines(verdict)[0].events[-1].as_event() == "2.00 s n1 crashed, the first of at least 2 times"
+    verdict = with_causes(verdict, replace(evidence, info=decode_run({**evidence.info.content, "exits": exits})))
+    assert (
+        headlines(decode_verdict(verdict))[0].events[-1].as_event()
+        == "2.00 s n1 crashed, the first of at least 2 times"
+    )
 
 
 def test_a_servers_message_is_masked_and_bounded():
@@ -203,7 +214,7 @@ def power(number, begin, path):
 def test_of_several_power_failures_the_one_whose_file_the_error_names_is_blamed(error, blamed, file):
     paths = {1000: "data/snapshots/state.bin", 3000: "data/vote.json", 8000: "data/log.db", 9500: "data/vote.json"}
     events = [power(number, *each) for number, each in enumerate(paths.items(), 1)]
-    [found] = headlines(crashed([f"[ERROR] {error}"], events=events)[0])
+    [found] = headlines(decode_verdict(crashed([f"[ERROR] {error}"], events=events)[0]))
     assert [claim.fault for claim in found.context if claim.fault] == blamed.split()
     assert file in found.context_text if file else "bytes" not in found.context_text
     assert bool(found.limitations) == bool(file)
@@ -233,7 +244,7 @@ def test_a_power_failure_is_listed_with_the_rename_that_it_undid(renames, named)
         explained("set", events),
         with_causes({"verdict": "invalid", "anomalies": [differs]}, story(events)),
     ):
-        [found] = headlines(verdict)
+        [found] = headlines(decode_verdict(verdict))
         undone = [event for event in found.events if "undone" in event.text]
         assert [event.fault for event in undone] == named
         assert all(event.text == "lost power, and renaming data/new to data/db was undone" for event in undone)
@@ -248,7 +259,7 @@ def test_a_rename_that_was_undone_before_the_node_was_last_right_is_not_named():
         op(9000, 9010, "add", 6),
         op(9100, 9110, "read", [5, 6]),
     ]
-    [found] = headlines(explained("set", [*right, op(20000, 20010, "read", [5])]))
+    [found] = headlines(decode_verdict(explained("set", [*right, op(20000, 20010, "read", [5])])))
     assert not [event for event in found.events if "undone" in event.text]
 
 
@@ -266,7 +277,7 @@ def test_a_crash_mentions_a_lost_name_and_reads_a_shortened_json_line():
     verdict, _ = crashed(['{"level":"fatal","msg":"bad wal","error":"gap","stacktrace":"main.re'], events=events)
     assert verdict["failures"][0]["site"] == "bad wal: gap"
     assert "touch" not in verdict["cause"]["text"]
-    assert "creating data/x.snap was undone" in headlines(verdict)[0].caveats[0]
+    assert "creating data/x.snap was undone" in headlines(decode_verdict(verdict))[0].caveats[0]
 
 
 def test_a_loss_in_the_final_restart_says_that_ext4_would_have_kept_the_name():
@@ -278,7 +289,7 @@ def test_a_loss_in_the_final_restart_says_that_ext4_would_have_kept_the_name():
     restart = []
     sink = SimpleNamespace(record=lambda **fields: restart.append(Event(index=0, time=6000 * MS, **fields)))
     asyncio.run(restart_all(["n1"], SimpleNamespace(power=power, processes=None), sink, power_loss=True))
-    [found] = headlines(explained("set", [op(0, 10, "add", 5), restart, op(9000, 9010, "read", [])]))
+    [found] = headlines(decode_verdict(explained("set", [op(0, 10, "add", 5), restart, op(9000, 9010, "read", [])])))
     [caveat] = found.caveats
     assert "creating data/log.7 was undone" in caveat
     assert "ext4" in caveat
@@ -300,6 +311,6 @@ def test_an_account_has_the_faults_of_its_interval_and_none_after_the_anomaly():
     noise = [fault("pause", 1000 * k, 1000 * k + 100, f"f{k}", targets=["n2"]) for k in range(2, 150)]
     clock = fault("clock", 500, None, "f1", targets=["n1"], offset_s=-9.0)
     later = fault("kill", 90_600, 91_000, "f200", targets=["n1"])
-    [found] = headlines(explained("counter", [op(90_400, 90_500, "read", 7), clock, later, *noise]))
+    [found] = headlines(decode_verdict(explained("counter", [op(90_400, 90_500, "read", 7), clock, later, *noise])))
     assert "n1 had its clock 9.0 s behind" in found.context_text
     assert [event.fault for event in found.events] == ["f1", "f90", None]

@@ -11,6 +11,8 @@ from raftstorm.checkers.events import FINAL_RESTART, NEMESIS, Event, EventType
 from raftstorm.results.analysis.cause.verdict_json import find_causes, with_causes
 from raftstorm.results.analysis.same_failure import failure_groups
 from raftstorm.results.model.isolation import find_isolation
+from raftstorm.results.storage.run_info import RunInfo, decode_run
+from raftstorm.results.storage.stored_verdict import decode_verdict
 from raftstorm.results.views.summary import summary
 from tests.results.cause.story import MS, NODES, done, fault, isolated, story
 
@@ -96,24 +98,24 @@ def test_circumstances(kind, events, leaders, circumstance, words):
     if kind == "G1c":
         events = [done(1100, 1110, "txn", [], index=None), MISSED]
     evidence = run_with(events, leaders)
-    [cause] = find_causes(verdict_of(evidence, (kind, [0, 1])), evidence)
+    [cause] = find_causes(decode_verdict(verdict_of(evidence, (kind, [0, 1]))), evidence)
     assert (cause.rule, cause.circumstance) == ("", circumstance), cause.text
     assert words in cause.text
 
 
 def test_a_failover_that_the_write_survived_is_not_its_cause():
     evidence = run_with([ADD, SURVIVED, MISSED, isolated("n1", 1000, 5000)], FAILOVER)
-    assert not find_causes(verdict_of(evidence, ("lost", [0, 2])), evidence)[0].is_known
+    assert not find_causes(decode_verdict(verdict_of(evidence, ("lost", [0, 2]))), evidence)[0].is_known
 
 
 def test_a_partition_that_the_leader_survived_did_not_depose_it():
     evidence = run_with([ADD, SURVIVED, MISSED, isolated("n1", 1000, 2000)], {"n1": (0, 7000), "n2": (8000, 99_000)})
-    assert not find_causes(verdict_of(evidence, ("lost", [0, 2])), evidence)[0].is_known
+    assert not find_causes(decode_verdict(verdict_of(evidence, ("lost", [0, 2]))), evidence)[0].is_known
 
 
 def test_a_final_restart_that_the_cause_cites_is_among_the_events():
     evidence = run_with([ADD, MISSED, RESTART], STEADY)
-    [cause] = find_causes(verdict_of(evidence, ("lost", [0, 1])), evidence)
+    [cause] = find_causes(decode_verdict(verdict_of(evidence, ("lost", [0, 1]))), evidence)
     assert any("the final restart" in event.text for event in cause.account)
 
 
@@ -121,20 +123,22 @@ def test_the_fault_that_left_two_leaders_comes_before_what_they_served_later():
     write = done(1100, 1110, "write", 7, node="n2", index=None)
     stale = [done(time, time + 10, "read", 6, index=None) for time in (2000, 7000, 8000)]
     evidence = run_with([write, *stale, hit("pause", 600, 1900, "n1")], {"n1": (0, 99_000), "n2": (1000, 99_000)})
-    causes = find_causes(verdict_of(evidence, *(("stale-read", [0, read]) for read in (1, 2, 3))), evidence)
+    causes = find_causes(
+        decode_verdict(verdict_of(evidence, *(("stale-read", [0, read]) for read in (1, 2, 3)))), evidence
+    )
     assert [cause.circumstance for cause in causes] == ["paused-node", "two-leaders"]
 
 
 def test_two_leaders_that_the_write_survived_are_not_its_cause():
     evidence = run_with([ADD, SURVIVED, MISSED], {"n1": (0, 3000), "n2": (500, 99_000)})
-    assert not find_causes(verdict_of(evidence, ("lost", [0, 2])), evidence)[0].is_known
+    assert not find_causes(decode_verdict(verdict_of(evidence, ("lost", [0, 2]))), evidence)[0].is_known
 
 
 def test_a_node_that_only_forwarded_is_not_said_to_acknowledge():
     evidence = run_with(
         [done(1100, 1110, "add", 7, node="n3", index=None), MISSED, isolated("n1", 1000, 5000)], FAILOVER
     )
-    [cause] = find_causes(verdict_of(evidence, ("lost", [0, 1])), evidence)
+    [cause] = find_causes(decode_verdict(verdict_of(evidence, ("lost", [0, 1]))), evidence)
     assert cause.text.startswith("add 7 of r1 was acknowledged through n3 at 1.1 s under the leader n1, while it")
 
 
@@ -145,17 +149,19 @@ def test_one_circumstance_is_one_failure_that_matches_its_old_signatures():
     stamps = [("20", "primary pinged 3 peers"), ("21", "primary pinged 0 peers"), ("25", "Starting rollback")]
     log = "\n".join(f"9:M 14 Nov 2023 22:13:{second}.000 * {text}" for second, text in stamps)
     log += "\n9:M 14 Nov 2023 22:13:29.300 * primary pinged 4 peers"
-    evidence = replace(evidence, run={**evidence.run, "wall_base_ns": 1_700_000_000 * 10**9}, logs={"n1": log})
+    evidence = replace(
+        evidence, info=decode_run({**evidence.info.content, "wall_base_ns": 1_700_000_000 * 10**9}), logs={"n1": log}
+    )
     before = verdict_of(evidence, ("not-linearizable", [1, 4]), ("lost", [0, 3]))
     after = with_causes(before, evidence)
-    [group], old = failure_groups({}, after), failure_groups({}, before)
+    [group], old = failure_groups(RunInfo(), decode_verdict(after)), failure_groups(RunInfo(), decode_verdict(before))
     assert len(old) == 2
     assert all(map(group.matches, old))
     assert {*group.symptoms} == {each.primary for each in old}
     assert group.brief.endswith("(at least 3 lost writes)")
     assert after["cause"]["text"].endswith(". 3 lost writes were acknowledged on n1 between 1.1 s and 2.5 s")
-    assert "5.00 s n1 logged: Starting rollback" in summary(after, width=200)
-    assert "pinged" not in summary(after, width=200), "it also logs that without faults"
+    assert "5.00 s n1 logged: Starting rollback" in summary(decode_verdict(after), width=200)
+    assert "pinged" not in summary(decode_verdict(after), width=200), "it also logs that without faults"
 
 
 @pytest.mark.parametrize(
@@ -176,7 +182,7 @@ def test_a_failed_final_check_follows_the_cause_in_the_history():
     verdict = verdict_of(evidence, ("G1a", [0]))
     probe = {"kind": "quiescence", "checker": "simulation", "details": {"rule": "responses-follow-the-protocol"}}
     verdict["anomalies"].insert(0, probe)
-    rules = [cause.rule for cause in find_causes(verdict, evidence)]
+    rules = [cause.rule for cause in find_causes(decode_verdict(verdict), evidence)]
     assert rules == ["refused-changes-nothing", "responses-follow-the-protocol"]
 
 
@@ -185,24 +191,29 @@ def test_a_retry_under_another_leader_may_replace_a_lost_entry(node, rule):
     first = done(1100, 1110, "send", 7, index=5, session="s")
     again = done(*((2100, 2110) if node == "n1" else (5100, 5110)), "send", 7, node=node, index=9, session="s")
     evidence = run_with([first, again], FAILOVER)
-    assert find_causes(verdict_of(evidence, ("answered-differently", [0, 1])), evidence)[0].rule == rule
+    assert find_causes(decode_verdict(verdict_of(evidence, ("answered-differently", [0, 1]))), evidence)[0].rule == rule
 
 
 def test_a_redirected_read_is_attributed_to_the_node_that_served_it():
     redirected = done(2000, 2010, "read", 6, node="n2", index=None, served_by="n3")
     evidence = run_with([WRITE, redirected, isolated("n3", 1000, 5000)], STEADY)
-    assert "n3 served the read" in find_causes(verdict_of(evidence, ("stale-read", [0, 1])), evidence)[0].text
+    assert (
+        "n3 served the read"
+        in find_causes(decode_verdict(verdict_of(evidence, ("stale-read", [0, 1]))), evidence)[0].text
+    )
 
 
 def test_a_stopped_node_is_not_said_to_have_served():
     killed = fault("kill", 500, 5000, fault="f2", targets=["n3"])
     evidence = run_with([WRITE, STALE, isolated("n3", 1000, 5000), killed], STEADY)
-    assert "n3 served" not in find_causes(verdict_of(evidence, ("stale-read", [0, 1])), evidence)[0].text
+    assert (
+        "n3 served" not in find_causes(decode_verdict(verdict_of(evidence, ("stale-read", [0, 1]))), evidence)[0].text
+    )
 
 
 def test_a_leader_that_no_later_poll_confirms_is_not_named():
     evidence = run_with([WRITE, STALE, CAUGHT_UP], {"n1": (0, 2000)})
-    [cause] = find_causes(verdict_of(evidence, ("stale-read", [0, 1])), evidence)
+    [cause] = find_causes(decode_verdict(verdict_of(evidence, ("stale-read", [0, 1]))), evidence)
     assert (cause.circumstance, "leader" in cause.text) == ("lagging-node", False)
 
 

@@ -62,7 +62,8 @@ def test_no_cause_or_heading_names_an_innocent_fault(seed, tmp_path):
     verdict = decode_verdict(checked)
     guilty = {bug.guilty for bug in bugs}
     assert all(
-        faults_in(each.cause) <= guilty and "analysis failed" not in each.context_text for each in headlines(verdict)
+        faults_in(each.cause) <= guilty and "analysis failed" not in each.context_text
+        for each in headlines(decode_verdict(verdict))
     )
     for each in verdict.anomalies:
         [bug] = (bug for bug in bugs if each.checker.startswith(bug.workload))
@@ -76,7 +77,11 @@ def test_no_cause_or_heading_names_an_innocent_fault(seed, tmp_path):
 def explained(kind, evidence, *positions):
     anomalies = [anomaly(kind, [evidence.operations[each] for each in positions])]
     verdict = with_causes(msgspec.to_builtins({"verdict": "invalid", "anomalies": anomalies}), evidence)
-    return with_circumstances(verdict, evidence)["anomalies"][0]["details"], headlines(verdict)[0], verdict["failures"]
+    return (
+        with_circumstances(verdict, evidence)["anomalies"][0]["details"],
+        headlines(decode_verdict(verdict))[0],
+        verdict["failures"],
+    )
 
 
 def test_an_overwritten_key_was_correct_until_its_last_read():
@@ -99,7 +104,9 @@ def test_an_anomaly_that_came_before_any_fault_is_the_example_for_those_beside_o
     early, late = (op(500, "add", 1), op(900, "read", [])), (op(5000, "add", 2), op(8000, "read", []))
     evidence = run(*early, *late, hit("kill", 5100, 6000, "n1"))
     anomalies = [anomaly("lost", evidence.operations[2:]), anomaly("lost", evidence.operations[:2])]
-    [found] = headlines(with_causes(msgspec.to_builtins({"verdict": "invalid", "anomalies": anomalies}), evidence))
+    [found] = headlines(
+        decode_verdict(with_causes(msgspec.to_builtins({"verdict": "invalid", "anomalies": anomalies}), evidence))
+    )
     assert (found.cause_text, found.context) == ("not known: no fault had been injected", ())
 
 
@@ -141,9 +148,9 @@ def test_an_outage_with_a_repeated_error_is_not_advised_to_wait_longer(error, lo
     promise = {"name": "recovery", "outcome": "violated", "advice": "Wait. Withdraw.", "withdrawal": "Withdraw."}
     checked = msgspec.to_builtins({"verdict": "invalid", "anomalies": [outage], "promises": [promise]})
     verdict = with_causes(checked, run(op(1000, "write", 1), logs=logs))
-    [sighting] = sightings_in(verdict)
+    [sighting] = sightings_in(decode_verdict(verdict))
     assert (sighting.errors, "Wait" in verdict["promises"][0]["advice"]) == (tuple(errors), not errors)
-    assert all(each in headlines(verdict)[0].context[0].text for each in errors)
+    assert all(each in headlines(decode_verdict(verdict))[0].context[0].text for each in errors)
 
     hanging = msgspec.structs.replace(sighting, errors=())
     baseline = Baseline(sighting, {}, fingerprint=Fingerprint(settings="old"))

@@ -20,6 +20,7 @@ from raftstorm.results.analysis.cause.misapplied_commands import (
     executed_twice,
     response_of_another_command,
 )
+from raftstorm.results.storage.run_info import decode_run
 from raftstorm.results.storage.stored_verdict import StoredAnomaly
 from tests.results.cause.story import done, story, was
 
@@ -121,6 +122,6 @@ def test_a_duplicate_is_no_cause_where_it_is_allowed(at_least_once: bool) -> Non
     evidence = story(
         [*(done(at, at + 9, "send", 4, index=at) for at in (10, 30)), done(50, 59, "read", [4, 4], index=30)]
     )
-    evidence = replace(evidence, run={**evidence.run, "system": {"at_least_once": at_least_once}})
+    evidence = replace(evidence, info=decode_run({**evidence.info.content, "system": {"at_least_once": at_least_once}}))
     found = causes([StoredAnomaly("lost", "5 is missing", operations=[4])], evidence)
     assert any("took effect twice" in each.text for each in found) != at_least_once

@@ -12,6 +12,7 @@ from raftstorm.checkers.servers.stack_traces import last_crash
 from raftstorm.results.analysis.cause.analysis import causes
 from raftstorm.results.analysis.cause.log_messages import lines_naming, log_message, logs_of
 from raftstorm.results.analysis.cause.verdict_json import with_causes
+from raftstorm.results.storage.run_info import decode_run
 from raftstorm.results.storage.stored_verdict import StoredAnomaly, decode_verdict
 from raftstorm.results.views.headline import headlines
 from tests.results.cause.story import done, fault, story
@@ -26,8 +27,8 @@ def cause_text(evidence) -> str:
 
 def why(log: str, *others: list[Event], **members: object) -> str:
     evidence = story([done(1900, 2000, "read", 5, index=3), *others])
-    run = {**evidence.run, "wall_base_ns": BASE_NS, **members}
-    evidence = replace(evidence, run=run, logs={"n1": log, "n2": log.replace("slow", "other")})
+    run = {**evidence.info.content, "wall_base_ns": BASE_NS, **members}
+    evidence = replace(evidence, info=decode_run(run), logs={"n1": log, "n2": log.replace("slow", "other")})
     return cause_text(evidence)
 
 
@@ -69,9 +70,9 @@ def test_sidecars_and_other_tiers_may_be_quoted_but_no_peers() -> None:
     messages = {"n1": "restarting", "n2": "became leader", "n5": "became leader", "watcher": "+switch-master main"}
     messages |= {"n1/agent": "demoting self", "n2/agent": "promoting self", "dashboard": "page served"}
     logs = {name: f"1:X 14 Nov 2023 22:13:22.000 # {text}" for name, text in messages.items()}
-    run = {**evidence.run, "wall_base_ns": BASE_NS, "topology": topology}
+    run = {**evidence.info.content, "wall_base_ns": BASE_NS, "topology": topology}
 
-    found = replace(evidence, run=run, logs=logs)
+    found = replace(evidence, info=decode_run(run), logs=logs)
     assert {*logs_of("n1", found)} == {"n1", "n5", "n1/agent", "watcher", "dashboard"}
 
 
@@ -80,7 +81,9 @@ def test_an_election_takes_its_time_from_the_log_where_polls_lag() -> None:
     seen = [(500, "n2", "leader", 1), (1800, "n1", "follower", 1), (2300, "n1", "leader", 2)]
     polls = [{"time": time * 10**6, "node": node, "role": role, "term": term} for time, node, role, term in seen]
     logs = {"n1": "2023-11-14 22:13:21.980 [INFO] entering leader state"}
-    evidence = replace(evidence, run={**evidence.run, "wall_base_ns": BASE_NS}, logs=logs, statuses=polls)
+    evidence = replace(
+        evidence, info=decode_run({**evidence.info.content, "wall_base_ns": BASE_NS}), logs=logs, statuses=polls
+    )
     assert cause_text(evidence) == (
         "At 1.0 s, n2 was paused until 3.0 s. At 2.0 s, n1 became leader 20 ms before the wrong result"
     )
@@ -99,7 +102,7 @@ def test_the_only_known_group_need_not_hold_the_key() -> None:
 def test_an_undecided_key_gets_the_error_that_names_it() -> None:
     evidence = story([done(1900, 2000, "read", 5, index=3)])
     log = "2023-11-14 22:13:21.800 [error] r1 failed to start\n2023-11-14 22:13:21.900 [error] r12 is slow"
-    evidence = replace(evidence, run={**evidence.run, "wall_base_ns": BASE_NS}, logs={"n1": log})
+    evidence = replace(evidence, info=decode_run({**evidence.info.content, "wall_base_ns": BASE_NS}), logs={"n1": log})
     verdict = {"verdict": "unknown", "checkers": [{"reason": "it may remain", "details": {"undecided_key": "r1"}}]}
     assert with_causes(verdict, evidence)["checkers"][0]["reason"].endswith("n1 logged: r1 failed to start")
 
@@ -112,7 +115,7 @@ def test_a_message_has_no_name_of_a_process(level: str) -> None:
 def explained(*lines: str) -> dict:
     evidence = story([done(1000, 1100, "write", 5, index=2), done(2900, 3000, "read", 4, index=3)])
     log = "\n".join(f"2023/11/14 22:13:{line}" for line in lines)
-    evidence = replace(evidence, run={**evidence.run, "wall_base_ns": BASE_NS}, logs={"n1": log})
+    evidence = replace(evidence, info=decode_run({**evidence.info.content, "wall_base_ns": BASE_NS}), logs={"n1": log})
     anomaly = {"kind": "odd", "operations": [op.invoked for op in evidence.operations]}
     return with_causes({"verdict": "invalid", "anomalies": [anomaly]}, evidence)
 
@@ -136,7 +139,7 @@ def test_only_an_acknowledged_write_is_called_lost(outcome, title) -> None:
     )
     anomaly = {"kind": "lost-write", "operations": [op.invoked for op in evidence.operations[1:]]}
     verdict = with_causes({"verdict": "invalid", "anomalies": [anomaly]}, evidence)
-    assert headlines(verdict)[0].title == title
+    assert headlines(decode_verdict(verdict))[0].title == title
     assert verdict["failures"][0]["title"] == title.lower()
 
 
@@ -159,7 +162,9 @@ def test_the_most_severe_line_of_a_failed_node_is_quoted(prefix: str) -> None:
     ]
     assert last_crash(lines, gave_up=True).error == "Failed to merge schema"
     evidence = story([done(900, 1000, "read", 5, index=3), done(29_000, 30_000, "read", 5, index=3, node="n2")])
-    evidence = replace(evidence, run={**evidence.run, "wall_base_ns": BASE_NS}, logs={"n1": "\n".join(lines)})
+    evidence = replace(
+        evidence, info=decode_run({**evidence.info.content, "wall_base_ns": BASE_NS}), logs={"n1": "\n".join(lines)}
+    )
     details = {"node": "n1", "time": 2 * 10**9, "until": 30 * 10**9}
     [cause] = causes([StoredAnomaly("stuck-node", details=details)], evidence)
     quoted = [line.text for line in cause.account if line.log_line]

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from raftstorm.results.storage.stored_verdict import decode_verdict
 from raftstorm.results.views.headline import headlines
 from tests.command import command_output
 from tests.harness.systems.custom.fake_file import verdict_of
@@ -19,7 +20,7 @@ def outcome(seed):
     cluster = Cluster(seed)
     options = [f"--{name}={value}" for name, value in cluster.options().items()]
     _, verdict, _ = verdict_of("run", *options, f"--name=s{seed}", f"--seed={seed}", "--json")
-    if not (marks := [each.limit for each in headlines(verdict)]):
+    if not (marks := [each.limit for each in headlines(decode_verdict(verdict))]):
         return "no anomaly"
     if cluster.explanation is None:
         return "excused bug" if any(marks) else "unmarked bug"

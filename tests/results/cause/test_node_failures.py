@@ -15,6 +15,8 @@ from raftstorm.results.analysis.cause.log_messages import _ELECTED, REPLACED_DAT
 from raftstorm.results.analysis.cause.verdict_json import with_causes
 from raftstorm.results.analysis.failure_signature import Failure, failure_title
 from raftstorm.results.analysis.same_failure import failure_groups
+from raftstorm.results.storage.run_info import RunInfo, decode_run
+from raftstorm.results.storage.stored_verdict import decode_verdict
 from raftstorm.results.views.headline import headlines
 from raftstorm.results.views.summary import summary
 from tests.results.cause.story import MS, done, fault, isolated, story
@@ -42,7 +44,9 @@ def explain(lives, events, *, polls=(), reported=-1, log=None):
     ]
     evidence = story(events)
     statuses = [{"time": time * MS, "node": "n1", "role": "follower"} for time in polls]
-    evidence = replace(evidence, run={**evidence.run, "exits": msgspec.to_builtins(exits)}, statuses=statuses)
+    evidence = replace(
+        evidence, info=decode_run({**evidence.info.content, "exits": msgspec.to_builtins(exits)}), statuses=statuses
+    )
     return with_causes(verdict_object([check_exits([exits[reported]], [])], History([]), ()), evidence)
 
 
@@ -59,7 +63,7 @@ def test_the_last_response_and_the_first_crash_are_the_true_ones(seed, redirects
     events.append(fault("power", stopped, None, targets=["n1"]))
     verdict = explain(lives, events, polls=times if redirects == "polls too" else up, reported=rng.randrange(1, starts))
 
-    [found] = headlines(verdict)
+    [found] = headlines(decode_verdict(verdict))
     assert found.title == "n1 cannot restart"
     failure = found.events[-1]
     assert (failure.time, failure.text) == (lives[1][1] * MS, f"failed to start, the first of at least {starts} times")
@@ -80,14 +84,16 @@ def test_the_last_response_and_the_first_crash_are_the_true_ones(seed, redirects
 )
 def test_a_server_cannot_restart_only_if_it_never_served_again(lives, reads, title, event):
     verdict = explain(lives, [*map(read, reads)])
-    [found], [group] = headlines(verdict), failure_groups({}, verdict)
+    [found], [group] = headlines(decode_verdict(verdict)), failure_groups(RunInfo(), decode_verdict(verdict))
     assert (found.title, group.primary.cannot_restart) == (title, "cannot" in title)
     assert found.events[-1].as_event().startswith(event)
 
 
 @pytest.mark.parametrize(("polls", "title"), [([2400, 8400], "n1 cannot restart"), ([2400, 5000, 8400], "Crash on n1")])
 def test_a_status_that_answers_while_the_server_loads_is_no_recovery(polls, title):
-    [found] = headlines(explain([(0, 1000, 137), (2000, 2500, 1), (4000, 8500, 1)], [read(500)], polls=polls))
+    [found] = headlines(
+        decode_verdict(explain([(0, 1000, 137), (2000, 2500, 1), (4000, 8500, 1)], [read(500)], polls=polls))
+    )
     assert found.title == title
 
 
@@ -96,7 +102,7 @@ def test_a_failed_restart_is_reported_with_its_file_and_the_earlier_disk_error()
     events = [fault("disk", 1000, 2000, targets=["n1"], shape="sync-fails"), read(9000)]
     events.append(with_evidence(fault("power", 9100, None, "f2", targets=["n1"]), **torn))
     verdict = explain([(0, 1500, 74), (2000, 9100, 137), (10_000, 10_500, 1), (12_000, 12_500, 1)], events)
-    [found] = headlines(verdict)
+    [found] = headlines(decode_verdict(verdict))
     assert found.sentence == "n1 cannot restart: Bad file format reading the append only file a.2.aof"
     assert verdict["failures"][0]["title"] == "cannot restart: Bad file format reading the append only file"
     assert found.context_text == (
@@ -104,7 +110,10 @@ def test_a_failed_restart_is_reported_with_its_file_and_the_earlier_disk_error()
         "n1 got EIO from its syncs until 2.0 s. n1 last responded at 9.0 s, and has failed at every start since 10.5 s"
     )
     assert [event.text.split()[0] for event in found.events] == ["got", "exited:", "lost", "failed"]
-    assert ("syncfs" in summary(verdict), "syncfs" in summary(verdict, verbose=True)) == (False, True)
+    assert (
+        "syncfs" in summary(decode_verdict(verdict)),
+        "syncfs" in summary(decode_verdict(verdict), verbose=True),
+    ) == (False, True)
 
 
 @pytest.mark.parametrize(
@@ -148,9 +157,9 @@ def test_stored_crashes_match_those_of_this_release(stored, tonight, matches):
 
 def test_the_title_of_a_crash_without_an_error_says_how_it_ended():
     assert failure_title(crash("was terminated by signal 11 (SIGSEGV)")) == "crash: terminated by signal 11 (SIGSEGV)"
-    [found] = headlines(explain([(0, 1000, 7)], [read(500)], log=["serving"]))
+    [found] = headlines(decode_verdict(explain([(0, 1000, 7)], [read(500)], log=["serving"])))
     assert found.sentence == 'Crash on n1: it exited with code 7 after logging "serving"'
-    [found] = headlines(explain([(0, 1000, 139)], [read(500)], log=["serving"]))
+    [found] = headlines(decode_verdict(explain([(0, 1000, 139)], [read(500)], log=["serving"])))
     assert found.text == "it was terminated by signal 11 (SIGSEGV)"
 
 
@@ -195,7 +204,7 @@ def explained(kind, events, checker="register: linearizable", operations=(), **d
     evidence = story(events)
     cited = [evidence.operations[position].invoked for position in operations]
     anomaly = {"kind": kind, "text": "", "checker": checker, "operations": cited, "details": details}
-    return headlines(with_causes({"verdict": "invalid", "anomalies": [anomaly]}, evidence))[0]
+    return headlines(decode_verdict(with_causes({"verdict": "invalid", "anomalies": [anomaly]}, evidence)))[0]
 
 
 @pytest.mark.parametrize(("node", "end", "named"), [("n1", 9000, True), ("n5", 9000, False), ("n1", 3000, False)])
@@ -250,11 +259,11 @@ RAISING = repeated("ERROR callback\nTraceback (most recent call last):\n  File x
 )
 def test_a_stuck_node_is_explained_by_an_error_that_only_it_has_kept_logging_since_it_served(own, peers, quoted):
     evidence = story([read(1000), read(2000, "n2"), fault("kill", 3000, 3500, targets=["n1"]), read(25000, "n2")])
-    run = {**evidence.run, "wall_base_ns": 1_700_000_000 * 10**9}
-    evidence = replace(evidence, run=run, logs={"n1": logged_at(*own), "n2": logged_at(*peers)})
+    run = {**evidence.info.content, "wall_base_ns": 1_700_000_000 * 10**9}
+    evidence = replace(evidence, info=decode_run(run), logs={"n1": logged_at(*own), "n2": logged_at(*peers)})
     details = {"node": "n1", "time": 3500 * MS, "until": 24000 * MS}
     anomaly = {"kind": "stuck-node", "text": "", "checker": "recovery", "operations": [], "details": details}
-    [headline] = headlines(with_causes({"verdict": "invalid", "anomalies": [anomaly]}, evidence))
+    [headline] = headlines(decode_verdict(with_causes({"verdict": "invalid", "anomalies": [anomaly]}, evidence)))
     assert headline.context_text.startswith(f"n1 kept logging: {quoted}. " if quoted else "n1 last served")
 
 
@@ -265,9 +274,11 @@ def crash_story(events, lines, error="ERROR cannot load snapshots", lives=((0, 3
         for start, end, code in lives
     ]
     evidence = story(events)
-    run = {**evidence.run, "exits": msgspec.to_builtins(exits), "wall_base_ns": 1_700_000_000 * 10**9}
-    evidence = replace(evidence, run=run, logs={"n1": logged_at(*lines)})
-    return headlines(with_causes(verdict_object([check_exits(exits[-1:], [])], History([]), ()), evidence))[0]
+    run = {**evidence.info.content, "exits": msgspec.to_builtins(exits), "wall_base_ns": 1_700_000_000 * 10**9}
+    evidence = replace(evidence, info=decode_run(run), logs={"n1": logged_at(*lines)})
+    return headlines(
+        decode_verdict(with_causes(verdict_object([check_exits(exits[-1:], [])], History([]), ()), evidence))
+    )[0]
 
 
 def power(at, *paths, names=(), number=1):
@@ -317,7 +328,7 @@ def test_a_crash_long_after_any_fault_lists_all_earlier_ones():
 def test_a_server_that_fails_at_every_start_follows_its_stop_although_its_reads_go_elsewhere():
     events = [done(900, 905, "add", 1, index=None), *map(read, range(500, 9000, 400)), power(1000)]
     events += [fault("disk", 4000, 6000, "f2", targets=["n1"], shape="slow"), fault("clock", 0, 8000, "f3")]
-    [found] = headlines(explain([(0, 1000, 137), (2000, 5000, 1), (6000, 9000, 1)], events))
+    [found] = headlines(decode_verdict(explain([(0, 1000, 137), (2000, 5000, 1), (6000, 9000, 1)], events)))
     assert found.context_text.startswith("At 1.0 s, n1 lost power. n1 last responded at 0.9 s")
 
 
@@ -362,5 +373,5 @@ def test_an_outage_has_what_the_nodes_reported_during_it(details, text):
     evidence = replace(story([read(1000), read(25000, "n2")]), statuses=statuses)
     details = {"time": 3000 * MS, "until": 24000 * MS, **details}
     anomaly = {"kind": "no-recovery", "text": "", "checker": "recovery", "operations": [], "details": details}
-    [headline] = headlines(with_causes({"verdict": "invalid", "anomalies": [anomaly]}, evidence))
+    [headline] = headlines(decode_verdict(with_causes({"verdict": "invalid", "anomalies": [anomaly]}, evidence)))
     assert headline.context_text.endswith(f", and during the outage, polls of {text}")

@@ -14,6 +14,7 @@ from raftstorm.checkers.verdict import Anomaly
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.verdict_json import find_causes
 from raftstorm.results.storage.claims import Cause
+from raftstorm.results.storage.stored_verdict import decode_verdict
 from tests.results.cause.story import NODES, done, story, was
 
 WRITE = done(100, 120, "write", 51, node="n2", index=9, key="r8")
@@ -22,7 +23,9 @@ READ = done(1000, 1010, "read", 50, node="n2", index=8, key="r8")
 
 def causes_of(evidence: Evidence, *found: Anomaly) -> list[Cause]:
     stale = {"kind": "stale-read", "operations": [each.invoked for each in evidence.operations]}
-    return find_causes({"verdict": "invalid", "anomalies": [stale, *msgspec.to_builtins(found)]}, evidence)
+    return find_causes(
+        decode_verdict({"verdict": "invalid", "anomalies": [stale, *msgspec.to_builtins(found)]}), evidence
+    )
 
 
 def reported(evidence: Evidence, *found: Anomaly) -> tuple[str, str] | None:

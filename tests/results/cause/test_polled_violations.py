@@ -7,6 +7,7 @@ from raftstorm.checkers.promises import Outcome, PromiseRecord, Witness, were_ch
 from raftstorm.results.analysis import fix_evidence
 from raftstorm.results.analysis.cause.verdict_json import with_causes
 from raftstorm.results.analysis.same_failure import sightings_by_failure, sightings_in
+from raftstorm.results.storage.stored_verdict import decode_verdict
 from raftstorm.results.views.summary import summary
 from tests.harness.run.test_raft_polls import S, check, poll
 from tests.results.cause.story import done, isolated, story
@@ -42,7 +43,7 @@ def test_later_wrong_reads_and_outages_are_its_consequences():
     }
     verdict = explained(stale_read(8, 10), outage)
     assert [(each["id"], each["anomalies"]) for each in verdict["failures"]] == [("committed-for-good", [0, 1, 2])]
-    assert summary(verdict, width=200).splitlines()[2:6] == [
+    assert summary(decode_verdict(verdict), width=200).splitlines()[2:6] == [
         'Anomaly       "State machine safety" violated: n1 and n2 had committed different entries '
         "at index 7, of terms 2 and 1 (state machine safety, Raft paper, figure 3)",
         "Events        5.12 s n2 was cut off from n1, n3, n4 and n5 until 5.9 s",
@@ -66,7 +67,7 @@ def test_so_is_one_that_may_be_in_another_group():
 
 
 def test_a_run_confirms_a_fix_only_if_it_checked_the_same_invariant():
-    (sighting,) = sightings_in(explained())
+    (sighting,) = sightings_in(decode_verdict(explained()))
 
     def obstacle(*checked):
         record = PromiseRecord("raft-invariants", Outcome.HELD, witness=Witness("", invariants=[*checked]))
@@ -79,7 +80,7 @@ def test_a_run_confirms_a_fix_only_if_it_checked_the_same_invariant():
 
 def test_the_violation_and_no_consequence_is_what_a_fix_must_end():
     lost = stale_read(8, 10) | {"kind": "lost-write"}
-    ((first, consequence),) = sightings_by_failure(explained(lost))
+    ((first, consequence),) = sightings_by_failure(decode_verdict(explained(lost)))
     assert (first.failure.checker, consequence.failure.kind) == ("raft-polls", "lost-write")
 
 

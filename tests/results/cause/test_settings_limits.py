@@ -7,6 +7,7 @@ from raftstorm.clients.redis_settings import expected_losses
 from raftstorm.clients.sql_settings import mysql_limits
 from raftstorm.results.analysis.cause.related_faults import in_interval
 from raftstorm.results.analysis.cause.settings_limits import with_limits
+from raftstorm.results.storage.stored_verdict import decode_verdict
 from raftstorm.results.views.headline import headlines
 from tests.results.cause.short_runs import MS, hit, run, with_result
 
@@ -24,7 +25,7 @@ def limits_shown(*anomalies, limits=LIMITS, fault_ms=(10_500, 10_600), at_end=No
     related = [in_interval(10_000 * MS, 11_000 * MS, [], evidence)] * len(anomalies)
     readings = [SettingsReading("n1", 0, limits), SettingsReading("n1", 1, at_end or limits, is_final=True)]
     verdict = with_limits({"verdict": "invalid", "anomalies": anomalies}, readings, related, evidence)
-    return [each.limit for each in headlines(verdict)]
+    return [each.limit for each in headlines(decode_verdict(verdict))]
 
 
 @pytest.mark.parametrize(
@@ -107,5 +108,5 @@ def test_the_crash_of_a_proxy_explains_no_loss_although_only_it_has_shown_the_se
     evidence = run(hit("power", 10_500, 10_600, "n1"), topology=topology)
     verdict = {"verdict": "invalid", "anomalies": [anomaly("lost", "set", "power failure")]}
     related = [in_interval(10_000 * MS, 11_000 * MS, [], evidence)]
-    [shown] = headlines(with_limits(verdict, [SettingsReading("n1", 0, LIMITS)], related, evidence))
+    [shown] = headlines(decode_verdict(with_limits(verdict, [SettingsReading("n1", 0, LIMITS)], related, evidence)))
     assert not shown.limit

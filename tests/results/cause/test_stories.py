@@ -22,6 +22,7 @@ import pytest
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.objects import ObjectLinearizability
 from raftstorm.results.analysis.cause.analysis import causes
+from raftstorm.results.storage.run_info import decode_run
 from raftstorm.results.storage.stored_verdict import StoredAnomaly
 from tests.results.cause.story import MS, NODES, done, fault, isolated, story
 
@@ -100,8 +101,8 @@ def tell(script):
         else:
             events.append(injected(number, head, *words, **options))
     evidence = story(events)
-    run = {**evidence.run, "wall_base_ns": 1_700_000_000 * 10**9, "topology": topology}
-    evidence = replace(evidence, run=run, logs=logs, statuses=statuses, checkers={"own": checkers})
+    run = {**evidence.info.content, "wall_base_ns": 1_700_000_000 * 10**9, "topology": topology}
+    evidence = replace(evidence, info=decode_run(run), logs=logs, statuses=statuses, checkers={"own": checkers})
     invoked = {op.process: op.invoked for op in evidence.operations}
     records = [
         StoredAnomaly(kind, kind, checker="own: c", operations=[invoked[labels[each]] for each in own], details=details)

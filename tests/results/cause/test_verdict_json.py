@@ -7,6 +7,7 @@ from raftstorm.results.analysis.cause.analysis import causes
 from raftstorm.results.analysis.cause.damaged_files import caveats_of, damage_of
 from raftstorm.results.analysis.cause.verdict_json import address, with_causes, with_failures
 from raftstorm.results.storage.claims import Claim
+from raftstorm.results.storage.stored_verdict import decode_verdict
 from raftstorm.results.views.headline import headlines
 from tests.results.cause.short_runs import (
     anomaly,
@@ -146,6 +147,6 @@ def test_a_stalled_replica_is_shown_with_its_error_before_the_divergence_that_fo
     evidence = run(hit("kill", 9000, 9500, "n1"), write, logs={"n2": log((9700, "ERROR Got fatal error 7"))})
     diverged = {"kind": "diverged", "text": "n2 lacked 1", "checker": "replica-agreement", "key": "r1"}
     stalled = {"kind": "stalled", "text": "n2 applied nothing", "details": {"time": 9100 * MS, "node": "n2"}}
-    first, second = headlines(explain(evidence, diverged, stalled))
+    first, second = headlines(decode_verdict(explain(evidence, diverged, stalled)))
     assert (first.title, second.title) == ("Stalled", "Diverged on r1")
     assert "fatal error 7" in first.context_text

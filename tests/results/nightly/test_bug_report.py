@@ -18,7 +18,9 @@ from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome, Revis
 from raftstorm.results.nightly.outputs import write_outputs
 from raftstorm.results.nightly.reader import NightlyResult
 from raftstorm.results.storage import masking
+from raftstorm.results.storage.run_info import RunInfo
 from raftstorm.results.storage.store import RunFolder
+from raftstorm.results.storage.stored_verdict import decode_verdict
 from raftstorm.results.views.copy_box import copy_box
 from tests.results.cause.short_runs import anomaly, hit, op, run, with_result
 from tests.results.cause.story import MS
@@ -45,10 +47,10 @@ def report(tmp_path):
         events = [*evidence.nemesis, *(each for op in evidence.operations for each in (op.invoke, op.completion))]
         folder = RunFolder(tmp_path)
         folder.history_path.write_bytes(msgspec.json.Encoder().encode_lines(sorted(events, key=lambda e: e.index)))
-        folder.save_run(evidence.run)
+        folder.save_run(evidence.info.content)
         folder.save_verdict(verdict)
         (tmp_path / "reproducer.toml").write_text(f'param = ["{param}"]')
-        write_bug_report(folder, failure_groups({}, verdict)[0].primary)
+        write_bug_report(folder, failure_groups(RunInfo(), decode_verdict(verdict))[0].primary)
         return stored_bug_report(tmp_path)
 
     return write
@@ -186,7 +188,7 @@ def test_a_link_in_place_of_a_report_is_not_followed(tmp_path):
 def test_a_night_has_the_same_report_in_its_issue_and_on_its_page(report, tmp_path, tmp_path_factory):
     text, night = report(), tmp_path_factory.mktemp("night")
     shutil.copytree(tmp_path, night / "runs" / "it")
-    [group] = failure_groups({}, RunFolder(tmp_path).verdict())
+    [group] = failure_groups(RunInfo(), RunFolder(tmp_path).stored_verdict())
     failure = msgspec.structs.replace(group.primary, trigger="power failure")
     entry = JournalEntry(
         cell="c",

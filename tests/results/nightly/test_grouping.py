@@ -14,6 +14,8 @@ from raftstorm.results.analysis.same_failure import failure_groups, flatten_grou
 from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome, Revision
 from raftstorm.results.nightly.outputs import write_outputs
 from raftstorm.results.nightly.reader import JOURNAL
+from raftstorm.results.storage.run_info import RunInfo
+from raftstorm.results.storage.stored_verdict import decode_verdict
 from tests.results.nightly.fake_results import commit, encode_entry
 
 
@@ -87,7 +89,7 @@ def store(root: Path, day: int, symptoms: tuple[ObservedFailure, ...]) -> Path:
 def test_junit_has_one_case_per_bug(
     verdict: dict[str, Any], expected: list[str], red: int, covered: int, tmp_path: Path
 ) -> None:
-    folder = store(tmp_path, 1, flatten_groups(failure_groups({}, verdict)))
+    folder = store(tmp_path, 1, flatten_groups(failure_groups(RunInfo(), decode_verdict(verdict))))
     write_outputs(folder, [], expected)
     junit = ElementTree.parse(folder / "junit.xml")
     assert len(junit.findall(".//*[@name='runs']/failure")) == bool(red)
@@ -95,16 +97,16 @@ def test_junit_has_one_case_per_bug(
 
 
 def test_consequences_are_folded_into_their_cause() -> None:
-    [group] = failure_groups({}, CANNOT_RESTART)
+    [group] = failure_groups(RunInfo(), decode_verdict(CANNOT_RESTART))
     assert (group.primary.rule, len(group.symptoms)) == ("nodes-keep-running", len(CANNOT_RESTART["anomalies"]))
 
 
 def test_the_only_failure_with_a_cause_is_not_dropped_for_one_that_has_its_symptoms_too() -> None:
     anomalies = [*LOST, anomaly("linearizable-by-index", "stale-read", 60, 70)]
     explained = cause("", 3) | {"circumstance": "paused-node", "text": "n1 was paused"}
-    assert [group.cause for group in failure_groups({}, {"anomalies": anomalies})] == [""]
+    assert [group.cause for group in failure_groups(RunInfo(), decode_verdict({"anomalies": anomalies}))] == [""]
     assert "n1 was paused" in [
-        group.cause for group in failure_groups({}, {"anomalies": anomalies, "cause": explained})
+        group.cause for group in failure_groups(RunInfo(), decode_verdict({"anomalies": anomalies, "cause": explained}))
     ]
 
 
@@ -113,9 +115,14 @@ def test_the_only_failure_with_a_cause_is_not_dropped_for_one_that_has_its_sympt
 )
 def test_ungrouped_results_of_earlier_releases_still_match(verdict: dict[str, Any], tmp_path: Path) -> None:
     earlier = store(
-        tmp_path, 1, tuple(ObservedFailure(one, texts[0]) for one, texts in texts_by_failure({}, verdict).items())
+        tmp_path,
+        1,
+        tuple(
+            ObservedFailure(one, texts[0])
+            for one, texts in texts_by_failure(RunInfo(), decode_verdict(verdict)).items()
+        ),
     )
-    current = store(tmp_path, 2, flatten_groups(failure_groups({}, verdict)))
+    current = store(tmp_path, 2, flatten_groups(failure_groups(RunInfo(), decode_verdict(verdict))))
     write_outputs(current, [earlier], [])
     content = json.loads((current / "night.json").read_text())
     assert ({failure["word"] for failure in content["found"]}, content["missing"]) == ({"KNOWN"}, [])

@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 
 from raftstorm.checkers.history import HistoryError, decode
+from raftstorm.results.storage.stored_verdict import decode_verdict
 from raftstorm.results.views.report import render
 from raftstorm.results.views.report.anomalies import MAX_LISTED
 from raftstorm.results.views.summary import summary
@@ -297,7 +298,7 @@ def test_malformed_availability_is_tolerated(tmp_path: Path, name: str, odd: Any
     verdict["checkers"][-1]["details"][name] = odd
     write_json(folder / "verdict.json", verdict)
     assert Page(render(folder)).ids.issuperset(SECTIONS)
-    assert summary(verdict)
+    assert summary(decode_verdict(verdict))
 
 
 def test_every_log_is_embedded(tmp_path: Path) -> None:

@@ -20,6 +20,8 @@ from raftstorm.harness.schedules.writing import toml
 from raftstorm.results.analysis.expected_patterns import matching_pattern
 from raftstorm.results.analysis.failure_signature import Failure
 from raftstorm.results.analysis.same_failure import sightings_in
+from raftstorm.results.storage.run_info import decode_run
+from raftstorm.results.storage.stored_verdict import decode_verdict
 from tests.results.test_same_failure import sighting
 
 LOST = sighting("lost/power")
@@ -200,10 +202,10 @@ def test_only_sources_change_a_build_context(tmp_path, name, counts):
 
 def test_only_images_that_this_user_has_run_are_run_again(monkeypatch, tmp_path):
     run = {"images": {"db": {"id": "a"}}, "tested": {IMAGES_SIGNATURE: sign_images({"db": "a"})}}
-    assert trusted_images(run) == {"db": "a"}
-    assert trusted_images(run | {"images": {"db": {"id": "b"}}}) == {}
+    assert trusted_images(decode_run(run)) == {"db": "a"}
+    assert trusted_images(decode_run(run | {"images": {"db": {"id": "b"}}})) == {}
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
-    assert trusted_images(run) == {}
+    assert trusted_images(decode_run(run)) == {}
 
 
 def test_a_damaged_table_is_refused():
@@ -228,9 +230,9 @@ def test_a_violation_is_not_gone_while_its_consequence_remains():
     loss = {"checker": "set: set-full", "kind": "lost", "text": "1 was lost"}
     cause = {"rule": rule, "text": "two led", "claims": [{"text": "two led"}], "anomalies": [0, 1]}
     verdict = {"anomalies": [violation, loss], "cause": cause}
-    needs = needs_of(next(iter(sightings_in(verdict))), verdict, PASS)
+    needs = needs_of(next(iter(sightings_in(decode_verdict(verdict)))), decode_verdict(verdict), PASS)
     table = to_builtins(Baseline(**asdict(needs), fingerprint=OLD, rate=Tally(5, 5)))
     baseline = stored_baseline(tomllib.loads(f"reproduces = {toml(table)}"), "reproducer.toml")
     for kind, is_alike in (("lost-element", True), ("duplicated", False)):
-        attempt = replace(PASS, sightings=[*sightings_in({"anomalies": [loss | {"kind": kind}]})])
+        attempt = replace(PASS, sightings=[*sightings_in(decode_verdict({"anomalies": [loss | {"kind": kind}]}))])
         assert ("may now show as" in answer(baseline, [attempt] * 9).reason) == is_alike

@@ -28,6 +28,7 @@ from raftstorm.results.analysis.same_failure import sightings_in
 from raftstorm.results.nightly.fix_detection import latest_period
 from raftstorm.results.nightly.journal_entry import Revision, ShortSchedule
 from raftstorm.results.storage.store import create
+from raftstorm.results.storage.stored_verdict import decode_verdict
 from tests.harness.execution.replay.test_confirmation import FIXED, LOST, OLD, PASS
 from tests.results.test_same_failure import verdict_of
 
@@ -87,7 +88,7 @@ def entry(folder, version, schedule=None):
 
 
 def passes_in_next_search(schedule, failing, clean):
-    outcome = Outcome(seed=1, verdict=Verdict.VALID, witness=witness_of(clean.verdict(), clean))
+    outcome = Outcome(seed=1, verdict=Verdict.VALID, witness=witness_of(clean.stored_verdict(), clean))
     client = type("Own", (Client,), {"writes": Forms(["plain", "a", "b"])})
     space = Mock(plan=Mock(system=Mock(client=client), experiment=Experiment()))
     progress = Mock(interrupted=lambda: False, now_s=lambda: 0, budget_s=60)
@@ -100,8 +101,10 @@ def test_a_loss_that_no_operation_shows_needs_every_form_of_its_run(tmp_path):
     failing, clean = stored_run(tmp_path / "failing"), stored_run(tmp_path / "clean", forms="a")
     loss = {"checker": "cold-data", "kind": "lost-cold-data", "text": "", "promise": "it", "details": {}}
     verdict = failing.verdict() | {"anomalies": [loss]}
-    needs = needs_of(*sightings_in(verdict), verdict, witness_of(verdict, failing))
-    assert missing_evidence(needs, witness_of(clean.verdict(), clean)) == "the form b did not run"
+    needs = needs_of(
+        *sightings_in(decode_verdict(verdict)), decode_verdict(verdict), witness_of(decode_verdict(verdict), failing)
+    )
+    assert missing_evidence(needs, witness_of(clean.stored_verdict(), clean)) == "the form b did not run"
 
 
 @pytest.mark.parametrize(
@@ -118,9 +121,9 @@ def test_a_loss_that_no_operation_shows_needs_every_form_of_its_run(tmp_path):
 )
 def test_replays_searches_and_nights_agree(failure, change, obstacle, tmp_path):
     failing, clean = stored_run(tmp_path / "failing", failure), stored_run(tmp_path / "clean", **change)
-    [sighting] = sightings_in(failing.verdict())
-    needs = needs_of(sighting, failing.verdict(), witness_of(failing.verdict(), failing))
-    assert missing_evidence(needs, witness_of(clean.verdict(), clean)) == obstacle
+    [sighting] = sightings_in(failing.stored_verdict())
+    needs = needs_of(sighting, failing.stored_verdict(), witness_of(failing.stored_verdict(), failing))
+    assert missing_evidence(needs, witness_of(clean.stored_verdict(), clean)) == obstacle
 
     [group] = entry(failing, "1").groups
     short = ShortSchedule(failure=group.primary, text="", options={}, size="", failed=5, runs=5, sighting=sighting)
@@ -140,12 +143,12 @@ def test_replays_searches_and_nights_agree(failure, change, obstacle, tmp_path):
     ],
 )
 def test_a_run_that_works_to_its_end_counts_against_an_outage_without_a_fault(failure, done, gaps, counts, tmp_path):
-    [sighting] = sightings_in(verdict_of(failure))
+    [sighting] = sightings_in(decode_verdict(verdict_of(failure)))
     clean = create(tmp_path, "clean")
     clean.save_run({"steps": [{"name": "final reads", "done": done}]})
     verdict = verdict_of() | {"gaps": gaps, "promises": [{"name": "node-recovery", "outcome": "not checked"}]}
     needs = Baseline(sighting, {}, promises=("node-recovery",), needs_restart=False, fingerprint=OLD)
-    assert (missing_evidence(needs, witness_of(verdict, clean)) == "") == counts
+    assert (missing_evidence(needs, witness_of(decode_verdict(verdict), clean)) == "") == counts
 
 
 def test_the_passes_that_an_earlier_release_remembers_do_not_count():

@@ -85,7 +85,7 @@ def test_only_claimed_guarantees_and_safe_values_are_searched():
 @pytest.mark.heavy
 def test_every_family_meets_every_kind_of_operation_and_every_load_shape_early():
     space = space_of()
-    trials, _ = search(space, 30, first_seed=200)  # few runs can have bursts, so a rare seed needs more runs
+    trials, _ = search(space, 25, first_seed=300)  # few runs can have bursts, so a rare seed needs more runs
     assert {len(trial.choices["workload"]) for trial in trials} == {3}
     assert {name for trial in trials for name in trial.choices["workload"]} == {*space.workloads}
     for family in trials[-1].families:

@@ -12,6 +12,7 @@ from raftstorm.harness.run.checking.stored_run import check_run
 from raftstorm.harness.world.load_meter import LoadMeter
 from raftstorm.harness.world.real import RealWorld
 from raftstorm.results.storage.store import create
+from raftstorm.results.storage.stored_verdict import decode_verdict
 from raftstorm.results.views.summary import summary
 
 NS = 10**9
@@ -53,7 +54,7 @@ def test_a_gap_is_shown_everywhere(tmp_path, run, expected, kind, text):
     verdict = check_run(folder)
     kinds = [kind, "unrecovered-node"] if "final_read" in run else [kind]
     assert (verdict["verdict"], [gap["kind"] for gap in verdict["gaps"]]) == (expected, kinds)
-    assert text in summary(verdict, width=400)
+    assert text in summary(decode_verdict(verdict), width=400)
     assert text in folder.report_path.read_text().partition('<header class="banner">')[2].partition("</header>")[0]
     assert text in ElementTree.parse(folder.junit_path).find(f".//property[@name='gap.{kind}']").get("value")
 
@@ -63,7 +64,7 @@ def test_a_pass_states_its_evidence_and_excuses_nodes_without_clients(tmp_path):
     verdict = check_run(folder)
     assert (verdict["verdict"], verdict["gaps"]) == ("valid", [])
     assert verdict["tested"] == ["Every written key was read at the end.", "Clients reached every node."]
-    assert " ".join(verdict["tested"]) in summary(verdict, width=400)
+    assert " ".join(verdict["tested"]) in summary(decode_verdict(verdict), width=400)
 
 
 def test_a_blocked_event_loop_counts_as_scheduling_delay():

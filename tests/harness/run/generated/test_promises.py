@@ -24,6 +24,7 @@ from raftstorm.harness.run.checking.stored_run import _without_consequences
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.config.loading import read_plan
 from raftstorm.harness.run.config.stated_promises import check_promises, withdrawals
+from raftstorm.results.storage.stored_verdict import decode_verdict
 from raftstorm.results.views.summary import summary
 from tests.harness.run.generated.cases import Case, Fault, Misbehaviour, draw
 from tests.harness.run.generated.dimensions import Dimension, IdleReplica
@@ -40,7 +41,7 @@ def named(verdict, outcome):
 
 
 def printed(verdict):
-    return " ".join(summary(verdict, width=80).split())
+    return " ".join(summary(decode_verdict(verdict), width=80).split())
 
 
 class NeedsAll(Dimension):

@@ -15,6 +15,7 @@ from raftstorm.harness.plugins.node.capabilities import Evidence
 from raftstorm.harness.plugins.session import Sets
 from raftstorm.harness.plugins.system import Definite, Refused
 from raftstorm.harness.world.virtual import VirtualWorld
+from raftstorm.results.storage.stored_verdict import decode_verdict
 from raftstorm.results.views.summary import summary
 from raftstorm.workloads import objects
 from tests.harness.run.generated import dimensions
@@ -98,7 +99,7 @@ def test_the_anomaly_says_what_stopped_working(changes, kind, words):
 def test_reads_do_not_hide_the_gap_in_writes():
     verdict = run_case(replace(HEALTHY, misbehaviour=replace(READ_ONLY, ends="in time")), time_limit=12).verdict
     assert verdict["verdict"] == "valid"
-    gap = re.search(r"of writes served, longest gap (\S+) s", " ".join(summary(verdict).split()))
+    gap = re.search(r"of writes served, longest gap (\S+) s", " ".join(summary(decode_verdict(verdict)).split()))
     assert float(gap[1]) == pytest.approx(READ_ONLY.seconds, abs=0.5)
 
 

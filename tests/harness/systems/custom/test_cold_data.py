@@ -11,6 +11,8 @@ from raftstorm.harness.errors import BadInput
 from raftstorm.harness.run.driver import cold_data
 from raftstorm.results.analysis import triggers
 from raftstorm.results.analysis.same_failure import failure_groups
+from raftstorm.results.storage.run_info import RunInfo
+from raftstorm.results.storage.stored_verdict import decode_verdict
 from tests.harness.systems.custom.dictionary import OPTIONS
 from tests.virtual_time import FakeSystem
 
@@ -116,7 +118,7 @@ def test_a_loss_after_maintenance_is_not_put_down_to_a_later_restart(tmp_path):
         "final_restart": True,
     }
     found = raftstorm.run(system=FakeSystem(Vacuumed), results=str(tmp_path), **options).verdict()
-    [after] = [each.after for group in failure_groups({}, found) for each in group.evidence]
+    [after] = [each.after for group in failure_groups(RunInfo(), decode_verdict(found)) for each in group.evidence]
     assert "restart" not in after
     assert triggers.class_of(after) == triggers.MAINTENANCE
     assert triggers.NETWORK_OR_PROCESS in triggers.classes_in(after)  # the class that earlier releases stored

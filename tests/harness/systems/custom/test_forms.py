@@ -17,6 +17,8 @@ from raftstorm.harness.plugins.forms import Call, FormChooser, select_forms
 from raftstorm.harness.run.driver import workload_mix
 from raftstorm.results.analysis.same_failure import failure_groups
 from raftstorm.results.nightly.bug_report import report_blocks
+from raftstorm.results.storage.run_info import RunInfo
+from raftstorm.results.storage.stored_verdict import decode_verdict
 from raftstorm.results.views.summary import summary
 from tests.command import command_output
 from tests.harness.systems.custom.dictionary import OPTIONS, Dictionary
@@ -118,8 +120,8 @@ def test_a_run_tries_each_form_and_shows_what_the_wrong_ones_sent():
     assert main_failure(folder, ["forgets"]).forms == ("forgets",)
     sent = "<drops> [masked password]"
     assert sent in history
-    assert sent in summary(verdict, verbose=True, width=200)
-    assert sent in "".join(report_blocks(folder, failure_groups({}, verdict)[0].primary))
+    assert sent in summary(decode_verdict(verdict), verbose=True, width=200)
+    assert sent in "".join(report_blocks(folder, failure_groups(RunInfo(), decode_verdict(verdict))[0].primary))
     assert "&lt;drops&gt; [masked password]" in folder.report_path.read_text()
     assert not any(hasattr(event, "requests") for event in folder.history().events)
     code, out, _ = command_output("check", str(folder.path), "--explain")

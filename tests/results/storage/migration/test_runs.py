@@ -110,7 +110,7 @@ def test_recorded_times_apply_only_to_lines_without_a_timestamp_and_no_file_chan
     log = "starting\nstill starting\n2027-01-15T08:00:03Z ready\nTraceback"
     (tmp_path / "nodes/n1/node.log").write_text(log)
     model = load_run(tmp_path).model
-    model = type(model)(run=model.run, logs={"n1": log})
+    model = type(model)(info=model.info, logs={"n1": log})
     assert [line.time // S for line in model.log_lines("n1")] == [1, 1, 3, 7]
     assert json.loads((tmp_path / "run.json").read_text())["format"] == 1
 
