@@ -108,7 +108,7 @@ class WorkloadMix:
             return gen.play(self._scripted, concurrency=self.concurrency, begins_ns=begins_ns, ends_ns=ends_ns)
         generators = [self._main_operations(workload) for workload in self._workloads]
         rate, in_groups = self._experiment.rate or None, GROUPS in self._experiment.load_shape
-        if not (self._options.nodes or in_groups):  # a simulation's seed must give the same history in every release
+        if not (self._options.nodes or in_groups):  # so that stored seeds replay unchanged
             return gen.time_limit(self._experiment.time_limit, gen.load(rate, gen.clients(self._reserve(generators))))
         combined = self._reserve(generators) if len(generators) > 1 else gen.lift(generators[0])
         return gen.time_limit(self._experiment.time_limit, Arrivals(rate, combined, in_groups))
