@@ -419,3 +419,12 @@ def test_a_reproducer_of_a_member_change_confirms_its_fix(
         assert command("run", reproducer) == 1
         assert command("run", reproducer, "--param=mistake=none", "--json") == 0
     assert last_line(capsys)["replay"]["failures"][0]["answer"]["conclusion"] == "gone"
+
+
+@releases_with("runs/no-failover")
+def test_saving_run_json_again_leaves_the_other_files_in_their_format(stored: Path) -> None:
+    """A resumed night does that after a bisection, and a search when it copies a trial."""
+    folder = RunFolder(stored / "runs/no-failover")
+    before = (folder.run(), folder.verdict(), folder.statuses())
+    folder.save_run(folder.run())
+    assert (folder.run(), folder.verdict(), folder.statuses()) == before

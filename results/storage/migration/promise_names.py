@@ -1,4 +1,4 @@
-"""Guesses promises from names, as release 0.11 did: only for its callers, and for failures stored without one."""
+"""Guesses promises from names, as release 0.11 did, for failures that were stored without one."""
 
 from __future__ import annotations
 

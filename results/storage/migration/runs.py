@@ -23,6 +23,8 @@ if TYPE_CHECKING:
 
 Run = dict[str, Any]
 
+_FILES_FORMAT: Final = "files_format"
+"""The format of the other files. A night or a search may save a converted run.json again, but never converts those."""
 _NS: Final = 1_000_000_000
 _FINAL_RESTART: Final = "restarting all nodes"
 _GAVE_UP: Final = re.compile(
@@ -53,7 +55,7 @@ class Writer(NamedTuple):
     def of(cls, run: Run) -> Writer:
         version = re.match(r"(\d{1,4})\.(\d{1,4})\.", str(run.get("version")))
         release = (int(version[1]), int(version[2])) if version else (0, 1)
-        return cls(whole(run.get("format")) or 0, release)
+        return cls(whole(run.get(_FILES_FORMAT, run.get("format"))) or 0, release)
 
     @property
     def is_current(self) -> bool:
@@ -256,4 +258,6 @@ FORMAT: Final = 2
 def migrate_run(run: Run, files: OtherFiles) -> Run:
     """Converts the object in run.json."""
     steps = (_to_format_1, partial(_to_format_2, files=files))
-    return apply_steps(steps, run, run.get("format")) | {"format": FORMAT}
+    converted = apply_steps(steps, run, run.get("format")) | {"format": FORMAT}
+    writer = Writer.of(run)
+    return converted if writer.is_current else converted | {_FILES_FORMAT: writer.format}
