@@ -11,6 +11,7 @@ import msgspec
 
 from raftstorm.harness.backends.selection import is_simulator
 from raftstorm.harness.errors import BadInput
+from raftstorm.harness.nemesis.fault_alignment import CLOCK
 from raftstorm.harness.nemesis.schedule import INTERVAL_S, SHAPES, rarity_of
 from raftstorm.harness.plugins.client import READ_MODES
 from raftstorm.harness.plugins.fault import kind_names
@@ -363,12 +364,22 @@ def to_flags(experiment: Experiment, left_out: Sequence[str] = ()) -> list[str]:
     given, defaults = msgspec.to_builtins(experiment), msgspec.to_builtins(Experiment())
     if experiment.interactive and "interactive" not in left_out:
         defaults |= INTERACTIVE_SIM_DEFAULTS if experiment.simulated else INTERACTIVE_DEFAULTS
+    if _must_name_workloads(experiment, left_out):
+        defaults["workload"] = None
     return [
         word
         for name, value in given.items()
         if name not in left_out and value != defaults[name]
         for word in option_flags(OPTIONS[name], value)
     ]
+
+
+def _must_name_workloads(experiment: Experiment, left_out: Sequence[str]) -> bool:
+    """A run with clock faults adds workloads unless it is given some. Scenarios and swarms add none."""
+    if experiment.scenario or (experiment.swarm and "swarm" not in left_out):
+        return False
+    replays_manual_faults = experiment.interactive and "interactive" in left_out
+    return CLOCK in experiment.fault_kinds or replays_manual_faults
 
 
 def run_command(experiment: Experiment, left_out: Sequence[str] = ()) -> str:

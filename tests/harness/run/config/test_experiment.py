@@ -13,6 +13,7 @@ from raftstorm.harness.backends.docker import fuse_check
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.execution.deploy import skipped_faults
 from raftstorm.harness.plugins.system import Traits
+from raftstorm.harness.run.config.experiment import run_command
 from raftstorm.harness.run.config.loading import build_experiment, load_file, read_plan
 
 EVERY_KIND = {
@@ -109,6 +110,13 @@ def test_flags_win_over_the_file(tmp_path: Path) -> None:
 def test_clock_faults_add_the_workloads_that_use_clocks(options: dict[str, Any], added: tuple[str, ...]) -> None:
     experiment = build_experiment({"nemesis": "partition,clock", **options})
     assert experiment.workload == ("register", "follower-reads", *added)
+
+
+def test_the_command_of_a_run_with_clock_faults_keeps_its_workloads() -> None:
+    """A night starts its runs with such flags."""
+    experiment = build_experiment({"nemesis": "clock", "workload": "register,follower-reads"})
+    assert run_command(experiment) == "raftstorm run --workload register,follower-reads --nemesis clock"
+    assert run_command(build_experiment({"nemesis": "kill"})) == "raftstorm run --nemesis kill"
 
 
 def test_all_workloads_are_those_that_the_system_can_run() -> None:
