@@ -27,6 +27,8 @@ OBSTACLE: Final = "obstacle"
 """The evidence key for why the final restart killed a node instead of cutting its power."""
 DISK_UNUSED: Final = "disk_unused"
 """The evidence key of a node that lost power, but had written nothing to its faulty disk."""
+UNSEEN: Final = "unseen"
+"""The evidence key of a node whose clock was set during a pause, and whose server was not seen to run with it."""
 _COMMON_FIELDS: Final = ("action", "variant", "group", "semantics", "triggered_by")
 """The fields of a value that are not parameters of one kind of fault."""
 

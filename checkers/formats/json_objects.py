@@ -17,6 +17,9 @@ from raftstorm.checkers.history import HistoryError
 _ARRAY: Final = re.compile(rb"\s*\[")
 _BETWEEN_OBJECTS: Final = re.compile(rb"\}(?:[ \t\r]*+\n\s*+|,[ \t\r]*+\n++)(?=\{)")
 """The end of an object, if the next one begins a line. No string has a line break, and a nested object is indented."""
+_UNINDENTED: Final = re.compile(rb'\s*\{\r?\n"')
+_BETWEEN_UNINDENTED_OBJECTS: Final = re.compile(rb"\}[ \t\r]*+\n\s*+(?=\{)")
+"""Without indentation, only the missing comma tells the next object from the next element of a list."""
 _BLANK: Final = b" \t\r\n"
 _ERROR_POSITION: Final = re.compile(r" \(byte (\d+)\)$")
 _decode_values: Final = msgspec.json.Decoder().decode_lines
@@ -59,7 +62,8 @@ def _top_level_objects(data: bytes) -> Iterator[tuple[int, bytes]]:
     """Yields the offset and the text of each object. It reads no further than it is asked to."""
     first = re.search(rb"\S", data)
     start = first.start() if first else 0
-    for separator in _BETWEEN_OBJECTS.finditer(data):
+    between = _BETWEEN_UNINDENTED_OBJECTS if _UNINDENTED.match(data) else _BETWEEN_OBJECTS
+    for separator in between.finditer(data):
         yield start, data[start : separator.start() + 1]
         start = separator.end()
     yield start, data[start:].rstrip(_BLANK + b",")

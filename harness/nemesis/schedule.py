@@ -136,7 +136,7 @@ def generate_schedule(
         tracks[kind.name] = _staged_track(rng, kind, stage, pace, nodes)
     if shape == RANDOM:
         tracks = align_faults(rng, tracks, kinds, window)
-    if aims_clocks and CLOCK in tracks:
+    if shape == RANDOM and aims_clocks and CLOCK in tracks:
         for added in aim_clocks(rng, tracks, kinds, window):
             tracks[added.kind].append(added)
     slots = sorted((slot for track in tracks.values() for slot in track), key=_slot_order)

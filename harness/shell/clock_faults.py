@@ -12,7 +12,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
-from raftstorm.checkers.cluster.fault_intervals import LAPSED
+from raftstorm.checkers.fault_outcomes import UNSEEN
 from raftstorm.harness.on_nodes.clock.offset_files import LOG
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.node.capabilities import Evidence
@@ -53,8 +53,8 @@ class _NodeClock(ABC):
     """One change at a time, so that the value read back belongs to the value written."""
     offsets_s: dict[str, float] = field(default_factory=dict)
     """The offset of each active fault."""
-    unproven: set[str] = field(default_factory=set)
-    """The faults that began while the server was paused. It can show their offsets only once it has resumed."""
+    unproven_s: dict[str, float] = field(default_factory=dict)
+    """The offsets of the faults that began while the server was paused. It can show them only once it has resumed."""
 
     @property
     def total_s(self) -> float:
@@ -199,7 +199,7 @@ async def _shift(clock: _NodeClock, fault: str, seconds: float, prove: bool) -> 
         if state != STOPPED:  # it may have been paused or killed meanwhile
             state = await clock.process_state()
         if seconds and state == STOPPED:
-            clock.unproven.add(fault)
+            clock.unproven_s[fault] = seconds
         # Healing accepts a dead, paused, starting or idle server, since it sees the new offset once it runs.
         elif seconds or (state not in (GONE, STOPPED) and await clock.needs_reading()):
             raise FaultError(f"{clock.node.name}: {await clock.explain_silence()} (process state {state})")
@@ -208,12 +208,13 @@ async def _shift(clock: _NodeClock, fault: str, seconds: float, prove: bool) -> 
 
 async def _prove_after_pause(clock: _NodeClock, fault: str) -> Details:
     """Reads the clock just before a fault ends, if that could not be done when it began."""
-    if fault not in clock.unproven:
+    if fault not in clock.unproven_s:
         return {}
-    clock.unproven.remove(fault)
+    clock.offsets_s[fault] = clock.unproven_s.pop(fault)  # a strobe may be showing the true time just now
+    await clock.write()
     offset_s = None if await clock.process_state() in (GONE, STOPPED) else await clock.read()
     if offset_s is None or not _near(offset_s, clock.total_s):
-        return {LAPSED: f"the server on {clock.node.name} was not seen to run with the wrong clock after its pause"}
+        return {UNSEEN: True}
     return {"read_after_pause_s": round(offset_s, 6)}
 
 

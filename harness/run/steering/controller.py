@@ -442,7 +442,8 @@ class Controller:
         if plan is None or not (kinds := default_kinds(plan, self._kinds)):
             raise BadInput("This run has no random faults: start it with --nemesis.")
         if self._default_faults is None:
-            schedule = endless_schedule(self._world.random("random-faults"), kinds, plan.experiment.interval_s)
+            rng = self._world.random("random-faults")
+            schedule = endless_schedule(rng, kinds, plan.experiment.interval_s, aims_clocks=not plan.backend.simulated)
             self._default_faults = self._world.spawn(
                 play_schedule(self._world, schedule, self._put_random), name="random-faults"
             )

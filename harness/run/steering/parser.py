@@ -24,6 +24,8 @@ FOR: Final = "--for"
 HOLD: Final = "--hold"
 TOGETHER: Final = ";"
 """Joins fault commands that begin at the same moment."""
+_JOINT: Final = re.compile(r"\s;|;(?=\s|$)")
+"""Within a word, as in `sql=a;b`, a semicolon joins nothing."""
 DEFAULT_DURATION_S: Final = 30.0
 MAX_DURATION_S: Final = 86_400.0
 DURATION: Final = re.compile(r"[+-]?\d[\d.]*([dhms][\d.dhms]*)?")
@@ -45,10 +47,8 @@ class FaultRequest(NamedTuple):
 
 def joined_commands(words: Sequence[str]) -> list[list[str]]:
     """Splits a line into the commands that `TOGETHER` joins. The text of a note or a request may contain anything."""
-    line = " ".join(words)
-    if TOGETHER not in line or words[0] in ("note", "ask"):
-        return [list(words)]
-    return [part.split() for part in line.split(TOGETHER) if part.strip()] or [list(words)]
+    commands = [part.split() for part in _JOINT.split(" ".join(words)) if part.strip()]
+    return commands if len(commands) > 1 and words[0] not in ("note", "ask") else [list(words)]
 
 
 def duration(text: str) -> float:

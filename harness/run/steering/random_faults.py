@@ -25,11 +25,13 @@ def default_kinds(plan: Plan, available: Mapping[str, FaultKind]) -> dict[str, F
     return {name: available[name] for name in names if name in usual and name in available}
 
 
-def endless_schedule(rng: Random, kinds: Mapping[str, FaultKind], interval_s: float) -> Iterator[ScheduledCommand]:
+def endless_schedule(
+    rng: Random, kinds: Mapping[str, FaultKind], interval_s: float, *, aims_clocks: bool = False
+) -> Iterator[ScheduledCommand]:
     """Generates a round at a time, because the schedule of a whole day would hold up the run."""
     round_s, ids = ROUND_INTERVALS * interval_s, dict[tuple[int, str], str]()
     for number in count():
-        for each in generate_schedule(rng, kinds, time_limit_s=round_s, interval_s=interval_s):
+        for each in generate_schedule(rng, kinds, time_limit_s=round_s, interval_s=interval_s, aims_clocks=aims_clocks):
             assert isinstance(each.command, Begin | End), "no load shaping was asked for"
             fault = ids.setdefault((number, each.command.fault), f"f{len(ids) + 1}")
             yield ScheduledCommand(number * round_s + each.at_s, replace(each.command, fault=fault))

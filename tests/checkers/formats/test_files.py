@@ -10,6 +10,7 @@ import pytest
 
 from raftstorm.checkers.formats import csv_rows, edn, file_decoding, json_objects, read
 from raftstorm.checkers.formats.file_decoding import to_utf8
+from raftstorm.checkers.formats.json_objects import parse_objects
 from raftstorm.checkers.history import HistoryError
 from raftstorm.checkers.library import check_bytes
 
@@ -201,3 +202,10 @@ def test_an_unknown_status_is_not_called_a_failure(status: str) -> None:
         1,read,1,7,8,ok"""
     [anomaly] = check_bytes(file.encode(), "register").anomalies
     assert (anomaly.kind, "failed" in anomaly.text) == ("stale-read", False)
+
+
+@pytest.mark.parametrize("indent", [None, 0, 2])
+def test_objects_with_lists_of_objects_follow_one_another(indent):
+    events = [{"process": number, "value": [{"a": 1}, {"a": 2}]} for number in range(2)]
+    text = "\n".join(json.dumps(event, indent=indent) for event in events)
+    assert [event for _, event in parse_objects(text.encode())] == events

@@ -263,7 +263,7 @@ def test_a_paused_servers_clock_is_proven_once_it_runs_again(build: Callable[[st
         ended = await faults.shift("fault", {"n1": 0})
         assert ended.effective
         assert ended.details["n1"].get("read_after_pause_s") == (-DAY_S if resumes else None)
-        assert (ended.lapsed is None) == resumes
+        assert ("unseen" not in ended.details["n1"]) == resumes
 
     with_server([build("static")], check)
 

@@ -303,10 +303,24 @@ def test_silent_server_verifies_healing_but_not_skew(pid: int | None, state: str
         assert begun.effective if shown == "T" else failed_with(begun, f"process state {shown}")
         healed = await clocks(capabilities).shift("f2", {"n1": 0.0})
         assert healed.effective
-        assert (healed.lapsed is not None) == (shown == "T"), "a paused server never ran with the offset"
+        assert healed.details["n1"].pop("unseen", False) == (shown == "T"), "a paused server never ran with the offset"
         assert healed.details["n1"] == {"set_s": 3.0, "process": shown}
         assert float(site["n1"].offset_file) == 3.0
         assert failed_with(await clocks(capabilities).verify_healed(), "n1: the server does not report its time")
+
+    do(site, work)
+
+
+def test_a_strobe_that_began_during_a_pause_is_proven_with_its_offset() -> None:
+    site = Site()
+
+    async def work(capabilities: Capabilities) -> None:
+        site["n1"].state = "T"
+        await clocks(capabilities).shift("f1", {"n1": 5.0})
+        await clocks(capabilities).shift("f1", {"n1": 0.0}, prove=False)
+        site["n1"].state = "S"
+        ended = await clocks(capabilities).shift("f1", {"n1": 0.0})
+        assert ended.details["n1"] == {"set_s": 0.0, "read_after_pause_s": 5.0, "read_s": 0.0}
 
     do(site, work)
 

@@ -13,6 +13,7 @@ from raftstorm.harness.nemesis import Nemesis, Stop, load_kinds
 from raftstorm.harness.nemesis.leadership import Leadership
 from raftstorm.harness.run.driver.status_monitor import Monitor
 from raftstorm.harness.run.steering.controller import Controller, status_text
+from raftstorm.harness.run.steering.parser import joined_commands
 from raftstorm.harness.world.sync import Queue
 from raftstorm.harness.world.virtual import VirtualWorld
 from tests.command import command
@@ -107,6 +108,10 @@ def test_joined_faults_begin_together_and_are_repeated_together(typed: list[str]
     first, second = run_controller(body).events[:2]
     assert [(first.f, first.type), (second.f, second.type)] == [("pause", "invoke"), ("clock", "invoke")]
     assert first.time == second.time
+
+
+def test_a_semicolon_within_a_word_joins_nothing() -> None:
+    assert joined_commands(["vacuum", "n1", "sql=a;b;"]) == [["vacuum", "n1", "sql=a;b;"]]
 
 
 def test_if_one_of_the_joined_faults_fails_none_stays() -> None:
