@@ -80,8 +80,8 @@ class LeaseExpiry:
         is_long_enough = any(period.end_ns - period.begin_ns > self.limit_s * 1e9 for period in periods)
         if not is_long_enough and _disturbances(recording):
             result.details["warnings"] = [
-                f"Lease expiry was not checked, because no leader went {self.limit_s:g} s without a fault. "
-                "To check it, run with --nemesis none."
+                f"Lease expiry was not checked, because no leader went {self.limit_s:.1f} s without a fault. "
+                "To check it, run with --workload leases --nemesis none."
             ]
         return result
 

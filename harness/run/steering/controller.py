@@ -14,7 +14,7 @@ from typing import Any, Final
 import msgspec
 
 from raftstorm.checkers.events import LOAD, NEMESIS, NOTE, Event, EventType
-from raftstorm.checkers.fault_effects import Effects, effects_of
+from raftstorm.checkers.fault_effects import Effect, Effects, effects_of
 from raftstorm.checkers.fault_outcomes import deviation_of
 from raftstorm.checkers.scenario_log import Ending, Play
 from raftstorm.checkers.units import NS
@@ -599,6 +599,8 @@ class Controller:
         if event.fault is None or action not in ("begin", "end"):
             return
         if event.type is EventType.INVOKE:
+            if effects_of(event) == {Effect.SKEWS_CLOCK} and self._is_change_recent(event.time):
+                return  # the fault that it accompanies is the likelier reason for what follows
             self._last_change = event.time, f"the {event.f}{' ended' if action == 'end' else ''}"
             for group, (leader, _) in self._leaders.items():
                 if action == "begin" and leader in event.value.get("targets", ()):
@@ -635,6 +637,12 @@ class Controller:
                 status = self.status()
                 self._publish("status", status_text(status), status=status)
             await self._world.sleep(POLL_S)
+
+    def _is_change_recent(self, now_ns: int) -> bool:
+        if self._last_change is None:
+            return False
+        changed_ns, _ = self._last_change
+        return now_ns - changed_ns < NS
 
     def _check_leader(self) -> None:
         if not self.polls_leader:

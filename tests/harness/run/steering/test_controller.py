@@ -351,6 +351,18 @@ def test_an_election_is_timed_from_the_fault_that_hit_the_leader() -> None:
     run_controller(body)
 
 
+def test_an_election_is_not_credited_to_the_clock_fault_that_came_with_a_pause() -> None:
+    async def body(steering: Controller, cluster: FakeCluster) -> None:
+        events: list[dict[str, Any]] = []
+        steering.observe_leader("n1", 1)
+        steering.listen(events.append)
+        await steering.execute(["pause n1; clock n1 -30s"])
+        steering.observe_leader("n2", 2)
+        assert events[-1]["text"].endswith("after the pause")
+
+    run_controller(body)
+
+
 def test_help_lists_commands_kinds_and_variants(capsys: pytest.CaptureFixture[str]) -> None:
     async def body(steering: Controller, cluster: FakeCluster) -> None:
         for line, expected in {"?": "isolate leader", "help faults": "kill, pause", "help kill": "majority"}.items():
