@@ -26,6 +26,8 @@ FINAL_RESTART: Final = "final-restart"
 """A nemesis event for the crash and restart of all nodes after the final reads. It is not a fault."""
 NOTE: Final = "note"
 """A nemesis event that carries a user's note in `value["text"]`."""
+OTHER_SESSION: Final = "acquired-in-another-session"
+"""Replaces "not-held" if the session's name has changed since the acquire, because it may identify the holder."""
 NOT_LEADER: Final = "not-leader"
 """The error code with which a node rejects a request that only the leader serves."""
 

@@ -17,7 +17,7 @@ from typing import Any, Final
 
 import msgspec
 
-from raftstorm.checkers.events import NOT_LEADER, EventType
+from raftstorm.checkers.events import NOT_LEADER, OTHER_SESSION, EventType
 from raftstorm.checkers.operations.operation import REJECTIONS
 from raftstorm.harness.plugins.client import Client, ClientFactory, Completion, Invocation, is_read_only
 from raftstorm.harness.plugins.node import Node
@@ -42,8 +42,6 @@ BACK_OFF_S: Final = 0.1
 Call = Callable[[Any, Invocation, int], Awaitable[Response]]
 """Performs an invocation on a session. The integer is the minimum log index for sequential reads."""
 
-OTHER_SESSION: Final = "acquired-in-another-session"
-"""Replaces "not-held" if the session's name has changed since the acquire, because it may identify the holder."""
 RECENT_NS: Final = 500_000_000
 """A node that served a request this recently keeps its clients despite an error, such as a transaction conflict."""
 SILENT_NS: Final = 200_000_000

@@ -18,7 +18,7 @@ from typing import Final, cast
 
 from raftstorm.checkers.checker import Checker
 from raftstorm.checkers.coverage.stats import Statistics
-from raftstorm.checkers.events import Event, EventType
+from raftstorm.checkers.events import OTHER_SESSION, Event, EventType
 from raftstorm.checkers.invariants import FencedLocks, LeaseExpiry, LeaseTimes
 from raftstorm.checkers.invariants.lease_expiry import GRACE_S
 from raftstorm.checkers.units import NS
@@ -29,7 +29,7 @@ from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.session import Leases, RenewableLeases
 from raftstorm.harness.plugins.system import Response, System
 from raftstorm.harness.plugins.workload import WorkloadOptions
-from raftstorm.workloads.client import OTHER_SESSION, client_factory
+from raftstorm.workloads.client import client_factory
 from raftstorm.workloads.lock import LockGenerator
 from raftstorm.workloads.objects import MIN_SUCCESSES, KeyedWorkload
 from raftstorm.workloads.register_generator import key_name

@@ -13,7 +13,7 @@ from typing import Any, Final
 import msgspec
 
 from raftstorm.checkers.checker import Checker
-from raftstorm.checkers.events import Event, EventType
+from raftstorm.checkers.events import OTHER_SESSION, Event, EventType
 from raftstorm.checkers.invariants import FencedLocks
 from raftstorm.checkers.objects import ObjectLinearizability
 from raftstorm.checkers.units import NS
@@ -23,7 +23,6 @@ from raftstorm.harness.plugins.generator.base import bits
 from raftstorm.harness.plugins.session import Locks
 from raftstorm.harness.plugins.system import Response
 from raftstorm.harness.plugins.workload import WorkloadOptions
-from raftstorm.workloads.client import OTHER_SESSION
 from raftstorm.workloads.objects import MIN_SUCCESSES, KeyedWorkload
 
 AFTER_UNKNOWN: Final = 12

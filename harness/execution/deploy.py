@@ -29,6 +29,7 @@ from raftstorm.harness.execution import tcpdump
 from raftstorm.harness.execution.crash_points import recording_crash_points
 from raftstorm.harness.execution.guesses import ClientProbes, corrected_plan, settled_plan
 from raftstorm.harness.execution.log_collection import collect_logs
+from raftstorm.harness.nemesis.clock import FAULT as CLOCK
 from raftstorm.harness.nemesis.power import FAULT as POWER
 from raftstorm.harness.on_nodes.server_processes import DEPLOYED
 from raftstorm.harness.plugins.backend import BlocksOutbound, Cluster, ClusterSpec, Limitation
@@ -270,7 +271,7 @@ async def _install_and_start(plan: Plan, system: System, nodes: Sequence[Node]) 
 def _without_clock_faults(plan: Plan, reason: str) -> Plan:
     """Raises BadInput if the user has asked for them."""
     kinds = {name: kind for name, kind in plan.kinds.items() if kind.needs != "clocks"}
-    if len(kinds) < len(plan.kinds) and fault_keyword(plan) is None:
+    if len(kinds) < len(plan.kinds) and fault_keyword(plan) is None and not plan.experiment.scenario:
         raise FixedClock(f"Clock faults cannot work here, because {reason}: choose other faults with --nemesis.")
     nemesis = tuple(name for name in plan.experiment.nemesis if name in kinds or name not in plan.kinds)
     limitations = {**plan.limitations, "clocks": Limitation("This system", reason, here=True)}
@@ -298,11 +299,15 @@ def _cluster_spec(deployment: Deployment, first_start: FirstStart) -> ClusterSpe
     experiment, system = plan.experiment, plan.system
     own_server = experiment.server is not None
     prerequisites = system.prerequisites() if isinstance(system, ListsPrerequisites) else {}
+    faults = {name: kind.needs for name, kind in plan.kinds.items()}
+    optional = optional_capabilities(experiment, plan.backend, plan.limitations)
+    if experiment.scenario and CLOCK.name in faults:  # the few scenarios that need it are skipped if it cannot work
+        optional.add(faults.pop(CLOCK.name))
     return ClusterSpec(
         name=deployment.name,
         topology=plan.topology,
-        faults={name: kind.needs for name, kind in plan.kinds.items()},
-        optional=optional_capabilities(experiment, plan.backend, plan.limitations),
+        faults=faults,
+        optional=optional,
         faulty_disks=plan.faulty_disks,
         clock_rates=plan.clock_rates,
         keep=experiment.keep,

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from collections import Counter
+from collections.abc import Iterator
+from contextlib import contextmanager
 from itertools import product
 from typing import Final
 
@@ -16,9 +19,36 @@ from raftstorm.harness.scenarios.stage import READS, SNAPSHOTS, Stage
 
 WAITING_READS: Final = 8
 """A leader that wakes up may step down at any moment, and only the reads before that test it."""
+READ_INTERVAL_S: Final = 0.03
 
 
-async def _overwrite(stage: Stage, key: str, old: str) -> tuple[Request, Poll]:
+@contextmanager
+def reading(stage: Stage, node: str, key: str) -> Iterator[list[Request]]:
+    """Meanwhile, a node gets read after read, also if it leaves a few of them waiting. Yields the reads."""
+
+    async def read() -> None:
+        while True:
+            waiting = Counter(each.invocation.read for each in reads if not each.done())
+            modes = [mode for mode in stage.requests.strong_modes if waiting[mode] < WAITING_READS]
+            reads.extend(stage.requests.read_in_mode(node, key, mode) for mode in modes)
+            await stage.observer.world.sleep(READ_INTERVAL_S)
+
+    reads: list[Request] = []
+    task = stage.observer.world.spawn(read(), name="reads")
+    try:
+        yield reads
+    finally:
+        task.cancel()
+
+
+def send_waiting_reads(stage: Stage, paused: str, key: str) -> list[Request]:
+    reads: list[Request] = []
+    while len(reads) < WAITING_READS:
+        reads += stage.requests.read_strongly(paused, key)
+    return reads
+
+
+async def overwrite(stage: Stage, key: str, old: str) -> tuple[Request, Poll]:
     """Lets the others elect a leader, and change a value. Returns that write, and the new leader."""
     leader = await stage.commit(*stage.others(old))
     await stage.responses(leader, [write := stage.requests.write(leader, key)])
@@ -34,8 +64,8 @@ async def deposed_leader_is_asked(stage: Stage) -> Witness:
     await stage.glance()
     before, pause = stage[old], await stage.pause(old)
     await stage.connect(stage.others(old))
-    write, new = await _overwrite(stage, key, old)
-    reads = [stage.requests.read(old, key) for _ in range(WAITING_READS)]
+    write, new = await overwrite(stage, key, old)
+    reads = send_waiting_reads(stage, old, key)
     stage.requests.write(old, stage.requests.new_key())
     stage.say(f"send {old} reads of {key}, and a write")
     await stage.undo(pause)
@@ -49,7 +79,7 @@ async def deposed_leader_is_asked(stage: Stage) -> Witness:
 
 @scenario("reads-are-confirmed", needs=(PACKETS, PAUSE, READS))
 async def late_response_to_read(stage: Stage) -> Witness:
-    """A deposed leader gets a read, and then responses to heartbeats that it had sent before (dissertation, 6.4)."""
+    """A deposed leader gets reads, and between them responses to its earlier heartbeats (dissertation, 6.4)."""
     old = await stage.commit(key=(key := stage.requests.new_key()))
     near, far = stage.halves(old)
     await stage.connect([old, *near])  # the others then campaign first, and the next leader has no link to this one
@@ -58,22 +88,26 @@ async def late_response_to_read(stage: Stage) -> Witness:
     await stage.sleep(0.4 * stage.election_s)
     pause = await stage.pause(old)  # a leader that counts ticks then does not notice its lost majority
     await stage.connect(stage.others(old), one_way=product(near, [old]))
-    write, new = await _overwrite(stage, key, old)
+    write, new = await overwrite(stage, key, old)
     await stage.undo(pause)
-    read = stage.requests.read(old, key)
+    reads = stage.requests.read_strongly(old, key)
     stage.say(f"send {old} a read of {key}")
     await stage.glance()
-    if (leading := stage[old]).role != "leader" or read.done():
+    leading = stage[old]
+    if leading.role != "leader":
         reason = f"{old} stepped down before the responses could be released, which a longer election timeout may avoid"
         raise NotReached(reason, is_final=stage.attempt > 0)
-    await stage.undo(hold)
-    await stage.glance()
+    with reading(stage, old, key) as later_reads:  # a lease that is counted from a response begins anew
+        await stage.undo(hold)
+        await stage.glance()
+    reads += later_reads + stage.requests.read_strongly(old, key)
+    await stage.observer.refresh(old)
     waiting = stage[old]
-    await stage.within(stage.election_s, read.done)
+    await stage.within(stage.election_s, lambda: all(read.done() for read in reads))
     if waiting.term != before.term:
         raise NotReached(f"{old} may have learnt of term {waiting.term} before it handled the old responses")
-    text = f"{old} got a read in term {before.term}, and then old responses of {join_and(sorted(near))}, after"
-    return Witness(old, f"{text} {new.node} had changed the value", [before, new, leading], [write, read])
+    text = f"{old} got reads in term {before.term}, before and after old responses of {join_and(sorted(near))}, when"
+    return Witness(old, f"{text} {new.node} had changed the value", [before, new, leading], [write, *reads])
 
 
 @scenario("only-conflicts-are-cut", needs=("last_index", PACKETS, PAUSE))

@@ -17,8 +17,8 @@ from raftstorm.harness.plugins.fault import FaultKind
 from raftstorm.harness.scenarios.observer import NotReached, Observer, Unsupported
 from raftstorm.harness.world import Task
 
-KINDS: Final = ("partition", "packets", "pause", "kill", "power", "disk", "membership")
-PARTITION, PACKETS, PAUSE, KILL, POWER, DISK, MEMBERSHIP = KINDS
+KINDS: Final = ("partition", "packets", "pause", "kill", "power", "disk", "membership", "clock")
+PARTITION, PACKETS, PAUSE, KILL, POWER, DISK, MEMBERSHIP, CLOCK = KINDS
 UNVERIFIED: Final = "a fault was not verified"
 
 

@@ -6,11 +6,12 @@ node, or a new one with a new process number.
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import count
 from string import digits
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from raftstorm.checkers.events import EventType
 from raftstorm.harness import plugins
@@ -23,6 +24,15 @@ FIRST_KEY: Final = 500_000
 FIRST_PROCESS: Final = 100_000
 """Both are far above the numbers that the load uses."""
 LARGE_VALUES, LARGE_BYTES = 4, 100_000
+LEASES: Final = "leases"
+SESSIONS: Final = "sessions"
+EXPIRING: Final = (LEASES, SESSIONS)
+"""The workloads whose state expires. A scenario that uses one lists it among its needs."""
+
+
+class ExpiringWorkload(NamedTuple):
+    prefix: str
+    factory: ClientFactory
 
 
 @dataclass(eq=False)
@@ -55,14 +65,27 @@ class Requests:
     fresh_modes: Mapping[str, str]
     """By the prefix of their keys, the read modes in which a client must see its own write at any node."""
     max_value_bytes: int
+    strong_modes: Sequence[str]
+    """The read modes that must see every acknowledged write, with that of a lease first."""
+    expiring: Mapping[str, ExpiringWorkload]
+    """Those of `EXPIRING` that the run has."""
+    lock_ttl_s: float
+    timeout_s: float
+    """After this long, a client gives up on a request."""
     keys: list[str] = field(default_factory=list)
-    """Those of the current scenario."""
+    """Those of the current scenario, which are read back at its end."""
+    expiring_keys: dict[str, str] = field(default_factory=dict)
+    """The keys of the `expiring` workloads, each with the name of its workload."""
     error: PluginError | None = None
     writes_sent: int = 0
 
     def __post_init__(self) -> None:
         self._keys, self._values, self._processes = count(FIRST_KEY), count(1), count(FIRST_PROCESS)
         self._idle: dict[str, list[tuple[int, Client]]] = {node: [] for node in self.nodes}
+        self._idle_expiring: dict[tuple[str, str], list[tuple[int, Client]]] = defaultdict(list)
+        """By node and workload."""
+        self._holders: dict[Request, tuple[int, Client]] = {}
+        """By their grants. Such a client asks for no lock, since a server may grant one to its holder again."""
         self.pending: dict[Request, Task[None]] = {}
         self.large_keys: list[str] = []
         self.last_failed: dict[str, Request] = {}
@@ -73,6 +96,24 @@ class Requests:
         prefix = prefix or (self.workload.deletable_prefix if deletable else self.workload.prefix)
         self.keys.append(f"{prefix}{next(self._keys)}")
         return self.keys[-1]
+
+    def new_expiring_key(self, workload: str) -> str:
+        key = f"{self.expiring[workload].prefix}{next(self._keys)}"
+        self.expiring_keys[key] = workload
+        return key
+
+    def acquire(self, node: str, lock: str) -> Request:
+        return self._send(node, f="acquire", key=lock)
+
+    def release(self, node: str, grant: Request) -> Request:
+        """The client that got the lock sends it, with its token."""
+        assert grant.completion is not None
+        self._idle_clients(node, grant.key).append(self._holders.pop(grant))
+        return self._send(node, f="release", key=grant.key, value=grant.completion.value)
+
+    def add_once(self, node: str, key: str, element: int) -> Request:
+        """A second call with the same key and element is a retry, with the id of the first request."""
+        return self._send(node, f="add", key=key, value=element)
 
     def write(self, node: str, key: str) -> Request:
         self.writes_sent += 1
@@ -97,11 +138,25 @@ class Requests:
                 self._idle[node].append(each)
         return self._send(node, f="read", key=key, read=self.fresh_modes.get(key.rstrip(digits), self.read_mode))
 
+    def read_in_mode(self, node: str, key: str, mode: str) -> Request:
+        return self._send(node, f="read", key=key, read=mode)
+
+    def read_strongly(self, node: str, key: str) -> list[Request]:
+        """Sends a read in each strong mode. Many servers use a lease for their ordinary reads, without saying so."""
+        return [self.read_in_mode(node, key, mode) for mode in self.strong_modes]
+
+    def _idle_clients(self, node: str, key: str) -> list[tuple[int, Client]]:
+        workload = self.expiring_keys.get(key)
+        return self._idle_expiring[node, workload] if workload else self._idle[node]
+
     def _send(self, node: str, **fields: Any) -> Request:
-        if not self._idle[node]:
+        idle = self._idle_clients(node, fields["key"])
+        if not idle:
+            workload = self.expiring_keys.get(fields["key"])
+            factory = self.expiring[workload].factory if workload else self.factory
             process = next(each for each in self._processes if self.nodes[each % len(self.nodes)] == node)
-            self._idle[node].append((process, self.factory(self.world, process)))
-        process, client = self._idle[node].pop()
+            idle.append((process, factory(self.world, process)))
+        process, client = idle.pop()
         request = Request(Invocation(process=process, node=node, time=self.world.now(), **fields))
         self.record(request.invocation, None)
         self.pending[request] = self.world.spawn(self._call(request, node, process, client), name="request")
@@ -117,8 +172,10 @@ class Requests:
             self.error = PluginError(f"The run ended early, because the client raised {plugins.describe(error)}.")
         finally:
             del self.pending[request]
-            if request.completion is not None and request.completion.type is not EventType.INFO:
-                self._idle[node].append((process, client))
+            if request.invocation.f == "acquire" and request.is_ok:
+                self._holders[request] = (process, client)
+            elif request.completion is not None and request.completion.type is not EventType.INFO:
+                self._idle_clients(node, request.key).append((process, client))
             else:
                 await client.close()
 
@@ -127,9 +184,13 @@ class Requests:
 
     async def disconnect(self, *nodes: str) -> None:
         for node in nodes:
-            while self._idle[node]:
-                await self._idle[node].pop()[1].close()
+            for idle in (self._idle[node], *(self._idle_expiring[node, name] for name in self.expiring)):
+                while idle:
+                    await idle.pop()[1].close()
 
     async def close(self) -> None:
         await cancel_all([*self.pending.values()])
         await self.disconnect(*self.nodes)
+        while self._holders:
+            _, (_, client) = self._holders.popitem()
+            await client.close()

@@ -6,8 +6,8 @@ any node of one half with the other half. That makes the same steps work for thr
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable, Iterator, Sequence
+from contextlib import asynccontextmanager, contextmanager
 from dataclasses import dataclass, field
 from itertools import groupby, permutations, product
 from random import Random
@@ -20,11 +20,22 @@ from raftstorm.checkers.overload import Overload
 from raftstorm.checkers.scenario_log import NodeState, Step
 from raftstorm.checkers.traces.records import LAG_NS, Poll
 from raftstorm.harness.nemesis.catch_up import MAX_RETRANSMISSION_S
-from raftstorm.harness.scenarios.faults import DISK, KILL, KINDS, PACKETS, PARTITION, PAUSE, POWER, Fault, Faults
+from raftstorm.harness.scenarios.faults import (
+    DISK,
+    KILL,
+    KINDS,
+    PACKETS,
+    PARTITION,
+    PAUSE,
+    POWER,
+    UNVERIFIED,
+    Fault,
+    Faults,
+)
 from raftstorm.harness.scenarios.links import Links
 from raftstorm.harness.scenarios.member_requests import MemberRequests
 from raftstorm.harness.scenarios.observer import WAIT_INTERVAL_S, NotReached, Observer, TimedOut, Unsupported, campaigns
-from raftstorm.harness.scenarios.requests import Request, Requests
+from raftstorm.harness.scenarios.requests import EXPIRING, Request, Requests
 from raftstorm.harness.world.load_meter import LoadMeter
 
 T = TypeVar("T")
@@ -44,6 +55,7 @@ CRASHES, SNAPSHOTS, FIVE_NODES, TRANSFER = "crashes", "snapshots", "five nodes",
 READS: Final = "linearizable reads"
 FRESH_READS: Final = "linearizable or sequential reads"
 REAL_NODES: Final = "real nodes"
+SLOW_CLOCK: Final = "--drift within what --drift-bound allows"
 MEMBER_CHANGES, LEARNERS = "add_member() and remove_member()", "add_learner() and promote_learner()"
 MEMBER_NEEDS: Final = ("voters", MEMBER_CHANGES, LEARNERS)
 LONE_START: Final = "a server that reports its status after a restart without a majority"
@@ -88,6 +100,8 @@ class Stage:
     """The nodes that have campaigned or led."""
     on_timeout: Callable[[Stage, int], Awaitable[None]]
     """Called before a wait gives up, with the time since which the connected majority has failed requests."""
+    slow_clocks: Sequence[str]
+    """The nodes whose monotonic clocks are slower than the others, by no more than leases must allow for."""
     member_requests: MemberRequests | None = None
     attempt: int = 0
     election_s: float = 0.0
@@ -152,6 +166,8 @@ class Stage:
             READS: not self.checks_reads and f"the promise of {READS}",
             FRESH_READS: not self.requests.fresh_modes and f"the promise of {FRESH_READS}",
             REAL_NODES: not self.is_real and REAL_NODES,
+            SLOW_CLOCK: not self.slow_clocks and SLOW_CLOCK,
+            **{name: name not in self.requests.expiring and f"the workload {name}" for name in EXPIRING},
             LONE_START: not self.starts_alone and LONE_START,
             SNAPSHOTS: self.no_snapshots if has_snapshots else f"snapshot_index or log_entries(){error}",
             CRASHES: self.crash_kind not in self.faults.kinds and f"{KILL} faults",
@@ -301,6 +317,22 @@ class Stage:
     async def replace_cut(self, cut: Fault | None, groups: Sequence[Nodes]) -> None:
         await self.faults.replace_cut(self._cut, cut)
         self._cut = cut
+        self._tell_cut(cut, groups)
+
+    @asynccontextmanager
+    async def cutting(self, *groups: Nodes, one_way: Iterable[tuple[str, str]] = ()) -> AsyncIterator[None]:
+        """Like `connect`, for steps that cannot wait until the cut is verified. It must open no link.
+
+        They begin as soon as its rules are in place, and the attempt fails afterwards if it had no effect."""
+        cut = self.begin_cut(groups, [*one_way])
+        assert cut is not None
+        await self.observer.wait(lambda: self.faults.is_applied(cut), UNVERIFIED, self.recovery_s)
+        self._tell_cut(cut, groups)
+        yield
+        await self.faults.replace_cut(self._cut, cut)
+        self._cut = cut
+
+    def _tell_cut(self, cut: Fault | None, groups: Sequence[Nodes]) -> None:
         connected = "; ".join(join_and(sorted(group)) for group in groups)
         text = f"connect {f'only {connected}' if cut else 'all nodes'}" if groups else "disconnect all nodes"
         one_way = [f"{sender} to {to}" for sender, to in sorted(self.links.open) if (to, sender) not in self.links.open]
@@ -538,15 +570,19 @@ class Stage:
     # Sequences that several scenarios share
 
     async def lead(self, node: str) -> None:
+        leader = await self.elect()
+        if leader != node:
+            await self.succeed(leader, node)
+
+    async def succeed(self, leader: str, node: str) -> None:
         """Gives a node a newer log than its only neighbours have, so that it alone can win."""
-        if (leader := await self.elect()) != node:
-            near, far = self.halves(leader, node)
-            await self.connect([leader, *near])
-            await self.commit(leader, *near)
-            await self.connect([node, *far])
-            if (winner := await self.elect(node, *far)) != node:
-                raise NotReached(f"{winner} was elected instead of {node}")
-            self.say(f"{node} leads term {self[node].term}")
+        near, far = self.halves(leader, node)
+        await self.connect([leader, *near])
+        await self.commit(leader, *near)
+        await self.connect([node, *far])
+        if (winner := await self.elect(node, *far)) != node:
+            raise NotReached(f"{winner} was elected instead of {node}")
+        self.say(f"{node} leads term {self[node].term}")
 
     async def depose(self, leader: str, among: Nodes = ()) -> None:
         """Waits until a leader that is cut off has stepped down, or will at its next contact. Or else kills it."""

@@ -22,11 +22,11 @@ async def _hand_over(stage: Stage, old: str, target: str, errors: list[str]) -> 
         raise NotReached(f"{old} did not hand over to {target}", is_final=stage[old].term == term)
     if not await stage.responses(target, [stage.requests.write(target, key := stage.requests.new_key())]):
         raise NotReached(f"{target} acknowledged no write after the transfer")
-    read = stage.requests.read(old, key)
+    reads = stage.requests.read_strongly(old, key) or [stage.requests.read(old, key)]
     await stage.observer.refresh(old)
     polls = stage[old], stage[target]
     stage.say(f"{target} leads term {polls[1].term}, and writes {key}. Send {old} a read of it")
-    await stage.within(stage.election_s, read.done)
+    await stage.within(stage.election_s, lambda: all(read.done() for read in reads))
     return polls
 
 
@@ -53,8 +53,9 @@ async def read_after_transfer(stage: Stage) -> Witness:
     """The old leader gets a read of the new one's write, before it has heard of the new term (dissertation, 6.4.1)."""
     target, *_ = rest = stage.others(old := await stage.elect())
     for node in (old, target):
-        await stage.connect_clients(node, 1)
-    await stage.delay(rest, [old], share=0.6)
+        await stage.connect_clients(node, len(stage.requests.strong_modes))
+    # The delay uses up as much of the lease, so it is long only once the old leader has heard of the new term too soon.
+    await stage.delay(rest, [old], share=0.6 if stage.attempt else 0.3)
     with stage.transferring(old, target) as errors:
         asked, new = await _hand_over(stage, old, target, errors)
     if asked.term >= new.term:

@@ -14,7 +14,7 @@ from raftstorm.checkers.raft_invariants import INVARIANTS, invariant_id
 from raftstorm.checkers.traces.records import Poll
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import CannotRun, PluginError
-from raftstorm.harness.scenarios.faults import KINDS, Fault, NotHealed
+from raftstorm.harness.scenarios.faults import CLOCK, KINDS, Fault, NotHealed
 from raftstorm.harness.scenarios.observer import NotReached, Stopped
 from raftstorm.harness.scenarios.progress import Stalled
 from raftstorm.harness.scenarios.requests import Request
@@ -25,7 +25,7 @@ from raftstorm.harness.world import Cancelled
 T = TypeVar("T")
 FIELDS: Final = ("vote", "commit", "applied", "last_index", "last_term", "snapshot_index")
 LIMIT_S: Final = 600
-NEEDS: Final = (*FIELDS, *KINDS, SNAPSHOTS, FIVE_NODES)
+NEEDS: Final = (*FIELDS, *(kind for kind in KINDS if kind != CLOCK), SNAPSHOTS, FIVE_NODES)
 
 
 class UserStage:

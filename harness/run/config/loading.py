@@ -54,6 +54,7 @@ from raftstorm.harness.run.config.plugin_selection import (
 )
 from raftstorm.harness.run.config.scenario_options import (
     check_scenarios,
+    needed_workloads,
     resolve_scenarios,
     safe_settings,
     scenario_faults,
@@ -280,12 +281,14 @@ def _resolve(experiment: Experiment, backend: Backend, *, has_chosen_workloads: 
 
 
 def _with_clock_workloads(experiment: Experiment, backend: Backend) -> Experiment:
-    """Skew can only show in what depends on clocks. Scenarios and swarms choose such operations themselves."""
-    if CLOCK.name not in experiment.fault_kinds or experiment.scenario or experiment.swarm:
-        return experiment
-    if experiment.time_limit < CLOCK_WORKLOADS_MIN_S or 0 < experiment.rate < CLOCK_WORKLOADS_MIN_RATE:
-        return experiment
+    """Skew can only show in what depends on clocks. A swarm chooses such operations itself."""
     added = clock_workloads(backend.system, experiment.read_mode)
+    is_too_little = experiment.time_limit < CLOCK_WORKLOADS_MIN_S or 0 < experiment.rate < CLOCK_WORKLOADS_MIN_RATE
+    if experiment.scenario:
+        needed = needed_workloads(experiment, backend.system)
+        added = [name for name in added if name in needed]
+    elif CLOCK.name not in experiment.fault_kinds or experiment.swarm or is_too_little:
+        return experiment
     return msgspec.structs.replace(experiment, workload=tuple(dict.fromkeys([*experiment.workload, *added])))
 
 

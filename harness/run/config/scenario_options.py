@@ -24,6 +24,7 @@ from raftstorm.harness.run.config.plugin_selection import ALL, NONE, USUAL, reso
 from raftstorm.harness.run.config.stated_promises import withdrawals
 from raftstorm.harness.scenarios import SCENARIOS
 from raftstorm.harness.scenarios.faults import DISK, KILL, KINDS, PARTITION, POWER
+from raftstorm.harness.scenarios.requests import EXPIRING
 from raftstorm.harness.scenarios.scenario import Scenario
 
 SIZES: Final = (3, 5, 7)
@@ -77,10 +78,29 @@ def scenario_workload(plan: Plan) -> Workload:
 
 
 def scenario_workloads(plan: Plan) -> list[Workload]:
-    """Adds follower-reads if the run has it, and if the clients of the first workload can serve its registers."""
+    """Returns those of the run's workloads whose operations scenarios send."""
     first = scenario_workload(plan)
-    others = (each for each in plan.workloads if getattr(each, "reads", "") == SEQUENTIAL and hasattr(each, "prefix"))
-    return [first, *others] if hasattr(first, "deletable_prefix") else [first]
+    used = [first]
+    if hasattr(first, "deletable_prefix"):  # its clients can then serve the registers of follower-reads
+        keyed = [each for each in plan.workloads if hasattr(each, "prefix")]
+        used += [each for each in keyed if getattr(each, "reads", "") == SEQUENTIAL]
+    return used + [each for each in plan.workloads if each.name in EXPIRING]
+
+
+def needed_workloads(experiment: Experiment, system: System) -> set[str]:
+    """Returns the further workloads that the chosen scenarios need."""
+    known = scenarios_of(system, experiment.system)
+    return {need for name in experiment.scenario for need in known[name].needs if need in EXPIRING}
+
+
+def slow_clocks(plan: Plan) -> list[str]:
+    """Returns the nodes with a slow clock, unless they are slower than the promised bound on drift allows."""
+    rates = plan.clock_rates
+    share = plan.experiment.lease_share
+    if not rates or share is None:
+        return []
+    fastest = max(rates.values())
+    return [node for node, rate in rates.items() if share <= rate / fastest < 1]
 
 
 def why_no_scenarios(plan: Plan, kinds: Collection[str]) -> str:

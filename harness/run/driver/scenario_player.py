@@ -28,14 +28,19 @@ from raftstorm.harness.plugins.client import NULL, READ_MODES, SEQUENTIAL, STRON
 from raftstorm.harness.plugins.fault import FaultKind
 from raftstorm.harness.plugins.node.capabilities import RequestsChanges, SeesRetransmissions
 from raftstorm.harness.plugins.system import Definite, Indefinite, ReportsLog, TransfersLeadership, traits
-from raftstorm.harness.run.config.scenario_options import scenario_workload, scenario_workloads, scenarios_of
+from raftstorm.harness.run.config.scenario_options import (
+    scenario_workload,
+    scenario_workloads,
+    scenarios_of,
+    slow_clocks,
+)
 from raftstorm.harness.run.config.stated_promises import withdrawals
 from raftstorm.harness.run.driver.parts import Parts
 from raftstorm.harness.run.driver.recovery_wait import recovery_terms
 from raftstorm.harness.run.driver.scenario_violations import Finding, is_expected, judge
 from raftstorm.harness.run.shared_scenarios import Learnt, ListState
 from raftstorm.harness.scenarios.attempts import ATTEMPTS, Attempts
-from raftstorm.harness.scenarios.faults import Faults, NotHealed, NotRestarted
+from raftstorm.harness.scenarios.faults import CLOCK, Faults, NotHealed, NotRestarted
 from raftstorm.harness.scenarios.member_requests import MemberRequests
 from raftstorm.harness.scenarios.observer import (
     NotReached,
@@ -47,7 +52,7 @@ from raftstorm.harness.scenarios.observer import (
 )
 from raftstorm.harness.scenarios.occasions import require_occasion
 from raftstorm.harness.scenarios.progress import Stalled, read_back, require_majority, serve, settle
-from raftstorm.harness.scenarios.requests import Requests
+from raftstorm.harness.scenarios.requests import EXPIRING, ExpiringWorkload, Requests
 from raftstorm.harness.scenarios.scenario import Records, Witness
 from raftstorm.harness.scenarios.stage import FIVE_NODES, MEMBER_NEEDS, MIN_STALL_S, SNAPSHOTS, Stage
 from raftstorm.results.storage.masking import mask
@@ -104,20 +109,42 @@ class ScenarioPlayer:
         promised = [each for each in scenario_workloads(plan) if own_promise(each.name) not in self._withdrawn]
         self._checkers = {each.name: (each.owns, each.checkers(options)) for each in promised}
         mode = options.read_mode or READ_MODES[0]
-        modes = {getattr(each, "prefix", ""): options.read_mode or getattr(each, "reads", mode) for each in promised}
+        readable = [each for each in promised if each.name not in EXPIRING]
+        modes = {getattr(each, "prefix", ""): options.read_mode or getattr(each, "reads", mode) for each in readable}
         fresh_modes = {prefix: each for prefix, each in modes.items() if each in (*STRONG_MODES, SEQUENTIAL)}
         large_bytes = traits(system).max_value_bytes * hasattr(workload, "large_value")
         can_delete = traits(system).deletes_keys and hasattr(workload, "deletable_prefix") and mode == READ_MODES[0]
         factory = workload.client(system, parts.client_nodes, options)
+        offered_modes = [options.read_mode] if options.read_mode else system.read_modes
+        expiring = {
+            each.name: ExpiringWorkload(getattr(each, "prefix", ""), each.client(system, parts.client_nodes, options))
+            for each in promised
+            if each.name in EXPIRING
+        }
+        requests = Requests(
+            world,
+            [*self._nodes],
+            workload,
+            factory,
+            mode,
+            self._record,
+            can_delete,
+            fresh_modes,
+            large_bytes,
+            strong_modes=[each for each in reversed(STRONG_MODES) if each in offered_modes],
+            expiring=expiring,
+            lock_ttl_s=options.lease_ttl_s,
+            timeout_s=options.call_timeout_s,
+        )
+        if parts.capabilities.clocks is None:  # that may have turned out only when the nodes were set up
+            kinds = {name: kind for name, kind in kinds.items() if name != CLOCK}
         self._observer = Observer(world, [*self._nodes], self._poller.hasten, self._on_wait, recovery_s)
         has_snapshots = any(each and each.snapshot_index is not None for each in parts.monitor.view().values())
         network = parts.capabilities.network
         self._stage = Stage(
             self._observer,
             Faults(parts.nemesis, kinds, self._observer, recovery_s),
-            Requests(
-                world, [*self._nodes], workload, factory, mode, self._record, can_delete, fresh_modes, large_bytes
-            ),
+            requests,
             self._narrate,
             recovery_s,
             self._snapshot_index if has_snapshots or isinstance(system, ReportsLog) else None,
@@ -135,6 +162,7 @@ class ScenarioPlayer:
             PolledInvariants(self._withdrawn).promises,
             self.log.voters,
             require_majority,
+            slow_clocks(plan),
         )
         stage, membership, processes = self._stage, parts.capabilities.membership, parts.capabilities.processes
         if isinstance(membership, RequestsChanges) and processes is not None:
@@ -466,7 +494,8 @@ class ScenarioPlayer:
         if event.process == NEMESIS:
             self._stage.faults.observe(event)
         requests = self._stage.requests
-        if event.process == NEMESIS or event.key in requests.keys or event.key in requests.large_keys:
+        own_keys = (requests.keys, requests.large_keys, requests.expiring_keys)
+        if event.process == NEMESIS or any(event.key in keys for keys in own_keys):
             self._events.append(event)
 
     def _narrate(self, step: Step) -> None:

@@ -94,7 +94,8 @@ class ClientSystem(BaseSystem):
         if self.deletes_keys:
             self.session_class = type(self.session_class.__name__, (self.session_class,), {"delete": _delete})
         own = [plugin.name for kind, plugin in self._contributions if kind == "workload"]
-        self.derives_workloads = not getattr(self, "workloads", ())
+        if not getattr(self, "workloads", ()):  # `with_parameters` runs this again, when they are filled in
+            self.derives_workloads = True
         self.workloads = getattr(self, "workloads", ()) or [*supported_workloads(self, every_type=True), *own]
         self._plain_forms = {family: names[:1] for family, names in select_forms(self).items()}
         self._errors = ClientErrors(client, forms=FormChooser(self._plain_forms))

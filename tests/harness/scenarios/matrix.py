@@ -18,12 +18,26 @@ from raftstorm.checkers.scenario_log import Ending
 from raftstorm.harness.run.driver.scenario_player import ScenarioPlayer, ScenarioViolated
 from raftstorm.harness.scenarios import SCENARIOS
 from tests.command import command_output
-from tests.harness.scenarios import member_textbook, varied_textbook
+from tests.harness.scenarios import lease_raft, lease_textbook, member_textbook, varied_textbook
 from tests.harness.scenarios.member_matrix import MEMBER_CLAIMS, MEMBER_REQUIRED, member_options, member_variations
 from tests.harness.scenarios.member_raft import WAYS
 from tests.harness.scenarios.virtual_textbook import use_textbook_backend, with_failing_disks
 from tests.virtual_time import use_virtual_time
 
+LEASE_CLAIMS = {
+    "frozen-leader-loses-time": ["lease-on-wall-clock"],
+    "cut-off-leader-loses-time": ["lease-on-wall-clock"],
+    "slow-responses-then-cut": ["lease-from-response"],
+    "slow-clock-leads": ["lease-ignores-drift"],
+    "campaign-during-lease": ["voters-ignore-lease"],
+    "voter-clock-jumps": ["voter-on-wall-clock"],
+    "voter-restarts-during-lease": ["voter-forgets-lease"],
+    "leader-clock-jumps-during-lock": ["lock-on-wall-clock"],
+    "follower-clock-jumps-during-lock": ["lock-on-wall-clock"],
+    "lock-expires-without-follower": ["lock-expires-locally"],
+}
+WITH_CLOCKS = (*LEASE_CLAIMS, "deposed-leader-is-asked", "late-response-to-read", "read-after-transfer")
+"""These are played on a server that may have a lease."""
 CLAIMS = {
     "healthy-cluster-commits": ["ignore-acks"],
     "each-majority-commits": ["needs-every-vote", "needs-every-copy"],
@@ -39,7 +53,7 @@ CLAIMS = {
     "new-leader-reads": ["read-before-own-commit"],
     "late-acknowledgement": ["keep-match", "count-old-acks", "commit-alone"],
     "deposed-leader-is-asked": ["local-reads"],
-    "late-response-to-read": ["late-response-confirms-read", "local-reads"],
+    "late-response-to-read": ["late-response-confirms-read", "local-reads", "lease-from-response"],
     "deposed-leader-appends": ["accept-old-appends"],
     "short-stale-log": ["keep-conflicts", "answer-on-append"],
     "long-stale-log": ["no-previous-check", "apply-before-commit"],
@@ -80,9 +94,10 @@ CLAIMS = {
     "partial-partition-lasts": ["lead-without-quorum"],
     "snapshot-receiver-restarts": ["resume-mid-snapshot"],
     "snapshot-sender-is-lost": ["wait-for-old-sender"],
+    **LEASE_CLAIMS,
     **MEMBER_CLAIMS,
 }
-"""The others need slow disks or a membership fault, and are tested on the bundled node."""
+"""The others need slow disks, sessions or a membership fault, and are tested on the bundled node."""
 REQUIRED = {
     "read-before-own-commit": ["heartbeat-reads"],
     "late-response-confirms-read": ["heartbeat-reads"],
@@ -92,6 +107,10 @@ REQUIRED = {
     "lead-without-quorum": ["pre-vote", "sticky", "step-down", "promises-failover"],
     **{f"crash-at-each-{name}-step": ["several-files"] for name in ("install", "compaction", "truncation")},
     **{f"{role}-cannot-store": ["disks"] for role in ("leader", "follower", "voter")},
+    **{mistake: ["leases"] for mistake in lease_raft.MISTAKES if not mistake.startswith("lock")},
+    "slow-clock-leads": ["drift"],
+    "voter-clock-jumps": ["long-timeouts"],
+    "voter-restarts-during-lease": ["long-timeouts"],
     **MEMBER_REQUIRED,
 }
 """The variations without which a scenario cannot be played, or a mistake cannot be made."""
@@ -121,6 +140,8 @@ def sample(scenario, seed):
     nodes = 5 if scenario in ("late-acknowledgement", "change-before-first-commit") or rng.random() < 0.3 else 3
     variations += [name for name in ("forwards", "one-connection") if rng.random() < 0.25]
     variations += member_variations(rng) if scenario in MEMBER_CLAIMS else []
+    if scenario in WITH_CLOCKS and rng.random() < 0.6:
+        variations.append("leases")
     return nodes, variations, left_out
 
 
@@ -129,6 +150,8 @@ def options(nodes, variations, left_out, mistake):
     variations = [name for name in variations if name != HARMLESS.get(mistake)]
     variations, member_settings = member_options(variations)
     system = member_textbook if {*variations} & {*WAYS} else varied_textbook
+    if "clocks" in variations:
+        system = lease_textbook
     parameters = {
         "variations": "+".join(variations) or "none",
         "left_out": "+".join(left_out) or "nothing",
@@ -147,10 +170,15 @@ def play(scenario, seed, mistake="none", combination=None):
         raise _Played
 
     played, (nodes, variations, left_out) = [], combination or sample(scenario, seed)
-    arguments = options(nodes, variations := [*variations, *REQUIRED.get(scenario, ())], left_out, mistake)
+    variations = [*variations, *REQUIRED.get(scenario, ())]
+    clocks = contextlib.nullcontext()
+    if scenario in WITH_CLOCKS:
+        variations.append("clocks")
+        clocks = lease_textbook.with_clocks(drift="drift" in variations)
+    arguments = options(nodes, variations, left_out, mistake)
     disks = with_failing_disks() if "disks" in variations else contextlib.nullcontext()
     members = member_textbook.with_member_changes() if scenario in MEMBER_CLAIMS else contextlib.nullcontext()
-    with mock.patch.object(ScenarioPlayer, "play", play_and_end), disks, members, contextlib.suppress(_Played):
+    with mock.patch.object(ScenarioPlayer, "play", play_and_end), disks, members, clocks, contextlib.suppress(_Played):
         raise AssertionError(command_output("run", *arguments, f"--scenario={scenario}", f"--seed={seed}", "--runs=1"))
     return played[0]
 

@@ -51,6 +51,17 @@ def test_a_small_sample_of_the_matrix(scenario):
         ("long-stale-log-gets-snapshot", "keep-log-after-snapshot", "retransmits", ""),
         ("deposed-leader-appends", "accept-old-appends", "batch-of-one eager retransmits", ""),
         ("late-acknowledgement", "keep-match", "eager", ""),
+        ("frozen-leader-loses-time", "lease-on-wall-clock", "leases", ""),
+        ("cut-off-leader-loses-time", "lease-on-wall-clock", "leases pre-vote step-down", ""),
+        ("late-response-to-read", "lease-from-response", "leases", ""),
+        ("slow-responses-then-cut", "lease-from-response", "leases pre-vote step-down", ""),
+        ("slow-clock-leads", "lease-ignores-drift", "leases step-down", ""),
+        ("campaign-during-lease", "voters-ignore-lease", "leases pre-vote", ""),
+        ("voter-clock-jumps", "voter-on-wall-clock", "leases pre-vote", ""),
+        ("voter-restarts-during-lease", "voter-forgets-lease", "leases pre-vote", ""),
+        ("read-after-transfer", "lease-kept-through-transfer", "leases", ""),
+        ("follower-clock-jumps-during-lock", "lock-on-wall-clock", "", ""),
+        ("lock-expires-without-follower", "lock-expires-locally", "pre-vote", ""),
     ],
 )
 def test_a_scenario_passes_the_correct_server_and_exposes_its_mistake(scenario, mistake, variations, left_out):

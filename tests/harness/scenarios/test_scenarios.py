@@ -7,7 +7,15 @@ from raftstorm.checkers.scenario_log import Ending
 from raftstorm.checkers.traces.polled_invariants import MEMBER_RULES, PROGRESS_RULES, SCENARIO_RULES
 from raftstorm.harness.scenarios import SCENARIOS
 from raftstorm.harness.scenarios.member_steps import COMMON_NEEDS
-from raftstorm.harness.scenarios.stage import FIVE_NODES, FRESH_READS, LEARNERS, LONE_START, READS, REAL_NODES
+from raftstorm.harness.scenarios.stage import (
+    FIVE_NODES,
+    FRESH_READS,
+    LEARNERS,
+    LONE_START,
+    READS,
+    REAL_NODES,
+    SLOW_CLOCK,
+)
 from tests.harness.scenarios.simulated import play
 from tests.paths import manual_page
 from tests.sampling import sizes
@@ -42,6 +50,14 @@ EXPOSES = {
     "transfer-to-stalled-node": ("never-give-up-transfer", "Leadership transfer timeout"),
     "snapshot-loses-leader": ("never-send-snapshot", "Follower catch-up"),
     "transfer-loses-leader": ("never-give-up-transfer", "Leadership transfer timeout"),
+    "read-after-transfer": ("lease-kept-through-transfer", "had been acknowledged"),
+    "frozen-leader-loses-time": ("wall-clock-lease", "had been acknowledged"),
+    "cut-off-leader-loses-time": ("wall-clock-lease", "had been acknowledged"),
+    "voter-restarts-during-lease": ("vote-at-once-after-restart", "had been acknowledged"),
+    "leader-clock-jumps-during-lock": ("expiry-by-wall-clock", "a lease lasts at least"),
+    "follower-clock-jumps-during-lock": ("expiry-by-wall-clock", "a lease lasts at least"),
+    "lock-expires-without-follower": ("expiry-by-clock", "had its release with the token"),
+    "retry-after-timeout": ("session-expiry-by-clock", "only once"),
     "removal-loses-leader": ("deny-what-may-come", "certainly failed"),
 }
 
@@ -59,6 +75,7 @@ QUICK = (
     "crash-around-snapshot",
     "lagging-follower-is-read",
     "transfer-during-writes",
+    "frozen-leader-loses-time",
     "leader-cannot-store",
     "promoted-node-votes",
 )
@@ -71,6 +88,7 @@ NEVER_PASS = {
     "snapshot-sender-is-lost": "a snapshot took only",
     "node-is-added-while-down": "did not make",
     **{name: "needs real nodes" for name, each in SCENARIOS.items() if REAL_NODES in each.needs},
+    "slow-clock-leads": "needs --drift",
 }
 """Such a scenario may expose a bug of this node all the same."""
 
@@ -96,7 +114,13 @@ def test_the_correct_node_passes_one_after_another(nodes, seeds):
     assert sum(each.outcome is Ending.PASSED for each in plays) > 0.85 * (len(plays) - seeds * len(NEVER_PASS))
 
 
-SHORT_NAMES = {LONE_START: "lone start", READS: "reads", FRESH_READS: "follower reads", LEARNERS: "learners"}
+SHORT_NAMES = {
+    LONE_START: "lone start",
+    READS: "reads",
+    FRESH_READS: "follower reads",
+    LEARNERS: "learners",
+    SLOW_CLOCK: "`--drift`",
+}
 
 
 def test_the_manual_has_every_scenario_and_rule():
