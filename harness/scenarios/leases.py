@@ -239,6 +239,13 @@ async def _prepare_challenge(stage: Stage, leader: Poll) -> Challenge:
     return Challenge(candidate, voters, pause)
 
 
+async def _wake_up(stage: Stage, pause: Fault) -> int:
+    """Returns when the candidate was first seen to run again, which is before the end of its pause is verified."""
+    began_ns = stage.now()
+    await stage.undo(pause)
+    return stage.since(began_ns, *pause.stops)[0].polled
+
+
 async def _require_lease(
     stage: Stage, leader: Poll, voters: Nodes, probes: Sequence[Request], *, since_ns: int, asked_ns: int, what: str
 ) -> None:
@@ -278,8 +285,7 @@ async def voter_clock_jumps(stage: Stage) -> Witness:
         with reading(stage, old_leader, key) as probes:
             jump = begin_jump(stage, voters, JUMP_S)
             await stage.faults.confirm(jump)
-            await stage.undo(pause)
-            asked_ns = stage.now()
+            asked_ns = await _wake_up(stage, pause)
             successor = await stage.elect(candidate, *voters)
         succession = await _overwrite_and_read(stage, old_leader, successor, key)
     probes += succession.reads
@@ -303,8 +309,8 @@ async def voter_restarts_during_lease(stage: Stage) -> Witness:
             raise LostRace(f"a voter may have heard from {old_leader} again before the cut")
         with reading(stage, old_leader, key) as probes:
             restarted = await stage.restart(down)
-            await stage.undo(pause, down)
-            asked_ns = stage.now()
+            asked_ns = await _wake_up(stage, pause)
+            await stage.undo(down)
             successor = await stage.elect(candidate, *voters)
         succession = await _overwrite_and_read(stage, old_leader, successor, key)
     probes += succession.reads

@@ -151,3 +151,10 @@ def test_a_fix_is_confirmed_by_a_scenario_that_cannot_pass_on_this_server():
 def test_the_summary_names_the_rules_that_need_five_nodes():
     out = command_output("run", *options(3, [], [], "none"), "--scenario=figure-8,late-acknowledgement", "--jobs=1")[1]
     assert 'Only five nodes can test "Commit quorum": add two nodes' in " ".join(out.split())
+
+
+@pytest.mark.heavy
+def test_a_system_without_clock_faults_or_locks_is_told_what_it_lacks():
+    plays = run("healthy-cluster-commits,frozen-leader-loses-time,lock-expires-without-follower", "none")["scenarios"]
+    assert [each["outcome"] for each in plays] == ["passed", "not reached", "not reached"]
+    assert [each["text"] for each in plays[1:]] == ["needs clock faults", "needs the workload leases"]
