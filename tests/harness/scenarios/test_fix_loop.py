@@ -74,7 +74,8 @@ def test_a_run_writes_a_reproducer_whose_passes_count_only_with_the_witness():
 def test_a_search_plays_every_scenario_first_and_then_gives_them_their_share():
     space, _ = read_space({"system": SYSTEM[1], "cluster": "local"})
     finished, first_pass = [], ceil(len(SCENARIOS) / PER_RUN)
-    for number in range(200):
+    runs = round(2.5 * first_pass / SHARE)  # enough for a second pass, in which some scenarios are played alone
+    for number in range(runs):
         trial = plan_scenario_run(space, number, number, finished, [])
         names = trial.choices["scenario"] if trial else ()
         plays = [Play(name, Ending.VIOLATED if name == "figure-8" else Ending.PASSED) for name in names]
@@ -83,7 +84,7 @@ def test_a_search_plays_every_scenario_first_and_then_gives_them_their_share():
     assert [play.name for run in finished[:first_pass] for play in run.scenarios] == [*SCENARIOS]
     assert not finished[first_pass].scenarios
     assert {play.name for run in finished[first_pass:] for play in run.scenarios} == {*SCENARIOS} - {"figure-8"}
-    assert sum(bool(run.scenarios) for run in finished) == pytest.approx(200 * SHARE, abs=1)
+    assert sum(bool(run.scenarios) for run in finished) == pytest.approx(runs * SHARE, abs=1)
     assert {run.choices["nodes"] for run in finished if run.scenarios} == {3, 5}
 
 
