@@ -109,3 +109,10 @@ def deviation_of(event: Event | None) -> Deviation | None:
         return msgspec.convert(event.value[DEVIATION], Deviation)
     except (KeyError, msgspec.ValidationError):
         return None
+
+
+def was_unseen(event: Event) -> bool:
+    """Returns True for the end of a clock fault that none of its targets has run with."""
+    if event.fault is None or not isinstance(event.evidence, dict) or not event.evidence:
+        return False
+    return all(isinstance(of_node, dict) and of_node.get(UNSEEN) for of_node in event.evidence.values())

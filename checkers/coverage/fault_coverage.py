@@ -21,7 +21,7 @@ from raftstorm.checkers.cluster.version_changes import NOT_LAUNCHED, not_launche
 from raftstorm.checkers.events import FINAL_RESTART, Event, EventType
 from raftstorm.checkers.fault_effects import CHILD
 from raftstorm.checkers.fault_outcomes import NO_EFFECT as NO_EFFECT
-from raftstorm.checkers.fault_outcomes import OBSTACLE, UNSEEN, Done, Obstacle, deviation_of
+from raftstorm.checkers.fault_outcomes import OBSTACLE, Done, Obstacle, deviation_of, was_unseen
 from raftstorm.checkers.history import History
 from raftstorm.checkers.verdict import Result, Verdict
 
@@ -197,17 +197,10 @@ def coverage(nemesis: Sequence[Event], requested_kinds: Sequence[str]) -> list[d
     for event in not_launched(nemesis):  # changes of version that never started the new version
         rows[event.f]["effective"] = max(0, rows[event.f]["effective"] - 1)
         rows[event.f]["reason"] = f"{NO_EFFECT}: {event.evidence[NOT_LAUNCHED]}"
-    for event in filter(_was_unseen, nemesis):
+    for event in filter(was_unseen, nemesis):
         rows[event.f]["effective"] = max(0, rows[event.f]["effective"] - 1)
         rows[event.f]["reason"] = f"{NO_EFFECT}: the paused server was not seen to run with the wrong clock"
     return list(rows.values())
-
-
-def _was_unseen(event: Event) -> bool:
-    """Returns True for the end of a clock fault that none of its targets has run with."""
-    if event.fault is None or not isinstance(event.evidence, dict) or not event.evidence:
-        return False
-    return all(isinstance(of_node, dict) and of_node.get(UNSEEN) for of_node in event.evidence.values())
 
 
 def affected_traffic(evidence: Any) -> int | None:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from raftstorm.checkers.cluster.fault_intervals import LAPSED
 from raftstorm.checkers.counterexample import join_and
+from raftstorm.checkers.fault_outcomes import was_unseen
 from raftstorm.harness.scenarios.faults import CLOCK, Fault
 from raftstorm.harness.scenarios.observer import NotReached
 from raftstorm.harness.scenarios.stage import Nodes, Stage
@@ -32,6 +32,5 @@ async def verified_at(stage: Stage, jump: Fault) -> int:
 async def end_jump_of_paused_node(stage: Stage, jump: Fault) -> None:
     """Such a jump is verified only as it ends, when the node runs again."""
     await stage.undo(jump)
-    evidence = jump.ending and jump.ending.evidence
-    if isinstance(evidence, dict) and evidence.get(LAPSED):
-        raise NotReached(evidence[LAPSED])
+    if jump.ending is not None and was_unseen(jump.ending):
+        raise NotReached("the paused server was not seen to run with the wrong clock")

@@ -16,7 +16,7 @@ from tests.harness.live.time_travel.test_rewind import descendants, wait_gone
 pytestmark = pytest.mark.processes
 
 SITECUSTOMIZE = """
-import ctypes, importlib.metadata, os, sys
+import ctypes, importlib.metadata, os, sys, traceback
 
 del os.sched_getaffinity, os.sched_setaffinity
 
@@ -25,9 +25,13 @@ def symbol(library, name, lookup=ctypes.CDLL.__getitem__):
         raise AttributeError(name)
     return lookup(library, name)
 
+def is_in_psutil():  # it has other means on other systems
+    frames = traceback.walk_stack(sys._getframe())
+    return any(frame.f_globals.get("__name__", "").startswith("psutil") for frame, _ in frames)
+
 def hide_proc(event, arguments):
     if event in ("open", "os.listdir", "os.scandir", "socket.bind", "socket.connect"):
-        if any(str(argument).startswith("/proc") for argument in arguments):
+        if any(str(argument).startswith("/proc") for argument in arguments) and not is_in_psutil():
             raise FileNotFoundError(2, "No such file or directory")
 
 def stat(path, original=os.stat, **options):

@@ -282,12 +282,13 @@ def _resolve(experiment: Experiment, backend: Backend, *, has_chosen_workloads: 
 
 def _with_clock_workloads(experiment: Experiment, backend: Backend) -> Experiment:
     """Skew can only show in what depends on clocks. A swarm chooses such operations itself."""
-    added = clock_workloads(backend.system, experiment.read_mode)
     is_too_little = experiment.time_limit < CLOCK_WORKLOADS_MIN_S or 0 < experiment.rate < CLOCK_WORKLOADS_MIN_RATE
     if experiment.scenario:
         needed = needed_workloads(experiment, backend.system)
-        added = [name for name in added if name in needed]
-    elif CLOCK.name not in experiment.fault_kinds or experiment.swarm or is_too_little:
+        added = [name for name in clock_workloads(backend.system, experiment.read_mode) if name in needed]
+    elif CLOCK.name in experiment.fault_kinds and not experiment.swarm and not is_too_little:
+        added = clock_workloads(backend.system, experiment.read_mode)
+    else:
         return experiment
     return msgspec.structs.replace(experiment, workload=tuple(dict.fromkeys([*experiment.workload, *added])))
 

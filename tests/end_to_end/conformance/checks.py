@@ -14,6 +14,7 @@ import pytest
 
 from raftstorm.checkers.coverage.fault_coverage import coverage, idle_faults
 from raftstorm.checkers.events import EventType
+from raftstorm.checkers.fault_outcomes import was_unseen
 from raftstorm.harness.nemesis import Command, Nemesis, Stop, generate_schedule, load_kinds, partition_shapes
 from raftstorm.harness.nemesis.commands import Begin
 from raftstorm.harness.nemesis.membership import LeadershipTransfer
@@ -300,6 +301,8 @@ async def many_faults_at_once(site: Site) -> None:
     unverified = Counter(
         event.f for event in recorder.events if event.type is EventType.INFO and event.value["action"] == "begin"
     )
+    # Nor does a clock fault that began and ended during a pause.
+    unseen = Counter(event.f for event in recorder.events if was_unseen(event))
     for row in coverage(recorder.events, tuple(kinds)):
-        assert 0 < row["effective"] == row["lifted"] - (idle + unverified)[row["kind"]], recorder.lines
+        assert 0 < row["effective"] == row["lifted"] - (idle + unverified + unseen)[row["kind"]], recorder.lines
     await site.verify()

@@ -273,8 +273,9 @@ def test_helper_processes_are_no_evidence(build: Callable[[str], str]) -> None:
     async def check(server: Server, faults: ShellClocks) -> None:
         await signal(server.node, pid := await server.start(), "STOP", STOPPED)
         evidence = await faults.shift("fault", {"n1": 5})
-        assert evidence.reason == "n1: the server did not read the skewed clock (process state T)"
-        assert (await faults.shift("fault", {"n1": 0})).details == {"n1": {"set_s": 0, "process": "T"}}
+        assert evidence.details == {"n1": {"set_s": 5, "process": "T"}}
+        ended = await faults.shift("fault", {"n1": 0})
+        assert ended.details == {"n1": {"set_s": 0, "process": "T", "unseen": True}}
         await signal(server.node, pid, "CONT", UNTIL_RESUMED)
 
     script = '(while sleep 0.05; do date; done > /dev/null &); exec "$0" "$1"'
