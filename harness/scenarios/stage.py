@@ -155,10 +155,17 @@ class Stage:
 
     def needs(self, *names: str) -> None:
         """Raises Unsupported unless the set-up has all these fields, kinds of fault and other things."""
+        lacking = self._lacking()
+        missing = (lacking[name] if name in lacking else not self.reports(name) and name for name in names)
+        if texts := [text for text in missing if isinstance(text, str) and text]:
+            raise Unsupported(f"needs {join_and(texts)}", texts)
+
+    def _lacking(self) -> dict[str, object]:
+        """Maps each need other than a field to the words for what is missing, or to a false value."""
         error = f" (which failed: {self.log_error()})" if self.log_error() else ""
         has_snapshots = self.snapshot_index is not None and (self.reports("snapshot_index") or not error)
         changes = self.member_requests.membership.change_kinds if self.member_requests else ()
-        lacking = {
+        return {
             MEMBER_CHANGES: not changes and MEMBER_CHANGES,
             LEARNERS: ChangeKind.PROMOTE not in changes and LEARNERS,
             FIVE_NODES: len(self.nodes) < 5 and FIVE_NODES,
@@ -173,9 +180,6 @@ class Stage:
             CRASHES: self.crash_kind not in self.faults.kinds and f"{KILL} faults",
             **{kind: kind not in self.faults.kinds and f"{kind} faults" for kind in KINDS},
         }
-        missing = (lacking[name] if name in lacking else not self.reports(name) and name for name in names)
-        if texts := [text for text in missing if isinstance(text, str) and text]:
-            raise Unsupported(f"needs {join_and(texts)}", texts)
 
     def say(self, text: str) -> None:
         running = self.observer.latest.keys() - self.observer.stopped

@@ -11,7 +11,7 @@ import msgspec
 
 from raftstorm.harness.backends.selection import is_simulator
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.nemesis.fault_alignment import CLOCK
+from raftstorm.harness.nemesis.clock import FAULT as CLOCK
 from raftstorm.harness.nemesis.schedule import INTERVAL_S, SHAPES, rarity_of
 from raftstorm.harness.plugins.client import READ_MODES
 from raftstorm.harness.plugins.fault import kind_names
@@ -379,7 +379,7 @@ def _must_name_workloads(experiment: Experiment, left_out: Sequence[str]) -> boo
     if experiment.scenario or (experiment.swarm and "swarm" not in left_out):
         return False
     replays_manual_faults = experiment.interactive and "interactive" in left_out
-    return CLOCK in experiment.fault_kinds or replays_manual_faults
+    return CLOCK.name in experiment.fault_kinds or replays_manual_faults
 
 
 def run_command(experiment: Experiment, left_out: Sequence[str] = ()) -> str:

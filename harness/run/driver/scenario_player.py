@@ -28,6 +28,7 @@ from raftstorm.harness.plugins.client import NULL, READ_MODES, SEQUENTIAL, STRON
 from raftstorm.harness.plugins.fault import FaultKind
 from raftstorm.harness.plugins.node.capabilities import RequestsChanges, SeesRetransmissions
 from raftstorm.harness.plugins.system import Definite, Indefinite, ReportsLog, TransfersLeadership, traits
+from raftstorm.harness.plugins.workload import Workload, WorkloadOptions
 from raftstorm.harness.run.config.scenario_options import (
     scenario_workload,
     scenario_workloads,
@@ -108,34 +109,8 @@ class ScenarioPlayer:
         workload, options = scenario_workload(plan), plan.experiment.workload_options(traits(system))
         promised = [each for each in scenario_workloads(plan) if own_promise(each.name) not in self._withdrawn]
         self._checkers = {each.name: (each.owns, each.checkers(options)) for each in promised}
-        mode = options.read_mode or READ_MODES[0]
-        readable = [each for each in promised if each.name not in EXPIRING]
-        modes = {getattr(each, "prefix", ""): options.read_mode or getattr(each, "reads", mode) for each in readable}
-        fresh_modes = {prefix: each for prefix, each in modes.items() if each in (*STRONG_MODES, SEQUENTIAL)}
-        large_bytes = traits(system).max_value_bytes * hasattr(workload, "large_value")
-        can_delete = traits(system).deletes_keys and hasattr(workload, "deletable_prefix") and mode == READ_MODES[0]
-        factory = workload.client(system, parts.client_nodes, options)
-        offered_modes = [options.read_mode] if options.read_mode else system.read_modes
-        expiring = {
-            each.name: ExpiringWorkload(getattr(each, "prefix", ""), each.client(system, parts.client_nodes, options))
-            for each in promised
-            if each.name in EXPIRING
-        }
-        requests = Requests(
-            world,
-            [*self._nodes],
-            workload,
-            factory,
-            mode,
-            self._record,
-            can_delete,
-            fresh_modes,
-            large_bytes,
-            strong_modes=[each for each in reversed(STRONG_MODES) if each in offered_modes],
-            expiring=expiring,
-            lock_ttl_s=options.lease_ttl_s,
-            timeout_s=options.call_timeout_s,
-        )
+        requests = self._create_requests(workload, promised, options)
+        has_strong_reads = workload in promised and (options.read_mode or READ_MODES[0]) in STRONG_MODES
         if parts.capabilities.clocks is None:  # that may have turned out only when the nodes were set up
             kinds = {name: kind for name, kind in kinds.items() if name != CLOCK}
         self._observer = Observer(world, [*self._nodes], self._poller.hasten, self._on_wait, recovery_s)
@@ -151,7 +126,7 @@ class ScenarioPlayer:
             lambda node, index: self._poller.keeps_entry(self._nodes[node], index),
             lambda: self._poller.log_error,
             self._transfer if isinstance(system, TransfersLeadership) else None,
-            workload in promised and mode in STRONG_MODES,
+            has_strong_reads,
             world.random("scenarios"),
             parts.monitor.unawaited,
             network.is_backing_off if isinstance(network, SeesRetransmissions) else None,
@@ -168,6 +143,38 @@ class ScenarioPlayer:
         if isinstance(membership, RequestsChanges) and processes is not None:
             stage.member_requests = MemberRequests(membership, processes, stage.faults, stage.requests, parts.recorder)
         parts.recorder.subscribe(self._observe)
+
+    def _create_requests(self, workload: Workload, promised: Sequence[Workload], options: WorkloadOptions) -> Requests:
+        parts = self._parts
+        system = parts.system
+        mode = options.read_mode or READ_MODES[0]
+        readable = [each for each in promised if each.name not in EXPIRING]
+        modes = {getattr(each, "prefix", ""): options.read_mode or getattr(each, "reads", mode) for each in readable}
+        fresh_modes = {prefix: each for prefix, each in modes.items() if each in (*STRONG_MODES, SEQUENTIAL)}
+        large_bytes = traits(system).max_value_bytes * hasattr(workload, "large_value")
+        can_delete = traits(system).deletes_keys and hasattr(workload, "deletable_prefix") and mode == READ_MODES[0]
+        factory = workload.client(system, parts.client_nodes, options)
+        offered_modes = [options.read_mode] if options.read_mode else system.read_modes
+        expiring = {
+            each.name: ExpiringWorkload(getattr(each, "prefix", ""), each.client(system, parts.client_nodes, options))
+            for each in promised
+            if each.name in EXPIRING
+        }
+        return Requests(
+            self._world,
+            [*self._nodes],
+            workload,
+            factory,
+            mode,
+            self._record,
+            can_delete,
+            fresh_modes,
+            large_bytes,
+            strong_modes=[each for each in reversed(STRONG_MODES) if each in offered_modes],
+            expiring=expiring,
+            lock_ttl_s=options.lease_ttl_s,
+            timeout_s=options.call_timeout_s,
+        )
 
     def may_have_lost_state(self) -> bool:
         """Returns True after a fault from which on Raft promises nothing, so that no scenario could be judged."""

@@ -93,14 +93,17 @@ class ClientSystem(BaseSystem):
         self.deletes_keys = operations.deletes_keys(client)
         if self.deletes_keys:
             self.session_class = type(self.session_class.__name__, (self.session_class,), {"delete": _delete})
-        own = [plugin.name for kind, plugin in self._contributions if kind == "workload"]
         if not getattr(self, "workloads", ()):  # `with_parameters` runs this again, when they are filled in
             self.derives_workloads = True
-        self.workloads = getattr(self, "workloads", ()) or [*supported_workloads(self, every_type=True), *own]
+            self.workloads = self._derived_workloads()
         self._plain_forms = {family: names[:1] for family, names in select_forms(self).items()}
         self._errors = ClientErrors(client, forms=FormChooser(self._plain_forms))
         self._world: World | None = None
         self._pollers: dict[str, StatusPoller] = {}
+
+    def _derived_workloads(self) -> Sequence[str]:
+        own = [plugin.name for kind, plugin in self._contributions if kind == "workload"]
+        return [*supported_workloads(self, every_type=True), *own]
 
     def parameters(self) -> Mapping[str, Parameter]:
         return declared_parameters(self._declared)

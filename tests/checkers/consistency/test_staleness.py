@@ -15,7 +15,6 @@ from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import READS, History, Operation
 from raftstorm.checkers.sequential.steps import INITIAL as NULL
 from raftstorm.checkers.sequential.steps import steps
-from raftstorm.results.storage.stored_verdict import decode_verdict
 from tests.checkers.consistency.histories import Row, history, random_history
 from tests.seeded_random import randoms
 
@@ -154,7 +153,7 @@ def test_staleness_is_a_lower_bound_and_exact_with_indexes(indexes: bool, rng: r
 def test_the_summary_counts_fresh_reads_too() -> None:
     rows: list[Row] = [(0, "w", "x", 1, 1, 2), *((1, "r", "x", 1, 3 + 2 * n, 4 + 2 * n) for n in range(98))]
     record, found = measured(history([*rows, (2, "r", "x", None, 302, 303)]))
-    numbers = summary(decode_verdict(record), found, 99)
+    numbers = summary(record, found, 99)
     assert (numbers["reads"], numbers["stale"]) == (99, 1)
     assert numbers["milliseconds"] == {"p50": 0.0, "p95": 0.0, "p99": 300.0, "max": 300.0}
     assert numbers["versions"]["max"] == 1
@@ -171,7 +170,7 @@ def test_the_summary_counts_fresh_reads_too() -> None:
 def test_histogram_has_an_overflow_bucket() -> None:
     rows: list[Row] = [(0, "w", "x", 1, 1, 2), (2, "r", "x", None, 10**6, 10**6 + 1)]
     record, found = measured(history(rows))
-    assert summary(decode_verdict(record), found, 1)["histogram_ms"][len(BUCKETS_MS)] == [None, 1]
+    assert summary(record, found, 1)["histogram_ms"][len(BUCKETS_MS)] == [None, 1]
 
 
 def test_reads_of_repeated_values_are_not_measured() -> None:

@@ -252,7 +252,7 @@ def test_runs_that_cannot_be_shrunk(capsys: pytest.CaptureFixture[str], monkeypa
     assert command("shrink", "other") == 3
     assert "does not contain the options" in capsys.readouterr().err
     quiet = experiment(time_limit=2, nemesis="none")
-    run = {"simulation": {"asked": msgspec.to_builtins(quiet)}}
+    run = {"simulation": {"asked": msgspec.to_builtins(quiet), "findings": []}}
     (folder / "run.json").write_bytes(msgspec.json.encode(run))
     assert command("shrink", "other", "--jobs", "1") == 3
     assert "does not fail" in capsys.readouterr().err

@@ -73,7 +73,7 @@ def test_faults_recur_at_the_same_times_and_targets(seed: str) -> None:
     assert command("schedule", "first", "--out", "s.toml") == 0
     head = Path("s.toml").read_text().splitlines()[1]
     again = head.removeprefix("# raftstorm run ").split()
-    assert again[:4] == ["--schedule", "s.toml", "--cluster", "sim"]
+    assert again[:6] == ["--schedule", "s.toml", "--workload", "register,follower-reads", "--cluster", "sim"]
     assert command("run", *again, "--name", "second") in (0, 1, 2)
     second = find(RESULTS, "second").run()
     assert second["simulation"]["drawn"] == first["simulation"]["drawn"]
