@@ -26,14 +26,14 @@ from tabulate import tabulate
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.harness.backends.docker.cluster import DockerCluster
 from raftstorm.harness.backends.docker.image import ensure
+from raftstorm.harness.driver.status_monitor import Monitor
 from raftstorm.harness.nemesis import Begin, Command, End, Nemesis, Stop, load_kinds
 from raftstorm.harness.plugins.backend import DISK_CAPABILITIES
 from raftstorm.harness.plugins.fault import FaultKind
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.node.capabilities import IN_FORCE, Capabilities
 from raftstorm.harness.plugins.system import Definite, Indefinite
-from raftstorm.harness.run.config.loading import build_experiment
-from raftstorm.harness.run.driver.status_monitor import Monitor
+from raftstorm.harness.run.planning import build_experiment
 from raftstorm.harness.systems.raft import SYSTEM
 from raftstorm.harness.world.real import RealWorld
 from raftstorm.harness.world.sync import Queue

@@ -15,7 +15,7 @@ from typing import Any
 
 import msgspec
 
-from raftstorm.harness.run.config.experiment import Experiment
+from raftstorm.harness.options.experiment import Experiment
 from raftstorm.results.storage.store import RunFolder
 
 NS = 10**9

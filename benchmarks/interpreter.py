@@ -19,10 +19,10 @@ from pathlib import Path
 
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import decode
+from raftstorm.harness.driver.load.interpreter import Interpreter
+from raftstorm.harness.driver.recorder import Recorder
 from raftstorm.harness.plugins import generator as gen
 from raftstorm.harness.plugins.client import Client, Completion, Invocation
-from raftstorm.harness.run.driver.interpreter import Interpreter
-from raftstorm.harness.run.driver.recorder import Recorder
 from raftstorm.harness.world import World
 from raftstorm.harness.world.real import RealWorld
 

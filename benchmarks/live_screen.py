@@ -57,7 +57,7 @@ def find_checker_process(folder: str) -> int:
     for command in Path("/proc").glob("[0-9]*/cmdline"):
         with suppress(OSError):
             words = command.read_bytes().decode(errors="replace").split("\0")
-            if "raftstorm.harness.live.online_checker" in words and words[-2].startswith(folder):
+            if "raftstorm.harness.checking.online_checker" in words and words[-2].startswith(folder):
                 return int(command.parent.name)
     raise SystemExit("the online checker is not running")
 

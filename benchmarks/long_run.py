@@ -28,19 +28,19 @@ from tabulate import tabulate
 from benchmarks.generated_run import NODES, NS, WALL_BASE_NS, generate
 from raftstorm.checkers.events import Event
 from raftstorm.checkers.servers.server_exits import ServerExit
-from raftstorm.harness.execution.exit_watcher import TICK_S, ExitWatcher
-from raftstorm.harness.live.online_checker import IDLE_EVENTS, HistoryTail, find_anomaly
+from raftstorm.harness.checking.online_checker import IDLE_EVENTS, HistoryTail, find_anomaly
+from raftstorm.harness.checking.stored_run import stored_experiment
+from raftstorm.harness.driver.coordinator import Coordinator
+from raftstorm.harness.driver.parts import Environment
+from raftstorm.harness.driver.recorder import MemoryRecorder
+from raftstorm.harness.driver.status_monitor import Monitor
 from raftstorm.harness.plugins.node import Layout, Node
 from raftstorm.harness.plugins.node.capabilities import Capabilities
 from raftstorm.harness.plugins.system import Status
-from raftstorm.harness.run.checking.stored_run import stored_experiment
-from raftstorm.harness.run.config.loading import read_plan
-from raftstorm.harness.run.driver.coordinator import Coordinator
-from raftstorm.harness.run.driver.parts import Environment
-from raftstorm.harness.run.driver.recorder import MemoryRecorder
-from raftstorm.harness.run.driver.status_monitor import Monitor
-from raftstorm.harness.run.progress import Progress
-from raftstorm.harness.run.runtime_tuning import tune_process
+from raftstorm.harness.progress import Progress
+from raftstorm.harness.run.planning import read_plan
+from raftstorm.harness.run.real.exit_watcher import TICK_S, ExitWatcher
+from raftstorm.harness.runtime_tuning import tune_process
 from raftstorm.harness.world.real import RealWorld
 from raftstorm.results.storage.store import RunFolder
 

@@ -25,8 +25,8 @@ from pathlib import Path
 
 from tabulate import tabulate
 
-from raftstorm.harness.execution.batch.machine_load import CpuMeter
-from raftstorm.harness.exploring.search_store import open_search
+from raftstorm.harness.batch.machine_load import CpuMeter
+from raftstorm.harness.search.search_store import open_search
 
 SAMPLE_INTERVAL_S = 1.0
 INJECTING = "injecting and verifying"

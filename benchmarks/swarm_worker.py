@@ -6,9 +6,9 @@ import sys
 import time
 
 from raftstorm.checkers.history import decode
-from raftstorm.harness.exploring.trial import DEFAULTS, check_simulated
-from raftstorm.harness.run.config.loading import read_plan
+from raftstorm.harness.run.planning import read_plan
 from raftstorm.harness.simulation import simulate as simulator
+from raftstorm.harness.trials.trial import DEFAULTS, check_simulated
 
 
 def measure(seed: int) -> tuple[float, float, float]:

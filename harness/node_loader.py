@@ -20,15 +20,18 @@ from types import CodeType, ModuleType
 from typing import Final, NoReturn
 
 from raftstorm.harness.errors import BadInput
+from raftstorm.harness.options.experiment import Experiment
+from raftstorm.harness.options.plan import create_plan
 from raftstorm.harness.plugins.node.bundle import node_files
-from raftstorm.harness.run.config.experiment import Experiment
-from raftstorm.harness.run.config.plan import create_plan
 
 NODE: Final = "raftstorm.node_image"
 DEPLOYED_NAME: Final = "node_image"
 SIMULATOR: Final = "raftstorm.harness.simulation"
-LIVE_SIMULATOR: Final = "raftstorm.harness.live.time_travel"
-SHRINKING: Final = ("raftstorm.harness.exploring.candidate_simulation", "raftstorm.harness.exploring.checkpoint")
+LIVE_SIMULATOR: Final = "raftstorm.harness.time_travel"
+SHRINKING: Final = (
+    "raftstorm.harness.shrink.simulated.candidate_simulation",
+    "raftstorm.harness.shrink.simulated.checkpoint",
+)
 """These extend the simulator's classes."""
 ROOTS: Final = (NODE, DEPLOYED_NAME, SIMULATOR, LIVE_SIMULATOR, *SHRINKING)
 

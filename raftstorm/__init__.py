@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
     from raftstorm.checkers.library import AnyModel
     from raftstorm.checkers.verdict import Result
-    from raftstorm.harness.run.config.plan import Plan
+    from raftstorm.harness.options.plan import Plan
     from raftstorm.results.storage.store import RunFolder
 
 __all__ = ["check", "read_run", "run"]
@@ -37,8 +37,8 @@ def check(history: str | PathLike[str] | bytes, model: AnyModel | Path | None = 
     `initial` and `step(state, op)`, or the path of a Python file that defines them; by default it is inferred.
     `options` are those of `raftstorm.checkers.library.check_bytes`, and `format` may be a Python file's path."""
     from raftstorm.checkers.library import check_bytes
+    from raftstorm.harness.checking.history_source import Source, load_format, load_model, read_source
     from raftstorm.harness.errors import BadInput
-    from raftstorm.harness.run.checking.history_source import Source, load_format, load_model, read_source
 
     try:
         source = Source("", history) if isinstance(history, bytes) else read_source(Path(history))
@@ -58,13 +58,14 @@ def run(experiment: str | PathLike[str] | None = None, /, **options: Any) -> Run
     those of the `experiment` file. With several `runs`, it returns the first one with the worst verdict. A
     reproducer runs until there is an answer, unless `runs` is given here. The result is valid only if its failure is
     gone, and unknown if nothing was shown."""
-    from raftstorm.checkers.scenario_log import remaining
+    from raftstorm.checkers.raft.scenario_log import remaining
     from raftstorm.checkers.verdict import Verdict, merge
-    from raftstorm.harness.execution import dispatch
-    from raftstorm.harness.execution.replay.answered_run import AnsweredRun, Attempts
-    from raftstorm.harness.execution.replay.confirmation import stored_baseline
-    from raftstorm.harness.run.config.loading import normalize, override, read_experiment
-    from raftstorm.harness.run.interrupts import treat_hangup_as_sigterm
+    from raftstorm.harness.interrupts import treat_hangup_as_sigterm
+    from raftstorm.harness.options.loading import normalize, override, read_experiment
+    from raftstorm.harness.run import dispatch
+    from raftstorm.harness.run.planning import prepare_plan
+    from raftstorm.harness.shrink.replay.answered_run import AnsweredRun, Attempts
+    from raftstorm.harness.shrink.replay.confirmation import stored_baseline
     from raftstorm.results.storage.stored_verdict import decode_verdict
 
     treat_hangup_as_sigterm()
@@ -74,7 +75,7 @@ def run(experiment: str | PathLike[str] | None = None, /, **options: Any) -> Run
         recorded, file = read_experiment(str(experiment))
         baseline = stored_baseline(file.content, str(experiment))
         options = override(recorded, normalize(options))
-    plan, _ = dispatch.prepare_plan(options)
+    plan, _ = prepare_plan(options)
     attempts = Attempts(baseline, Path(plan.experiment.results)) if baseline else None
     first_run_by_verdict: dict[Verdict, RunFolder] = {}
     cache: dict[str, Any] = {}
@@ -108,8 +109,8 @@ def _execute_quietly(plan: Plan, folder: RunFolder, cache: dict[str, Any]) -> tu
 
     from raftstorm.harness.backends.search_cache import shared_between_runs
     from raftstorm.harness.errors import CannotRun
-    from raftstorm.harness.execution import dispatch
-    from raftstorm.harness.run.progress import PlainDisplay, Progress
+    from raftstorm.harness.progress import PlainDisplay, Progress
+    from raftstorm.harness.run import dispatch
 
     progress = Progress()
     with shared_between_runs(cache):

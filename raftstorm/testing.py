@@ -257,7 +257,7 @@ def _flags(options: Mapping[str, object]) -> Iterator[str]:
         elif _text(value) == "true":
             yield flag
         elif _text(value) == "false":
-            from raftstorm.harness.run.config.experiment import OPTIONS
+            from raftstorm.harness.options.experiment import OPTIONS
 
             if (option := OPTIONS.get(flag[2:])) and option.type is bool and option.default is None:  # may be on
                 yield f"--no-{flag[2:]}"

@@ -20,7 +20,7 @@ from hypothesis import settings
 from raftstorm.harness import plugins
 from raftstorm.harness.backends.docker.image import ensure
 from raftstorm.harness.errors import CannotRun
-from raftstorm.harness.run.runtime_tuning import tune_process
+from raftstorm.harness.runtime_tuning import tune_process
 from tests.scheduling import sort_tests, worker_count
 
 pytest_plugins = ["tests.browser", "tests.audit.plugin"]

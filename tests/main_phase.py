@@ -14,14 +14,14 @@ from dataclasses import dataclass
 from raftstorm.checkers.coverage.stats import Statistics
 from raftstorm.checkers.events import NEMESIS, Event, EventType
 from raftstorm.checkers.units import NS
+from raftstorm.harness.driver.main_phase import MainPhase
+from raftstorm.harness.options.plan import Plan
 from raftstorm.harness.plugins import generator as gen
 from raftstorm.harness.plugins.client import Invocation
 from raftstorm.harness.plugins.fault import stage_of
 from raftstorm.harness.plugins.generator.base import Context, Generator, Step
 from raftstorm.harness.plugins.generator.timing import TimeLimit
 from raftstorm.harness.plugins.system import traits
-from raftstorm.harness.run.config.plan import Plan
-from raftstorm.harness.run.driver.main_phase import MainPhase
 
 MIN_OPERATIONS = 50
 """In all workloads together, because some require only one operation of each kind."""

@@ -38,7 +38,7 @@ def test_a_missing_file_can_still_be_caught_as_such(tmp_path):
 
 
 def test_several_runs_are_all_executed_and_the_worst_is_returned(tmp_path, monkeypatch):
-    from raftstorm.harness.execution import dispatch
+    from raftstorm.harness.run import dispatch
 
     verdicts, folders = iter(["valid", "unknown", "invalid", "valid"]), {}
 

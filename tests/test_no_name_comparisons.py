@@ -33,21 +33,21 @@ RULES = {
             "harness/nemesis/",
             "results/storage/migration/",
             # For histories whose events declare no effects:
-            "checkers/fault_effects.py",
+            "checkers/faults/effects.py",
         ),
         homonyms={
             # Capabilities of a backend or a system:
             "harness/backends/": {"membership", "packets", "power"},
             "harness/plugins/": {"membership", "power"},
-            "harness/run/config/default_disks.py": {"power"},
+            "harness/run/default_disks.py": {"power"},
             "harness/systems/custom/system.py": {"membership"},
-            "harness/exploring/real_search/summary.py": {"packets"},
+            "harness/search/real/summary.py": {"packets"},
             # A feature of a simulated Raft implementation:
-            "checkers/raft_invariants.py": {"membership"},
+            "checkers/raft/catalog.py": {"membership"},
             "harness/simulation/bundled/": {"membership"},
             "harness/simulation/external/": {"membership"},
             # The words that users type at the prompt:
-            "harness/run/steering/phrasing.py": {
+            "harness/steering/phrasing.py": {
                 "kill",
                 "pause",
                 "partition",
@@ -58,12 +58,13 @@ RULES = {
             },
             # The actions of a trigger's steps:
             "harness/simulation/triggers/": {"kill", "pause", "power", "replace"},
-            "harness/exploring/real_search/": {"kill", "pause", "power", "terminate", "membership"},
+            "harness/search/real/": {"kill", "pause", "power", "terminate", "membership"},
+            "harness/trials/": {"kill", "pause", "power", "terminate", "membership"},
             # A circumstance of an anomaly, and a key in the list of a search's bugs:
             "results/analysis/triggers.py": {"restart", "power"},
-            "harness/exploring/bug": {"restart", "trigger"},
-            "harness/exploring/real_search/reduction.py": {"restart"},
-            "harness/execution/real_runner.py": {"restart"},
+            "harness/search/bug": {"restart", "trigger"},
+            "harness/search/real/reduction.py": {"restart"},
+            "harness/run/real/real_runner.py": {"restart"},
             # Operations on containers, and keys in compose files, histories, evidence and message traces:
             "harness/backends/compose/service_definition.py": {"memory", "restart"},
             "harness/backends/compose/container.py": {"kill", "pause"},
@@ -80,18 +81,18 @@ RULES = {
             # The option --compose:
             "harness/cli/explore.py": {"compose"},
             "harness/cli/init.py": {"compose"},
-            "harness/run/stored_code.py": {"compose"},
-            "harness/execution/batch/dask/": {"compose"},
-            "harness/execution/dispatch.py": {"compose"},
+            "harness/provenance/stored_code.py": {"compose"},
+            "harness/batch/dask/": {"compose"},
+            "harness/run/planning.py": {"compose"},
             "harness/nightly/git_checkout.py": {"compose"},
             "results/storage/replay_command.py": {"compose"},
-            "harness/run/config/validation.py": {"compose"},
+            "harness/options/validation.py": {"compose"},
             # Not a homonym: the pytest fixture may import nothing of the harness into the user's process.
             "raftstorm/testing.py": {"sim"},
             # A value of PostgreSQL's synchronous_commit:
             "raftstorm/clients/sql_settings.py": {"local"},
             # The logger of the Docker library:
-            "harness/execution/log_collection.py": {"docker"},
+            "harness/run/real/log_collection.py": {"docker"},
         },
     ),
 }
@@ -199,7 +200,7 @@ def test_names_are_compared_only_by_their_owners(rule):
 
 @pytest.mark.heavy
 def test_the_scan_sees_the_table_for_old_histories():
-    assert {"kill", "partition"} <= {name for _, name in compared_in_sources()["checkers/fault_effects.py"]}
+    assert {"kill", "partition"} <= {name for _, name in compared_in_sources()["checkers/faults/effects.py"]}
 
 
 @pytest.mark.parametrize(

@@ -15,10 +15,11 @@ SANS_IO_HARNESS = (
     "harness/plugins/generator",
     "harness/nemesis",
     "harness/plugins/client.py",
-    "harness/run/config/plan.py",
+    "harness/options/plan.py",
     "harness/plugins/workload.py",
-    "harness/run/driver",
-    "harness/run/steering",
+    "harness/driver",
+    "harness/scenarios",
+    "harness/steering",
     "harness/schedules",
     "harness/plugins/system.py",
     "harness/systems/base_system.py",
@@ -35,7 +36,7 @@ SANS_IO_HARNESS = (
 EXEMPT = (
     ROOT / "harness/simulation/external/process.py",  # uses real time only to detect a hung adapter
     ROOT / "harness/systems/custom",  # runs users' client libraries in threads, and is never simulated
-    ROOT / "harness/run/driver/turns.py",  # orders the requests of those threads
+    ROOT / "harness/driver/load/turns.py",  # orders the requests of those threads
 )
 SANS_IO_NODE = ("node_image/raft", "node_image/replica", "node_image/storage", "node_image/driver")
 ALLOWED_NAMES = {"random": {"Random"}, "asyncio": {"CancelledError"}}

@@ -14,8 +14,8 @@ from pathlib import Path
 import pytest
 
 from raftstorm.harness.cli.hunt import STORES
-from raftstorm.harness.exploring import search_store
 from raftstorm.harness.nightly import store as nightly_store
+from raftstorm.harness.search import search_store
 from raftstorm.results.storage.store import DEFAULT_ROOT
 from tests.paths import ROOT
 

@@ -23,8 +23,8 @@ from types import SimpleNamespace
 
 from raftstorm.client import Client, ClientSystem
 from raftstorm.harness.backends.local.backend import LocalBackend
+from raftstorm.harness.batch.local_executors import InlineExecutor, ProcessExecutor, ThreadExecutor
 from raftstorm.harness.errors import ServerEnded
-from raftstorm.harness.execution.batch.local_executors import InlineExecutor, ProcessExecutor, ThreadExecutor
 from raftstorm.harness.nightly import real_run, shrinking
 from raftstorm.harness.plugins.backend import Cluster
 from raftstorm.harness.plugins.node import CommandResult, Node
@@ -232,14 +232,14 @@ def _replace_child_processes(patch):
         patch(executor, "close", InlineExecutor.close)
     for module in (real_run, shrinking):
         patch(module, "run_child", run_child)
-    patch("raftstorm.harness.execution.batch.scenario_clusters.affordable_jobs", lambda *_, **__: 1)
+    patch("raftstorm.harness.batch.scenario_clusters.affordable_jobs", lambda *_, **__: 1)
     patch(os, "setpgid", lambda *_: None)
-    for module in ("execution.real_runner", "exploring.real_search.worker"):
+    for module in ("run.real.real_runner", "trials.real_trial"):
         patch(f"raftstorm.harness.{module}.run_online_checker", lambda *_: asyncio.sleep(0))
 
 
 def use_virtual_time(monkeypatch):
     monkeypatch.setenv("RAFTSTORM_BUILDS", "")  # a search would leave its own value behind
-    monkeypatch.setattr("raftstorm.harness.execution.dispatch.MAX_SEED", 1)  # the default seed is 0
+    monkeypatch.setattr("raftstorm.harness.run.dispatch.MAX_SEED", 1)  # the default seed is 0
     for replace in (_replace_child_processes, _replace_backend, _replace_client_threads, _replace_clock):
         replace(monkeypatch.setattr)

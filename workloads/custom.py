@@ -24,13 +24,13 @@ from raftstorm.checkers.checker import Budget, Checker, Recording
 from raftstorm.checkers.history import HistoryError
 from raftstorm.checkers.operations.key_access import FULL_READS
 from raftstorm.checkers.verdict import Result, Verdict
+from raftstorm.harness.checking.history_source import load_model
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.plugins import generator as gen
 from raftstorm.harness.plugins.client import NULL, READ_MODES, Invocation
 from raftstorm.harness.plugins.declarations import DECLARATION, DeclaredOperation, declared_operations, members
 from raftstorm.harness.plugins.system import Response
 from raftstorm.harness.plugins.workload import WorkloadOptions
-from raftstorm.harness.run.checking.history_source import load_model
 from raftstorm.workloads.guarantees import is_strong
 from raftstorm.workloads.objects import KeyedWorkload, halves
 

@@ -20,7 +20,7 @@ from typing import Final
 
 from benchmarks.mutation.mutants import draw_sample, find_mutants
 from benchmarks.mutation.search import MutantResult, search_mutant
-from raftstorm.harness.execution.batch.journal import Journal
+from raftstorm.harness.batch.journal import Journal
 from raftstorm.harness.plugins.node.bundle import shipped_source
 from raftstorm.results.storage.journal_lines import LineFormat
 

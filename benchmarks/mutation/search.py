@@ -18,10 +18,10 @@ import msgspec
 from benchmarks.mutation.mutants import Mutant
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.exploring.trial import DEFAULTS, Finding, Outcome, Trial, run_trial
 from raftstorm.harness.node_loader import load_node_source
-from raftstorm.harness.run.config.experiment import Experiment
-from raftstorm.harness.run.config.loading import build_experiment
+from raftstorm.harness.options.experiment import Experiment
+from raftstorm.harness.run.planning import build_experiment
+from raftstorm.harness.trials.trial import DEFAULTS, Finding, Outcome, Trial, run_trial
 
 RUN_CPU_LIMIT_S: Final = 25.0
 """About ten times the cost of an average run."""

@@ -25,8 +25,8 @@ from typing import NoReturn
 import pytest
 
 from benchmarks.raft_invariants import textbook
-from raftstorm.checkers.scenario_log import Ending
-from raftstorm.harness.run.driver.scenario_player import ScenarioPlayer
+from raftstorm.checkers.raft.scenario_log import Ending
+from raftstorm.harness.scenarios.player import ScenarioPlayer
 from tests.command import command_output
 from tests.harness.scenarios import virtual_textbook
 from tests.virtual_time import use_virtual_time

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from raftstorm.checkers.cluster.fault_intervals import FaultInterval, evidence_with
-from raftstorm.checkers.fault_effects import Effect
-from raftstorm.checkers.fault_outcomes import Done
+from raftstorm.checkers.faults.effects import Effect
+from raftstorm.checkers.faults.outcomes import Done
 
 
 def damaged_targets(fault: FaultInterval) -> set[str]:

@@ -26,8 +26,8 @@ from typing import Any, Final, NamedTuple, TypeVar
 from msgspec.structs import replace
 
 from raftstorm.checkers.events import Event, EventType
-from raftstorm.checkers.fault_effects import Effect, Effects, declared_effects, effects_of
-from raftstorm.checkers.fault_outcomes import DEVIATION, Deviation, deviation_of
+from raftstorm.checkers.faults.effects import Effect, Effects, declared_effects, effects_of
+from raftstorm.checkers.faults.outcomes import DEVIATION, Deviation, deviation_of
 from raftstorm.checkers.operations.operation import Operation
 
 TOOK_EFFECT: Final = "took_effect_ns"

@@ -29,7 +29,7 @@ from typing import Final, NamedTuple
 from raftstorm.checkers.cluster.fault_intervals import HEAL, FaultInterval, Moment, fault_intervals
 from raftstorm.checkers.cluster.node_timelines import COLD_STANDBY, LEADER, SUPPORTING, UNAVAILABLE
 from raftstorm.checkers.events import FINAL_RESTART, NEMESIS, Event, EventType
-from raftstorm.checkers.fault_effects import Effect, effects_of
+from raftstorm.checkers.faults.effects import Effect, effects_of
 from raftstorm.checkers.operations.canonical_json import canonical
 from raftstorm.checkers.operations.key_access import written_keys
 from raftstorm.checkers.promises import CONVERGENCE, REPLICATION, is_promised

@@ -34,7 +34,7 @@ from raftstorm.checkers.cluster.responses import CLIENT_BUG, TIMEOUTS, ResponseC
 from raftstorm.checkers.cluster.standbys import Standbys, error_template
 from raftstorm.checkers.cluster.tolerance import Tolerance
 from raftstorm.checkers.events import FINAL_RESTART, NEMESIS, NOT_LEADER, Event, EventType
-from raftstorm.checkers.fault_effects import CRASHES, Effect, effects_of
+from raftstorm.checkers.faults.effects import CRASHES, Effect, effects_of
 from raftstorm.checkers.operations.key_access import Key, read_keys, written_keys
 from raftstorm.checkers.operations.operation import REMOVALS, Operation, is_read_only, operation
 from raftstorm.checkers.operations.transaction_conditions import CONDITIONS

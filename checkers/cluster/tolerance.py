@@ -20,7 +20,7 @@ from raftstorm.checkers.cluster.fault_intervals import FaultInterval
 from raftstorm.checkers.cluster.node_timelines import LEADER
 from raftstorm.checkers.cluster.responses import TIMEOUTS, ResponseClass, WriteEvidence, classify, error_code, is_answer
 from raftstorm.checkers.events import Event, EventType
-from raftstorm.checkers.fault_effects import Effect, effects_of
+from raftstorm.checkers.faults.effects import Effect, effects_of
 from raftstorm.checkers.promises import FAILOVER, is_promised
 from raftstorm.checkers.units import NS
 

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import Final, NamedTuple
 
 from raftstorm.checkers.events import Event, EventType
-from raftstorm.checkers.fault_effects import Effect, effects_of
+from raftstorm.checkers.faults.effects import Effect, effects_of
 from raftstorm.checkers.verdict import Gap
 
 VERSIONS: Final = "versions"

@@ -12,7 +12,7 @@ from raftstorm.checkers.consistency.levels import WEAKER, Level, LevelResult, st
 from raftstorm.checkers.consistency.reads_from import is_write
 from raftstorm.checkers.consistency.staleness import ReportedIndexes, reported_indexes, stale_reads, summary
 from raftstorm.checkers.events import EventType
-from raftstorm.checkers.fault_effects import Effect, declaration_advice, declared_effects, effects_of
+from raftstorm.checkers.faults.effects import Effect, declaration_advice, declared_effects, effects_of
 from raftstorm.checkers.history import READS, History
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict, merge
 

@@ -21,7 +21,7 @@ from raftstorm.checkers.consistency.levels import SESSION_GUARANTEES, WEAKER, Le
 from raftstorm.checkers.consistency.reads_from import ReadsFrom, resolve_reads
 from raftstorm.checkers.consistency.write_order import Cycle
 from raftstorm.checkers.events import EventType
-from raftstorm.checkers.fault_effects import CRASHES, Effect, effects_of
+from raftstorm.checkers.faults.effects import CRASHES, Effect, effects_of
 from raftstorm.checkers.history import READS, History
 from raftstorm.checkers.linearizability import Linearizability
 from raftstorm.checkers.operations.operation import REGISTER_UPDATES

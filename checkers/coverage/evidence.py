@@ -37,10 +37,10 @@ from raftstorm.checkers.coverage.run_outline import RunOutline
 from raftstorm.checkers.coverage.unread_writes import unread_writes
 from raftstorm.checkers.events import FINAL_RESTART, Event, EventType
 from raftstorm.checkers.history import History, Operation
-from raftstorm.checkers.invariants.failover_time import longest_vacancies
-from raftstorm.checkers.invariants.final_recovery import track_silences
-from raftstorm.checkers.invariants.outages import longest_gap
-from raftstorm.checkers.invariants.recovery_time import load_pauses
+from raftstorm.checkers.liveness.failover_time import longest_vacancies
+from raftstorm.checkers.liveness.final_recovery import track_silences
+from raftstorm.checkers.liveness.outages import longest_gap
+from raftstorm.checkers.liveness.recovery_time import load_pauses
 from raftstorm.checkers.operations.key_access import read_keys, written_keys
 from raftstorm.checkers.overload import LATE_TIMERS, overload
 from raftstorm.checkers.promises import CONVERGENCE, FAILOVER, NODE_RECOVERY, is_promised, withdrawal_line

@@ -18,10 +18,10 @@ from raftstorm.checkers.cluster.period_index import PeriodIndex
 from raftstorm.checkers.cluster.responses import is_served, is_write, served_writes
 from raftstorm.checkers.cluster.tolerance import Tolerance, sole_victims
 from raftstorm.checkers.coverage.run_outline import RunOutline
-from raftstorm.checkers.fault_effects import Effect
+from raftstorm.checkers.faults.effects import Effect
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.invariants.outages import Gap, longest_gap
-from raftstorm.checkers.invariants.recovery_time import load_pauses
+from raftstorm.checkers.liveness.outages import Gap, longest_gap
+from raftstorm.checkers.liveness.recovery_time import load_pauses
 from raftstorm.checkers.promises import Witness
 from raftstorm.checkers.units import NS
 

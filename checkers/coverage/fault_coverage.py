@@ -19,9 +19,9 @@ from raftstorm.checkers.cluster.fault_intervals import HEAL, evidence_with, inje
 from raftstorm.checkers.cluster.responses import is_write
 from raftstorm.checkers.cluster.version_changes import NOT_LAUNCHED, not_launched
 from raftstorm.checkers.events import FINAL_RESTART, Event, EventType
-from raftstorm.checkers.fault_effects import CHILD
-from raftstorm.checkers.fault_outcomes import NO_EFFECT as NO_EFFECT
-from raftstorm.checkers.fault_outcomes import OBSTACLE, Done, Obstacle, deviation_of, was_unseen
+from raftstorm.checkers.faults.effects import CHILD
+from raftstorm.checkers.faults.outcomes import NO_EFFECT as NO_EFFECT
+from raftstorm.checkers.faults.outcomes import OBSTACLE, Done, Obstacle, deviation_of, was_unseen
 from raftstorm.checkers.history import History
 from raftstorm.checkers.verdict import Result, Verdict
 
@@ -154,7 +154,7 @@ def _explain_ineffective(rows: Sequence[Mapping[str, Any]], history: History) ->
 
 def _why_not_started(history: History) -> str:
     """Explains why a kind of fault never started. A schedule may have waited for writes during a long outage."""
-    from raftstorm.checkers.invariants.outages import longest_gap  # numpy is slow to import
+    from raftstorm.checkers.liveness.outages import longest_gap  # numpy is slow to import
 
     faults = injected_faults(history.nemesis)
     if not faults:

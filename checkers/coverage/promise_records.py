@@ -27,8 +27,8 @@ from raftstorm.checkers.promises import (
     own_promise,
     promise_of,
 )
-from raftstorm.checkers.raft_invariants import INVARIANTS
-from raftstorm.checkers.scenario_log import NO_PROGRESS
+from raftstorm.checkers.raft.catalog import INVARIANTS
+from raftstorm.checkers.raft.scenario_log import NO_PROGRESS
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 
 _OF_REAL_NODES: Final = (promises.RECOVERY, promises.NODE_RECOVERY, promises.FAILOVER, promises.REPLICATION)

@@ -1,4 +1,4 @@
-"""Says whether a run has shown that its system works again. invariants/final_recovery.py reports proven failures.
+"""Says whether a run has shown that its system works again. liveness/final_recovery.py reports proven failures.
 
 Between the two lie the gaps: something failed for less than the limit, failed with an excuse, was never tried again,
 or works only for a share of its requests.
@@ -25,9 +25,9 @@ from raftstorm.checkers.cluster.silences import Kind, Service, Silence, Silences
 from raftstorm.checkers.coverage.gaps import CoverageNote
 from raftstorm.checkers.coverage.run_outline import RunOutline
 from raftstorm.checkers.events import FINAL_RESTART, Event
-from raftstorm.checkers.fault_effects import declaration_advice, declared_effects
+from raftstorm.checkers.faults.effects import declaration_advice, declared_effects
 from raftstorm.checkers.history import History
-from raftstorm.checkers.invariants.final_recovery import describe_outage, name_kinds, outages
+from raftstorm.checkers.liveness.final_recovery import describe_outage, name_kinds, outages
 from raftstorm.checkers.promises import RECOVERY
 from raftstorm.checkers.verdict import Gap
 

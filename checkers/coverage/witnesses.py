@@ -21,16 +21,16 @@ from raftstorm.checkers.counterexample import join_and
 from raftstorm.checkers.coverage.failover_evidence import FailoverEvidence
 from raftstorm.checkers.coverage.run_outline import RunOutline
 from raftstorm.checkers.events import FINAL_RESTART, Event, EventType
-from raftstorm.checkers.fault_effects import Effect, effects_of
-from raftstorm.checkers.fault_outcomes import DISK_UNUSED, OBSTACLE
+from raftstorm.checkers.faults.effects import Effect, effects_of
+from raftstorm.checkers.faults.outcomes import DISK_UNUSED, OBSTACLE
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.invariants.final_recovery import track_silences
+from raftstorm.checkers.liveness.final_recovery import track_silences
 from raftstorm.checkers.operations.key_access import Key, read_keys, written_keys
 from raftstorm.checkers.operations.operation import REMOVALS
 from raftstorm.checkers.operations.per_key import by_key
 from raftstorm.checkers.promises import IGNORED, UNCLEAR, Witness, is_promised
-from raftstorm.checkers.raft_invariants import invariant_title
+from raftstorm.checkers.raft.catalog import invariant_title
 from raftstorm.checkers.replica_agreement import settled_reads
 from raftstorm.checkers.units import NS
 from raftstorm.checkers.verdict import NOT_PROVEN, Gap, Result, Verdict

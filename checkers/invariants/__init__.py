@@ -1,10 +1,9 @@
-"""Invariant checkers, which need no search for a linearization.
+"""Checkers of data types, such as sets, queues, banks and locks, which need no search for a linearization.
 
 Each counts, compares or tracks bounds in near-linear time, and reports invalid only if no order of the operations could
 explain them. Each module states what it decides and what it leaves to the linearizability and transaction checkers.
 """
 
-from raftstorm.checkers.invariants.availability import Availability
 from raftstorm.checkers.invariants.bank import Bank
 from raftstorm.checkers.invariants.causal_reverse import CausalReverse
 from raftstorm.checkers.invariants.claims import SingleOwner
@@ -23,7 +22,6 @@ from raftstorm.checkers.invariants.unique_ids import UniqueIds
 from raftstorm.checkers.invariants.watches import WatchedEvents
 
 __all__ = [
-    "Availability",
     "Bank",
     "CausalReverse",
     "CounterBounds",

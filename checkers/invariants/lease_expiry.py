@@ -21,7 +21,7 @@ from raftstorm.checkers.cluster.fault_intervals import FaultInterval, injected_f
 from raftstorm.checkers.cluster.leadership import polled_groups
 from raftstorm.checkers.cluster.period_index import PeriodIndex
 from raftstorm.checkers.events import EventType
-from raftstorm.checkers.fault_effects import Effect
+from raftstorm.checkers.faults.effects import Effect
 from raftstorm.checkers.formatting.operation_text import at, value
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.invariants.findings import Findings

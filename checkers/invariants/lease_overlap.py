@@ -19,7 +19,7 @@ from typing import Any, Final, NamedTuple
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.cluster.fault_intervals import FaultInterval, injected_faults
 from raftstorm.checkers.events import EventType
-from raftstorm.checkers.fault_effects import Effect
+from raftstorm.checkers.faults.effects import Effect
 from raftstorm.checkers.formatting.operation_text import at, seconds, value
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.invariants.findings import Findings

@@ -15,7 +15,7 @@ from typing import Any, Final, Literal, NamedTuple
 import msgspec
 
 from raftstorm.checkers.events import Event
-from raftstorm.checkers.fault_effects import Effect
+from raftstorm.checkers.faults.effects import Effect
 from raftstorm.checkers.servers.server_exits import downtimes
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 

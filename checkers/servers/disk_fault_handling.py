@@ -12,9 +12,9 @@ from typing import Any, Final
 
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.events import Event, EventType
-from raftstorm.checkers.fault_effects import Effect, effects_of
+from raftstorm.checkers.faults.effects import Effect, effects_of
 from raftstorm.checkers.promises import RAFT_INVARIANTS
-from raftstorm.checkers.raft_invariants import describe_violation
+from raftstorm.checkers.raft.catalog import describe_violation
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 
 KIND: Final = "disk-fault-ignored"

@@ -25,7 +25,7 @@ import msgspec
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.cluster.fault_intervals import KILLED
 from raftstorm.checkers.events import Event
-from raftstorm.checkers.fault_effects import Effect
+from raftstorm.checkers.faults.effects import Effect
 from raftstorm.checkers.promises import NO_CRASHES
 from raftstorm.checkers.servers.server_exits import (
     Downtime,

@@ -43,7 +43,7 @@ from raftstorm.checkers.cluster.fault_intervals import (
 from raftstorm.checkers.cluster.period_index import PeriodIndex
 from raftstorm.checkers.cluster.version_changes import version_changes
 from raftstorm.checkers.events import FINAL_RESTART, Event, EventType
-from raftstorm.checkers.fault_effects import (
+from raftstorm.checkers.faults.effects import (
     CHILD,
     CRASHES,
     SILENT,

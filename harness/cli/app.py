@@ -19,8 +19,8 @@ import click
 
 from raftstorm.checkers.errors import HistoryError
 from raftstorm.harness.errors import RaftstormError, UntrustedCode
-from raftstorm.harness.run.interrupts import treat_hangup_as_sigterm
-from raftstorm.harness.run.runtime_tuning import tune_process
+from raftstorm.harness.interrupts import treat_hangup_as_sigterm
+from raftstorm.harness.runtime_tuning import tune_process
 from raftstorm.results.storage.errors import StoreError
 
 EXIT_CANNOT_RUN = 3

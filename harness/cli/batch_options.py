@@ -9,7 +9,7 @@ import click
 from raftstorm.harness.errors import BadInput
 
 if TYPE_CHECKING:
-    from raftstorm.harness.execution.batch.dask.executor import DaskCluster
+    from raftstorm.harness.batch.dask.executor import DaskCluster
 
 jobs_option: Final = click.option(
     "--jobs",
@@ -30,7 +30,7 @@ def connect_workers(address: str | None) -> DaskCluster | None:
     """Connects to the scheduler given by --workers, for the duration of the command."""
     if address is None:
         return None
-    from raftstorm.harness.execution.batch.dask.executor import connect  # Dask is an optional dependency
+    from raftstorm.harness.batch.dask.executor import connect  # Dask is an optional dependency
 
     return click.get_current_context().with_resource(connect(address))
 

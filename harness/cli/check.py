@@ -21,6 +21,8 @@ from raftstorm.checkers.history import History, HistoryError
 from raftstorm.checkers.operations.timestamp_order import ORDERS
 from raftstorm.checkers.readings import open_question
 from raftstorm.checkers.verdict import Verdict
+from raftstorm.harness.checking.history_file import CheckOptions, check_file
+from raftstorm.harness.checking.history_source import Source, history_files, read_source
 from raftstorm.harness.cli.options import (
     EXIT_CODES,
     Duration,
@@ -33,9 +35,7 @@ from raftstorm.harness.cli.options import (
 from raftstorm.harness.cli.output import echo, echo_json
 from raftstorm.harness.cli.spinner import spinner
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.run.checking.history_file import CheckOptions, check_file
-from raftstorm.harness.run.checking.history_source import Source, history_files, read_source
-from raftstorm.harness.run.checking.time_budgets import TIME_LIMIT_S
+from raftstorm.harness.options.experiment import CHECK_TIME_LIMIT_S
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.store import RunFolder, find, is_run, write_atomically
 from raftstorm.results.storage.stored_verdict import decode_verdict
@@ -104,7 +104,7 @@ def _positive(context: click.Context, parameter: click.Parameter, value: float) 
     "--time-limit",
     "time_limit_s",
     type=Duration(),
-    default=TIME_LIMIT_S,
+    default=CHECK_TIME_LIMIT_S,
     callback=_positive,
     show_default=True,
     help="How long each checker may take, in seconds or as in 2m, before its verdict is unknown. The default is per "
@@ -209,11 +209,11 @@ def _check(
     folder = find(results, path)
     options.reject_model_options(stored_run=True)
     if folder.is_unfinished_simulation():
-        from raftstorm.harness.execution.replay.killed_simulation import recreate_simulation
+        from raftstorm.harness.shrink.replay.killed_simulation import recreate_simulation
 
         recreate_simulation(folder, {name: value for name, value in (("system", system), ("plugin", plugin)) if value})
-    from raftstorm.harness.execution.capacity import memory_advice
-    from raftstorm.harness.run.checking.stored_run import check_run
+    from raftstorm.harness.checking.stored_run import check_run
+    from raftstorm.harness.run.capacity import memory_advice
 
     with memory_advice(folder.path, lambda text: echo(text, err=True)):
         verdict = check_run(
@@ -302,12 +302,12 @@ def export(
 @debug_option
 def report(run: str, results: Path) -> None:
     """Render the report.html of a stored run or search again."""
-    from raftstorm.harness.exploring.search_store import ROOT, SETTINGS_FILE, open_search
+    from raftstorm.harness.search.search_store import ROOT, SETTINGS_FILE, open_search
     from raftstorm.results.views.report import render
 
     for search in (Path(run), results.parent / ROOT.name / run):
         if (search / SETTINGS_FILE).exists() and not is_run(results / run):
-            from raftstorm.harness.exploring.search_page import write_search_page
+            from raftstorm.harness.search.search_page import write_search_page
 
             echo(str(write_search_page(open_search(search))))
             return

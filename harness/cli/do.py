@@ -11,8 +11,8 @@ from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.cli.options import EXIT_CODES, debug_option, json_option, results_option
 from raftstorm.harness.cli.output import echo, echo_json
 from raftstorm.harness.cli.spinner import spinner
-from raftstorm.harness.live.control_client import ControlClient, select_run
-from raftstorm.harness.run.steering.help_text import COMMANDS, HELP_COMMANDS, REAL_COMMANDS, SIMULATOR_COMMANDS
+from raftstorm.harness.control_socket.client import ControlClient, select_run
+from raftstorm.harness.steering.help_text import COMMANDS, HELP_COMMANDS, REAL_COMMANDS, SIMULATOR_COMMANDS
 from raftstorm.results.storage.phase_names import phase_label
 from raftstorm.results.storage.sanitize import printable
 

@@ -15,6 +15,9 @@ import msgspec
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness import node_loader
 from raftstorm.harness.backends.selection import is_simulator
+from raftstorm.harness.batch.local_executors import ProcessExecutor, local_executor
+from raftstorm.harness.batch.machine_load import CLUSTERS_PER_CPU
+from raftstorm.harness.checking.time_budgets import available_cpus
 from raftstorm.harness.cli.app import EXIT_INTERRUPTED
 from raftstorm.harness.cli.batch_options import connect_workers, jobs_option, require_positive, workers_option
 from raftstorm.harness.cli.options import EXIT_CODES, MINUTES, debug_option, json_option
@@ -22,22 +25,20 @@ from raftstorm.harness.cli.output import echo, echo_json
 from raftstorm.harness.cli.run_options import RunCommand, given_options, run_options
 from raftstorm.harness.cli.search_session import RealSession, Session, SimulatedSession
 from raftstorm.harness.errors import BadInput, CannotRun
-from raftstorm.harness.execution.batch.local_executors import ProcessExecutor, local_executor
-from raftstorm.harness.execution.batch.machine_load import CLUSTERS_PER_CPU
-from raftstorm.harness.execution.dispatch import MAX_SEED
-from raftstorm.harness.exploring.explorer import Explorer
-from raftstorm.harness.exploring.real_search.retrial import last_search
-from raftstorm.harness.exploring.real_search.space import read_space
-from raftstorm.harness.exploring.search_page import write_search_page
-from raftstorm.harness.exploring.search_store import ROOT, SearchSettings, SearchStore, create_search, open_search
-from raftstorm.harness.exploring.strategy import SHOWN_DEFAULTS, varied_options
-from raftstorm.harness.exploring.trial import DEFAULTS
-from raftstorm.harness.run.checking.time_budgets import available_cpus
-from raftstorm.harness.run.config.experiment import OPTIONS
-from raftstorm.harness.run.config.loading import build_experiment, load_file, normalize, override
-from raftstorm.harness.run.config.plan import create_plan
-from raftstorm.harness.run.config.validation import check_expected
-from raftstorm.harness.run.stored_code import require_trusted
+from raftstorm.harness.options.experiment import OPTIONS
+from raftstorm.harness.options.loading import load_file, normalize, override
+from raftstorm.harness.options.plan import create_plan
+from raftstorm.harness.options.validation import check_expected
+from raftstorm.harness.provenance.stored_code import require_trusted
+from raftstorm.harness.run.dispatch import MAX_SEED
+from raftstorm.harness.run.planning import build_experiment
+from raftstorm.harness.search.explorer import Explorer
+from raftstorm.harness.search.real.retrial import last_search
+from raftstorm.harness.search.search_page import write_search_page
+from raftstorm.harness.search.search_store import ROOT, SearchSettings, SearchStore, create_search, open_search
+from raftstorm.harness.search.strategy import SHOWN_DEFAULTS, varied_options
+from raftstorm.harness.trials.space import read_space
+from raftstorm.harness.trials.trial import DEFAULTS
 from raftstorm.results.storage.masking import secret_parameters
 from raftstorm.results.storage.replay_command import explicit_options
 from raftstorm.results.views.contained import contained

@@ -16,22 +16,22 @@ from tabulate import tabulate
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness import node_loader, plugins
 from raftstorm.harness.backends.selection import is_simulator
+from raftstorm.harness.batch.local_executors import local_executor
+from raftstorm.harness.batch.progress import show_progress
+from raftstorm.harness.batch.runner import BatchRunner
 from raftstorm.harness.cli.batch_options import require_positive, simulation_jobs_option
 from raftstorm.harness.cli.options import MINUTES, debug_option, json_option, results_option
 from raftstorm.harness.cli.output import echo, echo_json
 from raftstorm.harness.cli.run_options import SEARCH_OPTIONS, RunCommand, given_options, run_options
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.execution.batch.local_executors import local_executor
-from raftstorm.harness.execution.batch.progress import show_progress
-from raftstorm.harness.execution.batch.runner import BatchRunner
-from raftstorm.harness.exploring.bug_detection_benchmark import BugResult, Hunt, HuntSettings, HuntStore, result_json
-from raftstorm.harness.exploring.strategy import SHOWN_DEFAULTS, varied_options, with_choices
-from raftstorm.harness.exploring.trial import DEFAULTS, Outcome, Trial, findings_in, trial_runner
+from raftstorm.harness.options.experiment import Experiment, run_command
+from raftstorm.harness.options.plan import create_plan
+from raftstorm.harness.options.plugin_selection import ALL, USUAL
 from raftstorm.harness.plugins.system import Bug
-from raftstorm.harness.run.config.experiment import Experiment, run_command
-from raftstorm.harness.run.config.loading import read_plan
-from raftstorm.harness.run.config.plan import create_plan
-from raftstorm.harness.run.config.plugin_selection import ALL, USUAL
+from raftstorm.harness.run.planning import read_plan
+from raftstorm.harness.search.bug_detection_benchmark import BugResult, Hunt, HuntSettings, HuntStore, result_json
+from raftstorm.harness.search.strategy import SHOWN_DEFAULTS, varied_options, with_choices
+from raftstorm.harness.trials.trial import DEFAULTS, Outcome, Trial, findings_in, trial_runner
 from raftstorm.results.storage.store import create
 
 STORES: Final = Path("results/hunts")
@@ -162,7 +162,7 @@ class DockerTrials:
     interrupted: bool = False
 
     def __call__(self, trial: Trial) -> Outcome:
-        from raftstorm.harness.execution.batch.sequential_runs import (  # `raftstorm bugs` starts faster without it
+        from raftstorm.harness.batch.sequential_runs import (  # `raftstorm bugs` starts faster without it
             SeriesRun,
             execute_with_display,
         )

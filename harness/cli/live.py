@@ -19,13 +19,14 @@ from raftstorm.harness.cli.live_script import LiveScript, SimulatorScript
 from raftstorm.harness.cli.options import EXIT_CODES, debug_option
 from raftstorm.harness.cli.output import echo
 from raftstorm.harness.cli.run_options import RunCommand, given_options, run_options
+from raftstorm.harness.control_socket.client import ControlClient, select_run
 from raftstorm.harness.errors import BadInput, CannotRun
-from raftstorm.harness.execution import dispatch
 from raftstorm.harness.live.background_run import BackgroundRun
-from raftstorm.harness.live.control_client import ControlClient, select_run
-from raftstorm.harness.live.time_travel.reopen_at_anomaly import reopen_request
-from raftstorm.harness.run.config.experiment import INTERACTIVE_DEFAULTS, INTERACTIVE_SIM_DEFAULTS, OPTIONS
-from raftstorm.harness.run.config.loading import load_file, override
+from raftstorm.harness.options.experiment import INTERACTIVE_DEFAULTS, INTERACTIVE_SIM_DEFAULTS, OPTIONS
+from raftstorm.harness.options.loading import load_file, override
+from raftstorm.harness.run import dispatch
+from raftstorm.harness.run.planning import prepare_plan
+from raftstorm.harness.time_travel.reopen_at_anomaly import reopen_request
 from raftstorm.results.storage.store import DEFAULT_ROOT, find
 
 _SHOWN_DEFAULTS: Final = {
@@ -64,7 +65,7 @@ def live(experiment: str | None, join: str | None, **given: Any) -> None:
     elif experiment:
         options = override(load_file(experiment), options)
     options |= {"interactive": True}
-    plan, notice = dispatch.prepare_plan(options)
+    plan, notice = prepare_plan(options)
     if notice:
         echo(notice, err=True)
     background_run = BackgroundRun(dispatch.with_seed_and_name(plan.experiment))

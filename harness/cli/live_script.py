@@ -14,8 +14,8 @@ from typing import Any, Final, TextIO
 
 from raftstorm.harness.cli.do import format_event
 from raftstorm.harness.cli.output import echo
+from raftstorm.harness.control_socket.client import LONG_COMMANDS, ControlClient
 from raftstorm.harness.errors import BadInput, CannotRun
-from raftstorm.harness.live.control_client import LONG_COMMANDS, ControlClient
 
 Event = dict[str, Any]
 

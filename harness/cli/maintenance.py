@@ -93,7 +93,7 @@ def doctor(experiment: str | None, as_json: bool, **flags: Any) -> None:
         raise click.exceptions.Exit(0 if _check_adapter(node_command, as_json=as_json) else EXIT_UNAVAILABLE)
     if experiment or options:
         from raftstorm.harness.cli.system_doctor import check_system
-        from raftstorm.harness.run.config.loading import load_file, override
+        from raftstorm.harness.options.loading import load_file, override
 
         passed = check_system(override(load_file(experiment) if experiment else {}, options), as_json=as_json)
         raise click.exceptions.Exit(0 if passed else EXIT_UNAVAILABLE)

@@ -39,7 +39,7 @@ from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.views.contained import error_line
 
 if TYPE_CHECKING:
-    from raftstorm.harness.execution.batch.dask.executor import DaskCluster
+    from raftstorm.harness.batch.dask.executor import DaskCluster
 
 NOTIFY_TIMEOUT_S: Final = 60
 

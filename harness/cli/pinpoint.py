@@ -10,15 +10,15 @@ import msgspec
 
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness import node_loader
+from raftstorm.harness.batch.local_executors import ProcessExecutor
+from raftstorm.harness.batch.progress import show_progress
 from raftstorm.harness.cli.app import EXIT_INTERRUPTED
 from raftstorm.harness.cli.batch_options import node_command_option, require_positive, simulation_jobs_option
 from raftstorm.harness.cli.options import EXIT_CODES, debug_option, json_option, results_option
 from raftstorm.harness.cli.output import echo, echo_json
 from raftstorm.harness.cli.run_options import given_options, run_options
-from raftstorm.harness.execution.batch.local_executors import ProcessExecutor
-from raftstorm.harness.execution.batch.progress import show_progress
-from raftstorm.harness.exploring.change_point import TRIES, Stopped
-from raftstorm.harness.exploring.pinpoint import Pinpoint, load_failed_run, response_directory
+from raftstorm.harness.shrink.pinpoint.change_point import TRIES, Stopped
+from raftstorm.harness.shrink.pinpoint.measurement import Pinpoint, load_failed_run, response_directory
 from raftstorm.results.storage.failure_curve import FILE, render_curve, save_curve
 from raftstorm.results.storage.store import find
 

@@ -14,11 +14,11 @@ from raftstorm.harness.cli.options import debug_option, json_option, verbose_opt
 from raftstorm.harness.cli.output import echo
 from raftstorm.harness.cli.run import RunSession, command_again
 from raftstorm.harness.cli.run_options import RunCommand, given_options, run_options
-from raftstorm.harness.execution.replay.comparison import compare_replays
-from raftstorm.harness.execution.replay.confirmation import baselines_of
-from raftstorm.harness.execution.replay.locate import locate_run
-from raftstorm.harness.execution.replay.planning import plan_replay
-from raftstorm.harness.run.config.experiment import OPTIONS
+from raftstorm.harness.options.experiment import OPTIONS
+from raftstorm.harness.shrink.replay.comparison import compare_replays
+from raftstorm.harness.shrink.replay.confirmation import baselines_of
+from raftstorm.harness.shrink.replay.locate import locate_run
+from raftstorm.harness.shrink.replay.planning import plan_replay
 from raftstorm.results.storage.store import DEFAULT_ROOT
 
 _OWN_OPTIONS: Final = {"name", "results", "keep"}

@@ -13,21 +13,24 @@ import click
 import msgspec
 
 from raftstorm.checkers.formatting.plural import plural
-from raftstorm.checkers.scenario_log import NAME as REACH_CHECKER
-from raftstorm.checkers.scenario_log import Ending, Play, best_known, reached_in, tally, violated_in
-from raftstorm.checkers.traces.polled_invariants import NAME as RAFT_POLLS
+from raftstorm.checkers.raft.polled_invariants import NAME as RAFT_POLLS
+from raftstorm.checkers.raft.scenario_log import NAME as REACH_CHECKER
+from raftstorm.checkers.raft.scenario_log import Ending, Play, best_known, reached_in, tally, violated_in
 from raftstorm.checkers.verdict import Verdict, merge
+from raftstorm.harness.batch.scenario_clusters import ScenarioClusters, why_one_cluster
+from raftstorm.harness.batch.sequential_runs import Series
 from raftstorm.harness.cli.app import EXIT_INTERRUPTED
 from raftstorm.harness.cli.batch_options import require_positive
 from raftstorm.harness.cli.options import EXIT_CODES, debug_option, json_option, verbose_option
 from raftstorm.harness.cli.output import echo, echo_json
 from raftstorm.harness.cli.run_options import RunCommand, given_options, run_options
 from raftstorm.harness.errors import BadInput, RaftstormError
-from raftstorm.harness.execution import dispatch
-from raftstorm.harness.execution.batch.scenario_clusters import ScenarioClusters, why_one_cluster
-from raftstorm.harness.execution.batch.sequential_runs import Series
-from raftstorm.harness.execution.replay.comparison import Comparison, compare_replays, with_answers
-from raftstorm.harness.execution.replay.confirmation import (
+from raftstorm.harness.options.experiment import OPTIONS, option_flags
+from raftstorm.harness.options.loading import normalize, override, read_experiment
+from raftstorm.harness.options.plan import Plan
+from raftstorm.harness.run.planning import prepare_plan
+from raftstorm.harness.shrink.replay.comparison import Comparison, compare_replays, with_answers
+from raftstorm.harness.shrink.replay.confirmation import (
     MAX_RUNS,
     Baseline,
     Conclusion,
@@ -35,10 +38,7 @@ from raftstorm.harness.execution.replay.confirmation import (
     stored_baseline,
     verdict_with,
 )
-from raftstorm.harness.execution.replay.recorded_build import MAX_MINUTES, Confirmation
-from raftstorm.harness.run.config.experiment import OPTIONS, option_flags
-from raftstorm.harness.run.config.loading import normalize, override, read_experiment
-from raftstorm.harness.run.config.plan import Plan
+from raftstorm.harness.shrink.replay.recorded_build import MAX_MINUTES, Confirmation
 from raftstorm.results.analysis.failure_signature import ObservedFailure
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.run_info import RunInfo
@@ -97,7 +97,7 @@ def run(experiment: str | None, jobs: int | None, verbose: bool, as_json: bool, 
 
 
 def _plan_with(options: Mapping[str, Any], overrides: Mapping[str, Any]) -> tuple[Plan, str]:
-    return dispatch.prepare_plan(override(options, overrides))
+    return prepare_plan(override(options, overrides))
 
 
 def command_again(verb: str, source: Path | str, given: Mapping[str, Any]) -> str:
@@ -219,7 +219,7 @@ class RunSession:
     def write_reproducers(self) -> None:
         """Measures violated scenarios until each failure has a reliable one. No error may replace the verdict."""
         from raftstorm.harness.cli.shrink import NotReproduced, make_reproducer
-        from raftstorm.harness.exploring.real_shrink.search import INTERRUPTED
+        from raftstorm.harness.shrink.real.search import INTERRUPTED
 
         reliable: list[ObservedFailure] = []
         for verdict in self._in_list_order():

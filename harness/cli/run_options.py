@@ -9,8 +9,8 @@ from typing import Any, Final
 import click
 
 from raftstorm.harness.cli.options import HELP_ALL, Command, Duration, split_names
-from raftstorm.harness.run.config.experiment import OPTIONS
-from raftstorm.harness.run.config.option import DURATION, Heading, Option
+from raftstorm.harness.options.experiment import OPTIONS
+from raftstorm.harness.options.option import DURATION, Heading, Option
 
 SEARCH_OPTIONS: Final = {
     *("workload", "nemesis", "nemesis-interval", "schedule-shape", "swarm", "read-mode", "nodes", "concurrency"),

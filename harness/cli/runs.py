@@ -11,7 +11,7 @@ import click
 import msgspec
 from tabulate import tabulate
 
-from raftstorm.checkers.raft_invariants import invariant_id
+from raftstorm.checkers.raft.catalog import invariant_id
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.cli.options import debug_option, json_option, results_option
 from raftstorm.harness.cli.output import echo, echo_json

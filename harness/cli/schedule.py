@@ -11,15 +11,15 @@ import click
 import msgspec
 
 from raftstorm.harness import plugins
+from raftstorm.harness.checking.missing_files import require_intact
+from raftstorm.harness.checking.stored_run import parse_options
 from raftstorm.harness.cli.options import debug_option, results_option, split_names
+from raftstorm.harness.driver.recovery import final_restart
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.execution.replay.recorded_timing import fault_period, main_phase, roles_in
-from raftstorm.harness.run.checking.missing_files import require_intact
-from raftstorm.harness.run.checking.stored_run import parse_options
-from raftstorm.harness.run.config.experiment import Experiment, to_flags
-from raftstorm.harness.run.driver import final_restart
+from raftstorm.harness.options.experiment import Experiment, to_flags
 from raftstorm.harness.schedules import Script, script_from_history, write_script
 from raftstorm.harness.schedules.observed_conditions import time_limit_for, with_observed_conditions
+from raftstorm.harness.shrink.replay.recorded_timing import fault_period, main_phase, roles_in
 from raftstorm.results.storage.store import find, write_atomically
 
 LEFT_OUT: Final = (

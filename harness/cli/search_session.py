@@ -19,29 +19,29 @@ import msgspec
 from raftstorm.checkers.coverage.form_coverage import describe_search
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.promises import never_checked
-from raftstorm.checkers.scenario_log import tally
+from raftstorm.checkers.raft.scenario_log import tally
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness import node_loader
+from raftstorm.harness.batch.progress import BatchProgress, show_progress
+from raftstorm.harness.batch.runner import Executor
 from raftstorm.harness.errors import CannotRun
-from raftstorm.harness.execution.batch.progress import BatchProgress, show_progress
-from raftstorm.harness.execution.batch.runner import Executor
-from raftstorm.harness.exploring.bug_entries import BugEntry, bug_entries, list_lines, not_seen_again
-from raftstorm.harness.exploring.expected_counts import ExpectedCount, count_expected
-from raftstorm.harness.exploring.explorer import Explorer
-from raftstorm.harness.exploring.real_search.reduction import Reducer
-from raftstorm.harness.exploring.real_search.retrial import Retrial
-from raftstorm.harness.exploring.real_search.scenario_runs import checklist
-from raftstorm.harness.exploring.real_search.space import SearchSpace
-from raftstorm.harness.exploring.real_search.strategy import RealStrategy
-from raftstorm.harness.exploring.real_search.summary import add_up, avoided_in, warnings
-from raftstorm.harness.exploring.real_search.survey_results import survey_table
-from raftstorm.harness.exploring.real_search.trials import open_trials
-from raftstorm.harness.exploring.search_store import SearchStore
-from raftstorm.harness.exploring.strategy import with_choices
-from raftstorm.harness.exploring.trial import Outcome, Trial, store_simulation, trial_runner
+from raftstorm.harness.options.experiment import Experiment, run_command
+from raftstorm.harness.options.plan import create_plan
 from raftstorm.harness.plugins.node.trigger_steps import FOCUSES, PROTOCOLS
-from raftstorm.harness.run.config.experiment import Experiment, run_command
-from raftstorm.harness.run.config.plan import create_plan
+from raftstorm.harness.search.bug_entries import BugEntry, bug_entries, list_lines, not_seen_again
+from raftstorm.harness.search.expected_counts import ExpectedCount, count_expected
+from raftstorm.harness.search.explorer import Explorer
+from raftstorm.harness.search.real.reduction import Reducer
+from raftstorm.harness.search.real.retrial import Retrial
+from raftstorm.harness.search.real.scenario_runs import checklist
+from raftstorm.harness.search.real.strategy import RealStrategy
+from raftstorm.harness.search.real.summary import add_up, avoided_in, warnings
+from raftstorm.harness.search.real.survey_results import survey_table
+from raftstorm.harness.search.search_store import SearchStore
+from raftstorm.harness.search.strategy import with_choices
+from raftstorm.harness.trials.real_trials import open_trials
+from raftstorm.harness.trials.space import SearchSpace
+from raftstorm.harness.trials.trial import Outcome, Trial, store_simulation, trial_runner
 from raftstorm.results.analysis.expected_patterns import no_fault_warning
 from raftstorm.results.analysis.triggers import describe
 from raftstorm.results.storage.errors import StoreError

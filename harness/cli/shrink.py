@@ -17,33 +17,32 @@ import msgspec
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness import node_loader
+from raftstorm.harness.batch.local_executors import ProcessExecutor, local_executor
+from raftstorm.harness.batch.progress import show_progress
+from raftstorm.harness.checking.stored_run import check_run, parse_options
 from raftstorm.harness.cli.batch_options import jobs_option, node_command_option, require_positive
 from raftstorm.harness.cli.options import EXIT_CODES, MINUTES, debug_option, json_option, results_option
 from raftstorm.harness.cli.output import echo, echo_json
 from raftstorm.harness.cli.run_options import given_options, run_options
 from raftstorm.harness.errors import BadInput, CannotRun
-from raftstorm.harness.execution.batch.local_executors import ProcessExecutor, local_executor
-from raftstorm.harness.execution.batch.progress import show_progress
-from raftstorm.harness.execution.replay.confirmation import MEASURED_RUNS, Tally, stored_baseline
-from raftstorm.harness.execution.replay.planning import SCHEDULE
-from raftstorm.harness.exploring.real_search.trials import open_trials
-from raftstorm.harness.exploring.real_search.worker import RealTrial
-from raftstorm.harness.exploring.real_shrink.candidate import Schedule, last_scenario, schedule_of, up_to_failure
-from raftstorm.harness.exploring.real_shrink.recording import main_failure, read_recording
-from raftstorm.harness.exploring.real_shrink.search import STRICT_ONLY, RealShrinker, Shrunk
-from raftstorm.harness.exploring.real_shrink.settings import settings_of
-from raftstorm.harness.exploring.real_shrink.trials import UNCONFIRMED, Target, copy_as_run, write_unreduced
-from raftstorm.harness.exploring.scenario import Scenario
-from raftstorm.harness.exploring.shrink import FailingRun, Shrinker, candidate_runner, capture_failing_run
-from raftstorm.harness.exploring.stored_plan import load_plan
-from raftstorm.harness.exploring.trial import findings_in
+from raftstorm.harness.options.experiment import BOOKKEEPING_OPTIONS, OPTIONS, run_command
+from raftstorm.harness.options.loading import read_experiment, read_schedule
+from raftstorm.harness.options.plan import Plan, create_plan
 from raftstorm.harness.plugins.forms import select_forms
-from raftstorm.harness.run.checking.stored_run import check_run, parse_options
-from raftstorm.harness.run.config.experiment import BOOKKEEPING_OPTIONS, OPTIONS, run_command
-from raftstorm.harness.run.config.loading import read_experiment, read_schedule
-from raftstorm.harness.run.config.plan import Plan, create_plan
 from raftstorm.harness.schedules import Script, write_script
 from raftstorm.harness.schedules.writing import toml
+from raftstorm.harness.shrink.real.candidate import Schedule, last_scenario, schedule_of, up_to_failure
+from raftstorm.harness.shrink.real.recording import main_failure, read_recording
+from raftstorm.harness.shrink.real.search import STRICT_ONLY, RealShrinker, Shrunk
+from raftstorm.harness.shrink.real.settings import settings_of
+from raftstorm.harness.shrink.real.trials import UNCONFIRMED, Target, copy_as_run, write_unreduced
+from raftstorm.harness.shrink.replay.confirmation import MEASURED_RUNS, Tally, stored_baseline
+from raftstorm.harness.shrink.simulated.scripted_run import Scenario
+from raftstorm.harness.shrink.simulated.search import FailingRun, Shrinker, candidate_runner, capture_failing_run
+from raftstorm.harness.shrink.stored_plan import load_plan
+from raftstorm.harness.trials.real_trial import RealTrial
+from raftstorm.harness.trials.real_trials import open_trials
+from raftstorm.harness.trials.trial import findings_in
 from raftstorm.results.analysis.failure_signature import ObservedFailure, failure_title
 from raftstorm.results.analysis.same_failure import sightings_in
 from raftstorm.results.analysis.sent_requests import describe_forms
@@ -51,7 +50,7 @@ from raftstorm.results.analysis.transcript import PROGRAM
 from raftstorm.results.nightly.artifacts import REPRODUCER, portable_path
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.replay_command import command_for, replay_command
-from raftstorm.results.storage.store import BUG_REPORT, RunFolder, create, find
+from raftstorm.results.storage.store import BUG_REPORT, SCHEDULE, RunFolder, create, find
 from raftstorm.results.storage.untrusted_values import plain
 
 MAX_LISTED_FAULTS: Final = 8

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Final, TextIO
 
-from raftstorm.harness.run.checking.time_budgets import KEY_PROGRESS
+from raftstorm.harness.checking.time_budgets import KEY_PROGRESS
 
 ON_TERMINAL_S: Final = (1.0, 0.2)
 """Seconds until the line appears, and between updates."""

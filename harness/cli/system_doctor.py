@@ -19,14 +19,14 @@ from raftstorm.harness.backends.compose.backend import ComposeBackend
 from raftstorm.harness.backends.compose.images import dockerignore_advice
 from raftstorm.harness.cli.output import echo, echo_json
 from raftstorm.harness.cli.topology_table import format_topology
+from raftstorm.harness.doctor import Check
+from raftstorm.harness.doctor.cluster import diagnose
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.execution.deploy import Deployment
-from raftstorm.harness.execution.diagnosis import Check
-from raftstorm.harness.execution.diagnosis.cluster import diagnose
-from raftstorm.harness.execution.dispatch import prepare_plan
-from raftstorm.harness.execution.log_collection import capture_client_log
-from raftstorm.harness.run.config.plan import Plan
-from raftstorm.harness.run.progress import PlainDisplay, Progress
+from raftstorm.harness.options.plan import Plan
+from raftstorm.harness.progress import PlainDisplay, Progress
+from raftstorm.harness.run.planning import prepare_plan
+from raftstorm.harness.run.real.deploy import Deployment
+from raftstorm.harness.run.real.log_collection import capture_client_log
 from raftstorm.results.storage.untrusted_values import plain
 
 LABELS: Final = {True: "ok", False: "FAILED", None: "skipped"}

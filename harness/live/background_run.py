@@ -9,9 +9,9 @@ import time
 from pathlib import Path
 from typing import IO, Final
 
+from raftstorm.harness.control_socket.client import ControlClient
 from raftstorm.harness.errors import CannotRun
-from raftstorm.harness.live.control_client import ControlClient
-from raftstorm.harness.run.config.experiment import Experiment, to_flags
+from raftstorm.harness.options.experiment import Experiment, to_flags
 from raftstorm.python_child import python_argv
 
 CONNECT_TIMEOUT_S: Final = 30.0

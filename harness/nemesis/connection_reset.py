@@ -13,7 +13,7 @@ from math import inf
 from random import Random
 from typing import Any, Final
 
-from raftstorm.checkers.fault_effects import SILENT, Effects
+from raftstorm.checkers.faults.effects import SILENT, Effects
 from raftstorm.harness.nemesis.fault_arguments import check_names, flag, link_details, links, positive_seconds
 from raftstorm.harness.nemesis.packets import EVERYWHERE, GROUPS, LINK, NODE, choose_links
 from raftstorm.harness.nemesis.partition_shapes import endpoints, labels

@@ -1,7 +1,7 @@
 """Runs one fault, from its `Begin` command until it is healed. Each fault has its own task, so none delays another.
 
 1. Plan. The fault's kind chooses targets from a view of the cluster, and returns an `Injection`.
-2. Inject, and record what was done (checkers/fault_outcomes.py). Unless that is verified and of the planned kind, heal
+2. Inject, and record what was done (checkers/faults/outcomes.py). Unless that is verified and of the planned kind, heal
    it at once, and go back to step 1 after a moment.
 3. Sustain the fault until its end is requested.
 4. Heal, with retries. A fault that could not be healed keeps its injection, and the nemesis calls `heal` again later.
@@ -27,10 +27,10 @@ from typing import Any, Final
 
 from raftstorm.checkers.cluster.fault_intervals import LAPSED
 from raftstorm.checkers.coverage.fault_coverage import affected_traffic
-from raftstorm.checkers.crash_points import SEMANTICS
 from raftstorm.checkers.events import EventType
-from raftstorm.checkers.fault_effects import CRASHES, Effect
-from raftstorm.checkers.fault_outcomes import NO_EFFECT, Deviation, Done, Obstacle, Outcome
+from raftstorm.checkers.faults.crash_points import SEMANTICS
+from raftstorm.checkers.faults.effects import CRASHES, Effect
+from raftstorm.checkers.faults.outcomes import NO_EFFECT, Deviation, Done, Obstacle, Outcome
 from raftstorm.harness.errors import ControlError
 from raftstorm.harness.nemesis.commands import Begin
 from raftstorm.harness.nemesis.fault_arguments import EXACT, KEY, is_tier, named_groups, select_group

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from typing import Any, Protocol
 
 from raftstorm.checkers.events import NEMESIS, EventType
-from raftstorm.checkers.fault_outcomes import NO_EFFECT, Deviation, Outcome
+from raftstorm.checkers.faults.outcomes import NO_EFFECT, Deviation, Outcome
 
 
 class EventSink(Protocol):

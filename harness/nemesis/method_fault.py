@@ -13,7 +13,7 @@ from inspect import Parameter, signature
 from random import Random
 from typing import Any, Final, overload
 
-from raftstorm.checkers.fault_effects import CRASHES, Effect
+from raftstorm.checkers.faults.effects import CRASHES, Effect
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.fault_arguments import check_names, node_details, node_set, require_free

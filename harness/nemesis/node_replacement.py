@@ -12,8 +12,8 @@ from functools import cached_property
 from random import Random
 from typing import Any, Final
 
-from raftstorm.checkers.fault_effects import Effect, Effects
-from raftstorm.checkers.raft_invariants import APPLICATION
+from raftstorm.checkers.faults.effects import Effect, Effects
+from raftstorm.checkers.raft.catalog import APPLICATION
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.fault_arguments import check_names, node_details, node_set, require_free
 from raftstorm.harness.nemesis.targets import (

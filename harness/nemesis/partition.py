@@ -12,7 +12,7 @@ from functools import cached_property
 from random import Random
 from typing import Any, Final
 
-from raftstorm.checkers.fault_effects import Effect, Effects
+from raftstorm.checkers.faults.effects import Effect, Effects
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis import fault_arguments, partition_shapes
 from raftstorm.harness.nemesis.fault_arguments import check_names, node_list

@@ -12,7 +12,7 @@ from functools import cached_property
 from random import Random
 from typing import Any, Final
 
-from raftstorm.checkers.fault_effects import Effect, Effects
+from raftstorm.checkers.faults.effects import Effect, Effects
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.fault_arguments import (
     AFTER_EFFECTS,

@@ -14,7 +14,7 @@ from functools import cached_property
 from random import Random
 from typing import Any, ClassVar, Final
 
-from raftstorm.checkers.fault_effects import CHILD, Effect, Effects
+from raftstorm.checkers.faults.effects import CHILD, Effect, Effects
 from raftstorm.harness.nemesis.fault_arguments import check_names, flag, node_details, node_set, require_free
 from raftstorm.harness.nemesis.targets import (
     ALL,

@@ -13,7 +13,7 @@ from functools import cached_property
 from random import Random
 from typing import Any, Final
 
-from raftstorm.checkers.fault_effects import Effects
+from raftstorm.checkers.faults.effects import Effects
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.fault_arguments import check_names, fraction, node_details, node_set, require_free
 from raftstorm.harness.nemesis.process import Kill, ProcessFault

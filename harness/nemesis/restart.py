@@ -17,7 +17,7 @@ from random import Random
 from typing import Any, Final
 
 from raftstorm.checkers.cluster.fault_intervals import TOOK_EFFECT
-from raftstorm.checkers.fault_effects import Effect, Effects
+from raftstorm.checkers.faults.effects import Effect, Effects
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.fault_arguments import (
     check_names,

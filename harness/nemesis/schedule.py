@@ -66,7 +66,7 @@ MIN_GAP_S: Final = 1.0
 
 @dataclass(frozen=True)
 class Condition:
-    """What a scripted fault waits for before it begins or ends. harness/run/driver/conditions.py does the waiting."""
+    """What a scripted fault waits for before it begins or ends. harness/driver/conditions.py does the waiting."""
 
     writes: int = 0
     """This many writes were sent and acknowledged since a fault was last injected or healed."""

@@ -8,7 +8,7 @@ from functools import cached_property
 from random import Random
 from typing import Any
 
-from raftstorm.checkers.fault_effects import Effect
+from raftstorm.checkers.faults.effects import Effect
 from raftstorm.harness.nemesis.fault_arguments import check_names, node_details, node_set, require_free
 from raftstorm.harness.nemesis.targets import choose_nodes, target_variants
 from raftstorm.harness.plugins.fault import ClusterView, Variant, require

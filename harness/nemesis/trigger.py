@@ -18,8 +18,8 @@ import msgspec
 
 from raftstorm.checkers.coverage.fault_coverage import OPTIONAL
 from raftstorm.checkers.errors import describe_validation_error
-from raftstorm.checkers.fault_effects import Effect, Effects
-from raftstorm.checkers.raft_invariants import APPLICATION
+from raftstorm.checkers.faults.effects import Effect, Effects
+from raftstorm.checkers.raft.catalog import APPLICATION
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.fault_arguments import STEPS, check_names

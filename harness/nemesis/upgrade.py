@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from random import Random
 from typing import Any, ClassVar, Final
 
-from raftstorm.checkers.fault_effects import Effect, Effects
+from raftstorm.checkers.faults.effects import Effect, Effects
 from raftstorm.harness.nemesis.fault_arguments import check_names, node_details, node_set, require_free
 from raftstorm.harness.nemesis.targets import ONE, sample_nodes
 from raftstorm.harness.plugins.fault import ClusterView, Finished, NoTarget, Variant, require

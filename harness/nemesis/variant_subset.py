@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import Any
 
-from raftstorm.checkers.fault_effects import Effects
+from raftstorm.checkers.faults.effects import Effects
 from raftstorm.harness.plugins.fault import IN_ROLE, FaultKind, Variant, declared_by
 
 

@@ -26,10 +26,10 @@ from typing import Any, Final
 import msgspec
 
 from raftstorm.checkers.formatting.plural import plural
-from raftstorm.checkers.scenario_log import violated_in
+from raftstorm.checkers.raft.scenario_log import violated_in
+from raftstorm.harness.batch.journal import Journal
+from raftstorm.harness.batch.progress import BatchProgress
 from raftstorm.harness.errors import BadInput, CannotRun
-from raftstorm.harness.execution.batch.journal import Journal
-from raftstorm.harness.execution.batch.progress import BatchProgress
 from raftstorm.harness.nightly.git_checkout import build, relocate, temporary_checkout, untracked_paths
 from raftstorm.harness.nightly.git_history import changed_files, commits_to_test, parents, subject_of
 from raftstorm.harness.nightly.journal_entries import START_FAILURES, source_error_entry

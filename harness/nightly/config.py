@@ -33,8 +33,8 @@ from raftstorm.harness.nightly.matrix import (
     min_duration_s,
     search_cell,
 )
-from raftstorm.harness.run.config.experiment import OPTIONS
-from raftstorm.harness.run.config.loading import load_file, normalize, override
+from raftstorm.harness.options.experiment import OPTIONS
+from raftstorm.harness.options.loading import load_file, normalize, override
 from raftstorm.harness.toml_file import TomlFile, read_toml, with_final_period
 from raftstorm.results.analysis.expected_patterns import misspelling
 from raftstorm.results.nightly.artifacts import portable_path

@@ -11,9 +11,9 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
+from raftstorm.harness.batch.journal import Journal
+from raftstorm.harness.batch.progress import BatchProgress
 from raftstorm.harness.errors import BadInput, CannotRun
-from raftstorm.harness.execution.batch.journal import Journal
-from raftstorm.harness.execution.batch.progress import BatchProgress
 from raftstorm.harness.nightly.git_checkout import build, relocate, temporary_checkout
 from raftstorm.harness.nightly.matrix import min_duration_s
 from raftstorm.harness.nightly.plan import PlannedRun

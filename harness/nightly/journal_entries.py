@@ -11,14 +11,14 @@ import msgspec
 from raftstorm.checkers.coverage.fault_coverage import FaultCoverage
 from raftstorm.checkers.overload import OVERLOADED
 from raftstorm.checkers.promises import were_checked
-from raftstorm.checkers.scenario_log import suspected_in
+from raftstorm.checkers.raft.scenario_log import suspected_in
 from raftstorm.checkers.servers import assertions
 from raftstorm.checkers.verdict import Verdict
-from raftstorm.harness.execution.batch.machine_load import CpuUse
-from raftstorm.harness.execution.replay.witnesses import needs_of, witness_of
-from raftstorm.harness.exploring import trial
+from raftstorm.harness.batch.machine_load import CpuUse
 from raftstorm.harness.nightly.plan import PlannedRun
-from raftstorm.harness.run.config.experiment import run_command
+from raftstorm.harness.options.experiment import run_command
+from raftstorm.harness.trials import trial
+from raftstorm.harness.trials.witnesses import needs_of, witness_of
 from raftstorm.results.analysis.failure_signature import Failure, FailureGroup, ObservedFailure
 from raftstorm.results.analysis.fix_evidence import Needs, Witness, missing_evidence
 from raftstorm.results.analysis.metrics import extract_metrics

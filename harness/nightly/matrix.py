@@ -21,17 +21,17 @@ from raftstorm.harness import plugins
 from raftstorm.harness.backends.selection import is_simulator
 from raftstorm.harness.backends.source_digest import digest_of
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.execution.dispatch import prepare_plan
-from raftstorm.harness.exploring.trial import DEFAULTS, Outcome
+from raftstorm.harness.options.experiment import BOOKKEEPING_OPTIONS, OPTIONS, Experiment
+from raftstorm.harness.options.plan import Plan
+from raftstorm.harness.options.plugin_selection import OWN_PLUGINS
 from raftstorm.harness.plugins.declarations import setting_text
 from raftstorm.harness.plugins.forms import select_forms
 from raftstorm.harness.plugins.system import traits
-from raftstorm.harness.run.config.experiment import BOOKKEEPING_OPTIONS, OPTIONS, Experiment
-from raftstorm.harness.run.config.plan import Plan
-from raftstorm.harness.run.config.plugin_selection import OWN_PLUGINS
-from raftstorm.harness.run.config.scenario_options import resolve_scenarios, scenarios_of
-from raftstorm.harness.run.provenance import repository_root
+from raftstorm.harness.provenance.run_description import repository_root
+from raftstorm.harness.run.planning import prepare_plan
+from raftstorm.harness.scenarios.options import resolve_scenarios, scenarios_of
 from raftstorm.harness.schedules import Script, write_script
+from raftstorm.harness.trials.trial import DEFAULTS, Outcome
 from raftstorm.results.nightly.journal_entry import ShortSchedule
 from raftstorm.results.nightly.reproductions import Expectation
 from raftstorm.results.nightly.versions import SCHEDULE_CONTENT

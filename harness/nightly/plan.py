@@ -15,11 +15,16 @@ from typing import Any, Final, Self
 import msgspec
 
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.execution.dispatch import MAX_SEED
 from raftstorm.harness.nightly.git_history import ownership_problem
 from raftstorm.harness.nightly.matrix import Cell, Search
-from raftstorm.harness.run.config.experiment import Experiment
-from raftstorm.harness.run.provenance import executable_of, identify_system, source_directory, with_git_state
+from raftstorm.harness.options.experiment import Experiment
+from raftstorm.harness.provenance.run_description import (
+    executable_of,
+    identify_system,
+    source_directory,
+    with_git_state,
+)
+from raftstorm.harness.run.dispatch import MAX_SEED
 from raftstorm.harness.schedules import Script
 from raftstorm.harness.world.random_streams import stream
 from raftstorm.results.nightly.journal_entry import Revision, ShortSchedule

@@ -32,16 +32,11 @@ from typing import IO, Any, Final, NamedTuple
 import msgspec
 
 from raftstorm.checkers.promises import checked_in_any
-from raftstorm.checkers.scenario_log import Ending, Play, best_known
+from raftstorm.checkers.raft.scenario_log import Ending, Play, best_known
 from raftstorm.harness.backends.search_cache import BUILDS_VARIABLE
+from raftstorm.harness.batch.machine_load import CpuMeter
+from raftstorm.harness.batch.runner import IS_CANCELLED
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.execution.batch.machine_load import CpuMeter
-from raftstorm.harness.execution.batch.runner import IS_CANCELLED
-from raftstorm.harness.exploring import trial
-from raftstorm.harness.exploring.bugs import CARRIED_OVER, Reduction
-from raftstorm.harness.exploring.explorer import SearchTotals
-from raftstorm.harness.exploring.search_page import render_search_page
-from raftstorm.harness.exploring.search_store import SearchSettings, create_search, open_search
 from raftstorm.harness.nightly.journal_entries import (
     MAX_REASON_LENGTH,
     START_FAILURES,
@@ -53,9 +48,14 @@ from raftstorm.harness.nightly.journal_entries import (
 from raftstorm.harness.nightly.matrix import Search
 from raftstorm.harness.nightly.plan import PlannedRun
 from raftstorm.harness.nightly.search_entries import FURTHER_RUNS, KeptRun, entry_of, kept_runs
+from raftstorm.harness.options.experiment import OPTIONS, option_flags, to_flags
+from raftstorm.harness.options.plugin_selection import NONE
 from raftstorm.harness.plugins.system_loader import is_location
-from raftstorm.harness.run.config.experiment import OPTIONS, option_flags, to_flags
-from raftstorm.harness.run.config.plugin_selection import NONE
+from raftstorm.harness.search.bugs import CARRIED_OVER, Reduction
+from raftstorm.harness.search.search_page import render_search_page
+from raftstorm.harness.search.search_store import SearchSettings, create_search, open_search
+from raftstorm.harness.trials import trial
+from raftstorm.harness.trials.totals import SearchTotals
 from raftstorm.harness.world.load_meter import PERIOD_S, LoadMeter
 from raftstorm.python_child import python_argv
 from raftstorm.results.analysis.fix_evidence import Witness

@@ -14,27 +14,27 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from raftstorm.harness.batch.local_executors import ProcessExecutor, ThreadExecutor
+from raftstorm.harness.batch.machine_load import affordable_jobs
+from raftstorm.harness.batch.runner import BatchRunner, Executor, WorkerDied
 from raftstorm.harness.errors import BadInput, RaftstormError
-from raftstorm.harness.execution.batch.local_executors import ProcessExecutor, ThreadExecutor
-from raftstorm.harness.execution.batch.machine_load import affordable_jobs
-from raftstorm.harness.execution.batch.runner import BatchRunner, Executor, WorkerDied
-from raftstorm.harness.execution.in_memory_check import verdict_in_memory
-from raftstorm.harness.exploring.trial import store_simulation
 from raftstorm.harness.nightly.journal_entries import RunResult, build_failure_entry, error_entry, verdict_entry
 from raftstorm.harness.nightly.plan import PlannedRun
 from raftstorm.harness.nightly.real_run import execute_real_run
 from raftstorm.harness.nightly.search_entries import FURTHER_RUNS
 from raftstorm.harness.nightly.search_record import save_record
 from raftstorm.harness.nightly.shrinking import options_of, replay_of, with_needs
-from raftstorm.harness.run.config.experiment import run_command
-from raftstorm.harness.run.config.plan import create_plan
+from raftstorm.harness.options.experiment import run_command
+from raftstorm.harness.options.plan import create_plan
+from raftstorm.harness.run.in_memory_check import verdict_in_memory
+from raftstorm.harness.trials.trial import store_simulation
 from raftstorm.results.nightly.journal_entry import JournalEntry
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.replay_command import replay_command
 from raftstorm.results.storage.store import RunFolder, write_atomically
 
 if TYPE_CHECKING:
-    from raftstorm.harness.execution.batch.dask.executor import DaskCluster
+    from raftstorm.harness.batch.dask.executor import DaskCluster
 
 
 TIMEOUT_S: Final = 600

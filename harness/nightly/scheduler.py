@@ -19,7 +19,7 @@ from typing import Final
 
 import msgspec
 
-from raftstorm.harness.execution.batch.progress import BatchProgress
+from raftstorm.harness.batch.progress import BatchProgress
 from raftstorm.harness.nightly.git_checkout import store_build_log
 from raftstorm.harness.nightly.journal_entries import source_error_entry
 from raftstorm.harness.nightly.matrix import min_duration_s

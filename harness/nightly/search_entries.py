@@ -17,9 +17,9 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
-from raftstorm.harness.exploring.bug_entries import BugEntry, bug_entries
-from raftstorm.harness.exploring.search_store import SearchStore
-from raftstorm.harness.exploring.trial import Outcome
+from raftstorm.harness.search.bug_entries import BugEntry, bug_entries
+from raftstorm.harness.search.search_store import SearchStore
+from raftstorm.harness.trials.trial import Outcome
 from raftstorm.results.analysis.failure_signature import FailureGroup
 from raftstorm.results.analysis.same_failure import flatten_groups
 from raftstorm.results.analysis.triggers import narrowest

@@ -17,8 +17,8 @@ from typing import Final
 import msgspec
 
 from raftstorm.checkers.verdict import Verdict
-from raftstorm.harness.exploring.trial import OUTCOME_LINES, Outcome
 from raftstorm.harness.nightly.plan import PlannedRun
+from raftstorm.harness.trials.trial import OUTCOME_LINES, Outcome
 from raftstorm.results.nightly.reader import read_entries
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.store import LATEST, write_atomically

@@ -20,7 +20,7 @@ from math import inf
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
-from raftstorm.harness.execution.batch.progress import BatchProgress, show_progress
+from raftstorm.harness.batch.progress import BatchProgress, show_progress
 from raftstorm.harness.nightly.bisection import MAX_SEEDS, bisect_failures
 from raftstorm.harness.nightly.config import NUMBERS, Settings
 from raftstorm.harness.nightly.confirm_performance_regression import run_pairs
@@ -38,7 +38,7 @@ from raftstorm.results.nightly.reader import BISECTIONS, PAIRS, NightlyResult, n
 from raftstorm.results.storage.store import RunFolder
 
 if TYPE_CHECKING:
-    from raftstorm.harness.execution.batch.dask.executor import DaskCluster
+    from raftstorm.harness.batch.dask.executor import DaskCluster
 
 
 INVESTIGATION_SHARE: Final = 0.2

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import msgspec
 
+from raftstorm.harness.batch.journal import Journal, read_settings
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.execution.batch.journal import Journal, read_settings
 from raftstorm.harness.nightly import search_record
 from raftstorm.harness.nightly.plan import Shard
 from raftstorm.harness.nightly.store import CONFIG_FILE, PLAN, RUNS, Manifest, NightlyStore, read_manifest

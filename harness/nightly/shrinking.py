@@ -16,14 +16,14 @@ from typing import Any, Final
 import msgspec
 
 from raftstorm.checkers.formatting.plural import plural
-from raftstorm.harness.execution.batch.journal import Journal
-from raftstorm.harness.execution.batch.progress import BatchProgress
-from raftstorm.harness.execution.replay.witnesses import needs_of, witness_of
-from raftstorm.harness.exploring.real_shrink.recording import main_failure
-from raftstorm.harness.exploring.scenario import ScenarioSize
+from raftstorm.harness.batch.journal import Journal
+from raftstorm.harness.batch.progress import BatchProgress
 from raftstorm.harness.nightly.plan import PlannedRun
 from raftstorm.harness.nightly.real_run import ChildResult, run_child, secret_flags, stored_entry
-from raftstorm.harness.run.config.experiment import OPTIONS, Experiment
+from raftstorm.harness.options.experiment import OPTIONS, Experiment
+from raftstorm.harness.shrink.real.recording import main_failure
+from raftstorm.harness.shrink.simulated.scripted_run import ScenarioSize
+from raftstorm.harness.trials.witnesses import needs_of, witness_of
 from raftstorm.results.analysis.failure_signature import DELETED_VALUE, FailureGroup
 from raftstorm.results.analysis.same_failure import failure_groups
 from raftstorm.results.nightly.journal_entry import JournalEntry, ShortSchedule, run_id

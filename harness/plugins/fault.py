@@ -16,7 +16,7 @@ from dataclasses import dataclass, field, replace
 from random import Random
 from typing import Any, Final, NamedTuple, Protocol, TypeVar
 
-from raftstorm.checkers.fault_effects import Effect, Effects
+from raftstorm.checkers.faults.effects import Effect, Effects
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.plugins.node.capabilities import Capabilities, Evidence, Version
 from raftstorm.harness.plugins.topology import Topology

@@ -7,9 +7,9 @@ from itertools import combinations
 from typing import Final
 
 from raftstorm.checkers.counterexample import join_and
-from raftstorm.checkers.scenario_log import Stall
-from raftstorm.checkers.traces.polled_invariants import CATCH_UP, LEADER_STAYS, MAJORITY, PARTIAL_PARTITION, SERVES
-from raftstorm.checkers.traces.records import Poll
+from raftstorm.checkers.raft.polled_invariants import CATCH_UP, LEADER_STAYS, MAJORITY, PARTIAL_PARTITION, SERVES
+from raftstorm.checkers.raft.records import Poll
+from raftstorm.checkers.raft.scenario_log import Stall
 from raftstorm.harness.scenarios.observer import NotReached, Suspicious, Unsupported
 from raftstorm.harness.scenarios.progress import (
     Stalled,

@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from itertools import product
 from typing import NamedTuple
 
-from raftstorm.checkers.traces.records import Poll
+from raftstorm.checkers.raft.records import Poll
 from raftstorm.harness.scenarios.faults import KILL, Fault
 from raftstorm.harness.scenarios.observer import NotReached, campaigns
 from raftstorm.harness.scenarios.stage import LONE_START, Nodes, Stage

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from raftstorm.checkers.traces.records import Poll
+from raftstorm.checkers.raft.records import Poll
 from raftstorm.harness.scenarios.faults import KILL, PACKETS
 from raftstorm.harness.scenarios.observer import NotReached
 from raftstorm.harness.scenarios.progress import settle

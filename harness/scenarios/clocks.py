@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from raftstorm.checkers.counterexample import join_and
-from raftstorm.checkers.fault_outcomes import was_unseen
+from raftstorm.checkers.faults.outcomes import was_unseen
 from raftstorm.harness.scenarios.faults import CLOCK, Fault
 from raftstorm.harness.scenarios.observer import NotReached
 from raftstorm.harness.scenarios.stage import Nodes, Stage

@@ -6,7 +6,7 @@ from itertools import pairwise, product
 from typing import Final
 
 from raftstorm.checkers.counterexample import join_and
-from raftstorm.checkers.traces.records import Poll
+from raftstorm.checkers.raft.records import Poll
 from raftstorm.harness.scenarios.faults import KILL, PACKETS, PAUSE
 from raftstorm.harness.scenarios.observer import FOLLOWERS_LOG, LostRace, NotReached, Suspicious, Unsupported
 from raftstorm.harness.scenarios.requests import Request

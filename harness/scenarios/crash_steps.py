@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable
 from typing import Final
 
 from raftstorm.checkers.cluster.fault_intervals import evidence_with
-from raftstorm.checkers.traces.records import Poll
+from raftstorm.checkers.raft.records import Poll
 from raftstorm.harness.scenarios.crashes import restart_with_log
 from raftstorm.harness.scenarios.faults import KILL, POWER, Fault
 from raftstorm.harness.scenarios.observer import NotReached, Unsupported

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from raftstorm.checkers.traces.records import Poll
+from raftstorm.checkers.raft.records import Poll
 from raftstorm.harness.scenarios.campaigns import open_ballot, star, stop_before
 from raftstorm.harness.scenarios.faults import DISK, PACKETS, PAUSE, POWER, Fault
 from raftstorm.harness.scenarios.observer import NotReached, Suspicious

@@ -9,8 +9,8 @@ from itertools import product
 from typing import Final
 
 from raftstorm.checkers.counterexample import join_and
-from raftstorm.checkers.traces.entries import DISCARD_NS
-from raftstorm.checkers.traces.records import Poll
+from raftstorm.checkers.raft.entries import DISCARD_NS
+from raftstorm.checkers.raft.records import Poll
 from raftstorm.harness.scenarios.faults import KILL, PACKETS, PAUSE
 from raftstorm.harness.scenarios.observer import NotReached, campaigns
 from raftstorm.harness.scenarios.requests import Request

@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable
 from typing import Final, NoReturn
 
 from raftstorm.checkers.events import EventType
-from raftstorm.checkers.traces.records import Poll
+from raftstorm.checkers.raft.records import Poll
 from raftstorm.harness.plugins.node.capabilities import DiskFailure
 from raftstorm.harness.scenarios.crashes import restart_alone, restart_with_log
 from raftstorm.harness.scenarios.faults import DISK, Fault

@@ -8,7 +8,7 @@ from itertools import count
 from typing import Any, Final, NamedTuple
 
 from raftstorm.checkers.events import Event, EventType
-from raftstorm.checkers.fault_outcomes import deviation_of
+from raftstorm.checkers.faults.outcomes import deviation_of
 from raftstorm.harness.nemesis.commands import Begin
 from raftstorm.harness.nemesis.disk import FAILURES, DiskFault
 from raftstorm.harness.nemesis.fault_lifecycle import FaultLifecycle

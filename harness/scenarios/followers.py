@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 from itertools import cycle
 from typing import Final
 
-from raftstorm.checkers.traces.records import Poll
+from raftstorm.checkers.raft.records import Poll
 from raftstorm.harness.plugins.client import SEQUENTIAL
 from raftstorm.harness.scenarios.chunks import slow_down_snapshots
 from raftstorm.harness.scenarios.faults import DISK, KILL, PACKETS, PAUSE

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from raftstorm.checkers.traces.polled_invariants import ABANDONS_TRANSFER, RECOVERS
+from raftstorm.checkers.raft.polled_invariants import ABANDONS_TRANSFER, RECOVERS
 from raftstorm.harness.scenarios.faults import MEMBERSHIP, PACKETS, PAUSE
 from raftstorm.harness.scenarios.observer import NotReached, Unsupported
 from raftstorm.harness.scenarios.progress import serve, settle

@@ -11,7 +11,7 @@ from typing import Final
 
 from raftstorm.checkers.counterexample import join_and
 from raftstorm.checkers.coverage.fault_coverage import affected_traffic
-from raftstorm.checkers.traces.records import Poll
+from raftstorm.checkers.raft.records import Poll
 from raftstorm.harness.scenarios.campaigns import open_ballot
 from raftstorm.harness.scenarios.chunks import add_keys
 from raftstorm.harness.scenarios.faults import KILL, PACKETS, PAUSE, Fault

@@ -15,7 +15,7 @@ from itertools import product
 from typing import Final, NamedTuple
 
 from raftstorm.checkers.counterexample import join_and
-from raftstorm.checkers.traces.records import Poll
+from raftstorm.checkers.raft.records import Poll
 from raftstorm.harness.scenarios.clocks import JUMP_S, begin_jump, end_jump_of_paused_node, verified_at
 from raftstorm.harness.scenarios.deposed_leaders import WAITING_READS, overwrite, reading, send_waiting_reads
 from raftstorm.harness.scenarios.faults import CLOCK, KILL, PACKETS, PAUSE, Fault

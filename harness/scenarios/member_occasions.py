@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Final
 
-from raftstorm.checkers.member_changes import Standing
-from raftstorm.checkers.traces.polled_invariants import AGREES, ELECTS, KEEPS_CHANGES
-from raftstorm.checkers.traces.records import Members, Poll
+from raftstorm.checkers.raft.member_changes import Standing
+from raftstorm.checkers.raft.polled_invariants import AGREES, ELECTS, KEEPS_CHANGES
+from raftstorm.checkers.raft.records import Members, Poll
 from raftstorm.harness.scenarios.observer import FOLLOWERS_LOG, Unsupported, campaigns
 from raftstorm.harness.scenarios.scenario import Records
 

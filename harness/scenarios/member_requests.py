@@ -14,9 +14,9 @@ from typing import Any, Final
 import msgspec
 
 from raftstorm.checkers.events import EventType
-from raftstorm.checkers.fault_effects import Effect, Effects
-from raftstorm.checkers.fault_outcomes import Done
-from raftstorm.checkers.member_changes import BY_REQUEST, MEMBER_CHANGE, REQUESTS, Change, ChangeKind
+from raftstorm.checkers.faults.effects import Effect, Effects
+from raftstorm.checkers.faults.outcomes import Done
+from raftstorm.checkers.raft.member_changes import BY_REQUEST, MEMBER_CHANGE, REQUESTS, Change, ChangeKind
 from raftstorm.harness.errors import PluginError, ServerEnded
 from raftstorm.harness.nemesis.logged_action import EventSink, LoggedAction
 from raftstorm.harness.nemesis.membership import MembershipFault

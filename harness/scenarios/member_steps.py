@@ -12,11 +12,11 @@ from functools import wraps
 from typing import Final
 
 from raftstorm.checkers.counterexample import join_and
-from raftstorm.checkers.member_changes import RESULTS, Change, ChangeKind, Standing
-from raftstorm.checkers.scenario_log import Stall
-from raftstorm.checkers.traces.configurations import STEADY_NS
-from raftstorm.checkers.traces.polled_invariants import AGREES, RECOVERS
-from raftstorm.checkers.traces.records import LAG_NS, Poll
+from raftstorm.checkers.raft.configurations import STEADY_NS
+from raftstorm.checkers.raft.member_changes import RESULTS, Change, ChangeKind, Standing
+from raftstorm.checkers.raft.polled_invariants import AGREES, RECOVERS
+from raftstorm.checkers.raft.records import LAG_NS, Poll
+from raftstorm.checkers.raft.scenario_log import Stall
 from raftstorm.harness.nemesis.catch_up import MAX_LIMITS
 from raftstorm.harness.scenarios.faults import KILL, MEMBERSHIP, NotHealed
 from raftstorm.harness.scenarios.member_requests import MemberRequests

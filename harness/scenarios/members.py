@@ -9,9 +9,9 @@ from __future__ import annotations
 from typing import Final
 
 from raftstorm.checkers.counterexample import join_and
-from raftstorm.checkers.member_changes import ChangeKind, Standing
-from raftstorm.checkers.traces.polled_invariants import AGREES, ELECTS, KEEPS_CHANGES
-from raftstorm.checkers.traces.records import Poll
+from raftstorm.checkers.raft.member_changes import ChangeKind, Standing
+from raftstorm.checkers.raft.polled_invariants import AGREES, ELECTS, KEEPS_CHANGES
+from raftstorm.checkers.raft.records import Poll
 from raftstorm.harness.scenarios import member_steps as steps
 from raftstorm.harness.scenarios.faults import PACKETS, PAUSE
 from raftstorm.harness.scenarios.member_occasions import (

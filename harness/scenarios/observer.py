@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from typing import Final, TypeVar
 
 from raftstorm.checkers.counterexample import join_and
-from raftstorm.checkers.traces.records import Poll
+from raftstorm.checkers.raft.records import Poll
 from raftstorm.harness.world import World
 
 T = TypeVar("T")

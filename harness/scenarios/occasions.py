@@ -11,8 +11,8 @@ from collections.abc import Callable, Mapping
 from itertools import combinations, pairwise
 from typing import Final
 
-from raftstorm.checkers.traces.polled_invariants import ABANDONS_TRANSFER, RECOVERS
-from raftstorm.checkers.traces.records import Poll
+from raftstorm.checkers.raft.polled_invariants import ABANDONS_TRANSFER, RECOVERS
+from raftstorm.checkers.raft.records import Poll
 from raftstorm.harness.scenarios.member_occasions import MEMBER_OCCASIONS
 from raftstorm.harness.scenarios.observer import Unsupported, campaigns
 from raftstorm.harness.scenarios.scenario import Records

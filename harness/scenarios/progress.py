@@ -13,9 +13,9 @@ from typing import Final
 
 from raftstorm.checkers.counterexample import join_and
 from raftstorm.checkers.promises import FAILOVER
-from raftstorm.checkers.scenario_log import Stall
-from raftstorm.checkers.traces.polled_invariants import CATCH_UP, MAJORITY, RECOVERS, SERVES
-from raftstorm.checkers.traces.records import LAG_NS
+from raftstorm.checkers.raft.polled_invariants import CATCH_UP, MAJORITY, RECOVERS, SERVES
+from raftstorm.checkers.raft.records import LAG_NS
+from raftstorm.checkers.raft.scenario_log import Stall
 from raftstorm.harness.nemesis.catch_up import MAX_LIMITS, Lag, wait_caught_up
 from raftstorm.harness.scenarios.observer import WAIT_INTERVAL_S, NotReached
 from raftstorm.harness.scenarios.requests import Request

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final, NamedTuple
 
-from raftstorm.checkers.traces.records import Poll
+from raftstorm.checkers.raft.records import Poll
 from raftstorm.harness.scenarios.faults import Crash
 from raftstorm.harness.scenarios.observer import FOLLOWERS_LOG, NotReached, Suspicious, Unsupported
 from raftstorm.harness.scenarios.requests import Request

@@ -15,10 +15,10 @@ from typing import Any, Final, TypeVar
 
 from raftstorm.checkers.counterexample import join_and
 from raftstorm.checkers.formatting.plural import plural
-from raftstorm.checkers.member_changes import ChangeKind
 from raftstorm.checkers.overload import Overload
-from raftstorm.checkers.scenario_log import NodeState, Step
-from raftstorm.checkers.traces.records import LAG_NS, Poll
+from raftstorm.checkers.raft.member_changes import ChangeKind
+from raftstorm.checkers.raft.records import LAG_NS, Poll
+from raftstorm.checkers.raft.scenario_log import NodeState, Step
 from raftstorm.harness.nemesis.catch_up import MAX_RETRANSMISSION_S
 from raftstorm.harness.scenarios.faults import (
     DISK,

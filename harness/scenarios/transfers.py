@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from raftstorm.checkers.events import EventType
-from raftstorm.checkers.traces.polled_invariants import ABANDONS_TRANSFER
-from raftstorm.checkers.traces.records import Poll
+from raftstorm.checkers.raft.polled_invariants import ABANDONS_TRANSFER
+from raftstorm.checkers.raft.records import Poll
 from raftstorm.harness.scenarios.faults import KILL, PACKETS, PAUSE
 from raftstorm.harness.scenarios.observer import NotReached, Unsupported
 from raftstorm.harness.scenarios.progress import serve, writing

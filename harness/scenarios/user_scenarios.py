@@ -10,8 +10,8 @@ from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence
 from traceback import walk_tb
 from typing import Any, Final, TypeVar
 
-from raftstorm.checkers.raft_invariants import INVARIANTS, invariant_id
-from raftstorm.checkers.traces.records import Poll
+from raftstorm.checkers.raft.catalog import INVARIANTS, invariant_id
+from raftstorm.checkers.raft.records import Poll
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import CannotRun, PluginError
 from raftstorm.harness.scenarios.faults import CLOCK, KINDS, Fault, NotHealed

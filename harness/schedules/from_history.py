@@ -12,9 +12,9 @@ from contextlib import suppress
 from typing import Any
 
 from raftstorm.checkers.coverage.fault_coverage import TRIGGERED_BY
-from raftstorm.checkers.crash_points import was_strict
 from raftstorm.checkers.events import LOAD, NOTE, Event, EventType
-from raftstorm.checkers.fault_outcomes import DEVIATION
+from raftstorm.checkers.faults.crash_points import was_strict
+from raftstorm.checkers.faults.outcomes import DEVIATION
 from raftstorm.checkers.history import History
 from raftstorm.checkers.units import NS
 from raftstorm.harness import plugins

@@ -14,7 +14,7 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
-from raftstorm.checkers.crash_points import LINUX, LINUX_ANY_BYTE, POSIX, SEMANTICS
+from raftstorm.checkers.faults.crash_points import LINUX, LINUX_ANY_BYTE, POSIX, SEMANTICS
 from raftstorm.checkers.formatting.durations import to_seconds
 from raftstorm.checkers.operations.operation import BLIND_WRITES, OBSERVING
 from raftstorm.checkers.units import NS

@@ -9,7 +9,7 @@ from typing import Any
 
 import msgspec
 
-from raftstorm.checkers.crash_points import LINUX, LINUX_ANY_BYTE, POSIX, SEMANTICS
+from raftstorm.checkers.faults.crash_points import LINUX, LINUX_ANY_BYTE, POSIX, SEMANTICS
 from raftstorm.checkers.units import NS
 from raftstorm.harness.nemesis.commands import Load, Note
 from raftstorm.harness.nemesis.fault_arguments import STEPS

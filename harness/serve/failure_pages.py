@@ -15,9 +15,9 @@ from starlette.responses import HTMLResponse, Response
 
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.exploring.bug_entries import BugEntry, bug_entries
-from raftstorm.harness.exploring.bugs import rank
-from raftstorm.harness.exploring.search_store import list_searches, open_search
+from raftstorm.harness.search.bug_entries import BugEntry, bug_entries
+from raftstorm.harness.search.bugs import rank
+from raftstorm.harness.search.search_store import list_searches, open_search
 from raftstorm.harness.serve.rendering import render
 from raftstorm.harness.serve.run_list import rows
 from raftstorm.harness.serve.run_store import NotFound, RunStore, read_file

@@ -13,8 +13,8 @@ import msgspec
 from starlette.requests import Request
 from starlette.responses import Response, StreamingResponse
 
+from raftstorm.harness.control_socket.async_client import Connection
 from raftstorm.harness.errors import RaftstormError
-from raftstorm.harness.live.screen.connection import Connection
 from raftstorm.harness.serve.rendering import render
 from raftstorm.harness.serve.run_page import finished_run, requested_run
 from raftstorm.harness.serve.run_store import is_running

@@ -15,7 +15,7 @@ from starlette.requests import Request
 from starlette.responses import HTMLResponse
 
 from raftstorm.checkers.formatting.plural import plural
-from raftstorm.checkers.raft_invariants import invariant_title
+from raftstorm.checkers.raft.catalog import invariant_title
 from raftstorm.harness.serve.run_store import page_of
 from raftstorm.results.storage.sanitize import for_terminal
 from raftstorm.results.storage.untrusted_values import plain

@@ -8,7 +8,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from raftstorm.harness.exploring.search_store import ROOT
+from raftstorm.harness.search.search_store import ROOT
 from raftstorm.results.index import Index
 from raftstorm.results.index.update import NIGHTLY_RUN_DIRECTORIES
 from raftstorm.results.nightly.reader import JOURNAL, PAIRS, SHRUNK, NightlyResult, read_result

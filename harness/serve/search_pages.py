@@ -9,9 +9,9 @@ from starlette.requests import Request
 from starlette.responses import HTMLResponse, Response
 
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.exploring.bug_entries import bug_entries, headings_of
-from raftstorm.harness.exploring.search_page import render_search_page, totals_of
-from raftstorm.harness.exploring.search_store import list_searches, open_search
+from raftstorm.harness.search.bug_entries import bug_entries, headings_of
+from raftstorm.harness.search.search_page import render_search_page, totals_of
+from raftstorm.harness.search.search_store import list_searches, open_search
 from raftstorm.harness.serve.failure_pages import SUMMARY_POLICY
 from raftstorm.harness.serve.rendering import render
 from raftstorm.harness.serve.run_store import NotFound, RunStore, read_file

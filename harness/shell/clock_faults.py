@@ -12,7 +12,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
-from raftstorm.checkers.fault_outcomes import UNSEEN
+from raftstorm.checkers.faults.outcomes import UNSEEN
 from raftstorm.harness.on_nodes.clock.offset_files import LOG
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.node.capabilities import Evidence

@@ -13,7 +13,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from raftstorm.checkers.fault_outcomes import Obstacle
+from raftstorm.checkers.faults.outcomes import Obstacle
 from raftstorm.harness.errors import ControlError
 from raftstorm.harness.on_nodes import syn_sender
 from raftstorm.harness.plugins.node import Node

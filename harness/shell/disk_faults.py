@@ -19,8 +19,8 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from raftstorm.checkers.cluster.fault_intervals import Moment
-from raftstorm.checkers.crash_points import LINUX, POSIX, crash_point_of, lost_names, read_crash_point
-from raftstorm.checkers.fault_outcomes import DISK_UNUSED, Done, Obstacle
+from raftstorm.checkers.faults.crash_points import LINUX, POSIX, crash_point_of, lost_names, read_crash_point
+from raftstorm.checkers.faults.outcomes import DISK_UNUSED, Done, Obstacle
 from raftstorm.checkers.servers.server_exits import FAILED_CALLS, READ_ONLY_FOR, SILENT_FOR
 from raftstorm.harness.errors import ControlError, DiskUnusable, HelperFailed, ServerEnded, StartFailed
 from raftstorm.harness.plugins.node import CommandResult, Node

@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import Any, Final
 
 from raftstorm.checkers.cluster.fault_intervals import LAPSED, TOOK_EFFECT
-from raftstorm.checkers.fault_outcomes import Done, Obstacle
+from raftstorm.checkers.faults.outcomes import Done, Obstacle
 from raftstorm.harness.on_nodes.archive import archive
 from raftstorm.harness.plugins.node import CommandResult, Node
 from raftstorm.harness.plugins.node.capabilities import Evidence

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Final
 
 from raftstorm.checkers.cluster.fault_intervals import FORCED, LAPSED, UNDONE
-from raftstorm.checkers.fault_outcomes import Done, Obstacle
+from raftstorm.checkers.faults.outcomes import Done, Obstacle
 from raftstorm.checkers.servers.server_exits import SUPERVISED, UNHANDLED, UNRESPONSIVE
 from raftstorm.harness.errors import ControlError, ServerEnded
 from raftstorm.harness.on_nodes import child_killer

@@ -10,7 +10,7 @@ from typing import Any, Final
 
 import msgspec
 
-from raftstorm.checkers.fault_outcomes import Done, Obstacle
+from raftstorm.checkers.faults.outcomes import Done, Obstacle
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import ControlError
 from raftstorm.harness.plugins.forms import Unsupported

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from random import Random
 from typing import Any, Final
 
-from raftstorm.checkers.raft_invariants import APPLICATION
+from raftstorm.checkers.raft.catalog import APPLICATION
 from raftstorm.checkers.units import NS
 from raftstorm.harness.on_nodes.link_impairment import Impairment, combine
 from raftstorm.harness.plugins.node.capabilities import (

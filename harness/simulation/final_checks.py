@@ -16,7 +16,7 @@ from random import Random
 from typing import Final
 
 from raftstorm.checkers.formatting.exception_text import describe_exception
-from raftstorm.checkers.raft_invariants import APPLICATION, CONVENTIONS, describe_violation
+from raftstorm.checkers.raft.catalog import APPLICATION, CONVENTIONS, describe_violation
 from raftstorm.checkers.units import NS
 from raftstorm.harness.plugins.node.capabilities import Corruption, FileKind
 from raftstorm.harness.simulation.bundled.failure_probe import FailureProbe

@@ -7,8 +7,8 @@ from dataclasses import replace
 
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.variant_subset import VariantSubset
+from raftstorm.harness.options.plan import Plan
 from raftstorm.harness.plugins.fault import FaultKind
-from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.simulation.bundled.implementation import BundledImplementation
 from raftstorm.harness.simulation.interface import Implementation
 

@@ -6,7 +6,6 @@ from typing import Any, Final
 
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.fault_arguments import role_of, roles
-from raftstorm.harness.run.steering.parser import unknown_word
 from raftstorm.harness.simulation.bundled.commands import describe_command
 from raftstorm.harness.simulation.cluster import SimulatedCluster
 from raftstorm.harness.simulation.in_flight import InFlightMessages
@@ -14,6 +13,7 @@ from raftstorm.harness.simulation.interface import (
     COMMAND,
     NOOP,
 )
+from raftstorm.harness.steering.parser import unknown_word
 
 SHOWN: Final = 8
 """The number of log entries to show."""

@@ -11,7 +11,7 @@ from collections.abc import Iterator, Mapping
 from functools import partial
 from typing import Any, Final, NamedTuple, Protocol
 
-from raftstorm.checkers.raft_invariants import describe_violation
+from raftstorm.checkers.raft.catalog import describe_violation
 from raftstorm.checkers.units import NS
 from raftstorm.harness.simulation.cluster import SimulatedCluster
 from raftstorm.harness.simulation.interface import (

@@ -8,9 +8,9 @@ from typing import Any, Final
 
 import msgspec
 
-from raftstorm.harness.run.checking.missing_files import HISTORY, LOG, TRACE, file_sizes
-from raftstorm.harness.run.config.plan import Plan
-from raftstorm.harness.run.provenance import describe_run
+from raftstorm.harness.checking.missing_files import HISTORY, LOG, TRACE, file_sizes
+from raftstorm.harness.options.plan import Plan
+from raftstorm.harness.provenance.run_description import describe_run
 from raftstorm.harness.schedules import write_script
 from raftstorm.harness.simulation.in_flight import MessageLog
 from raftstorm.harness.simulation.simulate import WALL_BASE_NS, Simulated, Tick, simulate

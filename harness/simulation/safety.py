@@ -13,7 +13,7 @@ from math import inf
 from struct import Struct
 from typing import Any, Final, NamedTuple
 
-from raftstorm.checkers.raft_invariants import APPLICATION, describe_violation, not_applicable
+from raftstorm.checkers.raft.catalog import APPLICATION, describe_violation, not_applicable
 from raftstorm.harness.simulation.interface import (
     COMMAND,
     LEADER,

@@ -21,22 +21,22 @@ import msgspec
 
 from raftstorm.checkers.coverage.run_outline import PlannedStep
 from raftstorm.checkers.events import NEMESIS, NOTE, Event, EventType
-from raftstorm.checkers.raft_invariants import APPLICATION, INVARIANTS, describe_violation
-from raftstorm.checkers.scenario_log import ScenarioLog
+from raftstorm.checkers.raft.catalog import APPLICATION, INVARIANTS, describe_violation
+from raftstorm.checkers.raft.scenario_log import ScenarioLog
 from raftstorm.checkers.units import NS
+from raftstorm.harness.driver.coordinator import LEADER_DEADLINE_S, Coordinator
+from raftstorm.harness.driver.parts import Environment
+from raftstorm.harness.driver.readiness import wait_leader
+from raftstorm.harness.driver.recorder import MemoryRecorder
+from raftstorm.harness.driver.recovery.final_restart import RestartFailed, wants_final_restart
+from raftstorm.harness.driver.recovery.replica_comparison import States
+from raftstorm.harness.driver.status_monitor import Monitor
 from raftstorm.harness.errors import CannotRun, HealFailed, RaftstormError
 from raftstorm.harness.nemesis.commands import kinds_for
 from raftstorm.harness.nemesis.trigger import is_triggered
-from raftstorm.harness.run.config.experiment import Experiment
-from raftstorm.harness.run.config.plan import Plan
-from raftstorm.harness.run.driver.coordinator import LEADER_DEADLINE_S, Coordinator
-from raftstorm.harness.run.driver.final_restart import RestartFailed, wants_final_restart
-from raftstorm.harness.run.driver.parts import Environment
-from raftstorm.harness.run.driver.readiness import wait_leader
-from raftstorm.harness.run.driver.recorder import MemoryRecorder
-from raftstorm.harness.run.driver.replica_comparison import States
-from raftstorm.harness.run.driver.scenario_player import ScenarioViolated
-from raftstorm.harness.run.driver.status_monitor import Monitor
+from raftstorm.harness.options.experiment import Experiment
+from raftstorm.harness.options.plan import Plan
+from raftstorm.harness.scenarios.player import ScenarioViolated
 from raftstorm.harness.schedules import Script
 from raftstorm.harness.simulation import swarm
 from raftstorm.harness.simulation.bundled.implementation import describe_node_error

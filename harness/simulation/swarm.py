@@ -13,15 +13,15 @@ from typing import Any, Final
 
 import msgspec
 
-from raftstorm.checkers.raft_invariants import APPLICATION
+from raftstorm.checkers.raft.catalog import APPLICATION
 from raftstorm.harness.nemesis.focused_trigger import FocusedTrigger
 from raftstorm.harness.nemesis.themes import Theme, choose_theme
 from raftstorm.harness.nemesis.trigger import is_triggered
 from raftstorm.harness.nemesis.variant_subset import VariantSubset
+from raftstorm.harness.options.clock_drift import clock_rates
+from raftstorm.harness.options.plan import Plan
 from raftstorm.harness.plugins.fault import FaultKind
 from raftstorm.harness.plugins.workload import Workload
-from raftstorm.harness.run.config.clock_drift import clock_rates
-from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.simulation.bundled.implementation import node_settings
 from raftstorm.harness.simulation.interface import (
     NodeSettings,

@@ -5,7 +5,7 @@ random words in paths become "#", so that repetitions of a step have the same po
 
     Point("sync", "snap", (Unsynced("renaming", "snap/#.db", "snap/tmp#"),))
 
-checkers/crash_points.py has the same records for the harness, and prints them. Unsynced appends and overwrites are not
+checkers/faults has the same records for the harness, and prints them. Unsynced appends and overwrites are not
 listed: a server always has some, and they would multiply the number of points.
 """
 

@@ -51,7 +51,7 @@ class DurableFile(NamedTuple):
 
 
 class Unsynced(NamedTuple):
-    """A change that a power failure may undo. checkers/crash_points.py has the same record, and lists its kinds."""
+    """A change that a power failure may undo. checkers/faults has the same record, and lists its kinds."""
 
     kind: str
     path: str

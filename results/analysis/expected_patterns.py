@@ -16,7 +16,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from raftstorm.checkers.raft_invariants import INVARIANTS, invariant_title
+from raftstorm.checkers.raft.catalog import INVARIANTS, invariant_title
 from raftstorm.checkers.servers.stack_traces import short_error
 from raftstorm.results.analysis.cause.direct_violations import CRASH, NODE_FAILED, SIMULATION
 from raftstorm.results.analysis.failure_signature import Failure, failure_title, kind_title

@@ -4,7 +4,7 @@ An `ObservedFailure` is one symptom in one run. It has a signature, `Failure`, w
 can be compared across runs. One bug usually trips several checkers, and a `FailureGroup` lists their records.
 
 Runs, searches, nights, replays and the shrinker all work with that record. same_failure.py reads it from a verdict.
-Two stored forms are more compact: a search's journal has `Finding`s (exploring/trial.py), and reproducers and replay
+Two stored forms are more compact: a search's journal has `Finding`s (trials/trial.py), and reproducers and replay
 journals have only the record's `sighting`.
 
 Nothing but an experiment can show that two failures are one bug, so each relation errs on its safe side:
@@ -33,8 +33,8 @@ from msgspec.structs import replace
 from raftstorm.checkers.cluster.progress import STALLED
 from raftstorm.checkers.cluster.silences import NO_RECOVERY, STUCK_NODE
 from raftstorm.checkers.limits import Limit
-from raftstorm.checkers.raft_invariants import invariant_title
-from raftstorm.checkers.scenario_log import NO_PROGRESS
+from raftstorm.checkers.raft.catalog import invariant_title
+from raftstorm.checkers.raft.scenario_log import NO_PROGRESS
 from raftstorm.checkers.servers.stack_traces import innermost, short_error
 from raftstorm.results.analysis.cause.direct_violations import (
     CRASH,

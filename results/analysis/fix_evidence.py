@@ -1,6 +1,6 @@
 """Decides whether a run on real nodes that lacks a failure is evidence of a fix.
 
-`Needs` is read from a run with the failure, and a `Witness` from the run without it (execution/replay/witnesses.py).
+`Needs` is read from a run with the failure, and a `Witness` from the run without it (trials/witnesses.py).
 Replays, reproducers, searches and nights all compare the two with `missing_evidence`.
 """
 
@@ -14,10 +14,10 @@ import msgspec
 from raftstorm.checkers.counterexample import join_and
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.promises import NODE_RECOVERY, RECOVERY
-from raftstorm.checkers.raft_invariants import invariant_title
-from raftstorm.checkers.scenario_log import Ending, Play
-from raftstorm.checkers.traces.polled_invariants import NAME as RAFT_POLLS
-from raftstorm.checkers.traces.polled_invariants import RULES, SCENARIO_RULES, missing_fields
+from raftstorm.checkers.raft.catalog import invariant_title
+from raftstorm.checkers.raft.polled_invariants import NAME as RAFT_POLLS
+from raftstorm.checkers.raft.polled_invariants import RULES, SCENARIO_RULES, missing_fields
+from raftstorm.checkers.raft.scenario_log import Ending, Play
 from raftstorm.results.analysis.cause.consequences import READS
 from raftstorm.results.analysis.failure_signature import ObservedFailure
 from raftstorm.results.analysis.triggers import NO_FAULT

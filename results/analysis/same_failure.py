@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from raftstorm.checkers.cluster.silences import HAS_LEADER
 from raftstorm.checkers.limits import Limit
-from raftstorm.checkers.traces.polled_invariants import NAME as RAFT_POLLS
+from raftstorm.checkers.raft.polled_invariants import NAME as RAFT_POLLS
 from raftstorm.results.analysis.cause.direct_violations import (
     CANNOT_RESTART,
     CRASH,

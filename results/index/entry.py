@@ -13,7 +13,7 @@ import msgspec
 
 from raftstorm.checkers.errors import describe_validation_error
 from raftstorm.checkers.events import NOTE, Event
-from raftstorm.checkers.raft_invariants import invariant_title
+from raftstorm.checkers.raft.catalog import invariant_title
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.results.analysis.failure_signature import Failure, FailureGroup, ObservedFailure
 from raftstorm.results.analysis.same_failure import causes_by_failure, failure_groups, texts_by_failure

@@ -10,7 +10,7 @@ from typing import Any, Final
 from raftstorm.checkers.cluster.fault_intervals import FaultInterval, fault_intervals
 from raftstorm.checkers.coverage.fault_coverage import idle_faults
 from raftstorm.checkers.events import NOTE, Event
-from raftstorm.checkers.fault_effects import CHILD, SILENT, Effect
+from raftstorm.checkers.faults.effects import CHILD, SILENT, Effect
 from raftstorm.checkers.formatting.operation_text import fault_label
 from raftstorm.results.storage.untrusted_values import listing, mapping, number, plain, shorten
 

@@ -8,7 +8,7 @@ from typing import NamedTuple
 from raftstorm.checkers.cluster.fault_intervals import Moment
 from raftstorm.checkers.cluster.quorum import reaches_majority
 from raftstorm.checkers.counterexample import join_and
-from raftstorm.checkers.fault_effects import Effect
+from raftstorm.checkers.faults.effects import Effect
 from raftstorm.results.model.fault_intervals import Fault
 
 

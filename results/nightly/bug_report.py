@@ -20,14 +20,14 @@ from msgspec.structs import replace
 from raftstorm.checkers.cluster.fault_intervals import FORCED, PRECISE_NS
 from raftstorm.checkers.counterexample import join_and
 from raftstorm.checkers.events import FINAL_RESTART, LOAD, EventType
-from raftstorm.checkers.fault_effects import Effect
+from raftstorm.checkers.faults.effects import Effect
 from raftstorm.checkers.formatting.operation_text import is_delete
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.history import HistoryError, Operation
-from raftstorm.checkers.invariants.recovery_time import load_pauses
+from raftstorm.checkers.liveness.recovery_time import load_pauses
 from raftstorm.checkers.operations.operation import REJECTIONS
-from raftstorm.checkers.raft_invariants import INVARIANTS
-from raftstorm.checkers.scenario_log import Ending, Play, up_to_violation
+from raftstorm.checkers.raft.catalog import INVARIANTS
+from raftstorm.checkers.raft.scenario_log import Ending, Play, up_to_violation
 from raftstorm.results.analysis import triggers
 from raftstorm.results.analysis.cause.account import fault_event, trigger_event
 from raftstorm.results.analysis.cause.disruptions import crash_verb, last_leaders, victims

@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from math import exp, lgamma
 from typing import Final, NamedTuple
 
-from raftstorm.checkers.scenario_log import Ending, violated_in
+from raftstorm.checkers.raft.scenario_log import Ending, violated_in
 from raftstorm.results.analysis.failure_signature import FailureGroup
 from raftstorm.results.analysis.fix_evidence import missing_evidence
 from raftstorm.results.nightly.journal_entry import BUILD, JournalEntry, ShortSchedule

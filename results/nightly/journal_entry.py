@@ -14,7 +14,7 @@ import msgspec
 from msgspec.structs import replace
 
 from raftstorm.checkers.formatting.plural import plural
-from raftstorm.checkers.scenario_log import Play
+from raftstorm.checkers.raft.scenario_log import Play
 from raftstorm.results.analysis.failure_signature import Failure, FailureGroup, ObservedFailure
 from raftstorm.results.analysis.fix_evidence import Needs, Witness
 from raftstorm.results.analysis.same_failure import restore_groups

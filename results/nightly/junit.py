@@ -12,7 +12,7 @@ from typing import Final
 from xml.etree.ElementTree import Element, SubElement, indent, tostring
 
 from raftstorm.checkers.formatting.plural import plural
-from raftstorm.checkers.scenario_log import Ending, best_known
+from raftstorm.checkers.raft.scenario_log import Ending, best_known
 from raftstorm.results.analysis.expected_patterns import split_pattern
 from raftstorm.results.analysis.failure_signature import Failure, FailureGroup
 from raftstorm.results.nightly import text_summary

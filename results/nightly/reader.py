@@ -13,8 +13,8 @@ import msgspec
 
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.promises import CATALOGUE, checked_in_any, never_checked
-from raftstorm.checkers.raft_invariants import INVARIANTS
-from raftstorm.checkers.scenario_log import Ending, Play, best_known, describe_suspicion, suspected_in, tally
+from raftstorm.checkers.raft.catalog import INVARIANTS
+from raftstorm.checkers.raft.scenario_log import Ending, Play, best_known, describe_suspicion, suspected_in, tally
 from raftstorm.checkers.servers.assertions import describe_uncovered
 from raftstorm.results.nightly.journal_entry import Bisection, JournalEntry, Outcome, is_checked, run_id
 from raftstorm.results.nightly.reproductions import Reproduction, find_reproduction

@@ -15,7 +15,7 @@ from itertools import pairwise
 import msgspec
 
 from raftstorm.checkers.cluster.fault_intervals import Moment
-from raftstorm.checkers.member_changes import MEMBER_CHANGE
+from raftstorm.checkers.raft.member_changes import MEMBER_CHANGE
 
 UNKNOWN = ""
 """The rule id of an unexplained anomaly."""

@@ -1,7 +1,7 @@
 """Builds the `raftstorm replay` command that reports, summaries and test failures print.
 
 The command spells out the options that name code, commands or hosts. It then works on another machine, which does not
-trust what the run directory names (harness/run/stored_code.py), and the user sees them before running it.
+trust what the run directory names (harness/provenance/stored_code.py), and the user sees them before running it.
 """
 
 from __future__ import annotations

@@ -12,15 +12,15 @@ from typing import Any, Final
 import msgspec
 from msgspec import Struct
 
-from raftstorm.checkers.accident import Accident
 from raftstorm.checkers.cluster.replica_values import ReplicaReads
 from raftstorm.checkers.cluster.silences import RecoveryTerms
 from raftstorm.checkers.cold_data import ColdData
+from raftstorm.checkers.coverage.accident import Accident
 from raftstorm.checkers.coverage.form_coverage import FormCoverage
 from raftstorm.checkers.coverage.run_outline import PlannedStep
 from raftstorm.checkers.limits import SettingsReading
 from raftstorm.checkers.overload import SchedulingDelay
-from raftstorm.checkers.scenario_log import ScenarioLog
+from raftstorm.checkers.raft.scenario_log import ScenarioLog
 from raftstorm.checkers.servers.server_exits import ServerExit
 from raftstorm.results.storage import stored_verdict
 from raftstorm.results.storage.stored_verdict import Interruption, convert

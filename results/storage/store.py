@@ -42,6 +42,7 @@ if TYPE_CHECKING:
     from raftstorm.results.storage.run_info import RunInfo
     from raftstorm.results.storage.stored_verdict import StoredVerdict
 
+SCHEDULE: Final = "schedule.toml"
 DEFAULT_ROOT: Final = Path("results/runs")
 LATEST: Final = "latest"
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,79}")
@@ -226,14 +227,14 @@ class RunFolder:
 
     def schedule(self) -> str:
         """Reads schedule.toml. Raises StoreError if there is none."""
-        path = self.path / "schedule.toml"
+        path = self.path / SCHEDULE
         try:
             return path.read_text("utf-8")
         except (OSError, UnicodeDecodeError) as error:
             raise StoreError(f"{path} cannot be read: {error}.") from error
 
     def save_schedule(self, text: str) -> None:
-        write_atomically(self.path / "schedule.toml", text.encode())
+        write_atomically(self.path / SCHEDULE, text.encode())
 
     def _save(self, name: str, content: Mapping[str, Any]) -> None:
         write_atomically(self.path / name, msgspec.json.format(to_json(content), indent=1) + b"\n")

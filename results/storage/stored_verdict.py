@@ -15,7 +15,7 @@ import msgspec
 from msgspec import Struct, field
 
 from raftstorm.checkers.promises import PromiseRecord
-from raftstorm.checkers.scenario_log import Play
+from raftstorm.checkers.raft.scenario_log import Play
 from raftstorm.checkers.verdict import Gap, Verdict
 from raftstorm.results.storage.claims import Cause
 from raftstorm.results.storage.untrusted_values import mapping, whole

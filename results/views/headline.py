@@ -7,8 +7,8 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from raftstorm.checkers.cluster.progress import STALLED
+from raftstorm.checkers.raft.polled_invariants import NAME as RAFT_POLLS
 from raftstorm.checkers.servers.stack_traces import short_error
-from raftstorm.checkers.traces.polled_invariants import NAME as RAFT_POLLS
 from raftstorm.results.analysis.cause.direct_violations import (
     CANNOT_RESTART,
     NODE_FAILED,

@@ -17,7 +17,7 @@ from msgspec.structs import replace
 from raftstorm.checkers.coverage.gaps import list_names
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.promises import FAILOVER, REPLICATION, Outcome, PromiseRecord
-from raftstorm.checkers.scenario_log import (
+from raftstorm.checkers.raft.scenario_log import (
     SUSPICION,
     describe_suspicion,
     five_node_advice,

@@ -7,8 +7,8 @@ from unittest.mock import DEFAULT, patch
 import pytest
 
 from raftstorm.harness import plugins
+from raftstorm.harness.checking import stored_run
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.run.checking import stored_run
 from raftstorm.results.storage.store import RunFolder
 from tests.audit.auditor import audit
 

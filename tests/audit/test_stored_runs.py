@@ -5,7 +5,7 @@ import shutil
 import msgspec
 import pytest
 
-from raftstorm.harness.run.checking.stored_run import check_run
+from raftstorm.harness.checking.stored_run import check_run
 from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.stored_verdict import decode_verdict
 from raftstorm.results.views.summary import summary

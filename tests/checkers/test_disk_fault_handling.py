@@ -11,14 +11,14 @@ from raftstorm.checkers.checker import Recording
 from raftstorm.checkers.events import NEMESIS, Event, EventType
 from raftstorm.checkers.history import History
 from raftstorm.checkers.servers.disk_fault_handling import DiskFaultResponse
-from raftstorm.harness.execution.in_memory_check import verdict_in_memory
+from raftstorm.harness.options.loading import read_schedule
+from raftstorm.harness.options.plan import create_plan
 from raftstorm.harness.plugins.node.capabilities import Corruption
-from raftstorm.harness.run.config.loading import read_schedule
-from raftstorm.harness.run.config.plan import create_plan
+from raftstorm.harness.run.in_memory_check import verdict_in_memory
 from raftstorm.harness.simulation import final_checks
 from raftstorm.harness.simulation.disk import Damage, Disk
 from raftstorm.harness.simulation.simulate import simulate
-from tests.harness.exploring.helpers import experiment
+from tests.harness.search.helpers import experiment
 
 SCHEDULE = """
 [[fault]]

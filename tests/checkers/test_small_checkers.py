@@ -12,9 +12,9 @@ from raftstorm.checkers.coverage.fault_coverage import FaultCoverage
 from raftstorm.checkers.coverage.stats import Statistics, latencies, quantiles
 from raftstorm.checkers.events import NEMESIS, Event, EventType
 from raftstorm.checkers.history import History
+from raftstorm.checkers.raft.node_traces import ElectionSafety, LeaderSafety, StateMachineSafety
 from raftstorm.checkers.runner import run_checkers
 from raftstorm.checkers.servers.node_logs import NodeLogs
-from raftstorm.checkers.traces import ElectionSafety, LeaderSafety, StateMachineSafety
 from raftstorm.checkers.verdict import Result, Verdict, merge
 from raftstorm.checkers.written_values import NoInventedValues
 from tests.checkers.sequential.histories import Row, history

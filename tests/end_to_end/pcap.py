@@ -7,7 +7,7 @@ from pathlib import Path
 from socket import inet_ntoa
 from typing import NamedTuple
 
-from raftstorm.harness.execution.tcpdump import PCAP_FILE
+from raftstorm.harness.run.real.tcpdump import PCAP_FILE
 
 FILE_HEADER_BYTES = 24
 RECORD_HEADER_BYTES = 16

@@ -1,4 +1,4 @@
-"""The default power loss on a real faulty disk. tests/harness/execution/test_default_power.py has the other cases."""
+"""The default power loss on a real faulty disk. tests/harness/run/test_default_power.py has the other cases."""
 
 import pytest
 

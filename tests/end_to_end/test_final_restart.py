@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from raftstorm.harness.run.config.loading import read_plan
-from raftstorm.harness.run.driver.final_restart import wants_final_restart
+from raftstorm.harness.driver.recovery.final_restart import wants_final_restart
+from raftstorm.harness.run.planning import read_plan
 from tests.end_to_end.processes import run_extended
 from tests.harness.simulation.test_changed_node import copied
 

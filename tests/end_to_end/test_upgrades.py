@@ -8,8 +8,8 @@ import pytest
 
 from raftstorm.harness.backends.local import faulty_disk
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.execution.replay.planning import plan_replay
-from raftstorm.harness.run.config.loading import read_plan
+from raftstorm.harness.run.planning import read_plan
+from raftstorm.harness.shrink.replay.planning import plan_replay
 from raftstorm.results.storage.store import RunFolder
 from raftstorm.testing import Cluster
 from tests.command import RUN_NAME

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.harness.live.time_travel.simulator_driver import player
-from tests.harness.live.time_travel.test_rewind import descendants, wait_gone
+from tests.harness.time_travel.simulator_driver import player
+from tests.harness.time_travel.test_rewind import descendants, wait_gone
 
 pytestmark = pytest.mark.processes
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.run.config.loading import load_file
+from raftstorm.harness.options.loading import load_file
 from raftstorm.harness.toml_file import MAX_KEY_PARTS, MB, read_toml
 
 TEXT = '# Größe\r\nname = "größer"\r\n\r\n[[host]]\r\naddress = "1.2.3.4"\r\n'

@@ -9,11 +9,11 @@ from pathlib import Path
 
 import pytest
 
-from raftstorm.harness.exploring.bug_entries import FILE, bug_entries, list_lines
-from raftstorm.harness.exploring.bugs import waiting_for_reduction
-from raftstorm.harness.exploring.search_store import open_search
+from raftstorm.harness.search.bug_entries import FILE, bug_entries, list_lines
+from raftstorm.harness.search.bugs import waiting_for_reduction
+from raftstorm.harness.search.search_store import open_search
 from raftstorm.results.nightly.outputs import write_outputs
-from tests.harness.exploring.generated_searches import generate_search, store_night
+from tests.harness.search.generated_searches import generate_search, store_night
 from tests.released.conftest import RELEASES
 
 GOLDEN = Path(__file__).with_name("lists")

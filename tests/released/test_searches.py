@@ -8,10 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from raftstorm.harness.execution.replay.planning import plan_replay
-from raftstorm.harness.exploring.search_page import render_search_page
-from raftstorm.harness.exploring.search_store import open_search
-from raftstorm.harness.run.config.loading import load_file, read_plan
+from raftstorm.harness.options.loading import load_file
+from raftstorm.harness.run.planning import read_plan
+from raftstorm.harness.search.search_page import render_search_page
+from raftstorm.harness.search.search_store import open_search
+from raftstorm.harness.shrink.replay.planning import plan_replay
 from raftstorm.results.nightly.comparison import compare_results
 from raftstorm.results.nightly.reader import read_result
 from raftstorm.results.storage.store import RunFolder

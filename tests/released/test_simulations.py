@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from raftstorm.harness.execution.replay.planning import plan_replay
-from raftstorm.harness.live.time_travel.reopen_at_anomaly import reopen_request
-from raftstorm.harness.run.config.loading import read_plan
+from raftstorm.harness.run.planning import read_plan
+from raftstorm.harness.shrink.replay.planning import plan_replay
+from raftstorm.harness.time_travel.reopen_at_anomaly import reopen_request
 from raftstorm.results.storage.migration.simulations import migrate_simulator_options
 from raftstorm.results.storage.store import RunFolder
 from tests.command import command

@@ -20,10 +20,10 @@ import pytest
 
 from raftstorm.harness.backends.control.ssh_keys import generate, private_text, public_text
 from raftstorm.harness.backends.ssh.inventory import read_inventory
-from raftstorm.harness.execution.replay.planning import plan_replay
-from raftstorm.harness.exploring.search_store import open_search
-from raftstorm.harness.run.config.loading import load_file
-from raftstorm.harness.run.driver.recovery_wait import recovery_terms
+from raftstorm.harness.driver.recovery.recovery_wait import recovery_terms
+from raftstorm.harness.options.loading import load_file
+from raftstorm.harness.search.search_store import open_search
+from raftstorm.harness.shrink.replay.planning import plan_replay
 from raftstorm.results.storage.comments import read_comments
 from raftstorm.results.storage.store import RunFolder
 from tests.audit.plugin import differences

@@ -21,7 +21,7 @@ from raftstorm.checkers.coverage.stats import count, latencies
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.history import History, encode
 from raftstorm.checkers.history import pair as pair_operations
-from raftstorm.checkers.invariants import Availability
+from raftstorm.checkers.liveness.availability import Availability
 
 SECOND = 1_000_000_000
 MILLISECOND = 1_000_000

@@ -17,15 +17,15 @@ from raftstorm.checkers.events import FINAL_RESTART, EventType
 from raftstorm.checkers.history import decode
 from raftstorm.checkers.invariants import SetFull
 from raftstorm.checkers.objects import ObjectLinearizability
-from raftstorm.checkers.raft_invariants import INVARIANTS
-from raftstorm.harness.execution.in_memory_check import check_simulated, traces_of
-from raftstorm.harness.exploring.trial import DEFAULTS
-from raftstorm.harness.run.checking.verdict_json import verdict_object
-from raftstorm.harness.run.config.loading import read_plan
+from raftstorm.checkers.raft.catalog import INVARIANTS
+from raftstorm.harness.checking.verdict_json import verdict_object
+from raftstorm.harness.run.in_memory_check import check_simulated, traces_of
+from raftstorm.harness.run.planning import read_plan
 from raftstorm.harness.schedules import Script, ScriptedFault, write_script
 from raftstorm.harness.simulation import safety
 from raftstorm.harness.simulation.in_flight import MessageLog
 from raftstorm.harness.simulation.simulate import simulate
+from raftstorm.harness.trials.trial import DEFAULTS
 from raftstorm.node_image.raft.types import EntryKind
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.verdict_json import with_causes

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from raftstorm.harness.execution.log_collection import collect_log_times
+from raftstorm.harness.run.real.log_collection import collect_log_times
 from raftstorm.results.model.fault_intervals import pair
 from raftstorm.results.model.logs.clocks import UNBOUNDED_NS, node_clock
 from raftstorm.results.model.logs.excerpts import Moment, read_excerpt

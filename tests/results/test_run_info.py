@@ -8,8 +8,8 @@ from pathlib import Path
 import msgspec
 import pytest
 
+from raftstorm.harness.checking.missing_files import require_intact
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.run.checking.missing_files import require_intact
 from raftstorm.results.storage.run_info import RunInfo, decode_run
 
 RELEASED = sorted((Path(__file__).parents[1] / "released").glob("**/run.json"))

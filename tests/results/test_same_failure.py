@@ -5,10 +5,10 @@ from unittest.mock import Mock
 import pytest
 from msgspec.structs import replace
 
-from raftstorm.harness.execution.replay.witnesses import needs_of, witness_of
-from raftstorm.harness.exploring.bugs import occurrences_in, waiting_for_reduction
 from raftstorm.harness.nightly.journal_entries import verdict_entry
-from raftstorm.harness.run.config.experiment import Experiment
+from raftstorm.harness.options.experiment import Experiment
+from raftstorm.harness.search.bugs import occurrences_in, waiting_for_reduction
+from raftstorm.harness.trials.witnesses import needs_of, witness_of
 from raftstorm.results.analysis.cause.direct_violations import CRASH, NODE_FAILED
 from raftstorm.results.analysis.failure_signature import FailureGroup, ObservedFailure
 from raftstorm.results.analysis.fix_evidence import Needs
@@ -17,7 +17,7 @@ from raftstorm.results.analysis.triggers import classes_in
 from raftstorm.results.nightly.journal_entry import Revision, ShortSchedule
 from raftstorm.results.storage.stored_verdict import decode_verdict
 from raftstorm.results.views.headings import by_heading
-from tests.harness.exploring.test_bugs import AFTER, SYMPTOMS, finding, outcome, reduced, runs
+from tests.harness.search.test_bugs import AFTER, SYMPTOMS, finding, outcome, reduced, runs
 
 
 def sighting(text):

@@ -12,11 +12,11 @@ from raftstorm.checkers.consistency.levels import Level
 from raftstorm.checkers.coverage.fault_coverage import FaultCoverage
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import History
-from raftstorm.checkers.invariants import Availability
+from raftstorm.checkers.liveness.availability import Availability
 from raftstorm.checkers.objects.checker import ObjectLinearizability
 from raftstorm.checkers.servers.node_logs import NodeLogs
 from raftstorm.checkers.servers.server_exits import ServerExit, check_exits
-from raftstorm.harness.run.checking.verdict_json import verdict_object
+from raftstorm.harness.checking.verdict_json import verdict_object
 from raftstorm.results.analysis.cause.expected import with_expected
 from raftstorm.results.analysis.cause.verdict_json import find_causes, with_causes
 from raftstorm.results.analysis.failure_signature import Failure

@@ -9,10 +9,10 @@ from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.history import History, decode
 from raftstorm.checkers.runner import run_checker
 from raftstorm.checkers.verdict import Result, Verdict
+from raftstorm.harness.driver.load.interpreter import Interpreter
+from raftstorm.harness.driver.recorder import Recorder
 from raftstorm.harness.plugins import generator as gen
 from raftstorm.harness.plugins.workload import Workload, WorkloadOptions
-from raftstorm.harness.run.driver.interpreter import Interpreter
-from raftstorm.harness.run.driver.recorder import Recorder
 from raftstorm.harness.world.virtual import VirtualWorld
 from tests.workloads.memory_system import MemorySystem, make_nodes
 

@@ -12,13 +12,13 @@ from raftstorm.checkers.coverage.unread_writes import unread_writes
 from raftstorm.checkers.history import decode
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness import plugins
+from raftstorm.harness.driver.load.interpreter import Interpreter
+from raftstorm.harness.driver.load.workload_mix import WorkloadMix
+from raftstorm.harness.driver.recorder import Recorder
+from raftstorm.harness.driver.recovery.queue_drain import QueueDrain
+from raftstorm.harness.driver.recovery.read_back import ReadBack
+from raftstorm.harness.options.experiment import Experiment
 from raftstorm.harness.plugins.system import Indefinite, Traits
-from raftstorm.harness.run.config.experiment import Experiment
-from raftstorm.harness.run.driver.interpreter import Interpreter
-from raftstorm.harness.run.driver.queue_drain import QueueDrain
-from raftstorm.harness.run.driver.read_back import ReadBack
-from raftstorm.harness.run.driver.recorder import Recorder
-from raftstorm.harness.run.driver.workload_mix import WorkloadMix
 from raftstorm.harness.world.virtual import VirtualWorld
 from tests.sampling import slow_after
 from tests.workloads.memory_system import MemorySession, MemorySystem

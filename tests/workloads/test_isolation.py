@@ -13,7 +13,7 @@ from raftstorm.checkers.history import decode, encode
 from raftstorm.checkers.verdict import merge
 from raftstorm.client import Client
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.run.config.loading import read_plan
+from raftstorm.harness.run.planning import read_plan
 from raftstorm.workloads import append, bank, claims, counter
 from tests.checkers.formats.writers import native, sequential
 from tests.checkers.transactions.histories import history, parse

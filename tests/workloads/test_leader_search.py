@@ -7,12 +7,12 @@ from collections import Counter
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import decode
-from raftstorm.checkers.invariants import Availability
+from raftstorm.checkers.liveness.availability import Availability
 from raftstorm.client import Definite, Indefinite, NotLeader, Response
+from raftstorm.harness.driver.load.interpreter import Interpreter
+from raftstorm.harness.driver.recorder import MemoryRecorder
 from raftstorm.harness.plugins import generator as gen
 from raftstorm.harness.plugins.workload import WorkloadOptions
-from raftstorm.harness.run.driver.interpreter import Interpreter
-from raftstorm.harness.run.driver.recorder import MemoryRecorder
 from raftstorm.harness.world.virtual import VirtualWorld
 from raftstorm.workloads import register
 from tests.workloads.memory_system import make_nodes

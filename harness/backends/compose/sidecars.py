@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import Final, Literal
 
-from raftstorm.checkers.fault_outcomes import Done
+from raftstorm.checkers.faults.outcomes import Done
 from raftstorm.harness.backends.compose.container import POLL_INTERVAL_S, ServiceContainer
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.plugins.node import Node

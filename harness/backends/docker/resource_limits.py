@@ -16,7 +16,7 @@ import msgspec
 from docker import DockerClient
 
 from raftstorm.checkers.cluster.fault_intervals import LAPSED
-from raftstorm.checkers.fault_outcomes import Done
+from raftstorm.checkers.faults.outcomes import Done
 from raftstorm.harness.backends.docker.engine import engine_errors
 from raftstorm.harness.errors import BadInput, CannotRun
 from raftstorm.harness.on_nodes import memory_hog

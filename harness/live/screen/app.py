@@ -19,10 +19,10 @@ from textual.containers import Horizontal, Vertical
 from textual.events import Resize
 from textual.widgets import Static
 
+from raftstorm.harness.control_socket.async_client import Connection
 from raftstorm.harness.errors import CannotRun, RaftstormError
 from raftstorm.harness.live.screen import panels
 from raftstorm.harness.live.screen.command_line import FAILURE_LABELS, CommandLine, EventLog, candidates
-from raftstorm.harness.live.screen.connection import Connection
 from raftstorm.results.storage.sanitize import printable
 
 PANELS: Final = ("head", "nodes", "faults", "clients", "alarm", "progress", "keys")

@@ -8,8 +8,8 @@ from typing import Any, Final
 
 from rich.text import Text
 
-from raftstorm.checkers.fault_effects import Effect
-from raftstorm.harness.run.steering.event_text import leadership_text
+from raftstorm.checkers.faults.effects import Effect
+from raftstorm.harness.steering.event_text import leadership_text
 from raftstorm.results.storage.phase_names import phase_label
 from raftstorm.results.storage.sanitize import printable
 

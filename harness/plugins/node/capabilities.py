@@ -12,9 +12,9 @@ from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from typing import Any, Final, Literal, NamedTuple, Protocol, runtime_checkable
 
-from raftstorm.checkers.crash_points import LINUX_ANY_BYTE
-from raftstorm.checkers.fault_outcomes import Done, Obstacle
-from raftstorm.checkers.member_changes import ChangeKind
+from raftstorm.checkers.faults.crash_points import LINUX_ANY_BYTE
+from raftstorm.checkers.faults.outcomes import Done, Obstacle
+from raftstorm.checkers.raft.member_changes import ChangeKind
 from raftstorm.harness.on_nodes.link_impairment import Impairment
 from raftstorm.harness.plugins.node.trigger_steps import Step
 from raftstorm.harness.world import Future

@@ -38,7 +38,7 @@ class Layout:
     client_port: int = CLIENT_PORT
     peer_port: int = PEER_PORT
     clock_rate: float = 1.0
-    """How many seconds the server's monotonic clock counts in a true second (harness/run/config/clock_drift.py)."""
+    """How many seconds the server's monotonic clock counts in a true second (harness/options/clock_drift.py)."""
     clock_skew: ClockSkew | None = "libfaketime"
     """None if the run has no clock faults, in which case servers start without any help."""
     ports: Mapping[int, int] = field(default_factory=dict, hash=False)

@@ -10,7 +10,7 @@ from random import Random
 from types import FrameType
 from typing import Any, Final, cast
 
-from raftstorm.checkers.raft_invariants import CONVENTIONS, FEATURES, POLLS
+from raftstorm.checkers.raft.catalog import CONVENTIONS, FEATURES, POLLS
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.simulation import interface
 from raftstorm.harness.simulation.bundled import message_codec

@@ -13,7 +13,7 @@ from typing import Any, Final
 
 import msgspec
 
-from raftstorm.checkers.raft_invariants import APPLICATION
+from raftstorm.checkers.raft.catalog import APPLICATION
 from raftstorm.checkers.units import NS
 from raftstorm.harness.simulation.bundled.protocol_model import MAX_COUNTER, ProtocolModel, Request, json_equal
 from raftstorm.harness.simulation.cluster import CLIENT_PORT, SimulatedCluster

@@ -12,12 +12,12 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from raftstorm.checkers.fault_effects import Effect
-from raftstorm.checkers.raft_invariants import INVARIANTS, not_applicable
+from raftstorm.checkers.faults.effects import Effect
+from raftstorm.checkers.raft.catalog import INVARIANTS, not_applicable
 from raftstorm.harness.nemesis import load_kinds
+from raftstorm.harness.options.experiment import Experiment, to_flags
+from raftstorm.harness.options.plan import create_plan
 from raftstorm.harness.plugins.fault import any_declares
-from raftstorm.harness.run.config.experiment import Experiment, to_flags
-from raftstorm.harness.run.config.plan import create_plan
 from raftstorm.harness.simulation.external.implementation import ExternalImplementation
 from raftstorm.harness.simulation.external.process import AdapterError, AdapterProcess, excerpt
 from raftstorm.harness.simulation.interface import COMMAND, CONFIGURATION

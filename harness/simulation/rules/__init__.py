@@ -11,7 +11,7 @@ from collections.abc import Callable, Sequence
 from math import inf
 from typing import Final
 
-from raftstorm.checkers.raft_invariants import APPLICATION, CONVENTIONS
+from raftstorm.checkers.raft.catalog import APPLICATION, CONVENTIONS
 from raftstorm.harness.simulation.interface import (
     LEADER,
     Clocks,

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, Final, Protocol
 
-from raftstorm.checkers.raft_invariants import APPLICATION
+from raftstorm.checkers.raft.catalog import APPLICATION
 from raftstorm.harness.plugins.node.capabilities import Evidence, Link, Processes
 from raftstorm.harness.plugins.node.trigger_steps import BURST, MEMBERSHIP_ACTIONS, MESSAGE_ACTIONS, REDELIVER, Step
 from raftstorm.harness.simulation.cluster import ClientPort, SimulatedCluster

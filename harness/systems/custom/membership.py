@@ -18,7 +18,7 @@ from typing import Any, Final
 import msgspec
 
 from raftstorm.checkers.events import EventType
-from raftstorm.checkers.member_changes import REQUESTS, Change, ChangeKind
+from raftstorm.checkers.raft.member_changes import REQUESTS, Change, ChangeKind
 from raftstorm.harness.errors import BadInput, PluginError
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.node.capabilities import Evidence

@@ -20,7 +20,7 @@ from collections.abc import Collection, Mapping, Sequence
 from contextlib import closing, suppress
 from typing import Any, Final, NamedTuple, Protocol
 
-from raftstorm.checkers.member_changes import ChangeKind
+from raftstorm.checkers.raft.member_changes import ChangeKind
 from raftstorm.harness.errors import ServerEnded
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.node.capabilities import IN_FORCE, Evidence, Processes

@@ -6,7 +6,7 @@ from collections.abc import Collection, Mapping, Sequence
 from contextlib import closing
 from typing import Any, Final
 
-from raftstorm.checkers.member_changes import RESULTS, ChangeKind, Standing
+from raftstorm.checkers.raft.member_changes import RESULTS, ChangeKind, Standing
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.node.capabilities import Evidence
 from raftstorm.harness.plugins.system import Definite, Indefinite

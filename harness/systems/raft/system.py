@@ -12,9 +12,9 @@ from typing import Any, Final
 import msgspec
 
 from raftstorm.checkers.checker import Checker
+from raftstorm.checkers.raft.node_traces import ElectionSafety, LeaderSafety, StateMachineSafety
 from raftstorm.checkers.servers.disk_fault_handling import DiskFaultResponse
 from raftstorm.checkers.servers.node_logs import NodeLogs
-from raftstorm.checkers.traces import ElectionSafety, LeaderSafety, StateMachineSafety
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.plugins import unknown
 from raftstorm.harness.plugins.node import Node

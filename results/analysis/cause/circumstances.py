@@ -29,7 +29,7 @@ from raftstorm.checkers.cluster.fault_intervals import Moment
 from raftstorm.checkers.cluster.node_timelines import Leadership
 from raftstorm.checkers.counterexample import join_and
 from raftstorm.checkers.events import EventType
-from raftstorm.checkers.fault_effects import Effect
+from raftstorm.checkers.faults.effects import Effect
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.operations.operation import OBSERVING, REMOVALS
 from raftstorm.results.analysis.cause.account import describe_candidates

@@ -7,8 +7,8 @@ from itertools import pairwise
 from typing import Any, Final, NamedTuple
 
 from raftstorm.checkers.cluster.node_timelines import UNAVAILABLE
-from raftstorm.checkers.crash_points import REMOVING
 from raftstorm.checkers.events import EventType
+from raftstorm.checkers.faults.crash_points import REMOVING
 from raftstorm.checkers.servers.server_exits import ORDERLY_CODES, ServerExit, split_logs
 from raftstorm.results.analysis.cause.damaged_files import DISK_ERRORS, Damage, damage_of, names_file, shared_words
 from raftstorm.results.analysis.cause.direct_violations import crash_error

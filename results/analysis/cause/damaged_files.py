@@ -7,7 +7,14 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
 from raftstorm.checkers.counterexample import join_and
-from raftstorm.checkers.crash_points import CREATING, REMOVING, RENAMING, Unsynced, lost_names, lost_only_under_posix
+from raftstorm.checkers.faults.crash_points import (
+    CREATING,
+    REMOVING,
+    RENAMING,
+    Unsynced,
+    lost_names,
+    lost_only_under_posix,
+)
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.results.model.fault_intervals import Fault
 from raftstorm.results.storage.claims import CAVEAT, LIMITATION, Claim

@@ -9,7 +9,7 @@ from typing import Final
 from raftstorm.checkers.cluster.fault_intervals import FORCED
 from raftstorm.checkers.cluster.node_timelines import LEADER, Leadership
 from raftstorm.checkers.events import EventType
-from raftstorm.checkers.fault_effects import SILENT, Effect
+from raftstorm.checkers.faults.effects import SILENT, Effect
 from raftstorm.checkers.history import Operation
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.model.fault_intervals import Fault

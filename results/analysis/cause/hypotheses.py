@@ -19,7 +19,7 @@ from msgspec.structs import replace
 
 from raftstorm.checkers.checker import Budget, Checker, Recording
 from raftstorm.checkers.events import Event, EventType
-from raftstorm.checkers.fault_effects import Effect
+from raftstorm.checkers.faults.effects import Effect
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.history import History, Operation
 from raftstorm.checkers.operations.operation import is_read_only

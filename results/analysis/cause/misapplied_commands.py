@@ -15,7 +15,7 @@ from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.operations.canonical_json import canonical
 from raftstorm.checkers.operations.operation import ADDITIONS, OBSERVING
-from raftstorm.checkers.raft_invariants import INVARIANTS
+from raftstorm.checkers.raft.catalog import INVARIANTS
 from raftstorm.results.analysis.cause.disruptions import may_be_lost_unseen
 from raftstorm.results.analysis.cause.evidence import Evidence, last_write, writes
 from raftstorm.results.analysis.cause.formatting import describe_operation, operation_claim

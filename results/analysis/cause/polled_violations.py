@@ -1,4 +1,4 @@
-"""Explains anomalies by an invariant that status polls have shown to be violated (checkers/traces/polls.py)."""
+"""Explains anomalies by an invariant that status polls have shown to be violated (checkers/raft/polls.py)."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import Final
 
 import msgspec
 
-from raftstorm.checkers.traces.records import ORDER, POLLS
+from raftstorm.checkers.raft.records import ORDER, POLLS
 from raftstorm.results.analysis.cause.consequences import HAZARDS, may_lead_to
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.related_faults import Related

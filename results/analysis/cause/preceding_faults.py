@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any, Final
 
-from raftstorm.checkers.fault_effects import CRASHES, Effect, is_maintenance
+from raftstorm.checkers.faults.effects import CRASHES, Effect, is_maintenance
 from raftstorm.results.analysis import triggers
 from raftstorm.results.analysis.cause.circumstances import DEPOSED_LEADER, LOST_IN_POWER_LOSS, TWO_LEADERS
 from raftstorm.results.analysis.cause.disruptions import NEAR_NS

@@ -17,7 +17,7 @@ from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.operations.canonical_json import canonical
 from raftstorm.checkers.operations.operation import OBSERVING, READS, REMOVALS
-from raftstorm.checkers.scenario_log import NO_PROGRESS
+from raftstorm.checkers.raft.scenario_log import NO_PROGRESS
 from raftstorm.results.analysis.cause.crash_timeline import Crash, crash_time, served_times
 from raftstorm.results.analysis.cause.direct_violations import NODE_FAILED
 from raftstorm.results.analysis.cause.disruptions import LOCAL_READS, interrupts, servers_of, victims

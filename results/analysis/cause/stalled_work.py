@@ -1,6 +1,6 @@
 """Describes work or a replica that stopped advancing: when, after which fault, and what the servers logged.
 
-The `describe_` functions word the anomalies and warnings of the progress check (harness/run/checking/progress.py).
+The `describe_` functions word the anomalies and warnings of the progress check (harness/checking/progress.py).
 `stall_cause` explains such an anomaly.
 
 A `Pause` is the period in which work, or the replica `node`, did not advance. `advanced` bounds the time of the last

@@ -12,8 +12,8 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from raftstorm.checkers.fault_effects import Effect
-from raftstorm.checkers.member_changes import BY_REQUEST
+from raftstorm.checkers.faults.effects import Effect
+from raftstorm.checkers.raft.member_changes import BY_REQUEST
 from raftstorm.checkers.servers.stack_traces import FATAL_SEVERITY, severity
 from raftstorm.results.analysis.cause.account import describe_candidates, event_from_side, requested_changes
 from raftstorm.results.analysis.cause.damaged_files import lost_files

@@ -17,7 +17,7 @@ from statistics import median_low
 from typing import Any, Final, NamedTuple
 
 from raftstorm.checkers.cluster.period_index import PeriodIndex
-from raftstorm.checkers.fault_effects import Effect
+from raftstorm.checkers.faults.effects import Effect
 from raftstorm.checkers.units import NS
 from raftstorm.results.model.fault_intervals import Fault
 from raftstorm.results.storage.recorded_cluster import recorded_backend

@@ -13,9 +13,9 @@ from typing import Any, Final
 import msgspec
 from msgspec.structs import replace
 
-from raftstorm.checkers.crash_points import LINUX, LINUX_ANY_BYTE, SEMANTICS, read_crash_point
 from raftstorm.checkers.events import Event, EventType
-from raftstorm.checkers.fault_outcomes import DEVIATION, Deviation, Done
+from raftstorm.checkers.faults.crash_points import LINUX, LINUX_ANY_BYTE, SEMANTICS, read_crash_point
+from raftstorm.checkers.faults.outcomes import DEVIATION, Deviation, Done
 from raftstorm.checkers.history import History
 from raftstorm.results.storage.migration.runs import Writer
 from raftstorm.results.storage.untrusted_values import mapping

@@ -9,9 +9,9 @@ from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
 from raftstorm.checkers.cluster.node_timelines import RolePeriod
-from raftstorm.checkers.fault_effects import Effect
+from raftstorm.checkers.faults.effects import Effect
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.raft_invariants import INVARIANTS
+from raftstorm.checkers.raft.catalog import INVARIANTS
 from raftstorm.checkers.units import NS
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.polled_violations import Poll, polls_of

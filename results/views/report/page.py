@@ -24,8 +24,8 @@ from raftstorm.checkers.checker import Recording
 from raftstorm.checkers.events import LOAD, NOTE, EventType
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.history import History
-from raftstorm.checkers.raft_invariants import invariant_title
-from raftstorm.checkers.scenario_log import tally
+from raftstorm.checkers.raft.catalog import invariant_title
+from raftstorm.checkers.raft.scenario_log import tally
 from raftstorm.results.analysis.cause.verdict_json import address
 from raftstorm.results.analysis.read_consistency import modes, stale_reads
 from raftstorm.results.model.fault_intervals import kind_colours, note_text

@@ -18,7 +18,6 @@ from raftstorm.checkers.checker import Checker
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.history import History
 from raftstorm.checkers.invariants import (
-    Availability,
     Bank,
     CausalReverse,
     CounterBounds,
@@ -31,6 +30,7 @@ from raftstorm.checkers.invariants import (
     UnhandledExceptions,
     UniqueIds,
 )
+from raftstorm.checkers.liveness.availability import Availability
 from raftstorm.checkers.verdict import Verdict
 from tests.checkers.invariants import (
     test_bank,

@@ -14,7 +14,7 @@ import pytest
 
 from raftstorm.checkers.coverage.fault_coverage import coverage, idle_faults
 from raftstorm.checkers.events import EventType
-from raftstorm.checkers.fault_outcomes import was_unseen
+from raftstorm.checkers.faults.outcomes import was_unseen
 from raftstorm.harness.nemesis import Command, Nemesis, Stop, generate_schedule, load_kinds, partition_shapes
 from raftstorm.harness.nemesis.commands import Begin
 from raftstorm.harness.nemesis.membership import LeadershipTransfer

@@ -34,13 +34,13 @@ from raftstorm.harness.backends.local.run_processes import run_processes
 from raftstorm.harness.backends.selection import load_backend
 from raftstorm.harness.backends.ssh.cluster import HostsCluster
 from raftstorm.harness.backends.ssh.inventory import read_inventory
+from raftstorm.harness.driver.status_monitor import Monitor
 from raftstorm.harness.plugins.backend import Cluster
 from raftstorm.harness.plugins.fault import ClusterView, Injection
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.node.capabilities import Capabilities, Evidence
 from raftstorm.harness.plugins.session import unsupported_capabilities
 from raftstorm.harness.plugins.system import Definite, Indefinite, System
-from raftstorm.harness.run.driver.status_monitor import Monitor
 from raftstorm.harness.simulation.cluster import SimulatedCluster, SimulatedSystem
 from raftstorm.harness.simulation.fault_injection import capabilities as simulated
 from raftstorm.harness.world import World

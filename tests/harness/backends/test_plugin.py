@@ -11,7 +11,7 @@ import pytest
 import raftstorm
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.run.config.loading import read_plan
+from raftstorm.harness.run.planning import read_plan
 from raftstorm.harness.systems.raft.system import RaftSystem
 from raftstorm.results.storage.recorded_cluster import RecordedBackend, recorded_backend
 from raftstorm.results.storage.run_info import decode_run
@@ -118,8 +118,8 @@ def test_a_simulation_loads_no_other_backend_and_checking_loads_none(tmp_path):
         pattern = r"docker|paramiko|yaml|raftstorm\.harness\.backends\.(simulator|\w+\.backend)"
         return [name for name in output.decode().split() if re.fullmatch(pattern, name)]
 
-    assert loaded("import raftstorm.harness.execution.dispatch; assert 'numpy' not in sys.modules") == []
+    assert loaded("import raftstorm.harness.run.dispatch; assert 'numpy' not in sys.modules") == []
     simulate = "raftstorm.run(cluster='sim', nodes=1, nemesis='none', time_limit=1, rate=5)"
     assert loaded(simulate) == ["raftstorm.harness.backends.simulator"]
-    check = "from raftstorm.harness.run.checking.stored_run import check_run; check_run(raftstorm.read_run())"
+    check = "from raftstorm.harness.checking.stored_run import check_run; check_run(raftstorm.read_run())"
     assert loaded(check) == []

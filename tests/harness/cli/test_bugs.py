@@ -10,8 +10,8 @@ import pytest
 
 from raftstorm.harness.cli import main
 from raftstorm.harness.cli.run import run
-from raftstorm.harness.run.config.experiment import Experiment
-from raftstorm.harness.run.config.loading import build_experiment
+from raftstorm.harness.options.experiment import Experiment
+from raftstorm.harness.run.planning import build_experiment
 from raftstorm.harness.systems.raft import SYSTEM
 
 CUSTOM_BUGS = """

@@ -11,8 +11,8 @@ import pytest
 from raftstorm.checkers.formats import READERS, read
 from raftstorm.checkers.formats.interpretation import ROW_FORMATS
 from raftstorm.checkers.library import MODELS, check_bytes
+from raftstorm.harness.checking import history_file
 from raftstorm.harness.cli.check import check
-from raftstorm.harness.run.checking import history_file
 from tests.checkers.formats.writers import WRITERS, Call, json_lines, log, native, sequential
 from tests.command import command
 from tests.sampling import sizes

@@ -14,7 +14,7 @@ from typing import Any, Final
 
 import pytest
 
-from raftstorm.harness.run.config.plan import Plan
+from raftstorm.harness.options.plan import Plan
 from tests.command import command
 from tests.paths import ROOT
 
@@ -130,7 +130,7 @@ def test_an_interrupted_series(
         }
         return summary | {"interrupted": interruption}, interruption is not None
 
-    monkeypatch.setattr("raftstorm.harness.execution.dispatch.execute", fake_execute)
+    monkeypatch.setattr("raftstorm.harness.run.dispatch.execute", fake_execute)
     assert command("run", "--runs", "3", "--seed", "7", "--name", "some", "--json") == code
     out, err = capsys.readouterr()
     output = json.loads(out.strip().splitlines()[-1])

@@ -13,9 +13,10 @@ from raftstorm.harness.cli.app import COMMANDS, cli
 from raftstorm.harness.cli.run_options import given_options
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nightly.config import read_config
-from raftstorm.harness.run.config.experiment import OPTIONS, to_flags
-from raftstorm.harness.run.config.loading import build_experiment, load_file
-from raftstorm.harness.run.config.option import DURATION
+from raftstorm.harness.options.experiment import OPTIONS, to_flags
+from raftstorm.harness.options.loading import load_file
+from raftstorm.harness.options.option import DURATION
+from raftstorm.harness.run.planning import build_experiment
 from raftstorm.harness.schedules import Bounds, read_script
 from raftstorm.results.storage.migration.options import RENAMED_OPTIONS
 from raftstorm.testing import _flags

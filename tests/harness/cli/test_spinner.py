@@ -7,9 +7,9 @@ import threading
 
 import pytest
 
+from raftstorm.harness.checking.time_budgets import budgets
 from raftstorm.harness.cli import spinner as module
 from raftstorm.harness.cli.spinner import spinner
-from raftstorm.harness.run.checking.time_budgets import budgets
 
 
 class Stream(io.StringIO):

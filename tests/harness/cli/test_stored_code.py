@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from raftstorm.harness.errors import UntrustedCode
-from raftstorm.harness.run.stored_code import Origin, require_trusted, sign
+from raftstorm.harness.provenance.stored_code import Origin, require_trusted, sign
 from tests.command import command
 from tests.paths import ROOT
 

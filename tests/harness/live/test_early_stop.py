@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from raftstorm.harness.execution import dispatch
-from raftstorm.harness.run.driver.coordinator import Coordinator
+from raftstorm.harness.driver.coordinator import Coordinator
+from raftstorm.harness.run.planning import prepare_plan
 from raftstorm.harness.simulation.simulate import Simulation
 
 
@@ -20,7 +20,7 @@ def test_it_has_no_main_phase(monkeypatch: pytest.MonkeyPatch) -> None:
         await run(coordinator, *arguments)
 
     monkeypatch.setattr(Coordinator, "run", stopped)
-    plan, _ = dispatch.prepare_plan({"cluster": "sim", "interactive": True, "seed": 1, "nemesis": "none"})
+    plan, _ = prepare_plan({"cluster": "sim", "interactive": True, "seed": 1, "nemesis": "none"})
     simulation = Simulation(plan, interactive=True)
     simulation.run()
     assert simulation.coordinator is not None

@@ -12,7 +12,7 @@ import pytest
 
 from tests.command import command
 from tests.end_to_end.processes import DEADLINE_S
-from tests.harness.exploring.real_shrink import forgetful
+from tests.harness.shrink.real import forgetful
 from tests.sampling import sizes
 
 pytestmark = [pytest.mark.processes, pytest.mark.usefixtures("in_tmp_path")]

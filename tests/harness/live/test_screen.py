@@ -15,8 +15,8 @@ from typing import Any
 
 import pytest
 
+from raftstorm.harness.control_socket.server import ControlServer
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.live.control_server import ControlServer
 from raftstorm.harness.live.screen import panels
 from raftstorm.harness.live.screen.app import LiveScreen
 

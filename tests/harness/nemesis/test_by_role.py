@@ -10,8 +10,8 @@ import pytest
 import raftstorm
 from raftstorm.checkers.history import History
 from raftstorm.harness import plugins
+from raftstorm.harness.doctor.roles import check_roles
 from raftstorm.harness.errors import BadInput, CannotRun
-from raftstorm.harness.execution.diagnosis.roles import check_roles
 from raftstorm.harness.nemesis import leadership
 from raftstorm.harness.nemesis.by_role import by_role
 from raftstorm.harness.nemesis.commands import load_kinds
@@ -20,9 +20,9 @@ from raftstorm.harness.plugins.fault import ClusterView, NoTarget, all_variants
 from raftstorm.harness.plugins.node import CommandResult
 from raftstorm.harness.plugins.system import Status
 from raftstorm.harness.plugins.topology import Topology, TopologyNode, with_role_leaders
-from raftstorm.harness.run.config.loading import read_plan
-from raftstorm.harness.run.steering import parser
+from raftstorm.harness.run.planning import read_plan
 from raftstorm.harness.schedules.from_history import script_from_history
+from raftstorm.harness.steering import parser
 from raftstorm.harness.systems.raft.system import RaftSystem
 from raftstorm.harness.world.virtual import VirtualWorld
 from raftstorm.results.storage.replay_command import replay_command

@@ -7,13 +7,13 @@ import pytest
 from raftstorm.checkers.cluster.fault_intervals import injected_faults
 from raftstorm.checkers.coverage.fault_coverage import FaultCoverage, Impossible, coverage, impossible_faults
 from raftstorm.checkers.events import Event, EventType
-from raftstorm.checkers.fault_outcomes import Obstacle
+from raftstorm.checkers.faults.outcomes import Obstacle
 from raftstorm.checkers.history import decode, encode
 from raftstorm.checkers.servers.server_exits import ServerExit, check_exits
-from raftstorm.harness.execution.diagnosis.cluster import _Diagnosis
+from raftstorm.harness.doctor.cluster import _Diagnosis
+from raftstorm.harness.driver.recovery.final_restart import restart_all
 from raftstorm.harness.nemesis import Begin, End
 from raftstorm.harness.plugins.fault import ClusterView
-from raftstorm.harness.run.driver.final_restart import restart_all
 from raftstorm.harness.schedules.from_history import script_from_history
 from raftstorm.results.storage.migration.events import migrate_history
 from raftstorm.results.storage.migration.runs import Writer

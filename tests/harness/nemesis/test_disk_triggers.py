@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from raftstorm.checkers.fault_effects import Effect
-from raftstorm.harness.execution.crash_points import read_crash_points
+from raftstorm.checkers.faults.effects import Effect
 from raftstorm.harness.nemesis import load_kinds
 from raftstorm.harness.nemesis.variant_subset import without_effects
+from raftstorm.harness.run.real.crash_points import read_crash_points
 from tests.harness.nemesis.test_disks_on_nodes import needs_faulty_disks
 
 ACTIONS = ("stall", "power", "eio", "kill", "enospc", "pause", "terminate")

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 from raftstorm.checkers.cluster.fault_intervals import injected_faults
-from raftstorm.checkers.fault_effects import CRASHES, Effect
+from raftstorm.checkers.faults.effects import CRASHES, Effect
 from raftstorm.harness.backends.docker.resource_limits import ContainerLimits
 from raftstorm.harness.errors import ControlError
 from raftstorm.harness.nemesis import Begin, End, Nemesis, load_kinds

@@ -11,7 +11,7 @@ from raftstorm.checkers.history import History
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis import Begin, End, Nemesis, load_kinds
 from raftstorm.harness.plugins.node.capabilities import Evidence, NodeEvent
-from raftstorm.harness.run.config.loading import read_plan
+from raftstorm.harness.run.planning import read_plan
 from raftstorm.harness.schedules import script_from_history
 from raftstorm.harness.world.sync import wait_at_most
 from raftstorm.harness.world.virtual import VirtualWorld

@@ -8,7 +8,7 @@ import pytest
 from raftstorm.harness.nemesis.fault_arguments import links, node_list
 from raftstorm.harness.nemesis.targets import choose_leader, choose_nodes, spares_quorum, without_leader
 from raftstorm.harness.plugins.fault import ClusterView, Group, NoTarget
-from raftstorm.harness.run.steering.parser import SHORTCUTS
+from raftstorm.harness.steering.parser import SHORTCUTS
 
 NODES = ("n1", "n2", "n3", "n4", "n5", "n6")
 GROUPS = {"a": Group(NODES[:3], ("n2",)), "b": Group(NODES[3:], ("n6",), in_use=True)}

@@ -15,7 +15,7 @@ import pytest
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.shell_fault import ShellFault
 from raftstorm.harness.plugins.fault import ClusterView, FaultKind, declared_by
-from raftstorm.harness.run.config.loading import read_plan
+from raftstorm.harness.run.planning import read_plan
 from tests.command import command
 from tests.end_to_end.conformance.checks import every_variant
 from tests.end_to_end.conformance.sites import FAULT, Check, Site, failure_reason, on_one_local, verified

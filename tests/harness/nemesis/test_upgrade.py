@@ -7,10 +7,10 @@ from random import Random
 import pytest
 
 from raftstorm.checkers.history import decode
-from raftstorm.harness.execution.replay.recorded_timing import last_fault_start
 from raftstorm.harness.nemesis import Nemesis, generate_schedule, load_kinds
 from raftstorm.harness.plugins.node.capabilities import Evidence, Version
 from raftstorm.harness.schedules import script_from_history
+from raftstorm.harness.shrink.replay.recorded_timing import last_fault_start
 from raftstorm.harness.world.virtual import VirtualWorld
 from tests.harness.nemesis.fakes import FakeCluster, FakeRecorder
 from tests.harness.nemesis.test_nemesis import Stage

@@ -12,7 +12,6 @@ import msgspec
 import pytest
 
 from raftstorm.checkers.verdict import Verdict
-from raftstorm.harness.exploring import trial
 from raftstorm.harness.nightly import search_record, session
 from raftstorm.harness.nightly.config import Settings, read_config
 from raftstorm.harness.nightly.git_checkout import CHECKOUTS, export_commit
@@ -20,7 +19,8 @@ from raftstorm.harness.nightly.journal_entries import build_failure_entry, error
 from raftstorm.harness.nightly.matrix import Cell
 from raftstorm.harness.nightly.plan import Shard, plan_runs
 from raftstorm.harness.nightly.store import create_store, result_folders
-from raftstorm.harness.run.config.experiment import Experiment
+from raftstorm.harness.options.experiment import Experiment
+from raftstorm.harness.trials import trial
 from raftstorm.results.analysis.failure_signature import Failure, ObservedFailure
 from raftstorm.results.nightly.journal_entry import Outcome
 from raftstorm.results.nightly.outputs import write_outputs

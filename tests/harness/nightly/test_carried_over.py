@@ -7,17 +7,17 @@ from msgspec.structs import replace
 
 from raftstorm.harness.cli import explore
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.exploring.search_store import open_search
 from raftstorm.harness.nightly import journal_entries, real_run, shrinking
 from raftstorm.harness.nightly.matrix import Search
 from raftstorm.harness.nightly.plan import PlannedRun
 from raftstorm.harness.nightly.session import short_schedules
-from raftstorm.harness.run.config.experiment import Experiment
+from raftstorm.harness.options.experiment import Experiment
+from raftstorm.harness.search.search_store import open_search
 from raftstorm.results.nightly.fix_detection import latest_period
 from raftstorm.results.nightly.journal_entry import Outcome, Revision
 from raftstorm.results.storage import masking
 from raftstorm.results.storage.run_info import RunInfo
-from tests.harness.exploring.test_forms import needing
+from tests.harness.search.test_forms import needing
 
 SECRET, MASKED = "password=opensesame78", "password=[masked password]"
 SCHEDULE = needing("a", "a").schedule

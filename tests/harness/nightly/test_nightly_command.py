@@ -113,7 +113,7 @@ def test_failure_is_stored_once_and_replays_from_the_artifact(capsys: pytest.Cap
 KILLED_AFTER_TWO_RUNS = """
 import os
 from raftstorm.harness.cli import main
-from raftstorm.harness.execution.batch.journal import Journal
+from raftstorm.harness.batch.journal import Journal
 def append(journal, entry, append=Journal.append):
     append(journal, entry)
     if len([*journal.read()]) == 2:

@@ -13,8 +13,8 @@ from raftstorm.harness.nightly import session
 from raftstorm.harness.nightly.config import read_config
 from raftstorm.harness.nightly.git_checkout import relocate, temporary_checkout
 from raftstorm.harness.nightly.plan import Shard, plan_runs
-from raftstorm.harness.run.config.experiment import Experiment
-from raftstorm.harness.run.provenance import identify_system
+from raftstorm.harness.options.experiment import Experiment
+from raftstorm.harness.provenance.run_description import identify_system
 from raftstorm.results.model.run_data import load_run
 from raftstorm.results.nightly.versions import version_key
 from tests.command import command

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from raftstorm.harness.nightly.matrix import Cell
 from raftstorm.harness.nightly.plan import PlannedRun, Shard, plan_runs
-from raftstorm.harness.run.config.experiment import Experiment
+from raftstorm.harness.options.experiment import Experiment
 
 ALL = Shard()
 

@@ -9,13 +9,13 @@ from typing import Any
 import msgspec
 import pytest
 
-from raftstorm.harness.execution.batch.progress import BatchProgress
+from raftstorm.harness.batch.progress import BatchProgress
 from raftstorm.harness.nightly.journal_entries import error_entry
 from raftstorm.harness.nightly.matrix import Cell
 from raftstorm.harness.nightly.plan import PlannedRun, Shard, plan_runs
 from raftstorm.harness.nightly.scheduler import Scheduler
 from raftstorm.harness.nightly.store import NightlyStore, create_store
-from raftstorm.harness.run.config.experiment import Experiment
+from raftstorm.harness.options.experiment import Experiment
 from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome
 
 

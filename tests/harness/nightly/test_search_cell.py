@@ -7,12 +7,12 @@ from pathlib import Path
 
 import pytest
 
-from raftstorm.harness.exploring.real_search import reduction
-from raftstorm.harness.exploring.real_shrink import candidate
-from raftstorm.harness.exploring.search_store import open_search
 from raftstorm.harness.nightly import real_run, session
+from raftstorm.harness.search.real import reduction
+from raftstorm.harness.search.search_store import open_search
+from raftstorm.harness.shrink.real import candidate
 from tests.command import command
-from tests.harness.exploring.real_search import fake_sets
+from tests.harness.search.real import fake_sets
 from tests.harness.serve.serving import served
 
 pytestmark = pytest.mark.virtual_time

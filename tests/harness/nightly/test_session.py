@@ -11,14 +11,14 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from raftstorm.harness.execution.batch.progress import BatchProgress
+from raftstorm.harness.batch.progress import BatchProgress
 from raftstorm.harness.nightly import plan, session
 from raftstorm.harness.nightly.config import Settings
 from raftstorm.harness.nightly.journal_entries import build_failure_entry, error_entry
 from raftstorm.harness.nightly.matrix import Cell
 from raftstorm.harness.nightly.plan import Shard, plan_runs
 from raftstorm.harness.nightly.store import create_store, result_folders
-from raftstorm.harness.run.config.experiment import Experiment
+from raftstorm.harness.options.experiment import Experiment
 from raftstorm.results.analysis.failure_signature import Failure, ObservedFailure
 from raftstorm.results.nightly.journal_entry import Outcome
 from raftstorm.results.nightly.outputs import write_outputs

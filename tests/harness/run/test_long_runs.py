@@ -16,20 +16,21 @@ from benchmarks.long_run import observe
 from raftstorm.checkers import history
 from raftstorm.checkers.cluster.period_index import PeriodIndex
 from raftstorm.checkers.history import HistoryError, decode, read_whole
-from raftstorm.checkers.invariants import Availability
+from raftstorm.checkers.liveness.availability import Availability
 from raftstorm.harness import serve
+from raftstorm.harness.checking.stored_run import check_run
+from raftstorm.harness.checking.time_budgets import budgets
+from raftstorm.harness.driver.load.workload_mix import WorkloadMix
 from raftstorm.harness.errors import BadInput, CannotRun
-from raftstorm.harness.execution import capacity
-from raftstorm.harness.execution.dispatch import create_run, execute, prepare_plan
-from raftstorm.harness.execution.exit_watcher import _Faults
-from raftstorm.harness.execution.real_runner import LONG_RUN_S
+from raftstorm.harness.options.experiment import CHECK_TIME_LIMIT_S
 from raftstorm.harness.plugins import generator as gen
 from raftstorm.harness.plugins.system import traits
-from raftstorm.harness.run.checking.stored_run import check_run
-from raftstorm.harness.run.checking.time_budgets import TIME_LIMIT_S, budgets
-from raftstorm.harness.run.config.loading import read_plan
-from raftstorm.harness.run.driver.workload_mix import WorkloadMix
-from raftstorm.harness.run.progress import PlainDisplay, Progress
+from raftstorm.harness.progress import PlainDisplay, Progress
+from raftstorm.harness.run import capacity
+from raftstorm.harness.run.dispatch import create_run, execute
+from raftstorm.harness.run.planning import prepare_plan, read_plan
+from raftstorm.harness.run.real.exit_watcher import _Faults
+from raftstorm.harness.run.real.real_runner import LONG_RUN_S
 from raftstorm.harness.world.load_meter import LoadMeter
 from raftstorm.harness.world.real import RealWorld
 from raftstorm.results.storage.store import RunFolder
@@ -95,7 +96,8 @@ def test_reading_a_whole_history_shares_strings_and_agrees_with_decode(tmp_path)
 
 
 @pytest.mark.parametrize(
-    ("limit_s", "operations", "expected_s"), [(TIME_LIMIT_S, 10, 300), (TIME_LIMIT_S, 10**6, 3000), (200, 10**6, 200)]
+    ("limit_s", "operations", "expected_s"),
+    [(CHECK_TIME_LIMIT_S, 10, 300), (CHECK_TIME_LIMIT_S, 10**6, 3000), (200, 10**6, 200)],
 )
 def test_only_the_default_limit_of_checkers_grows(limit_s, operations, expected_s):
     with budgets(limit_s, operations, jobs=1) as budget:

@@ -13,8 +13,8 @@ from raftstorm.checkers.events import FINAL_RESTART, NEMESIS, Event, EventType
 from raftstorm.checkers.history import History
 from raftstorm.checkers.overload import SchedulingDelay
 from raftstorm.checkers.units import NS
-from raftstorm.harness.run.checking.progress import ProgressCheck
-from raftstorm.harness.run.driver.coordinator import FINAL_READS
+from raftstorm.harness.checking.progress import ProgressCheck
+from raftstorm.harness.driver.coordinator import FINAL_READS
 from raftstorm.results.analysis.cause.evidence import Evidence
 from tests.results.cause.story import done, fault, replaced
 

@@ -7,7 +7,7 @@ from unittest import mock
 
 from raftstorm.harness.backends.local.backend import LocalBackend
 from raftstorm.harness.plugins.node.capabilities import Evidence
-from raftstorm.harness.run.driver import scenario_player
+from raftstorm.harness.scenarios import player as scenario_player
 from raftstorm.harness.systems.custom.program_client import _on_harness_loop
 from tests import virtual_time
 from tests.harness.scenarios.lease_raft import SLOW_NODE, LeaseRaft

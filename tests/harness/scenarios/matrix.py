@@ -14,9 +14,9 @@ from unittest import mock
 
 import pytest
 
-from raftstorm.checkers.scenario_log import Ending
-from raftstorm.harness.run.driver.scenario_player import ScenarioPlayer, ScenarioViolated
+from raftstorm.checkers.raft.scenario_log import Ending
 from raftstorm.harness.scenarios import SCENARIOS
+from raftstorm.harness.scenarios.player import ScenarioPlayer, ScenarioViolated
 from tests.command import command_output
 from tests.harness.scenarios import lease_raft, lease_textbook, member_textbook, varied_textbook
 from tests.harness.scenarios.member_matrix import MEMBER_CLAIMS, MEMBER_REQUIRED, member_options, member_variations

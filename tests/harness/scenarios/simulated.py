@@ -2,8 +2,8 @@
 
 from unittest import mock
 
-from raftstorm.harness.run.config.loading import read_plan
-from raftstorm.harness.run.driver.coordinator import Coordinator
+from raftstorm.harness.driver.coordinator import Coordinator
+from raftstorm.harness.run.planning import read_plan
 from raftstorm.harness.simulation.safety import Safety
 from raftstorm.harness.simulation.simulate import simulate
 

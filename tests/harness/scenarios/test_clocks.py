@@ -7,7 +7,7 @@ from unittest.mock import AsyncMock
 import pytest
 
 from raftstorm.checkers.events import NEMESIS, Event, EventType
-from raftstorm.checkers.fault_outcomes import UNSEEN
+from raftstorm.checkers.faults.outcomes import UNSEEN
 from raftstorm.harness.scenarios.clocks import end_jump_of_paused_node
 from raftstorm.harness.scenarios.observer import NotReached
 

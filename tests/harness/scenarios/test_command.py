@@ -7,12 +7,12 @@ import time
 import pytest
 
 from benchmarks.raft_invariants.textbook import Raft
+from raftstorm.harness.driver import raft_polls
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.run.driver import raft_polls
-from raftstorm.harness.run.steering.controller import Controller
 from raftstorm.harness.scenarios import SCENARIOS
 from raftstorm.harness.scenarios.occasions import OCCASIONS
 from raftstorm.harness.scenarios.scenario import Scenario, Witness
+from raftstorm.harness.steering.controller import Controller
 from tests import virtual_time
 from tests.command import command_output
 from tests.harness.scenarios import virtual_textbook

@@ -9,18 +9,18 @@ from xml.etree import ElementTree
 import pytest
 
 from benchmarks.raft_invariants.textbook import Raft
-from raftstorm.checkers.scenario_log import Ending, Play
+from raftstorm.checkers.raft.scenario_log import Ending, Play
 from raftstorm.checkers.verdict import Verdict
+from raftstorm.harness.batch.sequential_runs import Series
 from raftstorm.harness.errors import CannotRun
-from raftstorm.harness.execution.batch.sequential_runs import Series
-from raftstorm.harness.exploring.real_search import reduction
-from raftstorm.harness.exploring.real_search.scenario_runs import PER_RUN, SHARE, plan_scenario_run
-from raftstorm.harness.exploring.real_search.space import read_space
-from raftstorm.harness.exploring.trial import Outcome
 from raftstorm.harness.nightly.bisection import _probe
 from raftstorm.harness.nightly.plan import PlannedRun
-from raftstorm.harness.run.config.experiment import Experiment
+from raftstorm.harness.options.experiment import Experiment
 from raftstorm.harness.scenarios import SCENARIOS
+from raftstorm.harness.search.real import reduction
+from raftstorm.harness.search.real.scenario_runs import PER_RUN, SHARE, plan_scenario_run
+from raftstorm.harness.trials.space import read_space
+from raftstorm.harness.trials.trial import Outcome
 from tests.command import command_output
 from tests.harness.scenarios.test_command import CLUSTER, SYSTEM, outcomes
 from tests.sampling import slow_after

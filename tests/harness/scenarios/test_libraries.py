@@ -6,7 +6,7 @@ from math import inf
 
 import pytest
 
-from raftstorm.checkers.scenario_log import Ending
+from raftstorm.checkers.raft.scenario_log import Ending
 from raftstorm.harness.scenarios import SCENARIOS, crash_steps, followers
 from raftstorm.harness.scenarios.requests import Requests
 from raftstorm.harness.scenarios.stage import Stage

@@ -7,14 +7,14 @@ from math import inf
 
 import pytest
 
-from raftstorm.checkers.member_changes import ChangeKind
-from raftstorm.checkers.scenario_log import Ending
+from raftstorm.checkers.raft.member_changes import ChangeKind
+from raftstorm.checkers.raft.scenario_log import Ending
 from raftstorm.client import Indefinite, NotLeader
-from raftstorm.harness.run.driver.scenario_player import ScenarioPlayer
 from raftstorm.harness.scenarios import member_steps
 from raftstorm.harness.scenarios.member_occasions import MEMBER_OCCASIONS, ONLY_VOTERS
 from raftstorm.harness.scenarios.observer import LostRace
 from raftstorm.harness.scenarios.occasions import OCCASIONS
+from raftstorm.harness.scenarios.player import ScenarioPlayer
 from raftstorm.harness.scenarios.requests import Requests
 from raftstorm.harness.scenarios.stage import Stage
 from tests.command import command_output

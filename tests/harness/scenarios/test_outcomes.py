@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from raftstorm.checkers.scenario_log import Ending
+from raftstorm.checkers.raft.scenario_log import Ending
 from raftstorm.harness.scenarios import SCENARIOS
 from raftstorm.harness.scenarios.links import Links
 from raftstorm.harness.scenarios.user_scenarios import user_scenario

@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from raftstorm.harness.exploring.real_search.space import read_space
 from raftstorm.harness.nightly.config import read_config
-from raftstorm.harness.run.config.loading import read_plan
+from raftstorm.harness.run.planning import read_plan
 from raftstorm.harness.scenarios import SCENARIOS
+from raftstorm.harness.trials.space import read_space
 from tests.command import command_output
 from tests.paths import manual_page
 

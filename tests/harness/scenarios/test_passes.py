@@ -5,7 +5,7 @@ from random import Random
 
 import pytest
 
-from raftstorm.checkers.scenario_log import Ending
+from raftstorm.checkers.raft.scenario_log import Ending
 from raftstorm.harness.scenarios import SCENARIOS
 from raftstorm.harness.scenarios.occasions import OCCASIONS
 from raftstorm.harness.scenarios.scenario import Scenario, Witness

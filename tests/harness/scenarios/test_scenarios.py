@@ -2,9 +2,9 @@
 
 import pytest
 
-from raftstorm.checkers.raft_invariants import INVARIANTS
-from raftstorm.checkers.scenario_log import Ending
-from raftstorm.checkers.traces.polled_invariants import MEMBER_RULES, PROGRESS_RULES, SCENARIO_RULES
+from raftstorm.checkers.raft.catalog import INVARIANTS
+from raftstorm.checkers.raft.polled_invariants import MEMBER_RULES, PROGRESS_RULES, SCENARIO_RULES
+from raftstorm.checkers.raft.scenario_log import Ending
 from raftstorm.harness.scenarios import SCENARIOS
 from raftstorm.harness.scenarios.member_steps import COMMON_NEEDS
 from raftstorm.harness.scenarios.stage import (

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from benchmarks.raft_invariants.textbook import Raft
-from raftstorm.checkers.scenario_log import Ending, Play, listed_once
+from raftstorm.checkers.raft.scenario_log import Ending, Play, listed_once
 from tests.command import command_output
 from tests.harness.scenarios import pairs
 from tests.harness.scenarios.matrix import options, play

@@ -10,13 +10,13 @@ from unittest.mock import Mock
 import pytest
 
 from benchmarks.raft_invariants import system
+from raftstorm.harness.batch import scenario_clusters
+from raftstorm.harness.batch.local_executors import ProcessExecutor
+from raftstorm.harness.batch.scenario_clusters import ScenarioClusters, why_one_cluster
+from raftstorm.harness.batch.sequential_runs import WorkerRun
+from raftstorm.harness.checking import stored_run
 from raftstorm.harness.errors import CannotRun
-from raftstorm.harness.execution.batch import scenario_clusters
-from raftstorm.harness.execution.batch.local_executors import ProcessExecutor
-from raftstorm.harness.execution.batch.scenario_clusters import ScenarioClusters, why_one_cluster
-from raftstorm.harness.execution.batch.sequential_runs import WorkerRun
-from raftstorm.harness.run.checking import stored_run
-from raftstorm.harness.run.shared_scenarios import SharedList
+from raftstorm.harness.scenarios.shared_list import SharedList
 from raftstorm.harness.scenarios.stage import Stage
 from raftstorm.python_child import python_argv
 from raftstorm.results.storage.store import RunFolder

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from raftstorm.harness.run.config.loading import build_experiment, read_plan
+from raftstorm.harness.run.planning import build_experiment, read_plan
 from raftstorm.harness.schedules import ScriptedFault
 from tests.command import command
 from tests.paths import manual_page

@@ -5,14 +5,14 @@ from types import SimpleNamespace
 import pytest
 
 from raftstorm.checkers.events import NEMESIS, Event, EventType
-from raftstorm.harness.execution.dispatch import prepare_plan
-from raftstorm.harness.exploring.real_search.schedule import Episode, Fault, compile_episodes
+from raftstorm.harness.driver.conditions import ConditionalSchedule
+from raftstorm.harness.driver.load.workload_mix import WorkloadMix
 from raftstorm.harness.nemesis.commands import End
 from raftstorm.harness.nemesis.schedule import Condition
 from raftstorm.harness.plugins.workload import WorkloadOptions
-from raftstorm.harness.run.driver.conditions import ConditionalSchedule
-from raftstorm.harness.run.driver.workload_mix import WorkloadMix
+from raftstorm.harness.run.planning import prepare_plan
 from raftstorm.harness.schedules import Script, ScriptedFault
+from raftstorm.harness.trials.episode_schedule import Episode, Fault, compile_episodes
 from raftstorm.harness.world.virtual import VirtualWorld
 
 NODES = ["n1", "n2", "n3"]

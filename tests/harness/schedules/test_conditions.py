@@ -5,11 +5,11 @@ from pathlib import Path
 import pytest
 
 from raftstorm.checkers.cluster.fault_intervals import FaultInterval, fault_intervals
-from raftstorm.checkers.invariants.outages import is_served, is_write
+from raftstorm.checkers.liveness.outages import is_served, is_write
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.execution.replay.planning import _as_far_as_played
 from raftstorm.harness.nemesis.schedule import Condition
 from raftstorm.harness.schedules import Bounds, Script, ScriptedFault, read_script, write_script
+from raftstorm.harness.shrink.replay.planning import _as_far_as_played
 from raftstorm.results.storage.store import RunFolder
 from tests.command import command
 

@@ -10,15 +10,15 @@ import pytest
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.history import History, decode
 from raftstorm.checkers.units import NS
+from raftstorm.harness.driver.load.interpreter import Interpreter
+from raftstorm.harness.driver.load.workload_mix import WorkloadMix
+from raftstorm.harness.driver.recorder import Recorder
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis import Command, Nemesis, ScheduledCommand, Stop, generate_schedule, load_kinds
 from raftstorm.harness.nemesis.schedule import play_schedule
+from raftstorm.harness.options.experiment import Experiment
 from raftstorm.harness.plugins.client import Invocation
 from raftstorm.harness.plugins.system import Traits
-from raftstorm.harness.run.config.experiment import Experiment
-from raftstorm.harness.run.driver.interpreter import Interpreter
-from raftstorm.harness.run.driver.recorder import Recorder
-from raftstorm.harness.run.driver.workload_mix import WorkloadMix
 from raftstorm.harness.schedules import Bounds, Script, ScriptedFault, read_script, script_from_history, write_script
 from raftstorm.harness.world.sync import Queue
 from raftstorm.harness.world.virtual import VirtualWorld

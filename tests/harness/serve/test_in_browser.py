@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import Browser, Page, Route, expect
 
-from raftstorm.harness.live.control_server import ControlServer
+from raftstorm.harness.control_socket.server import ControlServer
 from raftstorm.results.storage.comments import read_comments
 from tests.browser import opened, steady
 from tests.end_to_end.processes import wait

@@ -13,7 +13,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from raftstorm.harness.live.control_server import ControlServer
+from raftstorm.harness.control_socket.server import ControlServer
 from raftstorm.results.nightly.outputs import write_outputs
 from raftstorm.results.nightly.reader import JOURNAL
 from raftstorm.results.storage.comments import read_comments

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 from playwright.sync_api import Page, expect
 
-from raftstorm.harness.live.control_server import ControlServer
+from raftstorm.harness.control_socket.server import ControlServer
 from raftstorm.results.index import update
 from tests.harness.serve.serving import Served, served
 from tests.results.fake_runs import make

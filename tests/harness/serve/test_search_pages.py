@@ -8,10 +8,10 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from raftstorm.harness.exploring.search_page import render_search_page, write_search_page
-from raftstorm.harness.exploring.search_store import open_search
-from raftstorm.harness.exploring.trial import findings_in
+from raftstorm.harness.search.search_page import render_search_page, write_search_page
+from raftstorm.harness.search.search_store import open_search
 from raftstorm.harness.serve.run_store import RunStore
+from raftstorm.harness.trials.trial import findings_in
 from raftstorm.results.storage.store import RunFolder
 from tests.command import command
 from tests.harness.serve.serving import served

@@ -13,11 +13,11 @@ import pytest
 
 import raftstorm.node_image.raft
 from raftstorm.harness import node_loader
+from raftstorm.harness.options.plan import create_plan
 from raftstorm.harness.plugins.node.bundle import shipped_source
-from raftstorm.harness.run.config.plan import create_plan
 from raftstorm.harness.simulation.simulate import simulate
 from tests.command import command
-from tests.harness.exploring.helpers import experiment
+from tests.harness.search.helpers import experiment
 from tests.sampling import sizes, slow_after
 
 pytestmark = [pytest.mark.heavy, pytest.mark.usefixtures("in_tmp_path")]

@@ -9,8 +9,8 @@ import pytest
 
 from raftstorm.checkers.events import FINAL_RESTART
 from raftstorm.checkers.history import decode
-from raftstorm.harness.execution.in_memory_check import verdict_in_memory
-from raftstorm.harness.run.config.plan import create_plan
+from raftstorm.harness.options.plan import create_plan
+from raftstorm.harness.run.in_memory_check import verdict_in_memory
 from raftstorm.harness.simulation import swarm
 from raftstorm.harness.simulation.bundled.application_checker import DuplicateChecker, KeyValueChecker
 from raftstorm.harness.simulation.final_checks import FinalChecks
@@ -28,7 +28,7 @@ from raftstorm.node_image.replica.command import decode as decode_command
 from raftstorm.node_image.replica.expiry import Timers
 from raftstorm.node_image.replica.session import Sessions
 from raftstorm.node_image.storage import Storage, snapshot_file
-from tests.harness.exploring.helpers import experiment
+from tests.harness.search.helpers import experiment
 from tests.harness.simulation import clusters
 
 Patch = pytest.MonkeyPatch

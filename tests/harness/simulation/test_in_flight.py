@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from raftstorm.harness.run.config.experiment import Experiment
-from raftstorm.harness.run.config.plan import create_plan
+from raftstorm.harness.options.experiment import Experiment
+from raftstorm.harness.options.plan import create_plan
 from raftstorm.harness.simulation.in_flight import InFlightMessages
 from raftstorm.harness.simulation.simulate import simulate
 

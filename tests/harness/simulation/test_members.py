@@ -9,13 +9,13 @@ import pytest
 from raftstorm.checkers.history import decode
 from raftstorm.checkers.verdict import Result, Verdict
 from raftstorm.harness import node_loader
-from raftstorm.harness.exploring.trial import Trial, check_simulated, run_trial
+from raftstorm.harness.driver.recovery.replica_comparison import collect_final_states, compare_states
+from raftstorm.harness.options.plan import create_plan
 from raftstorm.harness.plugins.node.capabilities import Link
-from raftstorm.harness.run.config.plan import create_plan
-from raftstorm.harness.run.driver.replica_comparison import collect_final_states, compare_states
 from raftstorm.harness.simulation.cluster import SimulatedCluster, SimulatedSystem
 from raftstorm.harness.simulation.simulate import Simulated, simulate
-from tests.harness.exploring.helpers import experiment
+from raftstorm.harness.trials.trial import Trial, check_simulated, run_trial
+from tests.harness.search.helpers import experiment
 from tests.harness.simulation.clusters import follower, lead, run, started, until
 from tests.harness.simulation.test_changed_node import copied
 

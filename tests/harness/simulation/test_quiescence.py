@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from raftstorm.checkers.raft_invariants import CONVENTIONS
+from raftstorm.checkers.raft.catalog import CONVENTIONS
 from raftstorm.harness.simulation.final_checks import _unfinished_work
 from raftstorm.node_image.raft import Configuration
 

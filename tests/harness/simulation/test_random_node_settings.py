@@ -8,7 +8,7 @@ from dataclasses import fields
 import pytest
 
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.run.config.loading import read_plan
+from raftstorm.harness.run.planning import read_plan
 from raftstorm.harness.simulation.random_node_settings import EXCLUDED, _accepted_zeros
 from raftstorm.harness.simulation.simulate import Simulation
 

@@ -8,7 +8,7 @@ from typing import Any, cast
 
 import pytest
 
-from raftstorm.checkers.raft_invariants import INVARIANTS, describe_violation
+from raftstorm.checkers.raft.catalog import INVARIANTS, describe_violation
 from raftstorm.harness.simulation.bundled.implementation import BundledImplementation
 from raftstorm.harness.simulation.bundled.message_codec import summarize
 from raftstorm.harness.simulation.rules import Rules

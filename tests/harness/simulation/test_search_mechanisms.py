@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from raftstorm.harness.nemesis.variant_subset import VariantSubset
-from raftstorm.harness.run.config.plan import Plan
+from raftstorm.harness.options.plan import Plan
 from raftstorm.harness.simulation import random_node_settings
 from raftstorm.harness.simulation.simulate import Simulation, simulate
 from raftstorm.node_image.driver.effects import Remove

@@ -17,11 +17,11 @@ import pytest
 from raftstorm.checkers.events import NEMESIS, EventType
 from raftstorm.checkers.history import decode
 from raftstorm.checkers.verdict import Result, Verdict
-from raftstorm.harness.exploring.trial import check_simulated
-from raftstorm.harness.run.checking.stored_run import simulation_result
-from raftstorm.harness.run.config.loading import build_experiment, read_plan
+from raftstorm.harness.checking.stored_run import simulation_result
+from raftstorm.harness.run.planning import build_experiment, read_plan
 from raftstorm.harness.simulation.machine import _EXECUTORS, Machine
 from raftstorm.harness.simulation.simulate import Simulated, simulate
+from raftstorm.harness.trials.trial import check_simulated
 from raftstorm.node_image.bugs import BUGS
 from raftstorm.node_image.driver.effects import Reply, Send
 from raftstorm.node_image.raft.messages import AppendEntries, Heartbeat, InstallSnapshot
@@ -184,7 +184,7 @@ def test_a_workload_without_final_reads_is_not_blamed_for_it(workload: str) -> N
 DIGEST = """
 import sys
 from raftstorm.harness.simulation.simulate import simulate
-from raftstorm.harness.run.config.loading import read_plan
+from raftstorm.harness.run.planning import read_plan
 for seed in range(2):
     print(simulate(read_plan({"cluster": "sim", "time-limit": float(sys.argv[1]), "rate": 60.0, "seed": seed})).digest)
 """

@@ -10,7 +10,7 @@ import pytest
 
 from benchmarks.situations.catalogue import SITUATIONS
 from benchmarks.situations.observer import Situations
-from raftstorm.checkers.raft_invariants import INVARIANTS
+from raftstorm.checkers.raft.catalog import INVARIANTS
 from raftstorm.harness.plugins.node.capabilities import Link
 from raftstorm.harness.simulation.machine import Machine
 from raftstorm.node_image.raft import Raft, Role

@@ -9,7 +9,7 @@ import pytest
 from raftstorm.harness.nemesis.commands import load_kinds
 from raftstorm.harness.nemesis.themes import THEMES, choose_theme
 from raftstorm.harness.plugins.fault import ClusterView
-from raftstorm.harness.run.config.loading import build_experiment, read_plan
+from raftstorm.harness.run.planning import build_experiment, read_plan
 from raftstorm.harness.simulation import swarm
 from raftstorm.harness.simulation.simulate import Simulation
 

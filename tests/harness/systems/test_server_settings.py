@@ -10,7 +10,7 @@ from raftstorm.harness.backends.compose import read_project
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.plugins.node import CommandResult
 from raftstorm.harness.plugins.system import traits
-from raftstorm.harness.run.config.loading import build_experiment
+from raftstorm.harness.run.planning import build_experiment
 from raftstorm.harness.systems import etcd, nats
 from raftstorm.harness.world.virtual import VirtualWorld
 from tests.harness.systems.etcd.test_system import nodes

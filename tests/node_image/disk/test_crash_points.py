@@ -5,7 +5,7 @@ import stat
 import msgspec
 import pytest
 
-from raftstorm.checkers.crash_points import read_crash_point
+from raftstorm.checkers.faults.crash_points import read_crash_point
 from raftstorm.node_image.disk import crash_points
 from raftstorm.node_image.disk.crash_points import Occurrences, describe_call, read_point, without_numbers
 from raftstorm.node_image.disk.node import Node

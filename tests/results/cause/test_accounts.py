@@ -13,8 +13,8 @@ from raftstorm.checkers.events import FINAL_RESTART, NEMESIS, Event, EventType
 from raftstorm.checkers.history import History
 from raftstorm.checkers.objects import ObjectLinearizability
 from raftstorm.checkers.servers.server_exits import ServerExit, check_exits
-from raftstorm.harness.run.checking.verdict_json import verdict_object
-from raftstorm.harness.run.driver.final_restart import restart_all
+from raftstorm.harness.checking.verdict_json import verdict_object
+from raftstorm.harness.driver.recovery.final_restart import restart_all
 from raftstorm.harness.systems.custom.session import error_text
 from raftstorm.results.analysis.cause.expected import with_expected
 from raftstorm.results.analysis.cause.verdict_json import with_causes

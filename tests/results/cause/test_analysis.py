@@ -9,7 +9,7 @@ import msgspec
 import pytest
 
 from raftstorm.checkers.history import History
-from raftstorm.checkers.raft_invariants import INVARIANTS, invariant_id, invariant_title
+from raftstorm.checkers.raft.catalog import INVARIANTS, invariant_id, invariant_title
 from raftstorm.harness.cli.manual import with_tables
 from raftstorm.results.analysis.cause import elections, incorrect_responses, misapplied_commands, stale_reads
 from raftstorm.results.analysis.cause.direct_violations import PROPERTIES

@@ -3,18 +3,18 @@
 import msgspec
 import pytest
 
-from raftstorm.harness.execution.replay.confirmation import Attempt, Baseline, answer
-from raftstorm.harness.exploring.bug_entries import bug_entries, headings_of
-from raftstorm.harness.exploring.search_store import SearchSettings, create_search
-from raftstorm.harness.run.fingerprint import Fingerprint
+from raftstorm.harness.provenance.fingerprint import Fingerprint
+from raftstorm.harness.search.bug_entries import bug_entries, headings_of
+from raftstorm.harness.search.search_store import SearchSettings, create_search
+from raftstorm.harness.shrink.replay.confirmation import Attempt, Baseline, answer
 from raftstorm.results.analysis.cause.preceding_faults import with_circumstances
 from raftstorm.results.analysis.cause.verdict_json import with_causes
 from raftstorm.results.analysis.same_failure import sightings_in
 from raftstorm.results.storage.stored_verdict import decode_verdict
 from raftstorm.results.views.headline import headlines
-from tests.harness.exploring.generated_searches import _outcome
 from tests.harness.run.generated.cases import draw
 from tests.harness.run.generated.running import run_case
+from tests.harness.search.generated_searches import _outcome
 from tests.results.cause.damaged_systems import run_damaged
 from tests.results.cause.short_runs import anomaly, hit, log, op, run
 from tests.sampling import slow_after

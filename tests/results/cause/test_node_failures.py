@@ -9,7 +9,7 @@ import pytest
 from raftstorm.checkers.history import History
 from raftstorm.checkers.servers.server_exits import ServerExit, check_exits
 from raftstorm.checkers.servers.stack_traces import last_crash
-from raftstorm.harness.run.checking.verdict_json import verdict_object
+from raftstorm.harness.checking.verdict_json import verdict_object
 from raftstorm.results.analysis.cause.damaged_files import names_file, shared_words
 from raftstorm.results.analysis.cause.log_messages import _ELECTED, REPLACED_DATA, affirms
 from raftstorm.results.analysis.cause.verdict_json import with_causes

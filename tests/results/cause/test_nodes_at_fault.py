@@ -7,9 +7,9 @@ from typing import Any
 import msgspec
 import pytest
 
-from raftstorm.checkers.traces.durability import lost_entries
-from raftstorm.checkers.traces.elections import term_and_vote_violations, two_leaders
-from raftstorm.checkers.traces.records import states_of
+from raftstorm.checkers.raft.durability import lost_entries
+from raftstorm.checkers.raft.elections import term_and_vote_violations, two_leaders
+from raftstorm.checkers.raft.records import states_of
 from raftstorm.checkers.verdict import Anomaly
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.verdict_json import find_causes

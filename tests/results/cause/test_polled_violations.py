@@ -9,7 +9,7 @@ from raftstorm.results.analysis.cause.verdict_json import with_causes
 from raftstorm.results.analysis.same_failure import sightings_by_failure, sightings_in
 from raftstorm.results.storage.stored_verdict import decode_verdict
 from raftstorm.results.views.summary import summary
-from tests.harness.run.test_raft_polls import S, check, poll
+from tests.harness.driver.test_raft_polls import S, check, poll
 from tests.results.cause.story import done, isolated, story
 
 POLLS = [

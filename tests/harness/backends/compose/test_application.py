@@ -12,8 +12,9 @@ import pytest
 
 from raftstorm.harness.backends.compose.topology import infer_topology
 from raftstorm.harness.nightly.config import read_config
+from raftstorm.harness.options.loading import load_file
 from raftstorm.harness.plugins.node.layout import DeclaredPorts
-from raftstorm.harness.run.config.loading import load_file, read_plan
+from raftstorm.harness.run.planning import read_plan
 from tests.command import command
 from tests.harness.backends.compose.test_topology import load, series, summary
 

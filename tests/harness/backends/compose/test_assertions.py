@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from raftstorm.harness.execution.log_collection import collect_logs
+from raftstorm.harness.run.real.log_collection import collect_logs
 from raftstorm.harness.shell.server import run_beside_server
 from raftstorm.harness.world.real import RealWorld
 from raftstorm.results.storage.store import RunFolder

@@ -17,7 +17,7 @@ from raftstorm.harness.backends.compose.outbound import outside_hosts
 from raftstorm.harness.backends.compose.project import parse_project
 from raftstorm.harness.backends.compose.service_definition import Volume
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.run.config.loading import read_plan
+from raftstorm.harness.run.planning import read_plan
 
 
 def project_of(services: str, nodes: tuple[str, ...] = ()) -> Project:

@@ -11,7 +11,7 @@ import pytest
 from raftstorm.harness.backends.local import faulty_disk
 from raftstorm.harness.backends.local.cluster import LocalCluster
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.run.config.loading import read_plan
+from raftstorm.harness.run.planning import read_plan
 from raftstorm.harness.shell.disk_faults import request_disk
 
 

@@ -13,7 +13,7 @@ from raftstorm.harness.backends.local.relay import link_state
 from raftstorm.harness.backends.local.relay.link_state import Path
 from raftstorm.harness.on_nodes.link_impairment import Impairment
 from raftstorm.harness.plugins.node.capabilities import Link
-from raftstorm.harness.run.config.loading import read_plan
+from raftstorm.harness.run.planning import read_plan
 from raftstorm.harness.world.real import RealWorld
 
 

@@ -9,7 +9,7 @@ import pytest
 
 from raftstorm.harness.backends.control.ssh_keys import generate, private_text, public_text
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.run.config.loading import build_experiment, read_plan
+from raftstorm.harness.run.planning import build_experiment, read_plan
 from tests.command import command
 
 pytestmark = pytest.mark.usefixtures("in_tmp_path")

@@ -11,19 +11,19 @@ import msgspec
 
 from raftstorm.checkers.history import History
 from raftstorm.harness import plugins
+from raftstorm.harness.checking import stored_run
+from raftstorm.harness.driver.coordinator import Coordinator
+from raftstorm.harness.driver.parts import Environment
+from raftstorm.harness.driver.readiness import wait_leader
+from raftstorm.harness.driver.recorder import MemoryRecorder
+from raftstorm.harness.driver.status_monitor import Monitor
 from raftstorm.harness.errors import RaftstormError
 from raftstorm.harness.nemesis.commands import load_kinds
+from raftstorm.harness.options.experiment import Experiment
+from raftstorm.harness.options.plan import Plan
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.node.capabilities import Capabilities
 from raftstorm.harness.plugins.topology import Topology, TopologyNode
-from raftstorm.harness.run.checking import stored_run
-from raftstorm.harness.run.config.experiment import Experiment
-from raftstorm.harness.run.config.plan import Plan
-from raftstorm.harness.run.driver.coordinator import Coordinator
-from raftstorm.harness.run.driver.parts import Environment
-from raftstorm.harness.run.driver.readiness import wait_leader
-from raftstorm.harness.run.driver.recorder import MemoryRecorder
-from raftstorm.harness.run.driver.status_monitor import Monitor
 from raftstorm.harness.schedules import Bounds, read_script
 from raftstorm.harness.world.virtual import VirtualWorld
 from raftstorm.results.storage.store import RunFolder

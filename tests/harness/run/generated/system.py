@@ -3,9 +3,9 @@
 from collections import Counter, deque
 from math import inf
 
+from raftstorm.harness.driver.load.workload_mix import is_probe_key
 from raftstorm.harness.plugins.node.capabilities import Evidence
 from raftstorm.harness.plugins.system import Definite, Indefinite, NotLeader, Refused, Response, Status
-from raftstorm.harness.run.driver.workload_mix import is_probe_key
 from tests.harness.run.generated.cases import ASYNCHRONOUS, READS, UPDATES, WORK_LIMIT_S
 
 READ_METHODS = ("read", "set_read", "counter_read")

@@ -6,8 +6,8 @@ from itertools import pairwise, product
 import pytest
 
 from raftstorm.checkers.cluster.fault_intervals import injected_faults
+from raftstorm.harness.driver.real_steps import MISSING_KIND_S
 from raftstorm.harness.plugins.node.capabilities import Evidence
-from raftstorm.harness.run.driver.real_steps import MISSING_KIND_S
 from raftstorm.results.model.fault_intervals import pair
 from raftstorm.results.model.isolation import cut_links
 from tests.harness.run.generated import wrong_node

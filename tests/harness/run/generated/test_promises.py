@@ -16,14 +16,14 @@ from raftstorm.checkers.runner import run_checker
 from raftstorm.checkers.servers.node_logs import NodeLogs
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 from raftstorm.client import Client, ClientSystem
+from raftstorm.harness.checking.online_checker import find_anomaly
+from raftstorm.harness.checking.stored_run import _without_consequences
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.live.online_checker import find_anomaly
+from raftstorm.harness.options.experiment import Experiment
+from raftstorm.harness.options.stated_promises import check_promises, withdrawals
 from raftstorm.harness.plugins.node.capabilities import Evidence
 from raftstorm.harness.plugins.system import Definite, Status
-from raftstorm.harness.run.checking.stored_run import _without_consequences
-from raftstorm.harness.run.config.experiment import Experiment
-from raftstorm.harness.run.config.loading import read_plan
-from raftstorm.harness.run.config.stated_promises import check_promises, withdrawals
+from raftstorm.harness.run.planning import read_plan
 from raftstorm.results.storage.stored_verdict import decode_verdict
 from raftstorm.results.views.summary import summary
 from tests.harness.run.generated.cases import Case, Fault, Misbehaviour, draw

@@ -9,7 +9,7 @@ from random import Random
 import pytest
 
 from raftstorm.harness import plugins
-from raftstorm.harness.execution.diagnosis.operations import SCRIPTS, _run_script
+from raftstorm.harness.doctor.operations import SCRIPTS, _run_script
 from raftstorm.harness.plugins import generator as gen
 from raftstorm.harness.plugins.node.capabilities import Evidence
 from raftstorm.harness.plugins.session import Sets
@@ -300,7 +300,7 @@ def test_a_load_whose_writers_ask_only_standbys_proves_no_outage(monkeypatch):
     monkeypatch.setattr(objects, "halves", lambda updates, reads, *_: gen.reserve((1, updates), reads))
     case = replace(HEALTHY, shape="primary", standby_error="read-only", workloads=("set",), concurrency=3)
     assert run_case(case, time_limit=40).verdict["verdict"] == "valid"  # at the limit, a probe finds the primary
-    monkeypatch.setattr("raftstorm.harness.run.driver.recovery_wait.RecoveryWait.is_outage_due", False)
+    monkeypatch.setattr("raftstorm.harness.driver.recovery.recovery_wait.RecoveryWait.is_outage_due", False)
     verdict = run_case(case, time_limit=40).verdict
     assert "No write succeeded for 3" in gaps(verdict)["outage"]
     assert "n2 got no update from 0 s to 41 s" in gaps(verdict)["neglected-nodes"]

@@ -10,10 +10,10 @@ from typing import Any
 
 import pytest
 
-from raftstorm.checkers.raft_invariants import INVARIANTS
+from raftstorm.checkers.raft.catalog import INVARIANTS
 from raftstorm.harness.simulation.external import conformance
 from tests.command import command
-from tests.harness.live.time_travel.simulator_driver import player
+from tests.harness.time_travel.simulator_driver import player
 
 pytestmark = [pytest.mark.processes, pytest.mark.usefixtures("in_tmp_path")]
 SMALL = ("--seed", "1", "--nodes", "3", "--time-limit", "3", "--rate", "40")

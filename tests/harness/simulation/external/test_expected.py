@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from raftstorm.harness.execution.replay.comparison import compare_replays
-from raftstorm.harness.live.time_travel.reopen_at_anomaly import reopen_request
+from raftstorm.harness.shrink.replay.comparison import compare_replays
+from raftstorm.harness.time_travel.reopen_at_anomaly import reopen_request
 from raftstorm.results.storage.run_info import RunInfo
 from raftstorm.results.storage.store import RunFolder
 from tests.command import command

@@ -6,8 +6,8 @@ from typing import Any
 
 import msgspec
 
-from raftstorm.harness.run.config.loading import build_experiment
-from raftstorm.harness.run.config.plan import Plan, create_plan
+from raftstorm.harness.options.plan import Plan, create_plan
+from raftstorm.harness.run.planning import build_experiment
 from raftstorm.harness.schedules import Script, ScriptedFault
 from raftstorm.harness.simulation.simulate import Simulated
 

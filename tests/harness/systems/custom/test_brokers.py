@@ -13,17 +13,17 @@ from raftstorm.checkers.history import decode
 from raftstorm.checkers.operations.timestamp_order import verdict_of
 from raftstorm.client import Client, Definite, ProgramClient
 from raftstorm.harness import plugins
+from raftstorm.harness.doctor.operations import check_operations
+from raftstorm.harness.driver.load.interpreter import Interpreter
+from raftstorm.harness.driver.load.workload_mix import WorkloadMix
+from raftstorm.harness.driver.recorder import Recorder
+from raftstorm.harness.driver.recovery.queue_drain import QueueDrain
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.execution.diagnosis.operations import check_operations
+from raftstorm.harness.options.experiment import Experiment
 from raftstorm.harness.plugins import generator as gen
 from raftstorm.harness.plugins.system import traits
-from raftstorm.harness.run.config.experiment import Experiment
-from raftstorm.harness.run.driver.interpreter import Interpreter
-from raftstorm.harness.run.driver.queue_drain import QueueDrain
-from raftstorm.harness.run.driver.recorder import Recorder
-from raftstorm.harness.run.driver.workload_mix import WorkloadMix
 from raftstorm.harness.world.real import RealWorld
-from tests.harness.run.checking.test_by_workload import file_verdict
+from tests.harness.checking.test_by_workload import file_verdict
 from tests.workloads.runs import NODES
 
 NAMES = [node.name for node in NODES]

@@ -7,8 +7,8 @@ import pytest
 import raftstorm
 from raftstorm.checkers.cold_data import ColdData, Count, check_cold_data
 from raftstorm.client import Client, Definite, NotLeader, Unsupported, fault
+from raftstorm.harness.driver.load import cold_data
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.run.driver import cold_data
 from raftstorm.results.analysis import triggers
 from raftstorm.results.analysis.same_failure import failure_groups
 from raftstorm.results.storage.run_info import RunInfo

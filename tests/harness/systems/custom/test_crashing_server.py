@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from raftstorm.harness.cli.app import main
-from raftstorm.harness.execution.diagnosis import cluster
+from raftstorm.harness.doctor import cluster
 
 pytestmark = [pytest.mark.processes, pytest.mark.usefixtures("in_tmp_path")]
 

@@ -17,7 +17,8 @@ from raftstorm.harness import plugins
 from raftstorm.harness.cli.init import CLIENT, FAILOVER
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nightly.config import read_config
-from raftstorm.harness.run.config.loading import load_file, read_plan
+from raftstorm.harness.options.loading import load_file
+from raftstorm.harness.run.planning import read_plan
 from tests.end_to_end.processes import finish, run, start
 from tests.paths import ROOT, manual_page
 

@@ -17,9 +17,9 @@ from raftstorm.harness.errors import BadInput, ControlError
 from raftstorm.harness.nemesis.method_fault import RESERVED_NAMES
 from raftstorm.harness.plugins.fault import ClusterView
 from raftstorm.harness.plugins.node.capabilities import Capabilities
-from raftstorm.harness.run.config.loading import read_plan
-from raftstorm.harness.run.steering import controller, parser
+from raftstorm.harness.run.planning import read_plan
 from raftstorm.harness.shell.user_defined_faults import ShellCommands
+from raftstorm.harness.steering import controller, parser
 from raftstorm.harness.world.real import RealWorld
 from tests.command import RUN_NAME
 from tests.end_to_end.processes import run

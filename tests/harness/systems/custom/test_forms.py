@@ -11,10 +11,10 @@ import pytest
 
 import raftstorm
 from raftstorm.client import Client, Forms, ProgramClient, Refused, Unsupported, parameter
+from raftstorm.harness.driver.load import workload_mix
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.exploring.real_shrink.recording import main_failure
 from raftstorm.harness.plugins.forms import Call, FormChooser, select_forms
-from raftstorm.harness.run.driver import workload_mix
+from raftstorm.harness.shrink.real.recording import main_failure
 from raftstorm.results.analysis.same_failure import failure_groups
 from raftstorm.results.nightly.bug_report import report_blocks
 from raftstorm.results.storage.run_info import RunInfo

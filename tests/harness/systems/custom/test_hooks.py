@@ -15,8 +15,8 @@ from raftstorm.harness.plugins.node.layout import Layout
 from raftstorm.harness.systems.custom.client import CommandFailed
 from tests.command import command_output
 from tests.end_to_end.processes import run, run_extended
-from tests.harness.execution.test_server_failures import RUN as REAL_RUN
-from tests.harness.execution.test_server_failures import kill_schedule, outcome, write_system
+from tests.harness.run.real.test_server_failures import RUN as REAL_RUN
+from tests.harness.run.real.test_server_failures import kill_schedule, outcome, write_system
 from tests.harness.systems.custom.fake_file import QUIET, RUN, checker, one_kill, verdict_of, write_fake
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="the local backend needs Linux")

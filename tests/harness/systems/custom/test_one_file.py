@@ -16,9 +16,9 @@ from raftstorm.checkers.history import History, decode
 from raftstorm.client import Client, operation, parameter
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nightly.config import read_config
+from raftstorm.harness.options.experiment import to_flags
 from raftstorm.harness.plugins.workload import WorkloadOptions
-from raftstorm.harness.run.config.experiment import to_flags
-from raftstorm.harness.run.config.loading import read_plan
+from raftstorm.harness.run.planning import read_plan
 from raftstorm.results.storage.replay_command import replay_command
 from raftstorm.testing import _flags
 from tests.command import RUN_NAME, command_output

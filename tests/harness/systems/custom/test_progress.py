@@ -10,9 +10,9 @@ import pytest
 import raftstorm
 from raftstorm.client import Client
 from raftstorm.clients.postgres import Postgres
-from raftstorm.harness.execution import real_runner
-from raftstorm.harness.execution.dispatch import prepare_plan
-from raftstorm.harness.run.checking import progress
+from raftstorm.harness.checking import progress
+from raftstorm.harness.run.planning import prepare_plan
+from raftstorm.harness.run.real import real_runner
 from tests.virtual_time import FakeSystem
 
 pytestmark = pytest.mark.virtual_time

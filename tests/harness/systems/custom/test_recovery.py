@@ -8,7 +8,7 @@ import pytest
 
 import raftstorm
 from raftstorm.client import Definite
-from raftstorm.harness.run.driver import coordinator
+from raftstorm.harness.driver import coordinator
 from tests.virtual_time import FakeClient, FakeSystem
 
 SCHEDULE = """

@@ -12,11 +12,11 @@ import pytest
 
 from raftstorm.client import Client, Definite, Indefinite, Node, NotLeader, Refused, Response
 from raftstorm.harness import plugins
+from raftstorm.harness.doctor.operations import check_operations
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.execution.diagnosis.operations import check_operations
+from raftstorm.harness.options.plugin_selection import default_read_mode, default_workloads
 from raftstorm.harness.plugins import register_system
 from raftstorm.harness.plugins.client import Invocation
-from raftstorm.harness.run.config.plugin_selection import default_read_mode, default_workloads
 from raftstorm.harness.systems.custom.client_thread import ClientThread
 from raftstorm.harness.systems.custom.operations import BadResult
 from raftstorm.harness.world.real import RealWorld

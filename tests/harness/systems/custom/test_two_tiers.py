@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from raftstorm.harness.execution.diagnosis.cluster import recommend_pace
+from raftstorm.harness.doctor.cluster import recommend_pace
 from raftstorm.testing import Cluster
 from tests.command import RUN_NAME
 from tests.end_to_end.processes import run, wait

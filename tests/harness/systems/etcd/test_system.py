@@ -12,7 +12,7 @@ from raftstorm.harness.plugins.node import CommandResult, Node
 from raftstorm.harness.plugins.node.layout import under
 from raftstorm.harness.plugins.session import unsupported_capabilities
 from raftstorm.harness.plugins.system import PreparesFinalReads, ReplicaSummary, Status
-from raftstorm.harness.run.config.loading import build_experiment
+from raftstorm.harness.run.planning import build_experiment
 from raftstorm.harness.systems.etcd import SYSTEM
 from raftstorm.harness.systems.etcd.requester import Requester
 from raftstorm.harness.systems.etcd.status import wait_until_applied

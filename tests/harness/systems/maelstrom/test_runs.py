@@ -12,9 +12,9 @@ from pathlib import Path
 
 import pytest
 
+from raftstorm.harness.driver.recovery.final_restart import wants_final_restart
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.execution.dispatch import prepare_plan
-from raftstorm.harness.run.driver.final_restart import wants_final_restart
+from raftstorm.harness.run.planning import prepare_plan
 from tests.command import RUN_NAME
 from tests.end_to_end.processes import MAIN, finish, run, run_extended, start
 

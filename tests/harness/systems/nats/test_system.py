@@ -11,11 +11,11 @@ from unittest.mock import ANY
 
 import pytest
 
+from raftstorm.harness.driver.recovery.replica_comparison import compare_states, keep_first_conflict
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.system import ReplicaSummary, Status
-from raftstorm.harness.run.config.loading import build_experiment
-from raftstorm.harness.run.driver.replica_comparison import compare_states, keep_first_conflict
+from raftstorm.harness.run.planning import build_experiment
 from raftstorm.harness.systems.nats import SYNCED, SYSTEM
 from raftstorm.harness.systems.nats.system import configuration, parse_blocks
 from raftstorm.harness.world.virtual import VirtualWorld

@@ -10,9 +10,9 @@ import pytest
 
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import CannotRun
+from raftstorm.harness.options.experiment import Experiment
 from raftstorm.harness.plugins.node import CommandResult, Node
 from raftstorm.harness.plugins.system import traits
-from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.systems.rabbitmq.system import SYSTEM, RabbitSystem, configuration, environment
 from raftstorm.harness.systems.raft import SYSTEM as RAFT
 from raftstorm.workloads.queue import WORKLOAD

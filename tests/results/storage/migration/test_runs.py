@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from raftstorm.checkers.crash_points import Unsynced, lost_names, lost_only_under_posix
 from raftstorm.checkers.events import Event, EventType
+from raftstorm.checkers.faults.crash_points import Unsynced, lost_names, lost_only_under_posix
 from raftstorm.checkers.history import History
 from raftstorm.results.model.run_data import load_run
 from raftstorm.results.storage.migration.events import migrate_crash_points, migrate_history, migrate_polls

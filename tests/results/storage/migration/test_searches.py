@@ -5,9 +5,9 @@ import json
 import pytest
 
 from raftstorm.checkers.verdict import Verdict
+from raftstorm.harness.batch.journal import Journal
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.execution.batch.journal import Journal
-from raftstorm.harness.exploring.trial import OUTCOME_LINES, Outcome
+from raftstorm.harness.trials.trial import OUTCOME_LINES, Outcome
 from raftstorm.results.storage.migration.searches import FORMAT, migrate_settings
 
 FINDING = {"checker": "simulation", "kind": "safety", "text": "at 1.5 s: n2 voted twice in term 3: for n1 and n3"}

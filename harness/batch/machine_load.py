@@ -1,0 +1,107 @@
+"""Decides how many real clusters a machine can run at once. An overloaded machine makes healthy servers look slow.
+
+Servers in containers are not our child processes, so the whole machine is measured. That overestimates what a run
+needs when other programs are busy too, which errs towards fewer clusters.
+"""
+
+from __future__ import annotations
+
+import os
+import time
+from collections import Counter, defaultdict
+from collections.abc import Iterable
+from math import floor
+from typing import Final, NamedTuple
+
+import psutil
+
+from raftstorm.harness.checking.time_budgets import available_cpus
+
+MAX_UTILIZATION: Final = 0.75
+"""The rest is left for bursts, such as an election or the start of a cluster."""
+SEARCH_UTILIZATION: Final = 0.95
+"""A search adapts its timeouts to the machine, and gains more from another cluster than it loses by slower ones."""
+SUFFICIENT_SHARE: Final = 0.45
+"""A search starts another cluster if this share of what one cluster needs is free. The others then slow down a bit."""
+MIN_CPUS_PER_RUN: Final = 0.1
+CLUSTERS_PER_CPU: Final = 3
+"""The most that a search runs unless --jobs is given."""
+MIN_MEASURED_S: Final = 300.0
+"""The rate of episodes with some number of clusters counts once the runs that measured it add up to this time."""
+CLEARLY_MORE: Final = 1.2
+"""Episodes differ in length, so two rates may differ by this factor by chance."""
+
+
+class CpuUse(NamedTuple):
+    """A measurement of one machine, in CPUs."""
+
+    available: int
+    busy: float
+    """The average during the measurement."""
+    load: float
+    """The load average at its end, which includes the processes that wait for a CPU."""
+
+
+class CpuMeter:
+    """Measures this machine from the meter's creation until `read`. Create it where the run executes."""
+
+    def __init__(self) -> None:
+        self._started_s, self._busy_s = time.monotonic(), _busy_cpu_s()
+
+    @property
+    def elapsed_s(self) -> float:
+        return time.monotonic() - self._started_s
+
+    def read(self) -> CpuUse:
+        busy = (_busy_cpu_s() - self._busy_s) / self.elapsed_s
+        return CpuUse(available_cpus(), busy, os.getloadavg()[0])
+
+
+def affordable_jobs(use: CpuUse, running: float, cap: int | None = None, *, searching: bool = False) -> int:
+    """Returns how many runs a machine should execute at once, given its `use` while it executed `running` of them.
+
+    `running` may be an average. The result is at least one, and at most twice `running`, because the next runs may be
+    heavier. A search may grow fourfold, because its first run is among its heaviest."""
+    cpus_per_run = max(use.busy / running, MIN_CPUS_PER_RUN)
+    if searching:
+        # This ignores the load average, because that also counts the servers that wait for a slow disk.
+        spare_cpus = SEARCH_UTILIZATION * use.available - use.busy
+        if spare_cpus > 0:  # so that `floor` below rounds up from SUFFICIENT_SHARE
+            spare_cpus += (1 - SUFFICIENT_SHARE) * cpus_per_run
+    else:
+        spare_cpus = MAX_UTILIZATION * use.available - max(use.busy, use.load)
+    max_growth = 4 if searching else 2
+    jobs = floor(min(running + spare_cpus / cpus_per_run, max_growth * running))
+    return max(1, min(jobs, cap) if cap else jobs)
+
+
+class RunThroughput(NamedTuple):
+    """A run of a search, in which `episodes` (short sequences of faults) took effect while `clusters` were running."""
+
+    clusters: int
+    episodes: int
+    seconds: float
+
+
+def productive_jobs(affordable: int, runs: Iterable[RunThroughput]) -> int:
+    """Returns `affordable`, unless fewer clusters have completed clearly more episodes per minute.
+
+    That happens when the servers starve of something other than CPU time, such as a shared disk."""
+    episodes: Counter[int] = Counter()
+    seconds: defaultdict[int, float] = defaultdict(float)
+    for run in runs:
+        episodes[run.clusters] += run.episodes
+        seconds[run.clusters] += run.seconds
+    measured = [clusters for clusters in seconds if clusters <= affordable and seconds[clusters] >= MIN_MEASURED_S]
+    if not measured:
+        return affordable
+    # Each run counts only its own episodes, so the machine's rate is that of one run times the number of clusters.
+    rates = {clusters: clusters * episodes[clusters] / seconds[clusters] for clusters in measured}
+    fastest, largest = max(rates, key=rates.__getitem__), max(measured)
+    return fastest if rates[fastest] > CLEARLY_MORE * rates[largest] else affordable
+
+
+def _busy_cpu_s() -> float:
+    """Returns the CPU time of all processes since boot. A guest's time is already part of the user time."""
+    times = psutil.cpu_times()._asdict()
+    return float(sum(seconds for use, seconds in times.items() if use not in ("idle", "iowait", "guest", "guest_nice")))

@@ -1,0 +1,60 @@
+"""The progress display, time budget and Ctrl-C handling of a batch."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass
+from math import inf, isfinite
+
+from rich.console import Group, RenderableType
+from rich.text import Text
+
+from raftstorm.checkers.formatting.durations import format_duration
+from raftstorm.harness.interrupts import interruptible
+from raftstorm.harness.progress import Progress, display
+
+
+@dataclass
+class BatchProgress(Progress):
+    """The progress and time budget of a running batch.
+
+    With the default values, it displays nothing and has no time limit."""
+
+    budget_s: float = inf
+    status: Callable[[], Sequence[str]] = tuple
+    """Returns the short facts that are displayed after the phase."""
+    interrupted: Callable[[], bool] = lambda: False
+    refresh: Callable[[], object] = lambda: None
+    echo: Callable[[str], object] = lambda text: None
+
+    def time_left_s(self) -> float:
+        return self.budget_s - self.now_s()
+
+    def should_stop(self) -> bool:
+        return self.interrupted() or self.time_left_s() <= 0
+
+    def line(self) -> str:
+        return " | ".join([f"{self.phase} {self._times()}", *self.status()])
+
+    def view(self) -> RenderableType:
+        return Group(Text.assemble((self.phase, "bold"), f"   {self._times()}"), *map(Text, self.status()))
+
+    def _times(self) -> str:
+        left = f", {format_duration(max(0, self.time_left_s()))} left" if isfinite(self.budget_s) else ""
+        return format_duration(self.now_s()) + left
+
+
+@contextmanager
+def show_progress(phase: str, budget_s: float | None = None, *, used_s: float = 0.0) -> Iterator[BatchProgress]:
+    """Displays a batch on stderr and catches the first Ctrl-C. `used_s` is the time spent before it was resumed."""
+    started_s = time.monotonic() - used_s
+    progress = BatchProgress(
+        phase=phase,
+        now_s=lambda: time.monotonic() - started_s,
+        budget_s=inf if budget_s is None else budget_s,
+    )
+    with display(progress) as output, interruptible(output.echo) as interrupted:
+        progress.refresh, progress.echo, progress.interrupted = output.refresh, output.echo, interrupted
+        yield progress

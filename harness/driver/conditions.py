@@ -1,0 +1,413 @@
+"""Plays a schedule whose faults wait for the cluster: to serve again before they begin, or to react before they end.
+
+The schedule has a clock of its own, which stands still during each wait. Its times are therefore the shortest ones, and
+its order never changes, whatever the speed of the machine. What the faults and the clients have done is read from the
+events of the history as they are recorded.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Awaitable, Callable, Iterable, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from math import inf
+from typing import Any, Final
+
+from raftstorm.checkers.cluster.responses import Stalls, WriteEvidence, is_answer
+from raftstorm.checkers.coverage.fault_coverage import TRIGGERED_BY
+from raftstorm.checkers.events import LOAD, NEMESIS, Event, EventType
+from raftstorm.checkers.faults.effects import Effect
+from raftstorm.checkers.operations.operation import is_read_only
+from raftstorm.checkers.units import NS
+from raftstorm.harness.driver.status_monitor import FAST_INTERVAL_S, Monitor
+from raftstorm.harness.nemesis.commands import Begin, Command, End, Load
+from raftstorm.harness.nemesis.fault_arguments import STEPS
+from raftstorm.harness.nemesis.leadership import LEADER
+from raftstorm.harness.nemesis.schedule import Condition, ScheduledCommand
+from raftstorm.harness.plugins.system import SUPPORTING, UNAVAILABLE
+from raftstorm.harness.world import World
+
+POLL_INTERVAL_S: Final = 0.02
+RETRY_WAIT_S: Final = 1.5
+"""How long the schedule waits for another attempt at a fault that found no target or had no effect."""
+OVERLAP_WAIT_S: Final = 5.0
+"""How long the schedule waits for a fault that is injected during another one. It may need that one to end."""
+SERVING: Final = Condition(writes=1)
+FINAL_LOAD_S: Final = 1.0
+"""How long the clients continue after the last entry, once the cluster serves."""
+MAX_EXTRA_LOAD_S: Final = 15.0
+"""They continue for up to this much longer if the run has too few operations to be valid."""
+DELAY: Final = "delay_s"
+LOWER_LATENCY_SHARE: Final = 0.25
+
+Claims = set[tuple[str, str]]
+"""Who claims to lead, as pairs of a replication group and a node."""
+
+
+@dataclass
+class _SinceLastChange:
+    """What has happened since a fault was last injected or healed."""
+
+    since_ns: int
+    committed: int = 0
+    """The highest commit index at that time."""
+    writes: Counter[str | None] = field(default_factory=Counter)
+    """How many writes each node has served that were sent since then."""
+
+
+class _Failover:
+    """The change of leader that a fault should cause. `fault` has its recorded details."""
+
+    def __init__(self, fault: Mapping[str, Any], leaders_before: Claims) -> None:
+        self._group = fault.get("group")
+        self._before = self._in_group(leaders_before)
+        self.deposed = {node for _, node in self._before}.intersection(fault.get("targets", ()))
+        # A partition targets the nodes on all of its sides. Its largest side, or the last such, keeps its leaders.
+        sides = fault.get("groups", ())
+        if len(self.deposed) > 1 and len(sides) > 1:
+            self.deposed.difference_update(max(reversed(sides), key=len))
+
+    def _in_group(self, claims: Claims) -> Claims:
+        """Keeps the claims to lead the fault's replication group, if it names one."""
+        return {(group, node) for group, node in claims if self._group in (None, group)}
+
+    def is_complete(self, leaders: Claims) -> bool:
+        now = self._in_group(leaders)
+        has_new_leader = bool(now - self._before)
+        if has_new_leader or not self._before:
+            return True
+        # If a group had two leaders, the one that the fault spared counts as new.
+        vacated = {group for group, node in self._before if node in self.deposed}
+        return any(group in vacated and node not in self.deposed for group, node in now)
+
+
+class _FaultTracker:
+    """Follows each fault, by its id, through the commands that were sent and the events with which the nemesis reacts.
+
+    Commands: Begin -> `_requested` -> End -> `_due_to_end`.
+    Events: an attempt begins -> `_injecting` -> `active`, unless it fails and may be retried -> healed.
+
+    A trigger is a fault with steps. Each step that fires injects a fault of its own, which ends by itself."""
+
+    def __init__(self) -> None:
+        self._requested: set[str] = set()
+        self._due_to_end: set[str] = set()
+        """The faults whose End command was sent, and the faults that triggers have injected."""
+        self._injecting: dict[str, float] = {}
+        """The faults that are being injected, each with the time at which the schedule stops waiting for it."""
+        self.active: dict[str, Mapping[str, Any]] = {}
+        """The recorded details of each fault that is active, or may be."""
+        self.unfired_steps: dict[str, int] = {}
+
+    def on_command(self, command: Command) -> None:
+        if isinstance(command, Begin):
+            self._requested.add(command.fault)
+            if command.exact and STEPS in command.exact:
+                self.unfired_steps[command.fault] = len(command.exact[STEPS])
+        elif isinstance(command, End):
+            self._requested.discard(command.fault)
+            self._due_to_end.add(command.fault)
+
+    def on_event(self, fault: str, event: Event) -> None:
+        action, trigger = event.value.get("action"), event.value.get(TRIGGERED_BY)
+        is_completion = event.type is not EventType.INVOKE
+        if action == "begin" and not is_completion:
+            is_stop = event.effects == [Effect.STOPS_PROCESS]  # it ends with its grace period, whatever else is active
+            self._injecting[fault] = (event.time + OVERLAP_WAIT_S * NS) if self.active and not is_stop else inf
+            if trigger in self.unfired_steps:
+                self.unfired_steps[trigger] -= 1
+        elif action == "begin":
+            self._injecting.pop(fault, None)
+            if event.type is not EventType.FAIL:
+                self.active[fault] = event.value
+            if trigger is not None:
+                self._due_to_end.add(fault)
+        elif action == "end" and is_completion:
+            self.active.pop(fault, None)
+
+    def is_injecting_or_active(self, fault: str) -> bool:
+        return fault in self._injecting or fault in self.active
+
+    def is_attempt_awaited(self, fault: str, now_ns: int) -> bool:
+        return now_ns < self._injecting.get(fault, 0)
+
+    def is_any_changing(self, now_ns: int) -> bool:
+        """Returns True while a fault is being injected or healed."""
+        is_healing = any(fault in self._due_to_end for fault in self.active)
+        return is_healing or any(self.is_attempt_awaited(fault, now_ns) for fault in self._injecting)
+
+    def is_any_staying_active(self) -> bool:
+        return any(fault not in self._due_to_end for fault in self.active)
+
+    def are_all_over_or_ending(self) -> bool:
+        return not (self._requested or self._injecting or self.is_any_staying_active())
+
+
+class _NodeStuck(Exception):
+    """Ends the schedule, because its next failover or restart would often cure the node, and hide the bug."""
+
+
+class ConditionalSchedule:
+    """Passes a schedule's commands to `put`. It must `observe` the history.
+
+    `recovers` waits for the nodes that have stopped serving, and returns False if one has exceeded its limit.
+    `tolerates` may hold or repeat a fault during which the awaited writes did not come (tolerance_wait.py)."""
+
+    def __init__(
+        self,
+        world: World,
+        monitor: Monitor,
+        put: Callable[[Command], object],
+        recovers: Callable[[], Awaitable[bool]] | None = None,
+        *,
+        has_background_work: bool = False,
+        tolerates: Callable[[Callable[[float], Awaitable[None]]], Awaitable[bool]] | None = None,
+        is_simulated: bool = False,
+    ) -> None:
+        self._tolerates, self._is_simulated = tolerates, is_simulated
+        self.is_holding = self._is_over = False
+        self._begins: dict[str, Begin] = {}
+        self._successors: dict[str, str] = {}
+        """The ids of the faults that have taken the place of scheduled ones."""
+        self._evidence = WriteEvidence()
+        self._world, self._monitor, self._put, self._recovers = world, monitor, put, recovers
+        self._has_background_work = has_background_work
+        self._since_change = _SinceLastChange(world.now())
+        self._stalls = Stalls(world.now(), is_simulated=is_simulated)
+        self._pending_writes: dict[int | str, Event] = {}
+        self._faults = _FaultTracker()
+        self._leaders_before: dict[str, Claims] = {}
+        """Who led when each fault was asked to begin."""
+        self._members: list[str] = []
+        """The nodes that served at the start."""
+
+    async def play(
+        self,
+        schedule: Iterable[ScheduledCommand],
+        is_too_short: Callable[[], bool] = lambda: False,
+        rate: float | None = 0,
+    ) -> None:
+        """Returns once the schedule is over and the cluster serves again, or a node has failed to recover.
+
+        A load that the schedule has left paused resumes at this `rate`."""
+        awaited = (name for name in self._monitor.view() if name not in self._monitor.unawaited)
+        self._members = [name for name in awaited if self._serves(name, since_ns=0)]
+        clock_s, is_paused = 0.0, False
+        with suppress(_NodeStuck):
+            for scheduled in schedule:
+                await self._world.sleep(scheduled.at_s - clock_s)
+                clock_s = scheduled.at_s
+                await self._play_command(scheduled.command, scheduled.condition)
+                if isinstance(scheduled.command, Load):
+                    is_paused = scheduled.command.per_second == 0
+            if is_paused and rate != 0:
+                self._send(Load(rate))
+            await self._require_recovery()
+            await self._wait_for(SERVING)
+            await self._world.sleep(FINAL_LOAD_S)
+            await self._wait_until(lambda: not is_too_short(), MAX_EXTRA_LOAD_S)
+
+    async def _play_command(self, command: Command, condition: Condition | None) -> None:
+        if isinstance(command, Load) and self._has_background_work:
+            await self._require_recovery()  # a burst would pile up behind a worker that is starting or stuck
+        if isinstance(command, End):
+            command = replace(command, fault=self._successors.get(command.fault, command.fault))
+        if condition is None:
+            self._send(command)
+        elif isinstance(command, Begin):
+            await self._wait_to_begin(condition)
+            await self._begin(command)
+        elif isinstance(command, End):
+            await self._end(command, condition)
+
+    def _send(self, command: Command) -> None:
+        self._faults.on_command(command)
+        self._put(command)
+
+    async def _wait_to_begin(self, condition: Condition) -> None:
+        if condition.all_nodes and condition.timeout_s is None:
+            await self._require_recovery()  # the condition would wait for a stuck node forever
+        timed_out = not await self._wait_for(condition)
+        if timed_out and condition.writes > 0 and not self._faults.is_any_staying_active():
+            # The cluster may be down although no fault is active. One more fault would only prolong the outage.
+            await self._require_recovery()
+            await self._wait_for(SERVING)
+        elif timed_out and condition.all_nodes and await self._lower_latency(condition):
+            await self._wait_to_begin(condition)
+        elif condition.all_nodes:
+            await self._require_recovery()
+
+    async def _lower_latency(self, ready: Condition) -> bool:
+        """Lowers the latency under which a search's episodes run, and the next time ends it, if it stops writes."""
+        slow = [self._begins[fault] for fault in self._faults.active if fault in self._begins]
+        is_starved = self._since_change.writes.total() < ready.writes
+        if self._tolerates is None or len(slow) != 1 or not is_starved or DELAY not in (details := slow[0].exact or {}):
+            return False
+        if self._faults.is_any_changing(self._world.now()):
+            return False
+        fault = slow[0].fault
+        self._send(End(fault))
+        await self._wait_until_settled()
+        if fault not in self._successors.values():
+            self._successors[fault] = f"{fault}-2"
+            lower = {**details, DELAY: round(details[DELAY] * LOWER_LATENCY_SHARE, 3)}
+            await self._begin(replace(slow[0], fault=self._successors[fault], exact=lower))
+        return True
+
+    async def _require_recovery(self) -> None:
+        """Waits for the nodes that do not serve, unless a fault excuses them. Raises _NodeStuck."""
+        if self._recovers is not None and self._faults.are_all_over_or_ending():
+            await self._wait_until_settled()
+            if not await self._recovers():
+                raise _NodeStuck
+
+    async def _begin(self, command: Begin) -> None:
+        self._send(command)
+        if command.fault in self._faults.unfired_steps:  # a trigger takes effect later, if at all
+            return
+        self._leaders_before[command.fault] = self._leaders()
+        self._begins[command.fault] = command
+        await self._wait_until_injected(command.fault)
+        await self._world.sleep(POLL_INTERVAL_S)
+
+    async def _wait_until_injected(self, fault: str) -> None:
+        """Follows the nemesis's attempts at a fault, until one has succeeded or no further one begins."""
+        while await self._wait_until(lambda: self._faults.is_injecting_or_active(fault), RETRY_WAIT_S):
+            await self._wait_until(lambda: not self._faults.is_attempt_awaited(fault, self._world.now()))
+            if self._faults.is_injecting_or_active(fault):  # otherwise the attempt has failed, and may be retried
+                return
+
+    async def _end(self, command: End, condition: Condition) -> None:
+        fault = command.fault
+        injection_failed = fault in self._begins and fault not in self._faults.active
+        if condition.fired:
+            while await self._wait_for_step(fault, condition.timeout_s):
+                pass
+        timed_out = not injection_failed and not await self._wait_for(condition, ended_fault=fault)
+        if timed_out and fault in self._begins and (condition.writes or condition.new_leader):
+            fault = await self._hold(fault)
+        self._send(replace(command, fault=fault))
+
+    async def _hold(self, fault: str) -> str:
+        """Returns the id of the fault, or of its repetition, once that can be healed. Raises _NodeStuck."""
+
+        async def repeat_after(seconds: float) -> None:
+            nonlocal fault
+            self._send(End(fault))
+            await self._require_recovery()
+            await self._world.sleep(seconds)
+            repetition = replace(self._begins[fault], fault=f"{fault}-2")
+            fault = repetition.fault
+            await self._begin(repetition)
+
+        self.is_holding = True
+        try:
+            if (self._tolerates is not None and not await self._tolerates(repeat_after)) or self._is_over:
+                raise _NodeStuck
+        finally:
+            self.is_holding = False
+        return fault
+
+    async def finish(self, is_stopped: Callable[[], bool]) -> None:
+        """At the end of the load, waits for the result of holding a fault."""
+        self._is_over = True
+        await self._wait_until(lambda: not self.is_holding or is_stopped())
+
+    async def _wait_for_step(self, trigger: str, timeout_s: float | None) -> bool:
+        """Waits for the actions so far to end, and returns whether another step of the trigger then fires in time."""
+        await self._wait_until_settled()
+        unfired = self._faults.unfired_steps[trigger]
+        return unfired > 0 and await self._wait_until(lambda: self._faults.unfired_steps[trigger] < unfired, timeout_s)
+
+    async def _wait_until_settled(self) -> None:
+        """Waits until no fault is being injected or healed."""
+        await self._wait_for(Condition())
+
+    async def _wait_for(self, condition: Condition, ended_fault: str | None = None) -> bool:
+        """Waits until no fault is being injected or healed and the condition holds. Returns False on a timeout."""
+        return await self._wait_until(lambda: self._holds(condition, ended_fault), condition.timeout_s)
+
+    async def _wait_until(self, is_true: Callable[[], bool], timeout_s: float | None = None) -> bool:
+        deadline_ns = inf if timeout_s is None else self._world.now() + timeout_s * NS
+        while not is_true():
+            if self._world.now() >= deadline_ns:
+                return False
+            await self._world.sleep(POLL_INTERVAL_S)
+        return True
+
+    def _holds(self, condition: Condition, ended_fault: str | None) -> bool:
+        now_ns = self._world.now()
+        if self._faults.is_any_changing(now_ns) or self._stalls.served_share(now_ns) < condition.served_share:
+            return False
+
+        failover = None
+        if condition.new_leader and ended_fault in self._leaders_before:
+            failover = _Failover(self._faults.active.get(ended_fault, {}), self._leaders_before[ended_fault])
+        # A system that replicates asynchronously acknowledges writes on a leader that is cut off. Those do not count.
+        deposed = failover.deposed if failover else set()
+        if sum(count for node, count in self._since_change.writes.items() if node not in deposed) < condition.writes:
+            return False
+
+        awaits_leader = failover is not None and not failover.is_complete(self._leaders())
+        if awaits_leader or (condition.all_nodes and not self._all_nodes_caught_up()):
+            self._monitor.poll_faster(2 * FAST_INTERVAL_S)  # only a status is missing now
+            return False
+        return True
+
+    def _leaders(self) -> Claims:
+        groups = self._monitor.leadership.group_statuses() or {"": self._monitor.view()}  # or one unnamed group
+        return {
+            (group, node)
+            for group, members in groups.items()
+            for node, status in members.items()
+            if status is not None and status.role == LEADER
+        }
+
+    def _all_nodes_caught_up(self) -> bool:
+        """Returns whether all nodes serve again, and have applied what was committed when a fault last changed."""
+        since_ns = self._since_change.since_ns
+        if not all(self._serves(name, since_ns) for name in self._members) or not self._monitor.is_ready():
+            return False
+        leadership = self._monitor.leadership
+        if leadership.group_statuses() or leadership.several_leaders:  # their indexes cannot be compared
+            return True
+        awaited = (status for name, status in self._monitor.view().items() if name not in self._monitor.unawaited)
+        replicas = [status for status in awaited if status and status.role != SUPPORTING]
+        reports_applied = any(status.applied for status in replicas)
+        return not reports_applied or all(status.applied >= self._since_change.committed for status in replicas)
+
+    def _serves(self, name: str, since_ns: int) -> bool:
+        sample = self._monitor.samples.get(name)
+        if sample is None or sample.status is None:
+            return False
+        return sample.sent >= since_ns and sample.status.role != UNAVAILABLE
+
+    def observe(self, event: Event) -> None:
+        if event.process != NEMESIS:
+            self._observe_operation(event)
+        elif event.f == LOAD and event.fault is None:
+            self._stalls.load_changed(event.time, event.value["per_second"])
+        elif event.fault is not None and isinstance(event.value, dict) and STEPS not in event.value:
+            # A trigger's own events have STEPS and are skipped, because each of its actions is a fault of its own.
+            self._observe_fault(event.fault.partition(".")[0], event)  # retries have the ids f1.2, f1.3, ...
+
+    def _observe_operation(self, event: Event) -> None:
+        if event.type is EventType.INVOKE:
+            if not is_read_only(event.f, event.value, event.read):
+                self._pending_writes[event.process] = event
+            return
+        if (invoke := self._pending_writes.pop(event.process, None)) is None:
+            return
+        # Stored simulations must replay unchanged, and they counted rejections too.
+        if not (is_answer(event) if self._is_simulated else self._evidence.shows_service(invoke, event)):
+            return
+        self._stalls.served(event.time)
+        if invoke.time >= self._since_change.since_ns:
+            self._since_change.writes[event.served_by or event.node] += 1
+
+    def _observe_fault(self, fault: str, event: Event) -> None:
+        self._faults.on_event(fault, event)
+        if event.type is not EventType.INVOKE and event.effects:
+            commits = [status.commit for status in self._monitor.view().values() if status is not None]
+            self._since_change = _SinceLastChange(event.time, max(commits, default=0))

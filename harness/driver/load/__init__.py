@@ -1,0 +1,1 @@
+"""The clients' load: which operations are sent, and how they are executed. Start reading at interpreter.py."""

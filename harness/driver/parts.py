@@ -1,0 +1,83 @@
+"""Creates the parts that work together in every phase of a run, in real or virtual time."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+
+from raftstorm.harness.driver.load.form_trials import FormTrials
+from raftstorm.harness.driver.load.interpreter import Interpreter
+from raftstorm.harness.driver.load.workload_mix import WorkloadMix
+from raftstorm.harness.driver.recorder import Recorder
+from raftstorm.harness.driver.recovery.convergence import convergent_mode
+from raftstorm.harness.driver.status_monitor import Monitor
+from raftstorm.harness.nemesis.nemesis import Nemesis
+from raftstorm.harness.options.plan import Plan
+from raftstorm.harness.options.stated_promises import volatile_roles
+from raftstorm.harness.plugins.fault import FaultKind
+from raftstorm.harness.plugins.node import Node
+from raftstorm.harness.plugins.node.capabilities import Capabilities
+from raftstorm.harness.plugins.system import System, traits
+from raftstorm.harness.world import World
+from raftstorm.harness.world.load_meter import LoadMeter
+
+log = logging.getLogger("raftstorm")
+
+
+@dataclass(frozen=True)
+class Environment:
+    """The world, system and nodes of a run, and the fault capabilities of its backend."""
+
+    world: World
+    system: System
+    nodes: Sequence[Node]
+    capabilities: Capabilities
+    forms: FormTrials | None = None
+
+
+class Parts:
+    """An environment with the workloads, the nemesis and the interpreter that act on it."""
+
+    def __init__(
+        self,
+        plan: Plan,
+        environment: Environment,
+        monitor: Monitor,
+        recorder: Recorder,
+        manual_faults: Mapping[str, FaultKind],
+    ) -> None:
+        self.plan, self.monitor, self.recorder = plan, monitor, recorder
+        self.world, self.system, self.nodes = environment.world, environment.system, environment.nodes
+        self.capabilities, self.forms = environment.capabilities, environment.forms
+        self.client_nodes = [node for node in self.nodes if node.name in plan.topology.client_nodes]
+        experiment, simulated = plan.experiment, plan.backend.simulated
+        options = replace(experiment.workload_options(traits(plan.system)), convergent_mode=convergent_mode(plan))
+        if not simulated:
+            options = replace(options, nodes=plan.topology.client_nodes)
+        self.meter = LoadMeter(self.world.now, has_local_servers=experiment.inventory is None)
+        if not simulated:
+            recorder.subscribe(self.meter.observe)
+        self.mix = WorkloadMix(plan.workloads, experiment, options, plan.script)
+        self.nemesis = Nemesis(
+            self.world,
+            {**manual_faults, **plan.kinds},
+            self.capabilities,
+            recorder,
+            monitor.view,
+            plan.topology,
+            monitor.leadership,
+            simulated=simulated,
+            volatile_roles=volatile_roles(plan),
+        )
+        self.interpreter = Interpreter(
+            self.world,
+            self.mix.client_factory(self.system, self.client_nodes),
+            recorder,
+            concurrency=self.mix.concurrency,
+            call_timeout_s=experiment.call_timeout,
+            log=lambda message, error: log.error("%s: %r", message, error, exc_info=error),
+            backs_off_first=simulated,
+            successor_step=self.mix.successor_step,
+            forms=self.forms.chooser if self.forms else None,
+        )

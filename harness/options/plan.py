@@ -1,0 +1,214 @@
+"""The plan of a run: its options, with every file read and every plug-in loaded."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from typing import Annotated, Any
+
+import msgspec
+
+from raftstorm.checkers.faults.effects import CRASHES, Effect
+from raftstorm.harness import plugins
+from raftstorm.harness.backends.selection import load_backend
+from raftstorm.harness.errors import BadInput
+from raftstorm.harness.nemesis.by_role import by_role
+from raftstorm.harness.nemesis.commands import load_kinds
+from raftstorm.harness.nemesis.node_trigger import MAX_ARMED, action_kinds
+from raftstorm.harness.nemesis.power import FAULT as POWER
+from raftstorm.harness.nemesis.trigger import is_triggered
+from raftstorm.harness.nemesis.variant_subset import restrict_variants
+from raftstorm.harness.options.clock_drift import clock_rates
+from raftstorm.harness.options.experiment import Experiment
+from raftstorm.harness.plugins.backend import Backend, Limitation
+from raftstorm.harness.plugins.fault import FaultKind, any_declares
+from raftstorm.harness.plugins.session import unsupported_capabilities
+from raftstorm.harness.plugins.system import System, traits
+from raftstorm.harness.plugins.topology import (
+    AssignsRoles,
+    Topology,
+    numbered_nodes,
+    parse_selection,
+    with_role_leaders,
+)
+from raftstorm.harness.plugins.workload import Workload
+from raftstorm.harness.scenarios.shared_list import SharedList
+from raftstorm.harness.schedules import Script
+from raftstorm.harness.world.random_streams import stream
+
+
+class RecordedCommand(msgspec.Struct, frozen=True, rename={"words": "do"}):
+    """An interactive command of a simulated run, issued at virtual time `at_ns` after `event` simulator events."""
+
+    event: int
+    at_ns: int
+    words: Annotated[tuple[str, ...], msgspec.Meta(min_length=1)]
+
+
+@dataclass(frozen=True, kw_only=True)
+class Plan:
+    """Everything needed to execute a run."""
+
+    experiment: Experiment
+    backend: Backend
+    system: System
+    topology: Topology
+    workloads: Sequence[Workload]
+    kinds: Mapping[str, FaultKind]
+    limitations: Mapping[str, Limitation]
+    """The capabilities that the backend, the system or the options rule out."""
+    faulty_disks: bool
+    """Whether the nodes' data must be on disks that support fault injection."""
+    script: Script | None = None
+    """The schedule that replaces random faults."""
+    server: bytes | None = field(default=None, repr=False)
+    """The content of the `--server` executable."""
+    upgrade: bytes | None = field(default=None, repr=False)
+    """The content of the `--upgrade-to` executable. A backend that provides the servers reads that option itself."""
+    commands: Sequence[RecordedCommand] | None = None
+    """The commands that stand in for the user when a simulated run is replayed."""
+    same_seed: bool = False
+    """Whether all runs of a series use one seed, instead of consecutive ones."""
+    cluster_name: str | None = None
+    """Replaces the run's name as the name of its cluster, which must be unique on the machine."""
+    shared_list: SharedList | None = None
+    """Set if other clusters may take some of its scenarios."""
+    keeps_sources: bool = False
+    """Whether to store the code and the settings that a bug report quotes. They may contain passwords."""
+    loses_setup: bool = False
+    """True if its crashes erase what the clients need, by the settings of every server."""
+    disk_problem: str | None = None
+    """Why it does without faulty disks, if an earlier attempt at the run had them."""
+
+    @property
+    def node_names(self) -> list[str]:
+        return self.topology.names
+
+    @property
+    def final_power_loss(self) -> bool:
+        """Whether a final restart, if there is one, cuts the power, instead of only killing the servers."""
+        if self.experiment.final_restart is False:
+            return False
+        if self.experiment.final_power_loss is not None:
+            return self.experiment.final_power_loss
+        if any_declares(self.kinds.values(), Effect.LOSES_UNSYNCED_DATA):
+            return True
+        # Whoever has chosen the faults of a schedule, or crashes that keep the page cache, gets no harsher ones.
+        has_own_crashes = self.script is not None or any(any_declares(self.kinds.values(), each) for each in CRASHES)
+        if has_own_crashes or self.backend.simulated or not self.experiment.final_restart:
+            return False
+        return POWER.needs in self.backend.capabilities and POWER.needs not in self.limitations
+
+    def with_scenarios(self, names: tuple[str, ...]) -> Plan:
+        return replace(self, experiment=msgspec.structs.replace(self.experiment, scenario=names))
+
+    @property
+    def system_options(self) -> dict[str, Any]:
+        """The options that are passed to the system plug-in."""
+        experiment = self.experiment
+        return {
+            "source": experiment.node_source,
+            "bug": experiment.bug,
+            "small_files": self.faulty_disks,
+            "config": experiment.node_config,
+            "needs": {need for workload in self.workloads for need in getattr(workload, "needs", ())},
+            "programs": [path for path in (experiment.server, experiment.upgrade_to) if path is not None],
+        }
+
+    @property
+    def clock_rates(self) -> dict[str, float]:
+        """Each real node's clock rate under `--drift`, derived from the seed. It is empty if clocks do not drift."""
+        experiment = self.experiment
+        if not experiment.drift or self.backend.simulated:
+            return {}
+        return clock_rates(self.node_names, experiment.drift, stream(experiment.seed or 0, "drift"))
+
+
+def create_plan(experiment: Experiment, script: Script | None = None, *, backend: Backend | None = None) -> Plan:
+    """Builds a plan from options that `loading.read_plan` has resolved. Raises BadInput for an unknown plug-in.
+
+    The fault kinds of `script` replace those of the experiment. Without `backend`, it is set up from the options.
+    """
+    if script is not None:
+        experiment = msgspec.structs.replace(experiment, nemesis=script.kinds, focus=())
+    system = experiment.select_system()
+    if backend is None:
+        backend = load_backend(experiment.cluster, experiment.compose)(msgspec.to_builtins(experiment), system)
+    kinds, limitations = load_kinds(experiment.fault_kinds), find_limitations(experiment, backend)
+    kinds |= load_kinds(_trigger_actions(kinds, script, backend))
+    optional = optional_capabilities(experiment, backend, limitations)
+    plan = Plan(
+        experiment=experiment,
+        backend=backend,
+        system=backend.system,
+        topology=read_topology(backend),
+        workloads=[plugins.load("workload", name) for name in experiment.workload],
+        kinds=kinds,
+        limitations=limitations,
+        faulty_disks=False,
+        script=script,
+    )
+    needed = {kind.needs for kind in kinds.values()}
+    if plan.final_power_loss:
+        needed.add(POWER.needs)
+    faulty_disks = backend.uses_faulty_disks(needed, optional)
+    kinds = restrict_variants(kinds, supported_variants(backend, faulty_disks=faulty_disks))
+    return replace(plan, kinds=by_role(kinds, plan.topology, experiment.nemesis), faulty_disks=faulty_disks)
+
+
+def _trigger_actions(kinds: Mapping[str, FaultKind], script: Script | None, backend: Backend) -> list[str]:
+    """Returns the kinds of fault that a run's triggers start. Raises BadInput if the backend cannot run a trigger."""
+    names = [name for name, kind in kinds.items() if is_triggered(kind)]
+    if script is None:
+        return action_kinds([None] * len(names), simulated=backend.simulated)  # None stands for a random trigger
+    triggers = [fault for fault in script.faults if fault.kind in names]
+    if not backend.simulated:
+        for fault in triggers:
+            armed = [other for other in triggers if other.at_s <= fault.at_s < other.until_s]
+            if len(armed) > MAX_ARMED:
+                raise BadInput(f"The schedule has more than {MAX_ARMED} triggers at {fault.at_s:g} s: remove some.")
+    return action_kinds([fault.exact for fault in triggers], simulated=backend.simulated)
+
+
+def read_topology(backend: Backend) -> Topology:
+    """Returns the backend's nodes with the roles that the system gives them. Raises BadInput."""
+    nodes, system = list(backend.topology()), backend.system
+    topology = Topology(system.assign_roles(nodes) if isinstance(system, AssignsRoles) else nodes)
+    if topology.names != (names := list(backend.node_names())):
+        raise BadInput(f"The topology must list the nodes {', '.join(names)}, not {', '.join(topology.names)}.")
+    commands, roles = traits(system).leader_commands, sorted({node.role for node in topology})
+    for role in commands:
+        if role not in roles and not backend.other_services():  # the role may be a service that is not a node
+            raise plugins.unknown("role in leader_commands", role, roles)
+    return with_role_leaders(topology, commands)
+
+
+def find_limitations(experiment: Experiment, backend: Backend) -> dict[str, Limitation]:
+    """Returns the limitations of a run, keyed by the name of the unavailable capability."""
+    by_system = unsupported_capabilities(backend.system)
+    limitations = {needs: Limitation(f"--system {experiment.system}", reason) for needs, reason in by_system.items()}
+    limitations |= backend.limitations()
+    for needs, reason in backend.unavailable().items():
+        limitations[needs] = Limitation(f"--cluster {experiment.cluster}", reason, here=True)
+    if experiment.upgrade_to is None:
+        limitations["upgrades"] = Limitation("This run", "give --upgrade-to with the new executable or image")
+    if experiment.drift and not backend.simulated:
+        reason = "a drifting server's wall clock follows its monotonic clock and cannot be set separately"
+        limitations["clocks"] = Limitation("A run with --drift", reason)
+    return limitations
+
+
+def supported_variants(backend: Backend, *, faulty_disks: bool) -> Mapping[str, tuple[str, ...]]:
+    """Returns the prefixes of the fault variants, for each capability that the backend or system offers in part."""
+    return {**backend.variants(faulty_disks=faulty_disks), **traits(backend.system).fault_variants}
+
+
+def optional_capabilities(experiment: Experiment, backend: Backend, limitations: Collection[str]) -> set[str]:
+    """Returns the capabilities to prepare because the user of an interactive run may ask for them."""
+    return set(backend.capabilities).difference(limitations) if experiment.interactive else set()
+
+
+def node_names(experiment: Experiment) -> list[str]:
+    """Returns the names of a simulated or compose run's nodes, for callers that have no plan."""
+    selected, _ = parse_selection(experiment.services)
+    return [entry.name for entry in selected] or numbered_nodes(experiment.nodes)

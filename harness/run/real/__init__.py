@@ -1,0 +1,1 @@
+"""The steps of a run on real nodes: deploying a cluster, watching its servers, and collecting evidence."""

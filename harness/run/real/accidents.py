@@ -1,0 +1,111 @@
+"""Detects *accidents*: failures of the harness's own helper processes and containers, such as a node's faulty disk.
+
+They must not be blamed on the system under test.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from collections.abc import Awaitable, Callable, Iterable, Iterator
+from contextlib import contextmanager, suppress
+from typing import Final
+
+from raftstorm.checkers.coverage.accident import ERROR_REPORT_LINES, Accident
+from raftstorm.checkers.servers.server_exits import ServerExit
+from raftstorm.harness.errors import ControlError, HelperFailed
+from raftstorm.harness.plugins.backend import Cluster, HasHelpers
+from raftstorm.harness.plugins.node import Node
+from raftstorm.harness.shell.client_faults import has_lost_forwarder
+from raftstorm.harness.shell.disk_faults import STATUS, describe_unsupported_calls, request_disk
+from raftstorm.harness.shell.execution import FaultError
+
+INTERVAL_NS: Final = 2_000_000_000
+"""The time between checks. What happened after the last good check does not count against the system."""
+PROBE_INTERVAL_NS: Final = 10_000_000_000
+"""The time between the checks that also start a program on every node, to find a helper that hangs."""
+HUNG_AFTER_S: Final = 25.0
+"""A disk process that takes longer to respond has hung. The request's own timeout is longer, and its error would not
+distinguish a hang from a broken connection."""
+_NOT_SUPPORTED: Final = re.compile(r"not supported|unsupported|ENOTSUP|EOPNOTSUPP", re.IGNORECASE)
+
+
+class AccidentDetector:
+    """Each check raises HelperFailed if it finds an accident, and keeps the first one in `accident`."""
+
+    def __init__(self, cluster: Cluster, now: Callable[[], int], *, faulty_disks: bool = False) -> None:
+        self._cluster = cluster
+        self._now = now
+        self._faulty_disks = faulty_disks
+        self._last_good_check_ns = self._last_probe_ns = now()
+        self.accident: Accident | None = None
+        self.refusal: str | None = None
+        """Set if the accident is that a server has failed over a call that the faulty disk lacks."""
+
+    async def poll(self) -> None:
+        if self._now() > self._last_good_check_ns + INTERVAL_NS:
+            await self.check(probe=self._now() > self._last_probe_ns + PROBE_INTERVAL_NS)
+
+    async def check(self, *, probe: bool = True) -> None:
+        """Asks the backend about its helpers. With `probe`, it also runs a command on each node that has helpers."""
+        if self.accident is not None:
+            return
+        began_ns = self._now()
+        if isinstance(self._cluster, HasHelpers):
+            with self._recording_accident(since_ns=self._last_good_check_ns):
+                await self._cluster.check_helpers()
+        if probe:
+            with self._recording_accident(since_ns=self._last_probe_ns):  # only a probe could have noticed it
+                self._last_probe_ns = began_ns
+                for failure in await asyncio.gather(*map(self._probe, self._cluster.nodes)):
+                    if failure is not None:
+                        raise failure
+        self._last_good_check_ns = began_ns
+
+    @contextmanager
+    def _recording_accident(self, since_ns: int) -> Iterator[None]:
+        try:
+            yield
+        except HelperFailed as error:
+            self.accident = Accident(since_ns, error.disk_of)
+            raise
+
+    async def _probe(self, node: Node) -> HelperFailed | None:
+        """Returns the failure of a node's helpers, if any. A failed command is ignored, since a fault can cause one."""
+        with suppress(ControlError, FaultError):
+            if self._faulty_disks:
+                try:
+                    await asyncio.wait_for(request_disk(node, STATUS), HUNG_AFTER_S)
+                except TimeoutError:
+                    # Unless the hung process is killed, everything that touches the disk waits for a timeout.
+                    with suppress(ControlError):
+                        await node.control.run("node-disk kill")
+                    message = f"raftstorm's disk process on {node.name} did not respond within {HUNG_AFTER_S:g} s."
+                    return HelperFailed(message, disk_of=node.name)
+            if node.client_service is not None and await has_lost_forwarder(node):
+                return HelperFailed(f"raftstorm's process on {node.name} that resets the clients' connections exited.")
+        return None
+
+    async def check_unsupported_calls(self, crash: ServerExit, log: str) -> None:
+        """Blames a crash on a call that the faulty disk lacks, if the server's log ends with such an error.
+
+        The call alone proves nothing, since many servers try one and then do without it."""
+        if any(map(_NOT_SUPPORTED.search, log.splitlines()[-ERROR_REPORT_LINES:])):
+            node = next(node for node in self._cluster.nodes if node.name == crash.node)
+            if refused := await describe_unsupported_calls(node, within_s=(self._now() - crash.started) / 1e9):
+                self.accident = Accident(crash.earliest, crash.node)
+                self.refusal = refused
+                raise HelperFailed(f"{refused} Then, {crash.describe()}")
+
+    async def check_failed_service(
+        self, read_log: Callable[[str], Awaitable[str | None]], errors: Iterable[str]
+    ) -> None:
+        """Does the same for servers that have stopped serving. The error may also be among those of the clients."""
+        have_clients_seen_it = any(map(_NOT_SUPPORTED.search, errors))
+        for node in self._cluster.nodes if self.accident is None else ():
+            if refused := await describe_unsupported_calls(node):
+                last_lines = (await read_log(node.name) or "").splitlines()[-ERROR_REPORT_LINES:]
+                if have_clients_seen_it or any(map(_NOT_SUPPORTED.search, last_lines)):
+                    self.accident = Accident(0)  # the disk does not record when it first refused the call
+                    self.refusal = refused
+                    raise HelperFailed(refused)

@@ -1,0 +1,328 @@
+"""Starts a cluster on a real backend, and installs and starts the system on every node.
+
+The cluster is always torn down afterwards, unless `--keep` is given.
+
+The compose backend may have to *guess* which services are nodes, and which ports clients use. The first start checks
+those guesses (guesses.py). If it raises `WrongGuess`, the cluster is started once more with a corrected plan.
+
+If the servers do not start on faulty disks that the run has only by default, `DiskUnusable` tells the caller to start
+again without them. A mistake in the set-up looks the same, and is reported when that start fails too.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Callable, Collection, Sequence
+from contextlib import AbstractContextManager, AsyncExitStack, asynccontextmanager, closing
+from dataclasses import dataclass, replace
+from secrets import token_hex
+from threading import Event
+from typing import Any, Final
+
+import msgspec
+
+from raftstorm.checkers.faults.effects import Effect
+from raftstorm.harness import plugins
+from raftstorm.harness.backends.uncancellable_tasks import gather_all
+from raftstorm.harness.errors import CannotRun, DiskUnusable, FixedClock, NameTaken, StartFailed, WrongGuess
+from raftstorm.harness.nemesis.clock import FAULT as CLOCK
+from raftstorm.harness.nemesis.power import FAULT as POWER
+from raftstorm.harness.on_nodes.server_processes import DEPLOYED
+from raftstorm.harness.options import server_binary
+from raftstorm.harness.options.plan import Plan, optional_capabilities
+from raftstorm.harness.options.plugin_selection import resolve_faults
+from raftstorm.harness.plugins.backend import BlocksOutbound, Cluster, ClusterSpec, Limitation
+from raftstorm.harness.plugins.fault import any_declares
+from raftstorm.harness.plugins.node import Node
+from raftstorm.harness.plugins.system import (
+    HasStartHooks,
+    ListsPrerequisites,
+    RunsClientProgram,
+    System,
+    UsesAllNodes,
+    traits,
+)
+from raftstorm.harness.progress import Display, Progress
+from raftstorm.harness.run.default_disks import fault_keyword, has_default_disks
+from raftstorm.harness.run.real import tcpdump
+from raftstorm.harness.run.real.crash_points import recording_crash_points
+from raftstorm.harness.run.real.guesses import ClientProbes, corrected_plan, settled_plan
+from raftstorm.harness.run.real.log_collection import collect_logs
+from raftstorm.harness.shell.disk_faults import excusing_unsupported_calls
+from raftstorm.harness.shell.server import (
+    is_still_running,
+    node_pid,
+    read_exits,
+    run_after_start,
+    run_checked,
+    start_and_adopt,
+    state_file,
+    why_clock_is_fixed,
+)
+from raftstorm.results.storage.store import RunFolder
+
+Phase = Callable[[str], AbstractContextManager[None]]
+
+EXIT_POLL_S: Final = 0.5
+
+
+@dataclass
+class Deployment:
+    """The plan and name of the run to deploy, and where to report progress."""
+
+    plan: Plan
+    """Once the cluster is up, it has the topology that was observed."""
+    name: str
+    display: Display
+    progress: Progress
+    phase: Phase
+    folder: RunFolder | None = None
+    """Where to keep the logs if the cluster fails to start."""
+    correction: WrongGuess | None = None
+    """Set if the first start was abandoned, and the plan corrected."""
+    may_drop_disks: bool = False
+    """True until the servers have worked, if the caller would start again after a `DiskUnusable`."""
+
+    async def build(self, phase: str, build: Callable[[Callable[[str], None]], Any]) -> Any:
+        """Prepares images in a thread. Cancelling aborts it at its next line of output, so the process can exit."""
+        cancelled = Event()
+
+        def note(detail: str) -> None:
+            if cancelled.is_set():
+                raise CannotRun("Building the node image was interrupted.")
+            self.progress.note(detail)
+
+        self.progress.is_building = True
+        try:
+            with self.phase(phase):
+                return await asyncio.to_thread(build, note)
+        except asyncio.CancelledError:
+            cancelled.set()
+            raise
+        finally:
+            self.progress.is_building = False
+
+
+class FirstStart:
+    """Runs `setup_cluster` on the first client node. Every client node waits for that, and then runs `after_start`."""
+
+    def __init__(self, system: System, client_nodes: Collection[str]) -> None:
+        self._system = system
+        self._client_nodes = client_nodes
+        self._started_nodes: set[str] = set()
+        self._setup_done = asyncio.Event()
+        self._is_deferred = traits(system).sets_up_last
+
+    async def on_start(self, node: Node, nodes: Sequence[Node]) -> None:
+        """Runs the hooks for a node whose server has just been started. Raises PluginError."""
+        if isinstance(self._system, UsesAllNodes):
+            self._system.use_nodes(nodes)
+        if self._is_deferred:
+            return
+        is_restart = node.name in self._started_nodes
+        self._started_nodes.add(node.name)
+        if not isinstance(self._system, HasStartHooks) or node.name not in self._client_nodes:
+            return
+        clients = [each for each in nodes if each.name in self._client_nodes]
+        pid = await node_pid(self._system, node)
+        if node.name == clients[0].name and not is_restart:
+            await self._system.setup_cluster(clients)
+            self._setup_done.set()
+        await self._setup_done.wait()
+        if pid is not None and await is_still_running(self._system, node, pid):
+            await run_after_start(self._system, node, pid)
+
+    async def finish(self, nodes: Sequence[Node]) -> None:
+        """Runs the hooks for the nodes that the backend has not reported. Raises PluginError or StartFailed."""
+        self._is_deferred = False
+        try:
+            async with asyncio.TaskGroup() as tasks:
+                unreported = [node for node in nodes if node.name not in self._started_nodes]
+                hooks = [tasks.create_task(self.on_start(node, nodes)) for node in unreported]
+                while hooks and (await asyncio.wait(hooks, timeout=EXIT_POLL_S))[1]:
+                    for node in unreported:
+                        await self._raise_if_crashed(node)
+        except ExceptionGroup as errors:
+            raise errors.exceptions[0] from None
+
+    async def _raise_if_crashed(self, node: Node) -> None:
+        """A hook would otherwise retry until its timeout, and take the blame."""
+        if await node_pid(self._system, node) is not None:
+            return
+        exits = await read_exits(node, lambda: 0)
+        if exits and exits[-1].code not in traits(self._system).expected_exit_codes:
+            raise StartFailed(f"A server crashed during start-up, {exits[-1].describe()}")
+
+
+@asynccontextmanager
+async def deploy_cluster(deployment: Deployment, system: System) -> AsyncIterator[Cluster]:
+    """Starts the cluster on entry and tears it down on exit. Raises BadInput or CannotRun."""
+    async with AsyncExitStack() as stack:
+        try:
+            cluster = await _deploy_under_free_name(deployment, system, stack)
+        except WrongGuess as correction:
+            deployment.display.echo(f"starting again: {correction}")
+            deployment.plan = corrected_plan(deployment.plan, correction.services)
+            deployment.correction = correction
+            cluster = await stack.enter_async_context(_deploy(deployment, system))
+        deployment.plan = settled_plan(deployment.plan)
+        if reason := next(filter(None, await gather_all([why_clock_is_fixed(node) for node in cluster.nodes])), None):
+            deployment.plan = _without_clock_faults(deployment.plan, reason)
+            deployment.display.echo(f"without clock faults: {reason}")
+        if deployment.plan.faulty_disks:
+            sync_delay_s = deployment.plan.experiment.sync_delay or 0.0
+            await stack.enter_async_context(recording_crash_points(cluster.nodes, sync_delay_s, deployment.folder))
+        yield cluster
+
+
+async def _deploy_under_free_name(deployment: Deployment, system: System, stack: AsyncExitStack) -> Cluster:
+    """A run in another directory may have the same name. A cluster that is kept must be found by its name, though."""
+    try:
+        return await stack.enter_async_context(_deploy(deployment, system))
+    except NameTaken:
+        if deployment.plan.experiment.keep:
+            raise
+    deployment.name = f"{deployment.name}-{token_hex(2)}"
+    deployment.display.echo(f"another cluster has this run's name, so this one is called {deployment.name}")
+    return await stack.enter_async_context(_deploy(deployment, system))
+
+
+@asynccontextmanager
+async def _deploy(deployment: Deployment, system: System) -> AsyncIterator[Cluster]:
+    plan = deployment.plan
+    for reason, kinds in skipped_faults(plan).items():
+        deployment.display.echo(f"without {' and '.join(kinds)} faults: {reason}")
+    is_interactive = plan.experiment.interactive
+    may_upgrade = is_interactive or any_declares(plan.kinds.values(), Effect.CHANGES_VERSION)
+    if plan.experiment.upgrade_to is not None and not may_upgrade:
+        deployment.display.echo("warning: no fault of this run upgrades a node, so --upgrade-to has no effect")
+    first_start = FirstStart(system, plan.topology.client_nodes)
+    probes = ClientProbes(system)
+    probe = None if deployment.correction else probes.probe  # only the first start checks the guesses
+    cluster = await plan.backend.create(
+        replace(_cluster_spec(deployment, first_start), probe=probe, standby_probe=probes.probe)
+    )
+    keep = plan.experiment.keep
+    try:
+        async with excusing_unsupported_calls(lambda: cluster.nodes if plan.faulty_disks else ()):
+            with deployment.phase("cluster up"):
+                try:
+                    with closing(probes):
+                        await cluster.up()
+                    await _install_and_start(plan, system, cluster.nodes)
+                    await first_start.finish(cluster.nodes)
+                except Exception as error:
+                    if isinstance(error, StartFailed):
+                        error.images = cluster.images()
+                    if deployment.folder is not None and not isinstance(error, WrongGuess):
+                        await collect_logs(cluster, system, deployment.folder)
+                    raise
+            yield cluster
+    except CannotRun as error:
+        if isinstance(error, StartFailed):
+            await _add_blocked_connections(error, cluster)
+        has_reached_servers = bool(cluster.nodes) or plan.backend.provides_servers
+        is_about_cluster = isinstance(error, WrongGuess | NameTaken)
+        may_be_disk = isinstance(error, DiskUnusable) or (has_reached_servers and not is_about_cluster)
+        if may_be_disk and deployment.may_drop_disks and has_default_disks(plan):
+            keep = False  # the next attempt needs the name
+            raise DiskUnusable(str(error)) from error
+        raise
+    finally:
+        await _tear_down(deployment, system, cluster, keep=keep)
+
+
+async def _add_blocked_connections(error: StartFailed, cluster: Cluster) -> None:
+    if isinstance(cluster, BlocksOutbound) and (blocked := await cluster.describe_blocked()):
+        error.args = (f"{error} {blocked}",)
+
+
+async def _tear_down(deployment: Deployment, system: System, cluster: Cluster, *, keep: bool) -> None:
+    if isinstance(system, RunsClientProgram):
+        await system.stop_program()
+        for problem in system.take_program_problems():
+            deployment.display.echo(f"warning: {problem}")
+    if keep and cluster.nodes:
+        cluster.detach()
+        _report_kept(cluster, deployment.display)
+    else:
+        with deployment.phase("cluster down"):
+            try:
+                await cluster.down()
+            except CannotRun as error:  # what the run has recorded can still be checked
+                deployment.display.echo(f"warning: {error}")
+
+
+async def _install_and_start(plan: Plan, system: System, nodes: Sequence[Node]) -> None:
+    if plan.upgrade is not None:
+        paths = plan.experiment.server, plan.experiment.upgrade_to
+        await server_binary.upload_versions(plan.server, plan.upgrade, paths, nodes, system)
+    elif plan.server is not None:
+        await server_binary.upload(plan.server, nodes, system)
+    if not plan.backend.provides_servers:
+        marks = [
+            run_checked(node, "read the uptime", f"cat /proc/uptime > {state_file(node, DEPLOYED)}") for node in nodes
+        ]
+        await gather_all(marks)
+        await system.install(nodes, plan.system_options)
+        await gather_all([start_and_adopt(system, node) for node in nodes])  # the cleanup must not overtake a start
+
+
+def _without_clock_faults(plan: Plan, reason: str) -> Plan:
+    """Raises BadInput if the user has asked for them."""
+    kinds = {name: kind for name, kind in plan.kinds.items() if kind.needs != "clocks"}
+    if len(kinds) < len(plan.kinds) and fault_keyword(plan) is None and not plan.experiment.scenario:
+        raise FixedClock(f"Clock faults cannot work here, because {reason}: choose other faults with --nemesis.")
+    nemesis = tuple(name for name in plan.experiment.nemesis if name in kinds or name not in plan.kinds)
+    limitations = {**plan.limitations, "clocks": Limitation("This system", reason, here=True)}
+    experiment = msgspec.structs.replace(plan.experiment, nemesis=nemesis)
+    return replace(plan, experiment=experiment, kinds=kinds, limitations=limitations)
+
+
+def skipped_faults(plan: Plan) -> dict[str, list[str]]:
+    """Returns the kinds that the default faults or `--nemesis all` lack because of these machines, by reason.
+
+    Power faults are listed whatever the reason, since only they show whether data is synced."""
+    skipped: dict[str, list[str]] = {}
+    if keyword := fault_keyword(plan):
+        for name in resolve_faults([keyword], plan.backend, (), not_promised=plan.experiment.not_promised):
+            limitation = plan.limitations.get(plugins.load("fault", name).needs)
+            if limitation is not None and (limitation.here or name == POWER.name):
+                skipped.setdefault(limitation.reason, []).append(name)
+    if plan.disk_problem:
+        skipped.setdefault(plan.disk_problem, [POWER.name])
+    return skipped
+
+
+def _cluster_spec(deployment: Deployment, first_start: FirstStart) -> ClusterSpec:
+    plan = deployment.plan
+    experiment, system = plan.experiment, plan.system
+    own_server = experiment.server is not None
+    prerequisites = system.prerequisites() if isinstance(system, ListsPrerequisites) else {}
+    faults = {name: kind.needs for name, kind in plan.kinds.items()}
+    optional = optional_capabilities(experiment, plan.backend, plan.limitations)
+    if experiment.scenario and CLOCK.name in faults:  # the few scenarios that need it are skipped if it cannot work
+        optional.add(faults.pop(CLOCK.name))
+    return ClusterSpec(
+        name=deployment.name,
+        topology=plan.topology,
+        faults=faults,
+        optional=optional,
+        faulty_disks=plan.faulty_disks,
+        clock_rates=plan.clock_rates,
+        keep=experiment.keep,
+        packages=server_binary.required_packages(system, own_server=own_server),
+        prerequisites={
+            **server_binary.remaining_prerequisites(system, prerequisites, own_server=own_server),
+            **(tcpdump.PREREQUISITES if experiment.tcpdump else {}),
+        },
+        notify=deployment.display.echo,
+        build=deployment.build,
+        on_start=first_start.on_start,
+    )
+
+
+def _report_kept(cluster: Cluster, display: Display) -> None:
+    display.echo("the cluster stays up (`raftstorm clean` removes it); to open a shell on each node:")
+    for node in cluster.nodes:
+        display.echo(f"  {node.name}: {cluster.shell_command(node)}    client port {node.host}:{node.port}")

@@ -1,0 +1,184 @@
+"""Begins a search with the reproducers of the last search of the same test.
+
+Only their schedules and plain options are taken over. The code is always today's, so the last search needs no trust.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from itertools import count
+from typing import Any, Final
+
+import msgspec
+
+from raftstorm.checkers.verdict import Verdict
+from raftstorm.harness.batch.progress import BatchProgress
+from raftstorm.harness.checking.missing_files import require_intact
+from raftstorm.harness.checking.stored_run import parse_options
+from raftstorm.harness.errors import BadInput
+from raftstorm.harness.options.experiment import Experiment
+from raftstorm.harness.plugins.forms import select_forms
+from raftstorm.harness.schedules import Script
+from raftstorm.harness.search.bug_entries import BugEntry, bug_entries
+from raftstorm.harness.search.bugs import Reduction
+from raftstorm.harness.search.real.reduction import FOLDER, SESSION_SHARE
+from raftstorm.harness.search.search_store import EarlierBug, SearchStore, list_searches, open_search
+from raftstorm.harness.shrink.real.candidate import Schedule
+from raftstorm.harness.shrink.real.settings import settings_of
+from raftstorm.harness.shrink.real.trials import (
+    NOT_IN_REPRODUCER,
+    FinishedTrial,
+    Rate,
+    Target,
+    copy_as_run,
+    keep_as_test,
+)
+from raftstorm.harness.shrink.replay.confirmation import baseline_of, stored_baseline
+from raftstorm.harness.shrink.replay.planning import stored_schedule
+from raftstorm.harness.trials.real_trial import RealTrial
+from raftstorm.harness.trials.real_trials import RealTrials
+from raftstorm.harness.trials.space import SearchSpace
+from raftstorm.results.analysis.expected_patterns import matching_pattern
+from raftstorm.results.analysis.fix_evidence import Witness, missing_evidence
+from raftstorm.results.analysis.sent_requests import describe_forms
+from raftstorm.results.analysis.transcript import Standalone, standalone_of
+from raftstorm.results.nightly.journal_entry import ShortSchedule
+from raftstorm.results.storage.comments import remove_unless_commented
+from raftstorm.results.storage.errors import StoreError
+from raftstorm.results.storage.replay_command import explicit_options
+from raftstorm.results.storage.store import RunFolder
+
+MAX_RUNS: Final = 3
+FIRST_NUMBER: Final = 1001
+"""The number of the first such run. The low numbers decide what the search's own first runs do."""
+_SAME_TEST: Final = ("system", "compose", "compose-override", "inventory", "cluster", "workload", "nemesis", "nodes")
+
+
+def last_search(store: SearchStore) -> SearchStore | None:
+    """Returns the latest other search in the same directory that had the same system, workloads and faults."""
+    for folder in list_searches(store.folder.parent):
+        with suppress(BadInput):
+            other = open_search(folder)
+            tests = {msgspec.json.encode([*map(each.settings.options.get, _SAME_TEST)]) for each in (store, other)}
+            if folder != store.folder and other.settings.real and len(tests) == 1 and any(other.journal.read()):
+                return other
+    return None
+
+
+def _bugs_to_try(last: SearchStore) -> Iterator[tuple[SearchStore, BugEntry]]:
+    """Yields the bugs of a search, after those of earlier ones whose reproducers it had no time for."""
+    outcomes = [*last.journal.read()]
+    untried = [bug for bug in last.earlier_bugs.read() if bug.sightings and not bug.passed]
+    untried = [bug for bug in untried if not any(map(Target(bug.sightings[0]).reproductions, outcomes))]
+    for folder in list_searches(last.folder.parent):
+        if wanted := [bug.sightings for bug in untried if bug.search == folder.name]:
+            with suppress(BadInput):
+                search = open_search(folder)
+                bugs = bug_entries(search, [*search.journal.read()])
+                yield from ((search, bug) for bug in bugs if bug.schedule and bug.sightings in wanted)
+    yield from ((last, bug) for bug in bug_entries(last, outcomes))
+
+
+@dataclass
+class Retrial:
+    space: SearchSpace
+    store: SearchStore
+    trials: RealTrials
+    progress: BatchProgress
+
+    def __post_init__(self) -> None:
+        self._numbers = count(FIRST_NUMBER)
+
+    def run(self, last: SearchStore) -> None:
+        """Records the bugs of the last search, and tries their reproducers. Failing runs become runs of this search."""
+        for search, bug in _bugs_to_try(last):
+            after = bug.schedule.circumstances if bug.schedule else (bug.group.primary.trigger,)
+            if matching_pattern(bug.group.primary, bug.group.text, self.space.plan.experiment.expected, after):
+                continue
+            passed = 0
+            if bug.schedule and (path := search.kept_run(bug.reduced_run)):
+                try:
+                    passed = self._retry(bug.schedule, RunFolder(path))
+                except (BadInput, StoreError, OSError) as error:
+                    self.progress.echo(f"the reproducer in {path} cannot be tried: {error}")
+            with self.store.earlier_bugs as journal:
+                journal.append(EarlierBug(search.folder.name, bug.sightings, passed))
+
+    def _template(self, folder: RunFolder) -> RealTrial:
+        run = folder.info()
+        recorded = parse_options(run)
+        script = stored_schedule(folder, recorded, require_intact(run)) if recorded.schedule else Script()
+        experiment = msgspec.structs.replace(self.space.plan.experiment, seed=recorded.seed)
+        return RealTrial(experiment, self.space.options, 0, self._choices(recorded), script)
+
+    def _choices(self, recorded: Experiment) -> dict[str, Any]:
+        """Returns what the last search chose. What the user gives today wins, since it may be the fix."""
+        options, defaults = recorded.stored_options(), Experiment().stored_options()
+        left_out = {*NOT_IN_REPRODUCER, *explicit_options(options), *self.space.options, "bug", "seed"}
+        choices = {key: value for key, value in options.items() if key not in left_out and value != defaults[key]}
+        given = {each.partition("=")[0] for each in self.space.options.get("param", ())}
+        tuning = {each.item for each in settings_of(recorded, self.space.plan.system, "")}
+        choices["param"] = [each for each in recorded.param if each in tuning and each.partition("=")[0] not in given]
+        choices["workload"] = [each for each in recorded.workload if each in self.space.plan.experiment.workload]
+        if recorded.scenario:
+            choices |= {"nemesis": list(recorded.nemesis), "workload": list(recorded.workload)}
+        return choices | {"time-limit": recorded.time_limit, "nodes": recorded.nodes}
+
+    def _retry(self, short: ShortSchedule, folder: RunFolder) -> int:
+        """Runs a reproducer until it shows its failure. Returns the number of runs that count towards a fix."""
+        allowed = select_forms(self.space.plan.system, self.space.plan.experiment.forms).values()
+        # Its recorded --forms would override `excluded_forms`, and a pass without the form would mean nothing.
+        if left_out := {*(short.failure.forms or short.sighting.forms)}.difference(*allowed):
+            raise BadInput(f"this search leaves out {describe_forms(sorted(left_out))}")
+        target, template, passed = Target(short.sighting), self._template(folder), 0
+        baseline = stored_baseline(folder.run(), "run.json") or baseline_of(short.sighting, folder)
+        schedule = Schedule(
+            template.script,
+            template.choices["time-limit"],
+            bool(template.choices.get("final-restart")),
+            scenarios=short.scenarios,
+            final_power_loss=template.choices.get("final-power-loss"),
+        )
+        for _ in range(MAX_RUNS):
+            if self.progress.interrupted() or self.progress.now_s() > SESSION_SHARE * self.progress.budget_s:
+                break
+            number = next(self._numbers)
+            path = self.store.folder / FOLDER / "earlier" / f"trial-{number}"
+            for _, outcome in list(
+                self.trials.run([replace(template, number=number, path=path)], self.progress.refresh)
+            ):
+                trial = FinishedTrial(number, schedule, path, outcome, target.reproductions(outcome))
+                self.progress.echo(f"the last search's reproducer for {short.sighting.title}: {trial.result}")
+                if outcome.verdict is Verdict.INVALID:
+                    copy_as_run(trial, self.store.run_path(outcome))
+                    with self.store.journal as journal:
+                        journal.append(outcome)
+                if trial.reproductions:
+                    short = msgspec.structs.replace(short, failed=short.failed + 1, runs=short.runs + passed + 1)
+                    self._keep(trial, short, baseline.best_of, standalone_of(folder.info()))
+                    return passed
+                if outcome.error:  # today's server may lack a form that it needs
+                    return passed
+                if obstacle := missing_evidence(baseline, outcome.witness or Witness({})):
+                    self.progress.echo(f"  that run does not count, since {obstacle}")
+                passed += not obstacle
+            remove_unless_commented(path)
+        return passed
+
+    def _keep(self, trial: FinishedTrial, short: ShortSchedule, best_of: int, standalone: Standalone | None) -> None:
+        """Records a reproducer that still fails as a reduction, so that the search spends no time on it again."""
+        rate = Rate(short.failed, short.runs)
+        keep_as_test(
+            RunFolder(trial.path),
+            trial,
+            Target(short.sighting),
+            rate,
+            best_of=best_of,
+            forms=short.failure.forms,
+            standalone=standalone,
+        )
+        run = str(trial.path.relative_to(self.store.folder))
+        with self.store.reductions as journal:
+            journal.append(Reduction(source=trial.number, failure=short.failure, schedule=short, run=run))

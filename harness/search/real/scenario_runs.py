@@ -1,0 +1,101 @@
+"""Plans the runs in which a search plays Raft scenarios: all of them at first, and later a few among its other runs."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from math import inf
+from typing import Any, Final
+
+import msgspec
+
+from raftstorm.checkers.raft.scenario_log import Ending, Play, best_known, violated_in
+from raftstorm.harness.scenarios import SCENARIOS
+from raftstorm.harness.scenarios.options import SIZES, scenario_faults, scenario_workloads
+from raftstorm.harness.schedules import Script
+from raftstorm.harness.trials.real_trial import RealTrial
+from raftstorm.harness.trials.space import SearchSpace
+from raftstorm.harness.trials.trial import Outcome
+
+PER_RUN: Final = 6
+"""Several clusters can share the list, and a violation need not wait long for the others to end."""
+SHARE: Final = 0.15
+"""Of the time, once each scenario has been played."""
+FIRST_PASS_S: Final = 900.0
+"""A bug that ends every scenario must not keep the other runs waiting for longer. Nor may the first pass take
+more than about half of a short search."""
+
+
+def plays_scenarios(run: Outcome | RealTrial) -> bool:
+    return "scenario" in run.choices
+
+
+def checklist(names: Iterable[str], outcomes: Iterable[Outcome]) -> list[Play]:
+    """Returns what the runs together have shown about each scenario."""
+    unplayed = [Play(name, Ending.NOT_PLAYED) for name in names]
+    return best_known([*unplayed, *(play for run in outcomes for play in run.scenarios)])
+
+
+def _play_counts(runs: Sequence[Outcome]) -> Counter[str]:
+    counts = Counter[str]()
+    for run in runs:
+        played = [play.name for play in run.scenarios if play.outcome is not Ending.NOT_PLAYED]
+        counts.update(played or run.choices["scenario"])  # a run that got nowhere is not repeated at once
+    return counts
+
+
+def _least_played(
+    space: SearchSpace, finished: Sequence[Outcome], running: Sequence[RealTrial]
+) -> tuple[int, list[str]]:
+    """Returns the fewest plays of any scenario that no run has violated, and the scenarios with that many."""
+    own = [*filter(plays_scenarios, finished)]
+    counts = Counter(name for trial in running for name in trial.choices.get("scenario", ())) + _play_counts(own)
+    violated = violated_in(play for run in own for play in run.scenarios)
+    names = [name for name in space.scenarios if name not in violated]
+    turn = min((counts[name] for name in names), default=0)
+    return turn, [name for name in names if counts[name] == turn]
+
+
+def _spent_s(finished: Sequence[Outcome]) -> float:
+    return sum(run.wall_s for run in finished if plays_scenarios(run))
+
+
+def is_in_first_pass(
+    space: SearchSpace, finished: Sequence[Outcome], running: Sequence[RealTrial], time_left_s: float, jobs: int
+) -> bool:
+    """Returns True while a scenario has not been played, and there is time for it."""
+    run_s = _spent_s(finished) / max(1, sum(map(plays_scenarios, finished)))
+    has_time = _spent_s(finished) / jobs + run_s <= min(FIRST_PASS_S, time_left_s)
+    turn, names = _least_played(space, finished, running)
+    return has_time and bool(names) and turn == 0
+
+
+def plan_scenario_run(
+    space: SearchSpace,
+    number: int,
+    seed: int,
+    finished: Sequence[Outcome],
+    running: Sequence[RealTrial],
+    time_left_s: float = inf,
+    jobs: int = 1,
+) -> RealTrial | None:
+    """Returns a run of the least played scenarios that no run has violated, if one is due."""
+    turn, names = _least_played(space, finished, running)
+    is_playing = any(map(plays_scenarios, running))
+    has_share = not is_playing and _spent_s(finished) < SHARE * sum(run.wall_s for run in finished)
+    if not (names and (has_share or is_in_first_pass(space, finished, running, time_left_s, jobs))):
+        return None
+
+    plan = space.plan
+    if turn:  # alone, such a scenario plays the steps that the first pass has left out
+        long = [each.name for each in SCENARIOS.values() if each.has_steps]
+        names = names[:1] if names[0] in long else [name for name in names if name not in long]
+    choices: dict[str, Any] = {"final-restart": False, **({"nodes": SIZES[turn % 2]} if space.resizable else {})}
+    choices = {name: value for name, value in choices.items() if name not in space.options} | {
+        "scenario": names[:PER_RUN],
+        "nemesis": [*scenario_faults(plan.experiment, plan.backend, plan.limitations)],
+        "workload": [each.name for each in scenario_workloads(plan)],
+        "param": [values[0] for values in space.settings.values()],
+    }
+    experiment = msgspec.structs.replace(plan.experiment, seed=seed)
+    return RealTrial(experiment, space.options, number, choices, Script(), is_first=not (finished or running))

@@ -1,0 +1,175 @@
+"""Derives what episodes wait for, and for how long at most, from what earlier runs measured.
+
+A search begins with a calibration run, which takes the leader away until it is replaced. Later runs refine its figures,
+because other settings change the failover time, and a busy machine lengthens everything.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from math import inf
+from statistics import median, median_high
+from typing import Any, Final, NamedTuple
+
+from raftstorm.checkers.cold_data import COLD_DATA
+from raftstorm.harness.nemesis.schedule import Condition
+from raftstorm.harness.options.plugin_selection import NONE
+from raftstorm.harness.trials.reach import Reach
+from raftstorm.harness.trials.trial import Outcome
+
+CALIBRATION_S: Final = (15.0, 45.0)
+"""How long each calibration run waits for a failover. The second is needed only if there was none."""
+DEFAULT_FAILOVER_S: Final = 1.0
+MIN_FAILOVER_S: Final = 0.25
+UNMEASURED_FACTOR: Final = 2
+"""Settings that no run has measured are assumed to fail over this many times as slowly as the usual ones."""
+DEFAULT_LATENCY_S: Final = 0.05
+DEFAULT_WRITES_PER_S: Final = 60
+RECENT_RUNS: Final = 10
+SERVED_WRITES: Final = 10
+"""After this many writes, the cluster serves again."""
+MISSED_WRITES: Final = 60
+"""An absent node should fall this far behind, to pass a lowered snapshot threshold."""
+MAX_WRITING_S: Final = 1.5
+
+
+class Observed(NamedTuple):
+    """A finished run, with the names of the parameters that it changed and the kinds of fault that took effect."""
+
+    changed: frozenset[str]
+    reach: Reach
+    kinds: Collection[str] = ()
+
+
+def is_contention(choices: Mapping[str, Any]) -> bool:
+    """Returns True for a run that the search has given no faults on purpose. Its timing says nothing about others."""
+    return list(choices.get("nemesis", ())) == [NONE]
+
+
+def has_cold_data(choices: Mapping[str, Any]) -> bool:
+    """Returns True for a maintenance run. Its timing does not predict that of other runs."""
+    return COLD_DATA in choices.get("load-shape", ())
+
+
+def observed(outcomes: Iterable[Outcome]) -> list[Observed]:
+    return [
+        Observed(setting_names(run.choices.get("param", ())), run.reach, run.faults)
+        for run in outcomes
+        if run.reach and not (is_contention(run.choices) or has_cold_data(run.choices))
+    ]
+
+
+def setting_names(settings: Iterable[str]) -> frozenset[str]:
+    return frozenset(setting.partition("=")[0] for setting in settings)
+
+
+@dataclass(frozen=True)
+class Timing:
+    """How fast a cluster is. The properties are the conditions that episodes wait for, with suitable timeouts."""
+
+    failover_s: float
+    timeout_s: float
+    """An episode waits at most this long for an effect. Some faults leave no quorum that could have one."""
+    latency_s: float
+    served_per_s: float
+    writes_per_s: float
+    followers: int
+    """Every replication group has at least this many followers. It is 0 for a system without a leader."""
+    has_fixed_leader: bool = False
+    """True if the calibration has waited in vain for a failover, so that episodes need not."""
+
+    @property
+    def outage_s(self) -> float:
+        """A fault of this length is noticed by the other nodes."""
+        return round(0.5 + 1.5 * self.failover_s, 3)
+
+    @property
+    def ready(self) -> Condition:
+        """The condition for beginning the next episode."""
+        return Condition(self.served.writes, all_nodes=True, timeout_s=self.timeout_s + MAX_WRITING_S)
+
+    @property
+    def served(self) -> Condition:
+        return Condition(self._writes(SERVED_WRITES), timeout_s=self.timeout_s)
+
+    @property
+    def fell_behind(self) -> Condition:
+        return Condition(self._writes(MISSED_WRITES), timeout_s=self.timeout_s + MAX_WRITING_S)
+
+    @property
+    def _election_timeout_s(self) -> float:
+        return DEFAULT_FAILOVER_S if self.has_fixed_leader else self.timeout_s
+
+    @property
+    def elected(self) -> Condition:
+        return Condition(new_leader=True, timeout_s=self._election_timeout_s)
+
+    @property
+    def failed_over(self) -> Condition:
+        return Condition(self.served.writes, new_leader=True, timeout_s=self._election_timeout_s)
+
+    @property
+    def fired(self) -> Condition:
+        return Condition(fired=True, timeout_s=round(self.outage_s + 0.5, 3))
+
+    def _writes(self, wanted: int) -> int:
+        """Returns `wanted`, scaled down if the cluster is too slow to serve MISSED_WRITES within MAX_WRITING_S."""
+        possible_writes = self.writes_per_s * MAX_WRITING_S
+        if possible_writes >= MISSED_WRITES:
+            return wanted
+        return max(1, round(wanted * possible_writes / MISSED_WRITES))
+
+
+def calibration_s(runs: Sequence[Observed]) -> float | None:
+    """Returns how long the next run should wait for a failover, or None if the search is calibrated."""
+    has_measured_failover = any(run.reach.failovers_s for run in runs)
+    has_nothing_to_measure = any(not run.reach.unanswered_s for run in runs)  # no leader was ever away in that run
+    if has_measured_failover or has_nothing_to_measure or len(runs) >= len(CALIBRATION_S):
+        return None
+    return CALIBRATION_S[len(runs)]
+
+
+def calibration_failure(runs: Sequence[Observed]) -> str | None:
+    """Says that the search works with an assumed failover time, if it does."""
+    is_still_calibrating = calibration_s(runs) is not None
+    if is_still_calibrating or any(run.reach.failovers_s for run in runs):
+        return None
+    waits_s = [seconds for run in runs for seconds in run.reach.unanswered_s]
+    if not waits_s:  # no leader was ever away
+        return None
+    return (
+        f"no failover was measured, although the leader was away for {max(waits_s):.0f} s, so the search assumes "
+        f"{DEFAULT_FAILOVER_S:g} s. If the system should fail over, check its status() with `raftstorm doctor`."
+    )
+
+
+def estimate_timing(runs: Sequence[Observed], changed: Collection[str]) -> Timing:
+    """Returns the timing for a run that changes these parameters, preferably from runs that changed the same ones."""
+    all_runs = [run.reach for run in runs]
+    with_same_settings = [run.reach for run in runs if run.changed == changed and run.reach.failovers_s]
+    recent = (with_same_settings or all_runs)[-RECENT_RUNS:]
+    measured_s = [seconds for run in recent for seconds in run.failovers_s]
+    failover_s = max(MIN_FAILOVER_S, median_high(measured_s)) if measured_s else DEFAULT_FAILOVER_S
+    min_timeout_s = 0.0
+    if measured_s and not with_same_settings:
+        failover_s *= UNMEASURED_FACTOR
+        min_timeout_s = CALIBRATION_S[0]
+
+    saturated = _saturated(recent) or _saturated(all_runs) or recent
+    latencies_s = [run.latency_s for run in saturated if run.latency_s is not None]
+    write_rates = [run.writes / max(run.seconds - run.stalled_s, 1.0) for run in saturated]
+    return Timing(
+        failover_s=failover_s,
+        timeout_s=max(round(1.0 + 2.5 * failover_s, 3), min_timeout_s),
+        latency_s=median(latencies_s) if latencies_s else DEFAULT_LATENCY_S,
+        served_per_s=max((run.served_per_s for run in _saturated(saturated)), default=inf),
+        writes_per_s=median(write_rates) if write_rates else DEFAULT_WRITES_PER_S,
+        followers=median_high(run.followers for run in recent) if recent else 0,
+        has_fixed_leader=calibration_failure(runs) is not None,
+    )
+
+
+def _saturated(runs: Iterable[Reach]) -> list[Reach]:
+    """Returns the runs under full load on fast links. Only those show how much the cluster can serve."""
+    return [run for run in runs if not run.background]

@@ -1,0 +1,107 @@
+"""Runs trials of the shrinker's candidates in parallel batches, and keeps their results.
+
+It skips a trial for which there is no time, and starts no more trials after an interrupt or repeated errors.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+from math import ceil
+from statistics import fmean
+from typing import Final, NamedTuple
+
+from raftstorm.harness.batch.progress import BatchProgress
+from raftstorm.harness.shrink.real.candidate import (
+    FaultSelection,
+    Schedule,
+    schedule_of,
+)
+from raftstorm.harness.shrink.real.recording import Recording
+from raftstorm.harness.shrink.real.trials import FinishedTrial, Target
+from raftstorm.harness.trials.real_trial import RealTrial
+from raftstorm.harness.trials.real_trials import RealTrials
+
+MAX_CONSECUTIVE_ERRORS: Final = 2
+
+
+class CandidateTrial(NamedTuple):
+    candidate: FaultSelection
+    trial: FinishedTrial
+
+
+@dataclass
+class CandidateRunner:
+    workers: RealTrials
+    plan_trial: Callable[[int, Schedule], RealTrial]
+    """Returns the plan for the trial with this number and schedule."""
+    recording: Recording
+    target: Target
+    progress: BatchProgress
+    runs_per_measurement: int
+    overheads_s: list[float]
+    """How much longer than its main phase each trial took."""
+
+    def __post_init__(self) -> None:
+        self.trials: list[FinishedTrial] = []
+        """All trials, including any that could not run."""
+        self.errors: list[str] = []
+        """The errors of the latest trials, if they could not run. One that does run clears them."""
+        self.trials_of: dict[FaultSelection, list[FinishedTrial]] = defaultdict(list)
+        """The trials that did run, by candidate."""
+        self.was_interrupted = False
+        self.has_refused_time = False
+
+    def trial_s(self, candidate: FaultSelection) -> float:
+        return schedule_of(candidate, self.recording).time_limit_s + fmean(self.overheads_s or [0.0])
+
+    def measurement_s(self, candidate: FaultSelection) -> float:
+        """Estimates how long it takes to measure a candidate's failure rate."""
+        return ceil(self.runs_per_measurement / self.workers.jobs) * self.trial_s(candidate)
+
+    def request_time(self, seconds: float) -> bool:
+        """Returns whether this much time is left, and records a refusal."""
+        fits = seconds <= self.progress.time_left_s()
+        if not fits:
+            self.has_refused_time = True
+        return fits
+
+    def run_in_batches(
+        self, candidates: Sequence[FaultSelection], leave_time_to_measure: Sequence[FaultSelection] = ()
+    ) -> Iterator[list[CandidateTrial]]:
+        """Runs one trial of each candidate, as many at once as there are jobs, for as long as the caller iterates."""
+        while candidates:
+            if self.progress.interrupted():
+                self.was_interrupted = True
+            if self.was_interrupted or len(self.errors) >= MAX_CONSECUTIVE_ERRORS:
+                return
+            reserved_s = sum(map(self.measurement_s, leave_time_to_measure))
+            fitting = [candidate for candidate in candidates if self.request_time(self.trial_s(candidate) + reserved_s)]
+            jobs = self.workers.jobs if self.overheads_s else 1  # the first trial builds the images for all
+            batch, candidates = fitting[:jobs], fitting[jobs:]
+            yield self._run_batch(batch)
+
+    def _run_batch(self, candidates: Sequence[FaultSelection]) -> list[CandidateTrial]:
+        """Returns the trials that could run, in the order of their candidates."""
+        began_s = self.progress.now_s()
+        pending = dict(enumerate(candidates, start=len(self.trials) + 1))  # by the number of the trial
+        plans = [self.plan_trial(number, schedule_of(pending[number], self.recording)) for number in pending]
+        results = []
+        for plan, outcome in self.workers.run(plans, self.progress.refresh):
+            assert plan.path is not None
+            candidate = pending.pop(plan.number)
+            schedule = schedule_of(candidate, self.recording)
+            trial = FinishedTrial(plan.number, schedule, plan.path, outcome, self.target.reproductions(outcome))
+            self.trials.append(trial)
+            self.progress.echo(str(trial))
+            if outcome.error is not None:
+                self.errors.append(outcome.error)
+                continue
+            self.errors.clear()
+            self.trials_of[candidate].append(trial)
+            self.overheads_s.append(max(0.0, self.progress.now_s() - began_s - schedule.time_limit_s))
+            results.append(CandidateTrial(candidate, trial))
+        if pending:  # a run that is stopped has no outcome
+            self.was_interrupted = True
+        return sorted(results, key=lambda result: result.trial.number)

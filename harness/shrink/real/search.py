@@ -1,0 +1,673 @@
+"""Searches for the smallest schedule that still fails on real nodes, and measures how often it does.
+
+A *candidate* is a part of the recorded run, and a *trial* is one run of a candidate. A candidate that fails is
+*accepted* as the smallest so far. One pass proves little, so candidates get several trials. If the client
+records its requests, a script of a few of them is tried first (request_search.py). Otherwise the steps are:
+
+1. Reproduce: run without faults, then with those of the failure's interval, and then the run's own schedule up to the
+   failure. The interval is a guess, so the last is tried even if time is up, and its failure may have another class.
+   Further guesses follow until one fails. Remove the client's forms that it does not need.
+2. Remove faults or episodes by delta debugging, and then each kind of fault within the episodes.
+3. Relax power failures, from losing all that POSIX allows to losing only what Linux's file systems can. Try a kill
+   in place of a final power loss.
+4. Cut the schedule to the repetitions that its trials needed in order to fail, and shorten it further.
+5. Measure its failure rate in fresh trials, because the earlier steps favour candidates that were lucky. If the rate
+   is low, vary the timing and the load, and measure ever longer candidates. Below a half, first repeat the
+   faults, and restore those that were removed last.
+6. Run without faults for long enough to show that the result needs its own, even if time is up.
+7. Remove settings from a reliable candidate, and measure again.
+
+A Raft scenario is its own reproducer, so it is only measured.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import KW_ONLY, dataclass, field, replace
+from functools import partial
+from itertools import takewhile, zip_longest
+from math import ceil, floor, inf, log
+from pathlib import Path
+from typing import Final, NamedTuple
+
+import msgspec
+
+from raftstorm.checkers.formatting.plural import plural
+from raftstorm.checkers.shrinking import minimize
+from raftstorm.checkers.verdict import Verdict
+from raftstorm.harness.batch.progress import BatchProgress
+from raftstorm.harness.driver.load.turns import forms_in
+from raftstorm.harness.search.bugs import PATIENT_TRIALS
+from raftstorm.harness.shrink.real.candidate import (
+    GAP_S,
+    FaultSelection,
+    Schedule,
+    episodes_of,
+    last_scenario,
+    schedule_of,
+    up_to_failure,
+    whole_run,
+    without_faults,
+)
+from raftstorm.harness.shrink.real.candidate_runner import (
+    MAX_CONSECUTIVE_ERRORS,
+    CandidateRunner,
+    CandidateTrial,
+)
+from raftstorm.harness.shrink.real.episode_search import EpisodeCandidates
+from raftstorm.harness.shrink.real.recording import Recording
+from raftstorm.harness.shrink.real.request_trials import CALL_TIMEOUT_S, Reduced, reduce_requests
+from raftstorm.harness.shrink.real.settings import Setting, options_without
+from raftstorm.harness.shrink.real.timeline_search import TimelineCandidates
+from raftstorm.harness.shrink.real.trials import FinishedTrial, Rate, Target, keep_as_test
+from raftstorm.harness.shrink.replay.confirmation import ENOUGH_FAILURES, MAX_CONTROL_RUNS
+from raftstorm.harness.trials.real_trial import RealTrial
+from raftstorm.harness.trials.real_trials import RealTrials
+from raftstorm.harness.trials.trial import Outcome
+from raftstorm.results.analysis.cause.preceding_faults import ON_DISK
+from raftstorm.results.analysis.failure_signature import Harm, harm_of
+from raftstorm.results.analysis.transcript import Standalone
+from raftstorm.results.storage.store import RunFolder
+
+MAX_ATTEMPTS: Final = 4
+"""The most trials that a subset of the faults gets."""
+CONFIRMATIONS: Final = 2
+"""A shorter candidate must fail this many times in a row. A few seconds are not worth a less reliable test."""
+RELIABLE_SHARE: Final = 0.75
+"""A candidate is reliable if it fails in this share of its measured runs."""
+WANTED_RATE: Final = 0.9
+MAX_MEASUREMENTS: Final = 11
+"""The most candidates that are measured after the smallest."""
+MAX_RESTORED_PARTS: Final = 4
+"""A candidate with more faults or episodes is a last resort."""
+
+GUESSES_PER_FORMS: Final = 3
+"""After this many guesses with the forms of the failure's own operations, one is tried with all forms of the run."""
+MAX_LUCK: Final = 1 / 8
+"""A form or a fault counts as needed if the passes without it are less likely than this to be chance."""
+
+WATCHED_S: Final = 15.0
+"""A longer trial is checked while it runs, and ends once it has failed. In a shorter one, that saves nothing."""
+
+STRICT_ONLY: Final = "only with strict POSIX power failures: it passed with those of ext4 and XFS"
+INTERRUPTED: Final = "the search was interrupted"
+OUT_OF_TIME: Final = "the time limit (--minutes) left no room for some trials"
+
+
+class Shrunk(NamedTuple):
+    """The result of shrinking."""
+
+    schedule: Schedule
+    rate: Rate
+    example: FinishedTrial
+    """A trial of the schedule that showed the failure."""
+    trials: Sequence[FinishedTrial]
+    """All trials of the schedule."""
+    needs_strict_power: bool
+    """True if the schedule has passed with power failures that lose only what ext4 or XFS can."""
+    best_of: int = 1
+    """One more than the number of other candidates that were measured and found unreliable."""
+    needed_forms: tuple[str, ...] = ()
+    """The client's forms without each of which trials have passed."""
+    standalone: Standalone | None = None
+    """Set if the schedule is a script of requests."""
+    unconfirmed: bool = False
+    """True if it may need no fault, or only one of the classes of fault that it has."""
+
+    def keep_as_test(self, folder: RunFolder, target: Target, caveat: str | None = None) -> None:
+        keep = partial(keep_as_test, folder, self.example, target, self.rate, caveat, unconfirmed=self.unconfirmed)
+        keep(best_of=self.best_of, forms=self.needed_forms, standalone=self.standalone)
+
+
+def _complexity(result: CandidateTrial) -> tuple[int, bool]:
+    """Fewer episodes are simpler, and then a trial without other failures, which would blur the result."""
+    return len(result.candidate.episodes), bool(result.trial.other_failures)
+
+
+def _extends(larger: FaultSelection, candidate: FaultSelection) -> bool:
+    """Returns True if `larger` has the faults of a candidate, and some that it lacks."""
+    if not candidate.episodes:
+        return larger.faults > candidate.faults
+    has_more = larger.dropped < candidate.dropped or (larger.substitute is None and candidate.substitute is not None)
+    return set(larger.episodes) >= set(candidate.episodes) and (has_more or larger.episodes != candidate.episodes)
+
+
+def _passes_needed(rate: Rate) -> int:
+    """Returns how many trials must pass without a part of a candidate with this rate, to show that it is needed."""
+    # The rule of succession, over the measured runs and the one that found the candidate.
+    return floor(log(MAX_LUCK) / log(1 - (rate.failed + 2) / (rate.runs + 3)) + 1e-9) + 1
+
+
+def _could_show_any_failure(outcome: Outcome) -> bool:
+    """A run that was down because of another bug has not passed. One with merely few operations has."""
+    was_down = any(harm_of(each.failure) is not Harm.WRONG_DATA for each in (*outcome.findings, *outcome.expected))
+    return not was_down and (outcome.verdict is not Verdict.UNKNOWN or bool(outcome.shortfalls))
+
+
+def _conclusive(trials: Iterable[FinishedTrial]) -> list[FinishedTrial]:
+    return [trial for trial in trials if trial.outcome.verdict is not Verdict.UNKNOWN]
+
+
+@dataclass
+class RealShrinker:
+    """Shrinks one `recording`. Each trial is `template` with another schedule, and is kept in `folder` if it fails."""
+
+    runner: RealTrials
+    template: RealTrial
+    folder: Path
+    recording: Recording
+    target: Target
+    progress: BatchProgress
+    _: KW_ONLY
+    trial_s: float = 25.0
+    """The first guesses repeat their episodes for about this long."""
+    short_enough_s: float = 0.0
+    """No trials are spent on shortening a candidate of this length."""
+    measured_runs: int = 5
+    removes_settings: bool = True
+    is_patient: bool = True
+    """False if a scenario is given up unless its first trials show the failure."""
+    overtime_s: float = inf
+    """How far the two trials on which a conclusion depends may exceed the time budget."""
+    overheads_s: list[float] = field(default_factory=list)
+    """How much longer than its main phase each trial took."""
+
+    def __post_init__(self) -> None:
+        recording = self.recording
+        self._proposer = (
+            EpisodeCandidates(recording, self.trial_s) if recording.episodes else TimelineCandidates(recording)
+        )
+        self._candidate_runner = CandidateRunner(
+            self.runner, self._plan_trial, recording, self.target, self.progress, self.measured_runs, self.overheads_s
+        )
+        # The candidate runner fills in all trials, the latest consecutive errors, and each candidate's trials.
+        self.trials = self._candidate_runner.trials
+        self.errors = self._candidate_runner.errors
+        self._trials_of = self._candidate_runner.trials_of
+
+        self._measurement_trials: dict[FaultSelection, list[FinishedTrial]] = defaultdict(list)
+        """The subset of `_trials_of` that was run in order to measure a candidate's failure rate."""
+        self._accepted: list[FaultSelection] = []
+        """Candidates that have failed. Shrinking goes on from the last, which is `_smallest`."""
+        self._passes_without: dict[str, int] = {}
+        """For each remaining form, how many trials have passed with just the others."""
+        self._reduced: Reduced | None = None
+        self._has_removed_faults = False
+        self.why_no_script = ""
+
+    def _plan_trial(self, number: int, schedule: Schedule) -> RealTrial:
+        template = self.template
+        removed = options_without(template.experiment, schedule.removed)
+        if template.experiment.scenario or "scenario" in template.choices:  # only the schedule says what is played
+            removed |= {"scenario": []}
+        choices = {key: value for key, value in template.choices.items() if key not in removed} | schedule.options
+        run = replace(template, options={**template.options, **removed}, choices=choices, script=schedule.script)
+        ends_at = self.target.sighting if schedule.time_limit_s > WATCHED_S and not schedule.scenarios else None
+        if schedule.scenarios:  # the seed varies their steps, and the runs that confirm a fix have other seeds too
+            seed = (run.experiment.seed or 0) + number - 1
+            run = replace(run, experiment=msgspec.structs.replace(run.experiment, seed=seed))
+        return replace(run, number=number, path=self.folder / f"trial-{number}", ends_at=ends_at)
+
+    def _schedule(self, candidate: FaultSelection) -> Schedule:
+        return schedule_of(candidate, self.recording)
+
+    def shrink(self) -> Shrunk | None:
+        """Returns the best result that time allows, or None if no candidate showed the failure."""
+        passed_with_relaxed_power = False
+        try:
+            if self.recording.scenarios:
+                self._measure_scenarios()
+            elif not self._reduce_requests() and self._reproduce():
+                self._remove_forms()
+                self._remove_faults()
+                self._remove_kinds()
+                self._has_removed_faults = not self._candidate_runner.has_refused_time
+                self._concentrate_load()
+                passed_with_relaxed_power = self._relax_power()
+                self._shorten()
+                self._measure_until_reliable()
+                if self.removes_settings and self._is_reliable(best := self._best_candidate()):
+                    self.progress.echo(f"this {self._rate(best)}. To skip the tests of what it needs, press Ctrl-C")
+                self._confirm_forms()
+                self._confirm_faults()
+                self._remove_settings()
+        except KeyboardInterrupt:
+            self._candidate_runner.was_interrupted = True
+            self.runner.stop(abort=True)
+        if not self._accepted:
+            return None
+        candidate = self._best_candidate()
+        rate = self._rate(candidate)
+        trials = self._trials_of[candidate]
+        if not any(trial.reproductions for trial in trials):  # it was cut, and there was no time to run it
+            trials = [result.trial for result in self._trials_with_any_repeats(candidate)]
+        failing = [trial for trial in reversed(trials) if trial.reproductions]
+        example = min(failing, key=lambda trial: trial.reproductions[0].sighting.is_vague)
+        example = example._replace(schedule=self._schedule(candidate))
+        # A schedule that seldom fails may have passed with the milder power failures by chance.
+        needs_strict_power = passed_with_relaxed_power and rate.failed > rate.runs / 2
+        rejected = [each for each in self._measurement_trials if each != candidate and not self._is_reliable(each)]
+        if reduced := self._reduced:
+            return Shrunk(example.schedule, rate, example, trials, False, 1, reduced.needed_forms, reduced.standalone)
+        if candidate.scenarios:
+            return Shrunk(example.schedule, rate, example, trials, False)
+        forms = self._needed_forms(rate)
+        shrunk = Shrunk(example.schedule, rate, example, trials, needs_strict_power, len(rejected) + 1, forms)
+        on_disk = {ON_DISK.isdisjoint(self.recording.effects.get(kind, ())) for kind in example.schedule.script.kinds}
+        is_mixed = len(on_disk) > 1 and not self._has_removed_faults
+        return shrunk._replace(unconfirmed=is_mixed or self._missing_control_s(candidate) > 0)
+
+    # Accepting a candidate. Trials are skipped unless they leave time for a number of `reserved_measurements`.
+
+    @property
+    def _smallest(self) -> FaultSelection:
+        return self._accepted[-1]
+
+    def _accept(self, candidate: FaultSelection) -> None:
+        self._accepted.append(candidate)
+        self.progress.status = lambda: [*self.runner.status(), f"smallest so far: {self._schedule(candidate)}"]
+
+    def _accept_first_failure(
+        self, candidates: Sequence[FaultSelection], *, reserved_measurements: int = 0
+    ) -> FaultSelection | None:
+        """Accepts and returns the simplest failing candidate of the first batch that has one."""
+        reserved = [self._smallest for _ in range(reserved_measurements)]
+        for batch in self._candidate_runner.run_in_batches(candidates, reserved):
+            if failing := [result for result in batch if result.trial.reproductions]:
+                self._accept(min(failing, key=_complexity).candidate)
+                return self._smallest
+        return None
+
+    def _accept_if_it_always_fails(self, candidate: FaultSelection, *, reserved_measurements: int) -> bool:
+        failures = 0
+        reserved = [self._smallest for _ in range(reserved_measurements)]
+        for batch in self._candidate_runner.run_in_batches([candidate] * CONFIRMATIONS, reserved):
+            if not all(result.trial.reproductions for result in batch):
+                return False
+            failures += len(batch)
+        if failures < CONFIRMATIONS:  # some trials did not run
+            return False
+        self._accept(candidate)
+        return True
+
+    def _measure_scenarios(self) -> None:
+        """Plays a scenario until its rate is known. The faults of earlier ones may have blurred the failure's class."""
+        self.progress.begin("measuring")
+        runner = self._candidate_runner
+        any_class = msgspec.structs.replace(self.target.sighting, classes=())
+        self.target = runner.target = Target(any_class, is_scenario=True)
+        candidate = last_scenario(self.recording)
+        for batch in runner.run_in_batches([candidate] * MAX_CONTROL_RUNS):
+            self._measurement_trials[candidate] += [result.trial for result in batch]
+            if (rate := self._rate(candidate)).failed:
+                self._accept(candidate)
+            elif not self.is_patient:
+                return
+            if rate.failed >= ENOUGH_FAILURES or rate.runs >= PATIENT_TRIALS + 2 * rate.failed:
+                return
+
+    def _reduce_requests(self) -> bool:
+        """Accepts a script of requests, if there is one that fails reliably in ordinary runs."""
+        recording, runner, target = self.recording, self._candidate_runner, self.target
+        if recording.plan is None or not recording.anomalies:
+            return False
+        self.progress.begin("reducing requests")
+        reduced = reduce_requests(recording.plan, recording.anomalies, self.progress, self.progress.time_left_s() * 0.6)
+        if isinstance(reduced, str):
+            self.why_no_script = reduced
+        else:
+            script = reduced.script
+            candidate = FaultSelection(
+                frozenset(),
+                script=script,
+                forms=tuple(forms_in(script)),
+                removed=recording.other_workloads,
+                varied=(("call-timeout", CALL_TIMEOUT_S),),
+            )
+            # These are the failure's own operations, so they show better than its run which faults it needs.
+            self.target = runner.target = Target(msgspec.structs.replace(target.sighting, classes=()))
+            self.progress.budget_s += max(0, runner.measurement_s(candidate) * 1.5 - self.progress.time_left_s())
+            self._measure(candidate)
+            if self._fails_often(candidate):
+                self._accept(candidate)
+                self._reduced, runner.has_refused_time = reduced, not reduced.is_minimal
+                return True
+            self.why_no_script = f"the script that was found {self._rate(candidate)}"
+            self.target = runner.target = target
+            self._measurement_trials.clear()
+        self.progress.echo(f"no script of requests: {self.why_no_script}")
+        return False
+
+    def _concentrate_load(self) -> None:
+        """Halves the keys and the clients of a race, for as long as it fails every time."""
+        if self.recording.plan and self.why_no_script and not self._schedule(self._smallest).script.faults:
+            experiment = self.recording.plan.experiment
+            for key, value, least in (("keys", experiment.keys, 1), ("concurrency", experiment.processes, 2)):
+                while value > least:
+                    value = max(least, value // 2)
+                    fewer = replace(self._smallest, varied=tuple((dict(self._smallest.varied) | {key: value}).items()))
+                    if not self._accept_if_it_always_fails(fewer, reserved_measurements=1):
+                        break
+
+    # Steps 1 to 4: finding the smallest candidate that fails
+
+    def _reproduce(self) -> bool:
+        """Tries the guesses until one fails, and returns whether one did."""
+        self.progress.begin("reproducing")
+        guesses, own = [*self._proposer.guesses()], up_to_failure(self.recording)
+        first = [*takewhile(lambda guess: guess != own, guesses)]
+        control = replace(without_faults(self.recording), final_restart=False, removed=self.recording.other_workloads)
+        if not (
+            self._accept_if_it_fails_in_any_class(control, is_required=False)
+            or self._accept_first_failure([*self._with_more_forms(first)])
+            or self._accept_if_it_fails_in_any_class(own, is_required=True)
+            or self._accept_first_failure([*self._with_more_forms(guesses[len(first) + 1 :])])
+        ):
+            return False
+        self._candidate_runner.has_refused_time = False  # what was skipped so far no longer matters
+        self.progress.begin("reducing faults")
+        if self._smallest in (
+            own,
+            whole_run(self.recording),
+        ):  # a good guess saves most of the trials of delta debugging
+            untried = [guess for guess in dict.fromkeys(guesses) if not self._trials_of[guess]]
+            # A pinned guess aims a trigger at the crash point that caused the failure, and so fails more often.
+            self._accept_first_failure([guess for guess in untried if guess.pinned or self._has_fewer_faults(guess)])
+        return True
+
+    def _accept_if_it_fails_in_any_class(self, candidate: FaultSelection, *, is_required: bool) -> bool:
+        """The failure's class of trigger is only a guess. If this trial refutes it, the target goes without it."""
+        runner, guessed = self._candidate_runner, self.target
+        if is_required:
+            overtime_s = min(self.overtime_s, max(0, 1.1 * runner.trial_s(candidate) - self.progress.time_left_s()))
+            self.progress.budget_s += overtime_s
+            self.overtime_s -= overtime_s
+        classes = self.recording.classes if guessed.sighting.classes else ()
+        runner.target = Target(msgspec.structs.replace(guessed.sighting, classes=classes or guessed.sighting.classes))
+        has_failed = self._accept_first_failure([candidate]) is not None
+        if has_failed and not guessed.reproductions(self._trials_of[candidate][-1].outcome):
+            self.target = runner.target
+        runner.target = self.target
+        return has_failed
+
+    def _with_more_forms(self, guesses: Sequence[FaultSelection]) -> Iterator[FaultSelection]:
+        """The operation that is to blame need not be among those that show the failure."""
+        has_others = not {*self.recording.forms} <= {*self.recording.suspect_forms}
+        for number, guess in enumerate(guesses, start=1):
+            yield guess
+            if has_others and number % GUESSES_PER_FORMS == 0:
+                yield replace(guesses[number // GUESSES_PER_FORMS - 1], forms=self.recording.forms)
+
+    def _remove_forms(self) -> None:
+        """Removes forms by delta debugging. Every step tries the plain ones again, which may have passed by chance."""
+        start = self._smallest
+        plain = replace(start, forms=())
+        attempts = min(MAX_ATTEMPTS, len(self.trials) + 1)  # a failure that took many trials may be a rare one
+
+        def accept_any(candidates: Sequence[FaultSelection], attempts: int) -> FaultSelection | None:
+            due = [each for turn in range(attempts) for each in candidates if len(self._trials_of[each]) <= turn]
+            return self._accept_first_failure(due)
+
+        def accept_fewer(_: object, subsets: Iterable[Sequence[str]]) -> int | None:
+            if self._smallest == plain or self._accept_first_failure([plain]):
+                return None
+            candidates = [replace(start, forms=tuple(subset)) for subset in subsets]
+            return candidates.index(accepted) if (accepted := accept_any(candidates, attempts)) else None
+
+        forms = start.used_forms(self.recording)
+        if not forms or accept_any([plain], max(attempts, self.measured_runs - 1)):
+            return
+        minimize(forms, accept_fewer, empty=False)
+        self._count_passes_without_forms(self._smallest, new_trials=0)
+
+    def _confirm_forms(self) -> None:
+        """A candidate that was made to fail more often has a rate that says nothing about the earlier passes."""
+        best = self._best_candidate()
+        if self._passes_without and (best != self._smallest or best.varied):
+            self._count_passes_without_forms(best, new_trials=MAX_ATTEMPTS)
+
+    def _count_passes_without_forms(self, candidate: FaultSelection, *, new_trials: int) -> None:
+        self._passes_without.clear()
+        for name in (kept := candidate.used_forms(self.recording)):
+            without = replace(candidate, forms=tuple(each for each in kept if each != name))
+            list(self._candidate_runner.run_in_batches([without] * new_trials))
+            trials = self._trials_of[without]
+            if not any(trial.reproductions for trial in trials):
+                self._passes_without[name] = len(_conclusive(trials))
+
+    def _needed_forms(self, rate: Rate) -> tuple[str, ...]:
+        return tuple(name for name, passes in self._passes_without.items() if passes >= _passes_needed(rate))
+
+    def _has_fewer_faults(self, candidate: FaultSelection) -> bool:
+        return len(self._schedule(candidate).script.faults) < len(self._schedule(self._smallest).script.faults)
+
+    def _remove_faults(self) -> None:
+        """Removes *parts*, which are faults or episodes, by delta debugging."""
+        parts = self._proposer.parts(self._smallest)
+        parts.reverse()  # `minimize` removes from the front first, so the likeliest causes go to the back
+        minimize(parts, lambda _, subsets: self._accept_fewer_parts(list(subsets)))
+
+    def _accept_fewer_parts(self, subsets: Sequence[Sequence[int]]) -> int | None:
+        """Accepts the first of these subsets that fails, and returns its index. The subsets take turns."""
+        current = self._smallest
+        # The more trials the current candidate needed in order to fail, the more each subset gets.
+        attempts = min(MAX_ATTEMPTS, len(self._trials_of[current]) + 1)
+        for attempt in range(attempts):
+            candidates = [self._proposer.with_only(current, subset, attempt) for subset in subsets]
+            playable = [candidate for candidate in candidates if candidate is not None]
+            # `minimize` may propose a subset again, and its earlier trials count as attempts.
+            due = [candidate for candidate in playable if len(self._trials_of[candidate]) <= attempt]
+            if accepted := self._accept_first_failure(due, reserved_measurements=1):
+                return candidates.index(accepted)
+        return None
+
+    def _remove_kinds(self) -> None:
+        """Removes each kind of fault that the remaining episodes do not need."""
+        for kind in self._schedule(self._smallest).script.kinds:
+            episodes = [each for each in episodes_of(self._smallest, self.recording) if not each.is_background]
+            faults = [fault for episode in episodes for fault in episode.faults]
+            ids = [fault.note for fault in faults if fault.kind == kind]
+            if 0 < len(ids) < len(faults):
+                fewer = replace(self._smallest, dropped=self._smallest.dropped.union(ids))
+                self._accept_first_failure([fewer] * CONFIRMATIONS, reserved_measurements=1)
+
+    def _relax_power(self) -> bool:
+        """Accepts milder power failures if the failure remains. Returns True if their trials passed instead."""
+        if self._schedule(self._smallest).final_power_loss:
+            self._accept_first_failure([replace(self._smallest, only_kills_at_end=True)], reserved_measurements=1)
+        if not self._schedule(self._smallest).script.has_strict_power:
+            return False
+        relaxed = replace(self._smallest, relaxed=True)
+        if self._accept_first_failure([relaxed] * MAX_ATTEMPTS, reserved_measurements=1):
+            return False
+        return len(_conclusive(self._trials_of[relaxed])) >= CONFIRMATIONS
+
+    def _shorten(self) -> None:
+        self.progress.begin("reducing time")
+        if (needed := self._needed_repeats(self._smallest)) and needed < self._smallest.repeats:
+            self._accept(replace(self._smallest, repeats=needed))  # it needs no trial: a longer one has failed by then
+        while self._schedule(self._smallest).time_limit_s > self.short_enough_s:
+            for candidate in self._proposer.shorter(self._smallest):
+                is_untried = not self._trials_of[candidate]
+                # If the shortest candidate proves unreliable, a second candidate must be measured.
+                if is_untried and self._accept_if_it_always_fails(candidate, reserved_measurements=2):
+                    break
+            else:  # no shorter candidate was accepted
+                return
+
+    def _trials_with_any_repeats(self, candidate: FaultSelection) -> list[CandidateTrial]:
+        alike = [other for other in self._trials_of if replace(other, repeats=candidate.repeats) == candidate]
+        return [CandidateTrial(other, trial) for other in alike for trial in _conclusive(self._trials_of[other])]
+
+    def _needed_repeats(self, candidate: FaultSelection) -> int:
+        """Returns how many repetitions fail at WANTED_RATE, or 0 if no trial shows in which of them it failed."""
+        played = failed = 0
+        for other, trial in self._trials_with_any_repeats(candidate):
+            episodes = sum(not episode.is_background for episode in trial.schedule.episodes)
+            positions = [at for each in trial.reproductions if (at := each.primary.episode) is not None]
+            if not trial.reproductions:
+                played += other.repeats
+            elif positions and episodes:
+                played += min(positions) * other.repeats // episodes + 1
+                failed += 1
+        if not failed:
+            return 0
+        return 1 if failed == played else ceil(log(1 - WANTED_RATE) / log(1 - failed / played))
+
+    # Step 5: measuring failure rates
+
+    def _rate(self, candidate: FaultSelection) -> Rate:
+        trials = self._measurement_trials.get(candidate, [])
+        not_reproduced = [trial for trial in trials if not trial.reproductions]
+        inconclusive = len(not_reproduced) - len(_conclusive(not_reproduced))
+        return Rate(failed=len(trials) - len(not_reproduced), runs=len(trials), inconclusive=inconclusive)
+
+    def _is_reliable(self, candidate: FaultSelection) -> bool:
+        return self._rate(candidate).failed >= RELIABLE_SHARE * self.measured_runs
+
+    def _fails_often(self, candidate: FaultSelection) -> bool:
+        rate = self._rate(candidate)
+        return 2 * rate.failed >= max(rate.runs, 1)
+
+    def _best_candidate(self) -> FaultSelection:
+        """Returns the smallest reliable candidate, or else the one that failed most often in its measurement."""
+        finalists = [self._smallest, *self._measurement_trials]
+        for candidate in finalists:
+            if self._is_reliable(candidate):
+                return candidate
+        # More faults than the recorded run had are only worth it if the test would otherwise seldom fail.
+        limit = len(self.recording.faults)
+        small = [each for each in finalists if len(self._schedule(each).script.faults) <= limit]
+        if any(map(self._fails_often, finalists)):
+            small = [*filter(self._fails_often, small)] or finalists
+        best = max(
+            [each for each in small if self._rate(each).failed] or finalists,
+            key=lambda candidate: self._rate(candidate).failed,
+        )
+        # That a single round has passed, as the first guess often does, says little about several.
+        trials = [trial for each, trial in self._trials_with_any_repeats(best) if each.repeats > 1 or each == best]
+        if self._rate(best).failed or all(trial.reproductions for trial in trials):
+            return best
+        # It has not failed again, so it gets back any repetitions that step 4 has removed.
+        same_but_for_repeats = [earlier for earlier in self._accepted if replace(earlier, repeats=best.repeats) == best]
+        return max([best, *same_but_for_repeats], key=lambda candidate: candidate.repeats)
+
+    def _measure_until_reliable(self) -> None:
+        """Measures the smallest candidate, and then ever larger ones until one is reliable or the time is up."""
+        smallest = self._smallest
+        larger = [each for each in self._proposer.more_reliable(self._accepted) if each != smallest]
+        self._measure(smallest, next(iter(larger), None))
+        if self._is_reliable(smallest):
+            return
+        restored = [each for each in (*self._accepted[::-1], *self._proposer.guesses()) if _extends(each, smallest)]
+        if not self._fails_often(smallest):
+            larger = self._remedies_first(larger, restored)
+        finalists = list(dict.fromkeys(replace(each, forms=smallest.forms) for each in larger))[:MAX_MEASUREMENTS]
+        for candidate, fallback in zip_longest(finalists, finalists[1:]):
+            is_too_short = fallback and candidate.repeats < self._needed_repeats(candidate)
+            is_needless = candidate in restored and any(map(self._fails_often, self._measurement_trials))
+            if not (is_too_short or is_needless) and self._request_measurement(candidate):
+                self._measure(candidate, fallback)
+                if self._is_reliable(candidate):
+                    return
+        self._measure(self._best_candidate())  # its measurement may have been cut short
+
+    def _remedies_first(self, larger: list[FaultSelection], restored: list[FaultSelection]) -> list[FaultSelection]:
+        """A candidate that seldom fails gets back its length, is repeated, and gets back faults before it is varied."""
+        repeats = max(self._smallest.repeats + 1, self._needed_repeats(self._smallest))
+        longer = [each for each in larger[:1] if each in self._accepted]
+        repeated = [each for each in larger if each.repeats >= repeats]
+        few_more = [each for each in restored if len(self._proposer.parts(each)) <= MAX_RESTORED_PARTS]
+        return [*longer, *repeated[:1], *few_more[:1], *larger, *restored[:1]]
+
+    def _measure(self, candidate: FaultSelection, fallback: FaultSelection | None = None) -> None:
+        """Completes a measurement, unless the candidate proves unreliable while there is time for the fallback."""
+        self.progress.begin("measuring")
+        missing_runs = self.measured_runs - self._rate(candidate).runs
+        tolerated_passes = (1 - RELIABLE_SHARE) * self.measured_runs
+        for batch in self._candidate_runner.run_in_batches([candidate] * missing_runs):
+            self._measurement_trials[candidate] += [result.trial for result in batch]
+            rate = self._rate(candidate)
+            is_unreliable = rate.runs - rate.failed > tolerated_passes
+            if is_unreliable and fallback and self._request_measurement(fallback):
+                return
+
+    def _request_measurement(self, candidate: FaultSelection) -> bool:
+        return self._candidate_runner.request_time(self._candidate_runner.measurement_s(candidate))
+
+    # Step 6: showing that the faults are needed
+
+    def _missing_control_s(self, candidate: FaultSelection) -> float:
+        """Returns how much longer runs without faults must pass. A race depends on time, however it is divided."""
+        schedule = self._schedule(candidate)
+        if not (schedule.script.faults or schedule.final_restart):
+            return 0.0
+        any_class = Target(msgspec.structs.replace(self.target.sighting, classes=()))
+        controls = [each for each in self.trials if not (each.schedule.script.faults or each.schedule.final_restart)]
+        if any(any_class.reproductions(each.outcome) for each in controls):
+            return inf
+        alike = [each for each in controls if {*each.schedule.forms} >= {*schedule.forms}]
+        passed_s = sum(each.schedule.time_limit_s for each in alike if _could_show_any_failure(each.outcome))
+        return _passes_needed(self._rate(candidate)) * schedule.time_limit_s - passed_s
+
+    def _confirm_faults(self) -> None:
+        best = self._best_candidate()
+        if not 0 < (missing_s := self._missing_control_s(best)) < inf:
+            return
+        self.progress.begin("running without faults")
+        control = FaultSelection(frozenset(), GAP_S, removed=best.removed, forms=best.forms, varied=best.varied)
+        control = replace(control, repeats=ceil(missing_s / self._schedule(control).time_limit_s))
+        if self._accept_if_it_fails_in_any_class(control, is_required=True):
+            self._measure(control)
+
+    # Step 7: removing settings
+
+    def _remove_settings(self) -> None:
+        """Removes settings from a reliable candidate in the time that is left, and measures the result."""
+        chosen = self._best_candidate()
+        if not self.removes_settings or not self._is_reliable(chosen):
+            return
+        self.progress.begin("reducing settings")
+        self._accept(chosen)  # shrinking goes on from here, even if a smaller candidate has failed
+        remaining = [setting for setting in self.recording.settings if setting not in chosen.removed]
+        minimize(remaining, lambda _, subsets: self._accept_fewer_settings(subsets))
+        self._measure(self._smallest)
+
+    def _accept_fewer_settings(self, subsets: Iterable[Sequence[Setting]]) -> int | None:
+        """Accepts the first of these subsets of the settings that still fails, and returns its index."""
+        for index, kept in enumerate(subsets):
+            candidate = replace(self._smallest, removed=frozenset(self.recording.settings) - frozenset(kept))
+            if self._accept_if_it_always_fails(candidate, reserved_measurements=1):
+                return index
+        return None
+
+    # Explaining an incomplete result
+
+    @property
+    def caveat(self) -> str | None:
+        """The reason why some candidates were not tried, if there is one."""
+        if len(self.errors) >= MAX_CONSECUTIVE_ERRORS:
+            return f"trials could not run: {self.errors[-1]}".rstrip(".")
+        if self._candidate_runner.was_interrupted:
+            return INTERRUPTED
+        return OUT_OF_TIME if self._candidate_runner.has_refused_time else None
+
+    @property
+    def attempts(self) -> str:
+        """Says what was tried, if no trial showed the failure."""
+        if self.recording.scenarios and self.trials:
+            return f"its failure did not recur in {plural(len(self.trials), 'run')} of its last scenario alone"
+        whole = whole_run(self.recording)
+        own = dict.fromkeys([up_to_failure(self.recording), whole, replace(whole, by_name=True)])
+        whole_trials = [trial for each in own for trial in self._trials_of[each]]
+        part_runs = sum(map(len, self._trials_of.values())) - len(whole_trials)
+        if conclusive := _conclusive(whole_trials):
+            parts = f", or in {plural(part_runs, 'run')} of parts of it" if part_runs else ""
+            return f"its failure did not recur in {plural(len(conclusive), 'run')} of its own schedule{parts}"
+        if whole_trials:
+            reason = next(iter(whole_trials[-1].outcome.reasons), "")
+            return f"its own schedule was inconclusive in {plural(len(whole_trials), 'run')} ({reason})"
+        if part_runs:
+            return f"its own schedule was never run, and {plural(part_runs, 'run')} of parts of it did not fail alike"
+        return "no trial was completed"

@@ -1,0 +1,209 @@
+"""Decides which trials show the failure that is being shrunk, and stores the result as a test in one file."""
+
+from __future__ import annotations
+
+import shutil
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import Final, NamedTuple
+
+import msgspec
+
+from raftstorm.checkers.formatting.plural import plural
+from raftstorm.harness.backends.source_digest import digest_of
+from raftstorm.harness.checking.stored_run import check_run, parse_options
+from raftstorm.harness.driver.load.turns import has_turns
+from raftstorm.harness.options.experiment import BOOKKEEPING_OPTIONS, OPTIONS, Experiment
+from raftstorm.harness.options.loading import REPRODUCES
+from raftstorm.harness.options.plugin_selection import NONE
+from raftstorm.harness.plugins.fault import kind_names
+from raftstorm.harness.schedules import Script
+from raftstorm.harness.schedules.writing import toml, write_with_repeats
+from raftstorm.harness.search.bugs import Occurrence, occurrences_in
+from raftstorm.harness.shrink.real.candidate import Schedule, schedule_of, up_to_failure
+from raftstorm.harness.shrink.real.recording import Recording
+from raftstorm.harness.shrink.replay.confirmation import MAX_RUNS, Baseline, Tally, baseline_of
+from raftstorm.harness.trials.trial import Outcome, groups_of
+from raftstorm.results.analysis.failure_signature import ObservedFailure
+from raftstorm.results.analysis.transcript import PROGRAM, STANDALONE, Standalone
+from raftstorm.results.nightly.artifacts import REPRODUCER, portable_path, repeat_command
+from raftstorm.results.nightly.bug_report import write_bug_report
+from raftstorm.results.storage.replay_command import replay_command
+from raftstorm.results.storage.store import BUG_REPORT, SOURCES, RunFolder, write_atomically
+
+UNCONFIRMED: Final = "no experiment has shown that it needs these faults"
+NOT_IN_REPRODUCER: Final = (*BOOKKEEPING_OPTIONS, "schedule", "nemesis", "expected", "swarm")
+ALWAYS_IN_REPRODUCER: Final = ("workload", "nodes")
+"""A system or a backend has its own defaults for these."""
+
+
+class Target(NamedTuple):
+    """The failure that a trial must show to count as a reproduction."""
+
+    sighting: ObservedFailure
+    is_scenario: bool = False
+
+    def reproductions(self, outcome: Outcome) -> list[Occurrence]:
+        """Returns the symptoms of a trial that are the same failure, the most similar first."""
+        groups = [*groups_of(outcome.findings), *groups_of(outcome.expected)]
+        shown = [Occurrence(outcome, group, observed) for group in groups for observed in group.evidence]
+        recurs_as = self.sighting.recurs_in_scenario_as if self.is_scenario else self.sighting.recurs_as
+        same = [each for each in shown if recurs_as(each.sighting)]
+        same.sort(key=lambda each: (each.failure != self.sighting.failure, len(each.sighting.classes)))
+        return sorted(same, key=lambda each: self.is_scenario and each.sighting.is_vague)
+
+    def narrowed_to(self, shown: ObservedFailure, forms: tuple[str, ...] = ()) -> ObservedFailure:
+        """Returns a reproduction without the classes of fault that the original did not have, and with its forms."""
+        shared = tuple(each for each in shown.classes if each in self.sighting.classes)
+        return msgspec.structs.replace(
+            shown, failure=msgspec.structs.replace(shown.failure, forms=forms), classes=shared or shown.classes
+        )
+
+
+class Rate(NamedTuple):
+    """How many fresh runs showed the failure. The inconclusive ones are among those that did not."""
+
+    failed: int = 0
+    runs: int = 0
+    inconclusive: int = 0
+
+    def __str__(self) -> str:
+        if not self.runs:
+            return "failed during the search, but its rate was not measured"
+        others = f" ({self.inconclusive} inconclusive)" if self.inconclusive else ""
+        rate = f"{self.failed} of {plural(self.runs, 'run')}{others}"
+        return f"fails in {rate}" if self.failed else f"failed during the search, but then in {rate}"
+
+
+class FinishedTrial(NamedTuple):
+    """One run of a candidate, with its result."""
+
+    number: int
+    schedule: Schedule
+    path: Path
+    outcome: Outcome
+    reproductions: Sequence[Occurrence]
+    """Those of its failures that count as the target's."""
+
+    @property
+    def other_failures(self) -> list[Occurrence]:
+        reproduced = {occurrence.sighting for occurrence in self.reproductions}
+        return [occurrence for occurrence in occurrences_in([self.outcome]) if occurrence.sighting not in reproduced]
+
+    @property
+    def result(self) -> str:
+        if self.reproductions:
+            return f"the same failure ({self.reproductions[0].sighting.description})"
+        if others := self.other_failures:
+            return f"another failure ({others[0].sighting.description})"
+        return self.outcome.verdict.value + "".join(f" ({reason})" for reason in self.outcome.reasons[:1])
+
+    def __str__(self) -> str:
+        return f"trial {self.number} ({self.schedule.description}): {self.result}"
+
+
+def copy_as_run(trial: FinishedTrial, path: Path, kept_for: ObservedFailure | None = None) -> None:
+    """Stores a copy of a trial as a run, in which `shrink` and `replay` look for the failure that it is `kept_for`.
+
+    Raises OSError, BadInput or StoreError."""
+    shutil.copytree(
+        trial.path, path, ignore=shutil.ignore_patterns(REPRODUCER, BUG_REPORT, SOURCES), dirs_exist_ok=True
+    )
+    folder = RunFolder(path)
+    run = {key: value for key, value in folder.run().items() if key != REPRODUCES}
+    if kept_for:
+        run[REPRODUCES] = msgspec.to_builtins(baseline_of(kept_for, folder))
+    folder.save_run(run | {"command": replay_command(path), "name": folder.name})
+    check_run(folder)  # the verdict and the report contain the run's path
+
+
+def keep_as_test(
+    folder: RunFolder,
+    trial: FinishedTrial,
+    target: Target,
+    rate: Rate,
+    caveat: str | None = None,
+    *,
+    best_of: int = 1,
+    forms: tuple[str, ...] = (),
+    standalone: Standalone | None = None,
+    unconfirmed: bool = False,
+) -> None:
+    """Writes a single file that repeats a failing trial, into the `folder` that has the trial's files."""
+    run, schedule = folder.run(), trial.schedule
+    sighting = target.narrowed_to(trial.reproductions[0].sighting, forms)
+    tally = Tally(rate.failed, rate.runs)
+    unmeasured = baseline_of(sighting, folder)
+    baseline = msgspec.structs.replace(unmeasured, rate=tally, best_of=best_of)
+    recipe = f"{schedule.recipe} ({UNCONFIRMED})" if unconfirmed else schedule.recipe
+    head = [f"Reproduces: {sighting.description}. Trigger: {recipe}. It {rate}."]
+    if caveat:
+        head.append(f"It may not be minimal: {caveat}.")
+    _write_reproducer(folder.path / REPRODUCER, head, parse_options(folder.info()), schedule, baseline)
+    facts = {"command": repeat_command(folder.path), "name": folder.name, "shrunk": f"{recipe}: {rate}"}
+    if standalone:
+        run = run | {STANDALONE: msgspec.to_builtins(standalone)}
+        if standalone.program:
+            write_atomically(folder.path / PROGRAM, standalone.program.encode())
+    folder.save_run(
+        run | facts | {REPRODUCES: msgspec.to_builtins(baseline), "failure_rate": str(rate), "unconfirmed": unconfirmed}
+    )
+    write_bug_report(folder, sighting.failure)
+
+
+def unreduced_name(sighting: ObservedFailure) -> str:
+    """A run can have a file for each of its failures."""
+    return f"reproducer-{digest_of(msgspec.to_builtins(sighting))[:6]}.toml"
+
+
+def write_unreduced(folder: RunFolder, recording: Recording, sighting: ObservedFailure) -> Path:
+    """Writes a run's own schedule up to one of its failures as a test, into a file in the run's directory."""
+    path, baseline = folder.path / unreduced_name(sighting), baseline_of(sighting, folder)
+    # A kind of fault that never took effect would leave each run of this test inconclusive.
+    effective = set(kind_names([*baseline.faults]))
+    recording = replace(recording, faults=[each for each in recording.faults if each.by_name.kind in effective])
+    schedule = schedule_of(up_to_failure(recording), recording)
+    options = msgspec.to_builtins(parse_options(folder.info())) | {"scenario": []} | schedule.options
+    experiment = msgspec.convert(options, Experiment)
+    counts = Counter(fault.by_name.kind for fault in recording.faults if fault.at_s <= recording.failed_s)
+    faults = {kind: min(count, baseline.faults.get(kind, count)) for kind, count in counts.items()}
+    head = [f"Reproduces: {sighting.description}. It was not shrunk, and its rate was not measured."]
+    _write_reproducer(path, head, experiment, schedule, msgspec.structs.replace(baseline, faults=faults))
+    return path
+
+
+def _write_reproducer(
+    path: Path, head: Sequence[str], experiment: Experiment, schedule: Schedule, baseline: Baseline
+) -> None:
+    options, script = list(_option_lines(experiment)), schedule.script
+    if baseline.rate.failed:
+        runs = min(MAX_RUNS, baseline.rate.passes_needed(baseline.best_of))
+        options.append(f"runs = {runs}  # a single run may pass by chance\n")
+    if schedule.scenarios:
+        options.append(f"nemesis = {toml(list(experiment.nemesis))}\n")
+        plays = RunFolder(path.parent).stored_verdict().scenarios
+        if tolerated := sorted({rule for play in plays for rule in play.tolerated} - {baseline.sighting.failure.rule}):
+            options.append(f"expected = {toml(tolerated)}  # other bugs, which would end the scenario first\n")
+    elif script == Script() or (has_turns(script.operations) and not script.faults):
+        options.append(f"nemesis = {toml(NONE)}\n")
+    # The file has the comment, the options, and then the schedule's tables, with [[fault]] renamed [[schedule.fault]].
+    head = [*head, "To keep it as a regression test, copy this file, and pass it to `raftstorm run`."]
+    comment, _, tables = write_with_repeats(script, head=head).partition("\n\n")
+    nested_tables = f"\n{tables}".replace("\n[[", "\n[[schedule.")
+    nested_tables += f"\n[{REPRODUCES}]  # lets a run tell this failure from others, and a fix from luck\n"
+    nested_tables += "".join(f"{key} = {toml(value)}\n" for key, value in msgspec.to_builtins(baseline).items())
+    write_atomically(path, f"{comment.strip()}\n\n{''.join(options)}{nested_tables}".encode())
+
+
+def _option_lines(experiment: Experiment) -> Iterator[str]:
+    """Yields a line of TOML for each option that a reproducer needs, with paths that work in another checkout."""
+    defaults = msgspec.to_builtins(Experiment())
+    for key, value in msgspec.to_builtins(experiment).items():
+        if (value == defaults[key] and key not in ALWAYS_IN_REPRODUCER) or key in NOT_IN_REPRODUCER:
+            continue
+        may_be_path = isinstance(value, str) and (OPTIONS[key].is_path or key == "system")
+        if may_be_path and Path(value).is_absolute():
+            value = str(portable_path(Path(value)))
+        yield f"{key} = {toml(value)}\n"

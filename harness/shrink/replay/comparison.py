@@ -1,0 +1,225 @@
+"""Compares replays with the recorded run: did the same failure come back, and was the same code tested?"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from pathlib import Path
+from typing import Any, Final
+
+import msgspec
+
+from raftstorm.checkers.errors import HistoryError
+from raftstorm.checkers.events import NEMESIS
+from raftstorm.checkers.verdict import Verdict
+from raftstorm.harness.shrink.replay.confirmation import Answer, Attempt, Baseline, answer, distinct_failures
+from raftstorm.results.analysis.failure_signature import FailureGroup, ObservedFailure
+from raftstorm.results.analysis.same_failure import failure_groups
+from raftstorm.results.storage.errors import StoreError
+from raftstorm.results.storage.run_info import RunInfo
+from raftstorm.results.storage.store import RunFolder
+from raftstorm.results.storage.stored_verdict import (
+    decode_verdict,
+)
+from raftstorm.results.storage.untrusted_values import plain
+
+_PROVENANCE: Final = {"system": "system", "commit": "tested commit", "version": "server version"}
+"""Fields of `tested` in run.json, and what warnings call them."""
+_FRAME_DIRECTORY: Final = re.compile(r'^  File ".*/', re.MULTILINE)
+"""The directory in a line of a traceback, which differs in another checkout."""
+
+_IsSame = Callable[[FailureGroup, FailureGroup], bool]
+
+
+class Recurrence(msgspec.Struct, omit_defaults=True):
+    """A failure and the number of replays that showed it."""
+
+    failure: str
+    runs: int
+    id: str
+    answer: Answer | None = None
+    """Only for a recorded failure on real nodes."""
+
+
+class Comparison(msgspec.Struct, kw_only=True):
+    """The outcome of a replay compared with the recorded run. It appears as `replay` in the JSON output."""
+
+    source: str
+    recorded_verdict: str | None
+    runs: int
+    inconclusive: int
+    reproduced: bool
+    """True if any recorded failure came back. Expected failures count only if the recording has no other."""
+    failures: list[Recurrence]
+    new_failures: list[Recurrence]
+    identical: bool | None
+    """Whether the history, traces and logs equal the recorded ones. None unless both runs were simulated."""
+    warnings: list[str]
+
+    def lines(self, command: str = "") -> Iterator[str]:
+        """Yields the conclusion for the terminal. `command` repeats the replay, and has no --runs."""
+        yield from (f"Warning: {warning}" for warning in self.warnings)
+        for each in self.failures:
+            if each.answer:
+                yield each.answer.describe(each.failure)
+                continue
+            absent = (
+                "Did not recur, but the replay is inconclusive" if self.inconclusive == self.runs else "Did not recur"
+            )
+            yield f"{'Reproduced' if each.runs else absent}{self._frequency(each)}: {each.failure}"
+        if not self.failures:
+            yield f"The recorded run was {self.recorded_verdict or 'never checked'}: it has no failure to reproduce."
+        for each in self.new_failures:
+            yield f"Another failure{self._frequency(each)}: {each.failure}"
+        if self.inconclusive and self.runs > 1:
+            yield f"Inconclusive runs: {self.inconclusive} of {self.runs}."
+        if self.identical is not None:
+            yield f"The simulation {'is identical to' if self.identical else 'differs from'} the recording."
+        if needed := max((each.answer.runs_needed for each in self.failures if each.answer), default=0):
+            yield f"To find out: {command} --runs {needed}"
+
+    def _frequency(self, recurrence: Recurrence) -> str:
+        return f" ({recurrence.runs} of {self.runs} runs)" if self.runs > 1 else ""
+
+
+def compare_replays(
+    source: str,
+    recorded_run: RunInfo,
+    recorded_verdict: Mapping[str, Any],
+    verdicts: Sequence[Mapping[str, Any]],
+    scheduled_faults: int = 0,
+) -> Comparison:
+    """Compares the replays' verdicts with the recorded one, which is empty if the run was never checked."""
+    replays = [RunFolder(Path(each["run"])) for each in verdicts if each.get("run") and not each.get("not_kept")]
+    runs = [replay.info() for replay in replays]
+    # A known crash must not pass for the unexpected one that was fixed.
+    same_patterns = all(_patterns(run) == _patterns(recorded_run) for run in runs)
+    is_same = FailureGroup.is_same if same_patterns else FailureGroup.matches
+    recorded = list(failure_groups(recorded_run, decode_verdict(recorded_verdict)))
+    # Signatures include the system's name. Using the recorded one lets a renamed copy of the system match.
+    replayed = [failure_groups(recorded_run, decode_verdict(verdict)) for verdict in verdicts]
+    unexpected = [group for group in recorded if not group.primary.pattern]
+    identical = _are_identical(RunFolder(Path(source)), recorded_run, replays)
+    warnings = list(_provenance_warnings(recorded_run, runs[0], identical)) if runs else []
+    if not identical:
+        warnings += _fault_warnings(verdicts, scheduled_faults)
+    return Comparison(
+        source=source,
+        recorded_verdict=plain(recorded_verdict["verdict"], 20) if "verdict" in recorded_verdict else None,
+        runs=len(verdicts),
+        inconclusive=sum(verdict["verdict"] == Verdict.UNKNOWN for verdict in verdicts),
+        reproduced=any(_recurrence(group, replayed, is_same).runs for group in unexpected or recorded),
+        failures=[_recurrence(group, replayed, is_same) for group in recorded],
+        new_failures=[_recurrence(group, replayed, is_same) for group in _new_groups(recorded, replayed, is_same)],
+        identical=identical,
+        warnings=warnings,
+    )
+
+
+def with_answers(
+    comparison: Comparison,
+    baselines: Sequence[Baseline],
+    verdicts: Sequence[Mapping[str, Any]],
+    attempts: Sequence[Attempt],
+    earlier: Sequence[Attempt],
+) -> Comparison:
+    """Judges the failures of a comparison as those of real nodes, where a run may pass by chance."""
+
+    def recurrence(sighting: ObservedFailure, result: Answer | None = None) -> Recurrence:
+        runs = sum(any(map(sighting.recurs_as, attempt.sightings)) for attempt in attempts)
+        return Recurrence(sighting.description, runs, sighting.failure.id, result)
+
+    recorded = [baseline.sighting for baseline in baselines]
+    unexpected = [each for each in recorded if not each.failure.pattern]
+    return msgspec.structs.replace(
+        comparison,
+        reproduced=any(recurrence(each).runs for each in unexpected or recorded),
+        failures=[recurrence(each.sighting, answer(each, attempts, earlier)) for each in baselines],
+        new_failures=[recurrence(each) for each in distinct_failures([*map(decode_verdict, verdicts)], recorded)],
+    )
+
+
+def _new_groups(
+    recorded: Sequence[FailureGroup], replayed: Sequence[Sequence[FailureGroup]], is_same: _IsSame
+) -> list[FailureGroup]:
+    """Returns the failures that only the replays have, each once."""
+    new: list[FailureGroup] = []
+    for groups in replayed:
+        for group in groups:
+            if not any(is_same(group, other) for other in (*recorded, *new)):
+                new.append(group)
+    return new
+
+
+def _recurrence(group: FailureGroup, replayed: Sequence[Sequence[FailureGroup]], is_same: _IsSame) -> Recurrence:
+    runs = sum(any(is_same(group, other) for other in groups) for groups in replayed)
+    return Recurrence(_title(group), runs, group.primary.id)
+
+
+def _are_identical(recorded: RunFolder, recorded_run: RunInfo, replays: Sequence[RunFolder]) -> bool | None:
+    """Compares simulations. Returns None unless all runs are simulations that came to their end."""
+    digests = [_digest(run) for run in (recorded_run, *(replay.info() for replay in replays))]
+    if not replays or None in digests:
+        return None
+    if len(set(digests)) == 1:
+        return True
+    # A digest also covers what another installation words differently.
+    return all(_have_same_records(recorded, replay) for replay in replays)
+
+
+def _digest(run: RunInfo) -> str | None:
+    return str(run.simulation.digest) if run.simulation and run.simulation.digest else None
+
+
+def _have_same_records(recorded: RunFolder, replay: RunFolder) -> bool:
+    readers = (_events, RunFolder.statuses, RunFolder.traces, _logs)
+    try:
+        return all(read(recorded) == read(replay) for read in readers)
+    except (StoreError, HistoryError):  # a replay needs only run.json, so the other files may be damaged
+        return False
+
+
+def _events(folder: RunFolder) -> list[object]:
+    """Returns the history without the descriptions of faults. Their effects show in the other records."""
+    return [(event.time, event.f) if event.process == NEMESIS else event for event in folder.history().events]
+
+
+def _logs(folder: RunFolder) -> dict[str, str]:
+    return {node: _FRAME_DIRECTORY.sub("", text) for node, text in folder.logs().items()}
+
+
+def _fault_warnings(verdicts: Sequence[Mapping[str, Any]], scheduled_faults: int) -> Iterator[str]:
+    decoded = [decode_verdict(verdict) for verdict in verdicts]
+    effective = min(verdict.effective_faults for verdict in decoded)
+    if effective < scheduled_faults:
+        where = " in one run" if len(verdicts) > 1 else ""
+        reasons = [kind.reason for verdict in decoded for kind in verdict.faults or () if kind.reason]
+        why = f" ({plain(reasons[0], 120)})" if reasons else ""
+        yield f"only {effective} of {scheduled_faults} scheduled faults took effect{where}{why}."
+
+
+def _patterns(run: RunInfo) -> Any:
+    return run.options.get("expected") or []
+
+
+def _title(group: FailureGroup) -> str:
+    return f"{group.title} (expected)" if group.primary.pattern else group.title
+
+
+def _image_ids(run: RunInfo) -> str:
+    return ", ".join(each.removeprefix("sha256:")[:12] for each in sorted({*run.image_ids.values()}))
+
+
+def _provenance_warnings(recorded: RunInfo, replay: RunInfo, identical: bool | None) -> Iterator[str]:
+    before, now = recorded.tested, replay.tested
+    versions = [("raftstorm version", recorded.version, replay.version)]
+    versions += [(label, before.get(field), now.get(field)) for field, label in _PROVENANCE.items()]
+    versions.append(("image", _image_ids(recorded), _image_ids(replay)))
+    for label, old, new in versions:
+        if old and old != new:
+            width = 12 if label == _PROVENANCE["commit"] else 80
+            yield f"the {label} differs: recorded {plain(old)[:width]}, now {plain(new or 'unknown')[:width]}."
+    if identical is False and recorded.version != replay.version:
+        yield "this version may simulate the seed differently, so a failure that does not recur need not be fixed."
+    if not identical and before.get("commit") == now.get("commit") and False in (before.get("clean"), now.get("clean")):
+        yield "the tested sources may differ, because of uncommitted changes."

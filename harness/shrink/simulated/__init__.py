@@ -1,0 +1,1 @@
+"""Shrinks a failing simulated run. Start reading at search.py."""

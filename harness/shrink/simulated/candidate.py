@@ -1,0 +1,73 @@
+"""A candidate of `shrink`: a trial that only has to tell whether it still shows a given failure."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from itertools import zip_longest
+from math import inf
+from typing import Final, NamedTuple
+
+from raftstorm.checkers.units import NS
+from raftstorm.harness.schedules import Script
+from raftstorm.harness.trials.trial import Outcome, Trial
+from raftstorm.results.analysis.failure_signature import Failure
+
+MIN_SHARED_S: Final = 1.0
+"""A shorter prefix is simulated in less time than a fork takes."""
+
+
+class Goal(NamedTuple):
+    """The failures that a candidate is watched for. If they are empty, it runs to the end and is fully checked."""
+
+    failures: frozenset[Failure] = frozenset()
+    """Either violations that the simulator finds, or anomalies of workloads."""
+    early: bool = False
+    """True if a candidate that has not shown them by the end of the final reads is given up."""
+
+
+class Prefix(NamedTuple):
+    """The start of a script: the operations that are due before `until_ns`, and the first fault `commands`."""
+
+    until_ns: float = inf
+    commands: float = inf
+
+    def includes(self, other: Prefix) -> bool:
+        return self.until_ns >= other.until_ns and self.commands >= other.commands
+
+    def duration_s(self, script: Script) -> float:
+        commands = [0.0, *(command.at_s for command in script.commands())]
+        return min(self.until_ns / NS, inf if self.commands == inf else commands[int(self.commands)])
+
+
+@dataclass(frozen=True, kw_only=True)
+class Candidate(Trial):
+    goal: Goal = field(default_factory=Goal)
+    shared: Prefix | None = None
+    """What its script has in common with those of the next candidates, if that is worth a checkpoint."""
+
+
+class CandidateOutcome(Outcome, frozen=True, kw_only=True):
+    """Its findings may be incomplete, and without any its verdict is unknown."""
+
+    failed_after_s: float | None = None
+    """When the simulator found a violation of the goal, counted from the start of the main phase."""
+
+
+def common_prefix(one: Script, other: Script) -> Prefix:
+    operations = (sorted(script.operations, key=lambda operation: operation.time) for script in (one, other))
+    different = next((pair for pair in zip_longest(*operations) if pair[0] != pair[1]), ())
+    until_ns = min((operation.time for operation in different if operation is not None), default=inf)
+    return Prefix(until_ns, _first_difference(one.commands(), other.commands()))
+
+
+def _first_difference(one: Sequence[object], other: Sequence[object]) -> float:
+    return next((index for index, pair in enumerate(zip_longest(one, other)) if pair[0] != pair[1]), inf)
+
+
+def worthwhile_prefix(base: Script, script: Script) -> Prefix | None:
+    """Returns the prefix from which a variant of `base` should be resumed, or None to run it from the start."""
+    if script.kinds != base.kinds:  # they determine how the cluster is set up and healed
+        return None
+    prefix = common_prefix(base, script)
+    return prefix if MIN_SHARED_S <= prefix.duration_s(script) < inf else None

@@ -1,0 +1,381 @@
+"""Executes one run of a search on a new cluster, in a process of its own on this machine or on a Dask worker."""
+
+from __future__ import annotations
+
+import asyncio
+import gc
+import os
+import shutil
+import signal
+import time
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from secrets import token_hex
+from typing import Any, ClassVar, Final, NamedTuple, Self
+
+import msgspec
+
+from raftstorm.checkers.faults.outcomes import Obstacle
+from raftstorm.checkers.promises import were_checked
+from raftstorm.checkers.raft.scenario_log import NAME as SCENARIOS
+from raftstorm.checkers.verdict import Result, Verdict
+from raftstorm.harness import plugins
+from raftstorm.harness.backends.search_cache import BUILDS_VARIABLE, shared_between_runs
+from raftstorm.harness.batch.machine_load import CpuMeter, CpuUse
+from raftstorm.harness.checking.missing_files import require_intact
+from raftstorm.harness.checking.online_checker_process import run_online_checker
+from raftstorm.harness.errors import BadInput, CannotRun, FixedClock, PluginError, RaftstormError, WrongGuess
+from raftstorm.harness.interrupts import abort_on_signal
+from raftstorm.harness.nemesis.schedule import Condition
+from raftstorm.harness.options.experiment import Experiment
+from raftstorm.harness.options.loading import override
+from raftstorm.harness.options.plan import Plan
+from raftstorm.harness.options.plugin_selection import ALL, NONE
+from raftstorm.harness.progress import Progress
+from raftstorm.harness.run import dispatch
+from raftstorm.harness.run.planning import prepare_plan
+from raftstorm.harness.schedules import Script, write_script
+from raftstorm.harness.trials.episode_schedule import Episode, compile_episodes
+from raftstorm.harness.trials.reach import Cell, Reach, measure
+from raftstorm.harness.trials.real_findings import real_findings
+from raftstorm.harness.trials.space import read_space
+from raftstorm.harness.trials.trial import (
+    Outcome,
+    coverage_counts,
+    shortfalls,
+    unknown_reasons,
+)
+from raftstorm.harness.trials.witnesses import witness_of
+from raftstorm.results.analysis.failure_signature import Failure, ObservedFailure
+from raftstorm.results.analysis.same_failure import sightings_in
+from raftstorm.results.storage.errors import StoreError
+from raftstorm.results.storage.store import RunFolder, create, make_folder, write_atomically
+from raftstorm.results.storage.stored_verdict import decode_verdict
+
+SIGNALS_FILE: Final = "signals"
+"""Has one character for each interrupt that the runs should act on: the first stops them, and the second aborts."""
+OUT_OF_TIME_FILE: Final = "out-of-time"
+"""Once it exists, the runs end their main phases, and then finish as usual."""
+CHECKING: Final = "checking"
+_UNAVAILABLE_KINDS: Final = "unavailable kinds of fault"
+"""A key in `RealTrial.cache`."""
+_RELOCATED: Final = ("compose", "system")
+"""The options that name files, which a Dask worker has in another place."""
+
+
+@dataclass(frozen=True)
+class RealTrial:
+    """The plan of one run, as it is sent to a worker process."""
+
+    needs_process: ClassVar[bool] = True
+    experiment: Experiment
+    """The options that all runs share, with this run's seed, and once it is submitted, its schedule and directory."""
+    options: Mapping[str, Any]
+    """The options that the user gave."""
+    number: int
+    choices: dict[str, Any]
+    """The options that the search chose for this run."""
+    script: Script
+    episodes: Sequence[Episode] = ()
+    families: Sequence[str] = ()
+    """The planner could choose from these families."""
+    calibrates: bool = False
+    is_first: bool = False
+    background: str = ""
+    has_latency: bool = False
+    avoided: tuple[str, ...] = ()
+    cells: tuple[Cell, ...] = ()
+    leaderless_cells: tuple[Cell, ...] = ()
+    """A calibration assumes a leader. These replace its `cells` if there turns out to be none."""
+    path: Path | None = None
+    """Where a trial of the shrinker is stored. A run of the search itself has none."""
+    ends_at: ObservedFailure | None = None
+    """The main phase ends as soon as the history has an anomaly of this kind."""
+    mailbox: Path | None = None
+    """A directory that the search shares with the runs on its own machine."""
+    cache: dict[str, Any] | None = field(default=None, repr=False)
+    """What earlier runs on this machine have computed (search_cache.py). The run adds to it."""
+
+    @property
+    def is_for_shrinker(self) -> bool:
+        return self.path is not None
+
+    def outcome(self, **fields: Any) -> Outcome:
+        return Outcome(number=self.number, seed=self.experiment.seed or 0, choices=dict(self.choices), **fields)
+
+
+class TrialStatus(msgspec.Struct, omit_defaults=True):
+    phase: str = "starting"
+    notices: list[str] = []
+    is_building: bool = False
+
+
+class TrialResult(NamedTuple):
+    outcome: Outcome | None
+    """None if the run was stopped without a verdict, because the search no longer needs it."""
+    tested: Mapping[str, Any] | None = None
+    cpu: CpuUse | None = None
+    notices: tuple[str, ...] = ()
+    cache: dict[str, Any] | None = None
+
+
+@dataclass
+class _Mailbox:
+    """The display of a run. It passes the run's status to the search, and the search's interrupts to the run."""
+
+    trial: RealTrial
+    progress: Progress = field(default_factory=Progress)
+    notices: list[str] = field(default_factory=list)
+    _posted: bytes = b""
+    _signals: int = 0
+    _checker: asyncio.Task[None] | None = None
+    has_ended_early: bool = False
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        pass
+
+    def echo(self, text: str) -> None:
+        self.notices.append(text)
+
+    def _watch(self, failure: Failure) -> None:
+        """Checks the history during the main phase. The final reads still follow, and have the last word."""
+
+        def on_event(event: Mapping[str, Any]) -> None:
+            self.has_ended_early = self.progress.is_out_of_time = "kind" in event
+
+        if self.progress.phase == "main" and self._checker is None:
+            folder = RunFolder(Path(self.trial.experiment.results, str(self.trial.experiment.name)))
+            with suppress(RuntimeError):  # an aborted run has no event loop any more
+                self._checker = asyncio.get_running_loop().create_task(
+                    run_online_checker(folder, on_event, failure.kind)
+                )
+        elif self.progress.phase != "main" and self._checker and not self._checker.cancelling():
+            self._checker.cancel()
+
+    def refresh(self) -> None:
+        target = self.trial.ends_at
+        if target and target.failure.workload and repr(target) not in (self.trial.cache or {}):
+            self._watch(target.failure)
+        if (directory := self.trial.mailbox) is None:
+            return
+        with suppress(OSError, StoreError):
+            status = msgspec.json.encode(TrialStatus(self.progress.phase, self.notices, self.progress.is_building))
+            if status != self._posted:
+                write_atomically(directory / str(self.trial.number), status)
+                self._posted = status
+            if not self.trial.is_for_shrinker:
+                self.progress.is_out_of_time = (directory / OUT_OF_TIME_FILE).exists()
+            if (directory / SIGNALS_FILE).stat().st_size > self._signals:
+                self._signals += 1
+                if self._signals > 1 or self.progress.phase != CHECKING:  # any signal aborts a check
+                    os.kill(os.getpid(), signal.SIGTERM)
+
+
+def execute_trial(trial: RealTrial) -> TrialResult:
+    """Executes a run, and keeps its directory only if it needs a closer look.
+
+    Raises RaftstormError if the run cannot start."""
+    os.setpgid(0, 0)  # Ctrl-C goes to the search alone, which passes it on
+    if trial.mailbox:  # the cache reaches other runs only once this one has ended
+        os.environ.setdefault(BUILDS_VARIABLE, str(trial.mailbox))
+    try:
+        with shared_between_runs(trial.cache):
+            return _execute(trial)
+    except CannotRun as error:  # its subclasses cannot all be rebuilt in another process
+        raise CannotRun(str(error)) from None
+    except Exception as error:
+        # Only the traceback shows whether a plug-in raised the error, and it is lost on the way to the search.
+        if isinstance(error, RaftstormError) or not plugins.raised_by_plugin(error):
+            raise
+        raise PluginError(f"Error in a plug-in: {plugins.describe(error)}.") from None
+    finally:
+        gc.collect()  # a history is full of cycles, and this process seldom collects its oldest objects by itself
+
+
+def _execute(trial: RealTrial) -> TrialResult:
+    trial = _without_unavailable_faults(trial)
+    started_s = time.monotonic()
+    meter = CpuMeter()
+    display = _Mailbox(trial)
+    plan = plan_trial(trial)
+    root, name = Path(trial.experiment.results), str(trial.experiment.name)
+    shutil.rmtree(root / name, ignore_errors=True)  # it holds only the schedule, or an attempt that was killed
+    folder = create(root, name)
+    plan = replace(plan, cluster_name=f"{name}-{token_hex(2)}")  # another search may have the same seed
+    plan = replace(plan, keeps_sources=trial.is_for_shrinker)
+
+    try:
+        with abort_on_signal():
+            verdict, interrupted = dispatch.execute(plan, folder, display.progress, display)
+            outcome = _classify(trial, verdict, folder)
+    except KeyboardInterrupt:
+        outcome, interrupted = trial.outcome(verdict=Verdict.UNKNOWN), True
+    except FixedClock:
+        is_users_choice = ALL not in trial.options.get("nemesis", [ALL])
+        if is_users_choice or _UNAVAILABLE_KINDS in (trial.cache or {}):
+            raise
+        clock_kinds = {name for name, kind in plan.kinds.items() if kind.needs == "clocks"}
+        return _execute(replace(trial, cache={**(trial.cache or {}), _UNAVAILABLE_KINDS: clock_kinds}))
+    except BadInput as error:
+        if not isinstance(error.__context__, WrongGuess) or "services" in trial.choices:
+            raise
+        return _execute(_for_services(trial, error.__context__.services))
+    if (
+        trial.ends_at
+        and display.has_ended_early
+        and not interrupted
+        and not any(map(trial.ends_at.recurs_as, sightings_in(decode_verdict(verdict))))
+    ):
+        # Another bug looks alike at first, as when a missing value comes back. So trials now run to their end.
+        return _execute(replace(trial, cache={**(trial.cache or {}), repr(trial.ends_at): "looks like another"}))
+    # A run that has overrun the time limit may have met a slow recovery, so it is kept even without a verdict.
+    is_of_use = outcome.reach is not None and (outcome.verdict is Verdict.VALID or display.progress.is_out_of_time)
+    if interrupted and outcome.verdict is not Verdict.INVALID and not is_of_use:
+        folder.discard()
+        return TrialResult(None)
+
+    outcome = msgspec.structs.replace(outcome, wall_s=round(time.monotonic() - started_s, 3))
+    result = TrialResult(outcome, folder.info().tested or None, meter.read(), tuple(display.notices), trial.cache)
+    if is_unremarkable(outcome) and not outcome.expected:
+        folder.discard()
+    return result
+
+
+def _for_services(trial: RealTrial, services: Sequence[str]) -> RealTrial:
+    """Returns a trial without the episodes for services that have turned out to be no nodes."""
+    paths = {name: getattr(trial.experiment, name) for name in _RELOCATED if name in trial.options}
+    space, _ = read_space({**trial.options, **paths, "services": services})
+    replicas = [name for name in space.plan.node_names if name not in space.plan.topology.supporting_nodes]
+    episodes = [episode for episode in trial.episodes if space.allows(episode, replicas)]
+    roles = {"", *(node.role for node in space.plan.topology)}
+    cells = tuple(cell for cell in trial.cells if {cell.role, cell.called} <= roles)
+    return replace(_with_episodes(trial, episodes), choices={**trial.choices, "services": services}, cells=cells)
+
+
+def _without_unavailable_faults(trial: RealTrial) -> RealTrial:
+    unavailable = (trial.cache or {}).get(_UNAVAILABLE_KINDS, set())
+    possible = [each for each in trial.episodes if unavailable.isdisjoint(fault.kind for fault in each.faults)]
+    return _with_episodes(trial, possible) if len(possible) < len(trial.episodes) else trial
+
+
+def _with_episodes(trial: RealTrial, episodes: Sequence[Episode]) -> RealTrial:
+    ready = next((fault.begin_when for fault in trial.script.faults), None) or Condition()
+    script = compile_episodes(episodes, ready, {**trial.options, **trial.choices}["time-limit"])
+    if trial.has_latency:  # the first fault, which belongs to no episode
+        script = replace(script, faults=(*trial.script.faults[:1], *script.faults))
+    script = script.with_power_semantics(strict=trial.script.has_strict_power)
+    if trial.experiment.schedule:
+        make_folder(Path(trial.experiment.schedule).parent)
+        write_atomically(Path(trial.experiment.schedule), write_script(script).encode())
+    return replace(trial, script=script, episodes=episodes)
+
+
+def is_unremarkable(outcome: Outcome) -> bool:
+    """Returns True if a run passed, or is unknown only because it had too few operations or faults."""
+    return outcome.verdict is Verdict.VALID or bool(outcome.shortfalls)
+
+
+def plan_trial(trial: RealTrial) -> Plan:
+    """Builds the plan from options and a file, so that a trial is what `raftstorm run` would make of them."""
+    experiment = trial.experiment
+    options = override(trial.options, {key: value for key, value in trial.choices.items() if value != []})
+    options |= {name: getattr(experiment, name) for name in _RELOCATED if name in options}
+    options |= {"seed": experiment.seed} | ({} if options.get("scenario") else {"nemesis": NONE})
+    # The choices and the schedule refer to a user's faults and workloads by name, so their files must be loaded too.
+    options["plugin"] = experiment.plugin
+    if experiment.schedule is not None:
+        options["schedule"] = experiment.schedule
+    elif options.get("final-restart") and not options.get("scenario") and options.get("final-power-loss") is None:
+        options["final-power-loss"] = False  # the search may be without power faults
+    return prepare_plan(options)[0]
+
+
+def _describe_stall(reach: Reach) -> str:
+    if reach.has_latency and reach.is_mostly_stalled:
+        return f"with latency, no write was served for {reach.stalled_share:.0%} of the time"
+    if outage := reach.fault_free_outage:
+        return f"no write succeeded for {outage[0]:g} s of the {outage[1]:g} s without a fault"
+    return ""
+
+
+def _classify(trial: RealTrial, verdict: Mapping[str, Any], folder: RunFolder) -> Outcome:
+    """Converts a run's verdict.json to an outcome. An expected failure does not make the outcome invalid."""
+    results = msgspec.convert(verdict["checkers"], list[Result])
+    decoded = decode_verdict(verdict)
+    plays = decoded.scenarios
+    if not trial.is_for_shrinker:  # a search says what none of its runs has reached
+        results = [each for each in results if each.checker != SCENARIOS]
+    findings = real_findings(trial.script, verdict, results) if verdict["verdict"] == Verdict.INVALID else []
+    unexpected = tuple(finding for finding in findings if not finding.expected)
+    reasons, missing_counts = _why_unknown(verdict, results)
+    reach = None if trial.is_for_shrinker or plays else _measure(trial, verdict, folder)  # it guides only episodes
+    if reach and not findings and (stall := _describe_stall(reach)):
+        reasons, missing_counts = (stall, *reasons), {}
+    if unexpected:
+        search_verdict = Verdict.INVALID
+    elif reasons:
+        search_verdict = Verdict.UNKNOWN
+    else:
+        search_verdict = Verdict.VALID
+
+    if services := folder.info().options["services"]:  # the run may have corrected a guess about them
+        trial = replace(trial, choices={**trial.choices, "services": services})
+    return trial.outcome(
+        verdict=search_verdict,
+        findings=unexpected,
+        expected=tuple(finding for finding in findings if finding.expected),
+        reasons=reasons,
+        counts=coverage_counts(results),
+        shortfalls=missing_counts if search_verdict is Verdict.UNKNOWN else {},
+        faults={row["kind"]: row["effective"] for row in verdict["faults"] if row["effective"]},
+        promises=were_checked(decoded.promises),
+        forms=require_intact(folder.info()).forms,
+        reach=reach,
+        scenarios=tuple(play.brief for play in plays),
+        witness=witness_of(decoded, folder) if trial.is_for_shrinker else None,
+    )
+
+
+def _measure(trial: RealTrial, verdict: Mapping[str, Any], folder: RunFolder) -> Reach | None:
+    reach = measure(folder, decode_verdict(verdict).availability.failovers, trial.script, trial.episodes)
+    if reach is None:
+        return None
+    if trial.leaderless_cells and not reach.followers:
+        trial = _without_leader(trial)
+        folder.save_schedule(write_script(trial.script))  # a shrunk run takes the names of its episodes from there
+        return _measure(trial, verdict, folder)
+    return msgspec.structs.replace(
+        reach,
+        families=tuple(trial.families),
+        background=trial.background,
+        has_latency=trial.has_latency,
+        avoided=trial.avoided,
+        cells=trial.cells,
+    )
+
+
+def _without_leader(trial: RealTrial) -> RealTrial:
+    """Renames the episodes that were aimed at a leader, and so have hit a random node."""
+    by_key = {cell.key: cell for cell in trial.leaderless_cells}
+    cells = tuple(by_key.get(cell.key, cell) for cell in trial.cells)
+    names = {old.episode: new.episode for old, new in zip(trial.cells, cells, strict=True)}
+    episodes = [each._replace(name=names.get(each.name, each.name)) for each in trial.episodes]
+    faults = tuple(replace(each, episode=names.get(each.episode, each.episode)) for each in trial.script.faults)
+    script = replace(trial.script, faults=faults)
+    return replace(trial, cells=cells, leaderless_cells=(), episodes=episodes, script=script)
+
+
+def _why_unknown(verdict: Mapping[str, Any], results: Sequence[Result]) -> tuple[tuple[str, ...], dict[str, int]]:
+    """Returns the reasons for an unknown verdict, and the counts of operations and faults that were not reached.
+
+    A kind of fault that was never requested is no reason: the time limit cut it off, and a later run will have it.
+    Neither is one that the server does not have."""
+    cut_off = {row["kind"] for row in verdict["faults"] if not row["asked"]}
+    cut_off.update(kind for each in results for kind in each.details.get(Obstacle.UNSUPPORTED.value, ()))
+    others = [each for each in results if not (missing := shortfalls([each])) or not cut_off.issuperset(missing)]
+    return unknown_reasons(others), {name: count for name, count in shortfalls(others).items() if name not in cut_off}

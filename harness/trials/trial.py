@@ -1,0 +1,347 @@
+"""A trial is one run of a search. This module defines its `Outcome`, and runs a trial in the simulator.
+
+A simulated trial is checked in memory, and only its outcome goes into the search's journal. Runs on real nodes have
+outcomes too (trials/real_trial.py).
+"""
+
+from __future__ import annotations
+
+import time
+import traceback
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
+
+import msgspec
+
+from raftstorm.checkers.coverage.fault_coverage import FaultCoverage
+from raftstorm.checkers.coverage.form_coverage import FormCoverage
+from raftstorm.checkers.events import EventType
+from raftstorm.checkers.history import History, decode
+from raftstorm.checkers.limits import Limit
+from raftstorm.checkers.raft.scenario_log import Play
+from raftstorm.checkers.verdict import Result, Verdict, merge
+from raftstorm.harness.batch.runner import BatchRunner, Executor, WorkerDied
+from raftstorm.harness.checking.stored_run import check_run
+from raftstorm.harness.checking.verdict_json import serialize_anomalies
+from raftstorm.harness.errors import BadInput, RaftstormError
+from raftstorm.harness.options.experiment import Experiment, run_command
+from raftstorm.harness.options.plan import Plan, create_plan
+from raftstorm.harness.run.in_memory_check import check_simulated, explained
+from raftstorm.harness.schedules import Script
+from raftstorm.harness.trials.reach import Reach
+from raftstorm.results.analysis.failure_signature import Failure, FailureGroup, ObservedFailure
+from raftstorm.results.analysis.fix_evidence import Witness
+from raftstorm.results.analysis.same_failure import failure, failure_groups, flatten_groups, restore_groups
+from raftstorm.results.analysis.triggers import classes_in
+from raftstorm.results.storage.journal_lines import LineFormat
+from raftstorm.results.storage.migration import searches
+from raftstorm.results.storage.run_info import RunInfo
+from raftstorm.results.storage.store import create
+from raftstorm.results.storage.stored_verdict import StoredAnomaly, decode_verdict
+
+if TYPE_CHECKING:
+    from raftstorm.harness.simulation.simulate import Simulated
+
+
+DEFAULTS: Final[Mapping[str, Any]] = {"cluster": "sim", "workload": "all", "time-limit": 20.0, "rate": 60.0}
+"""Searches default to shorter runs with less load than `raftstorm run`, so that they cover more seeds."""
+FINAL_READS: Final = "final reads"
+ENDED_EARLY: Final = "an expected failure ended the run"
+
+
+@dataclass(frozen=True)
+class Trial:
+    experiment: Experiment
+    number: int = 0
+    script: Script | None = None
+    """Replaces the randomly generated faults and operations."""
+    coverage: bool = False
+    """True to collect the cluster states that the run reaches."""
+    choices: Mapping[str, Any] = field(default_factory=dict)
+    """The options of `experiment` that the search chose for this trial."""
+
+
+class Suspect(NamedTuple):
+    """The episode that those anomalies of a symptom followed which have the circumstances `after`."""
+
+    after: tuple[str, ...]
+    episode: int
+    is_alone: bool
+    """True if one of them has no related fault outside that episode."""
+
+
+class Finding(msgspec.Struct, frozen=True, omit_defaults=True):
+    """How a journal and `--json` store a run's `ObservedFailure`s with one signature, and the clearest one's text."""
+
+    checker: str
+    kind: str
+    text: str
+    rule: str = ""
+    """The id of the violated invariant, if the root cause is known."""
+    group: int = 0
+    """Symptoms of the same bug in a run share this number."""
+    expected: str = ""
+    """The `--expected` pattern that covers it."""
+    id: str = ""
+    """Derived from the other fields, so that the journal and `--json` have it."""
+    site: str = ""
+    """The error and the location of a crash."""
+    cannot_restart: bool = False
+    returned: bool = False
+    """True if the value that the anomaly calls lost was read again."""
+    after: tuple[tuple[str, ...], ...] = ()
+    """On real nodes, the different circumstances of its anomalies (results/analysis/triggers.py)."""
+    suspects: tuple[Suspect, ...] = ()
+    hides_others: bool = False
+    """True if it kept the run from showing other failures."""
+    has_leader: bool | None = None
+    lost: bool = False
+    errors: tuple[str, ...] | None = None
+    forms: tuple[tuple[tuple[str, ...], tuple[str, ...]], ...] = ()
+    """If the client has forms: the different pairs of an anomaly's circumstances and the forms that it used."""
+    limits: tuple[tuple[tuple[str, ...], Limit], ...] = ()
+    """The circumstances under which a limit of the servers' settings explains it, each with that limit."""
+
+    def observed(self) -> Iterator[ObservedFailure]:
+        """Yields a record for each of its circumstances and sets of forms. A simulated failure has neither."""
+        for after in self.after or [()]:
+            suspect = next((each for each in self.suspects if each.after == after), None)
+            for forms in [used for circumstances, used in self.forms if circumstances == after] or [()]:
+                yield ObservedFailure(
+                    self.failure,
+                    self.text,
+                    self.group,
+                    returned=self.returned,
+                    after=after,
+                    classes=classes_in(after),
+                    has_leader=self.has_leader,
+                    forms=forms,
+                    errors=self.errors,
+                    names_forms=bool(self.forms),
+                    episode=suspect.episode if suspect else None,
+                    has_one_suspect=bool(suspect and suspect.is_alone),
+                    hides_others=self.hides_others,
+                    limit=dict(self.limits).get(after),
+                )
+
+    def __post_init__(self) -> None:
+        msgspec.structs.force_setattr(self, "id", self.failure.id)
+
+    @property
+    def failure(self) -> Failure:
+        anomaly = StoredAnomaly(self.kind, self.text, self.checker, expected=self.expected)
+        signature = failure("", anomaly, self.rule)  # the failures of a search name no system
+        return msgspec.structs.replace(signature, site=self.site, cannot_restart=self.cannot_restart, lost=self.lost)
+
+
+class _Count(NamedTuple):
+    """How many operations of one type succeeded in a run, or how many faults of one kind took effect.
+
+    With too few, the run is unknown. Small runs often are, so a search only requires enough in all runs together."""
+
+    name: str
+    reached: int
+    needed: int
+
+
+def coverage_counts(results: Sequence[Result]) -> dict[str, int]:
+    """Returns the number of successful operations of each type, and of effective faults of each kind."""
+    return {count.name: count.reached for result in results for count in _counts(result)}
+
+
+def shortfalls(results: Sequence[Result]) -> dict[str, int]:
+    """Returns the minimums that a run did not reach, such as {"kill": 1} if no kill took effect.
+
+    The result is empty if the run is unknown for another reason too, since further runs cannot make up for that."""
+    minimums: dict[str, int] = {}
+    for result in results:
+        if result.verdict is Verdict.UNKNOWN:
+            too_low = {count.name: count.needed for count in _counts(result) if count.reached < count.needed}
+            if not too_low:
+                return {}
+            minimums |= too_low
+    return minimums
+
+
+def _counts(result: Result) -> Iterator[_Count]:
+    details = result.details
+    if "by_f" in details:  # a workload's statistics, by the type of operation (an event's `f`)
+        workload = result.checker.partition(":")[0]
+        for f, needed in details.get("minimum", {}).items():
+            yield _Count(f"{workload} {f}", details["by_f"].get(f, {}).get("ok", 0), needed)
+    if result.checker == FaultCoverage.name:
+        yield from (_Count(row["kind"], row["effective"], 1) for row in details.get("faults", ()))
+
+
+class Outcome(msgspec.Struct, frozen=True, kw_only=True):
+    """The result of a trial, as stored in the journal of a search or hunt."""
+
+    number: int = 0
+    seed: int
+    fork: tuple[str, ...] = ()
+    choices: dict[str, Any] = {}
+    """The options that the search chose for this trial."""
+    verdict: Verdict
+    findings: tuple[Finding, ...] = ()
+    expected: tuple[Finding, ...] = ()
+    """The findings that `--expected` covers. They do not make the verdict invalid."""
+    reasons: tuple[str, ...] = ()
+    """Why the verdict is unknown."""
+    counts: dict[str, int] = {}
+    """The number of successful operations of each type, and of effective faults of each kind."""
+    shortfalls: dict[str, int] = {}
+    """The required value of each count that is too low, if nothing else makes the verdict unknown."""
+    error: str | None = None
+    """The traceback of a harness error that ended the trial."""
+    virtual_s: float = 0.0
+    cpu_s: float = 0.0
+    wall_s: float = 0.0
+    """A run on real nodes took this long, from starting its cluster to its verdict."""
+    digest: str = ""
+    faults: dict[str, int] = {}
+    """The number of faults that took effect, by kind."""
+    states: tuple[tuple[int, float], ...] = ()
+    """The fingerprint of each cluster state, with the time in seconds at which it was first reached."""
+    windows: dict[str, int] = {}
+    """How often a simulated node entered each window, which is a step of a protocol such as an election (key WINDOW),
+    and how often it was interrupted there (key WINDOW:INTERRUPTION)."""
+    promises: dict[str, bool] = {}
+    """On real nodes, whether the run checked each promise."""
+    forms: FormCoverage | None = None
+    reach: Reach | None = None
+    """The figures of a run on real nodes."""
+    witness: Witness | None = None
+    """What a trial of a reduced schedule has done. Its directory is not kept if it passes."""
+    scenarios: tuple[Play, ...] = ()
+
+    @property
+    def groups(self) -> list[FailureGroup]:
+        return groups_of(self.findings)
+
+
+OUTCOME_LINES: Final = LineFormat[Outcome](Outcome, searches.OUTCOME_STEPS)
+
+
+def groups_of(findings: Iterable[Finding]) -> list[FailureGroup]:
+    records = {(each.group, each.failure): [*each.observed()] for each in findings}
+    return [
+        FailureGroup(tuple(each for first in group.evidence for each in records[first.group, first.failure]))
+        for group in restore_groups(own[0] for own in records.values())
+    ]
+
+
+TrialRunner = BatchRunner[Trial, Outcome]
+
+
+def trial_runner(executor: Executor) -> TrialRunner:
+    return BatchRunner(executor, run_trial, outcome_of_dead_worker)
+
+
+def outcome_of_dead_worker(trial: Trial, error: RaftstormError) -> Outcome:
+    """Turns the death of a worker into a harness error, so that its batch continues. Raises any other error."""
+    if not isinstance(error, WorkerDied):
+        raise error
+    return Outcome(number=trial.number, seed=trial.experiment.seed or 0, verdict=Verdict.UNKNOWN, error=str(error))
+
+
+def run_trial(trial: Trial) -> Outcome:
+    """Simulates and checks one trial.
+
+    Raises BadInput if the node cannot be simulated; other errors go in the outcome."""
+    seed = trial.experiment.seed
+    assert seed is not None
+    started_s = time.process_time()
+    try:
+        outcome = _simulate(trial, seed)
+    except BadInput:
+        raise
+    except Exception:
+        outcome = Outcome(seed=seed, verdict=Verdict.UNKNOWN, error=traceback.format_exc())
+    cpu_s = round(time.process_time() - started_s, 3)
+    return msgspec.structs.replace(outcome, number=trial.number, fork=trial.experiment.fork, cpu_s=cpu_s)
+
+
+def _simulate(trial: Trial, seed: int) -> Outcome:
+    # The simulator must be imported after the node source is loaded.
+    from raftstorm.harness.simulation.coverage import Coverage
+    from raftstorm.harness.simulation.simulate import simulate
+
+    coverage = Coverage() if trial.coverage else None
+    plan = create_plan(trial.experiment, trial.script)
+    simulated = simulate(plan, observer=coverage, track_windows=trial.script is None)
+    history = decode(b"".join(simulated.history))
+    results = check_simulated(simulated, history)
+    verdict, reasons = merge(result.verdict for result in results), unknown_reasons(results)
+    findings = first_findings(results, simulated, history) if verdict is Verdict.INVALID else ()
+    if findings and all(finding.expected for finding in findings):  # expected failures do not make a trial invalid
+        if not any(phase["name"] == FINAL_READS for phase in simulated.phases):
+            reasons = (ENDED_EARLY,)
+        verdict = Verdict.UNKNOWN if reasons else Verdict.VALID
+    is_unknown_to_checkers = verdict is Verdict.UNKNOWN and ENDED_EARLY not in reasons
+    return Outcome(
+        seed=seed,
+        verdict=verdict,
+        findings=tuple(finding for finding in findings if not finding.expected),
+        expected=tuple(finding for finding in findings if finding.expected),
+        reasons=reasons,
+        counts=coverage_counts(results),
+        shortfalls=shortfalls(results) if is_unknown_to_checkers else {},
+        windows=dict(sorted(simulated.windows.items())),
+        virtual_s=round(simulated.end / 1e9, 3),
+        digest=simulated.digest,
+        faults=dict(_count_effective_faults(history)),
+        states=tuple((state, round(at / 1e9, 6)) for state, at in coverage.fingerprints()) if coverage else (),
+    )
+
+
+def unknown_reasons(results: Iterable[Result]) -> tuple[str, ...]:
+    return tuple(f"{result.checker}: {result.reason}" for result in results if result.verdict is Verdict.UNKNOWN)
+
+
+def first_findings(results: Iterable[Result], simulated: Simulated, history: History) -> tuple[Finding, ...]:
+    """Returns the findings of an invalid simulated run, after tracing its anomalies to their causes."""
+    verdict = {"verdict": Verdict.INVALID.value, "anomalies": serialize_anomalies(results)}
+    return findings_in(explained(verdict, simulated, history))
+
+
+def findings_in(verdict: Mapping[str, Any]) -> tuple[Finding, ...]:
+    """Returns the findings in the content of a verdict.json."""
+    return tuple(map(_finding_of, flatten_groups(failure_groups(RunInfo(), decode_verdict(verdict)))))
+
+
+def _finding_of(observed: ObservedFailure) -> Finding:
+    signature = observed.failure
+    return Finding(
+        checker=": ".join(filter(None, (signature.workload, signature.checker))),
+        kind=signature.kind,
+        text=observed.text,
+        rule=signature.rule,
+        group=observed.group,
+        expected=signature.pattern,
+        site=signature.site,
+        cannot_restart=signature.cannot_restart,
+        returned=observed.returned,
+        lost=signature.lost,
+        errors=observed.errors,
+    )
+
+
+def _count_effective_faults(history: History) -> Counter[str]:
+    return Counter(
+        event.f
+        for event in history.nemesis
+        if event.type is EventType.OK and isinstance(event.value, dict) and event.value.get("action") == "begin"
+    )
+
+
+def store_simulation(plan: Plan, path: Path) -> str:
+    """Repeats a simulation into a new run directory, checks it, and returns its digest. Raises StoreError."""
+    from raftstorm.harness.simulation.record import record
+
+    folder = create(path.parent, path.name)
+    simulated = record(plan, folder, command=run_command(plan.experiment))
+    check_run(folder)
+    return simulated.digest

@@ -1,0 +1,96 @@
+"""Worker processes: pool size, crashes and cleanup."""
+
+from __future__ import annotations
+
+import os
+import signal
+import subprocess
+import sys
+import time
+
+import pytest
+
+from raftstorm.harness.batch import local_executors
+from raftstorm.harness.batch.local_executors import ProcessExecutor, WorkerDied
+from raftstorm.harness.batch.runner import BatchRunner
+from raftstorm.harness.interrupts import interruptible
+from raftstorm.harness.options.experiment import Experiment
+from raftstorm.harness.trials.trial import Trial
+from tests.paths import ROOT
+
+pytestmark = pytest.mark.processes
+
+OWNER = f"""
+from {__name__} import Experiment, ProcessExecutor, Trial, pid_or_crash, time
+executor = ProcessExecutor(1)
+print(executor.submit(pid_or_crash, Trial(Experiment())).result(), flush=True)
+time.sleep(60)
+"""
+
+
+def pid_or_crash(trial: Trial) -> int:
+    if trial.number == 1:
+        os._exit(1)
+    return os.getpid()
+
+
+def test_crashed_worker_loses_only_its_own_task() -> None:
+    with ProcessExecutor(2) as executor:
+        runner = BatchRunner(executor, pid_or_crash, lambda trial, error: error)
+        results = {trial.number: result for trial, result in runner.run(Trial(Experiment(), n) for n in range(4))}
+    assert isinstance(results.pop(1), WorkerDied)
+    assert [isinstance(pid, int) and pid != os.getpid() for pid in results.values()] == [True] * 3
+
+
+def interrupt_twice_and_hang(trial: Trial) -> None:
+    for number in (signal.SIGINT, signal.SIGTERM):
+        os.kill(trial.number, number)
+    time.sleep(60)
+
+
+def test_the_second_interrupt_ends_a_worker_that_hangs(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(local_executors, "ABORT_GRACE_S", 0.1)
+    with ProcessExecutor(1) as executor, interruptible(print):
+        future = executor.submit(interrupt_twice_and_hang, Trial(Experiment(), os.getpid()))
+        with pytest.raises(KeyboardInterrupt):
+            [time.sleep(0.05) for _ in range(1200)]
+    assert isinstance(future.exception(), WorkerDied)
+
+
+def test_pool_size_follows_cpu_affinity(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(os, "cpu_count", lambda: 64)
+    monkeypatch.setattr(os, "sched_getaffinity", lambda pid: {4, 5, 6}, raising=False)
+    with ProcessExecutor() as executor:
+        assert executor.capacity == 3
+
+
+def test_workers_exit_with_their_parent() -> None:
+    owner = subprocess.Popen([sys.executable, "-c", OWNER], cwd=ROOT, stdout=subprocess.PIPE)
+    assert owner.stdout is not None
+    worker = int(owner.stdout.readline())
+    owner.send_signal(signal.SIGKILL)
+    owner.wait()
+    owner.stdout.close()
+    until = time.monotonic() + 30
+    while _is_running(worker):
+        assert time.monotonic() < until
+        time.sleep(0.05)
+
+
+def terminate_fork_server(trial: Trial) -> bool:
+    os.kill(os.getppid(), signal.SIGTERM)
+    time.sleep(0.2)
+    return signal.SIGTERM in signal.pthread_sigmask(signal.SIG_BLOCK, [])
+
+
+def test_sigterm_reaches_workers_but_not_their_fork_server() -> None:
+    program = OWNER.replace("pid_or_crash", "terminate_fork_server").replace("time.sleep(60)", "")
+    assert subprocess.check_output([sys.executable, "-c", program], cwd=ROOT, text=True) == "False\n"
+
+
+def _is_running(pid: int) -> bool:
+    try:
+        with open(f"/proc/{pid}/stat") as file:
+            return file.read().rpartition(")")[2].split()[0] != "Z"
+    except OSError:
+        return False

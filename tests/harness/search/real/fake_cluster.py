@@ -1,0 +1,119 @@
+"""Plays a search's schedules on paper. An event occurs only in its situation, and only an armed trigger sees it."""
+
+from collections import Counter, defaultdict
+
+from raftstorm.checkers.faults.crash_points import read_crash_point
+from raftstorm.checkers.verdict import Verdict
+from raftstorm.harness.nemesis.commands import Begin, Load
+from raftstorm.harness.search.real.strategy import RealStrategy
+from raftstorm.harness.trials.avoidance import blamed_labels_of
+from raftstorm.harness.trials.reach import Played, Reach, WriteOutage, awaited_by
+from raftstorm.harness.trials.situations import CATCH_UP, ELECTION, START_UP, STEADY
+
+EVENTS = {
+    STEADY: ["disk sync wal", "disk write wal"],
+    ELECTION: ["disk write vote", "disk sync vote; unsynced: truncation of vote", "log became leader"],
+    START_UP: ["disk truncate wal", "disk create lock", "log replaying"],
+    CATCH_UP: ["disk rename snap", "disk sync wal; unsynced: new data of snap", "log installing snapshot"],
+}
+CRASHES = ("kill", "power", "terminate")
+SNAPSHOT_WRITES = 30
+OVERHEAD_S = 8
+
+
+def matches(step, event):
+    if "points" not in step:
+        return step["on"] == event
+    point, wanted = read_crash_point(event.removeprefix("disk ")), read_crash_point(step["points"][0])
+    return (point.call, point.path) == (wanted.call, wanted.path) and {*wanted.unsynced} <= {*point.unsynced}
+
+
+class FakeRun:
+    def __init__(self, trial, followers, total_crash_s):
+        self.trial, self.followers, self.total_crash_s = trial, followers, total_crash_s
+        self.seen, self.fired, self.armed = defaultdict(Counter), [], {}
+        self.missed_writes = Counter()
+        self.episodes, self.elections, self.rate = [], 0, trial.choices.get("rate") or 100
+
+    def occur(self, situation):
+        for event in EVENTS[situation]:
+            self.seen[event][situation] += 1
+            for trigger, step in [*self.armed.items()]:
+                if matches(step, event):
+                    self.fired.append((event, self.armed.pop(trigger)["do"]))
+
+    def begin(self, name, fault):
+        if fault.episode:
+            self.episodes.append([fault.episode, 1.0])
+        if fault.kind == "trigger":
+            self.armed[name] = fault.exact["steps"][0]
+        elif fault.kind in (*CRASHES, "partition", "pause"):
+            self.missed_writes[name] = 0
+        if fault.kind in CRASHES and fault.variant == "all":
+            self.episodes[-1][1] += self.total_crash_s
+
+    def end(self, name, fault):
+        if (fault.end_when.fired or fault.kind != "trigger") and (self.rate or self.armed):
+            self.occur(STEADY)
+        self.armed.pop(name, None)
+        if fault.kind in CRASHES:
+            self.occur(START_UP)
+        if self.missed_writes.pop(name, 0) >= SNAPSHOT_WRITES and "threshold=2" in self.trial.choices["param"]:
+            self.occur(CATCH_UP)
+
+    def play(self):
+        script, clock_s = self.trial.script, 0.0
+        faults = {f"f{number}": fault for number, fault in enumerate(script.faults, start=1)}
+        for entry in script.commands():
+            writes = (entry.at_s - clock_s) * self.rate / 2 + (entry.condition.writes if entry.condition else 0)
+            self.missed_writes.update(dict.fromkeys(self.missed_writes, writes))
+            if self.episodes:
+                self.episodes[-1][1] += entry.at_s - clock_s
+            clock_s = entry.at_s
+            if isinstance(entry.command, Load):
+                self.rate = entry.command.per_second
+                continue
+            assert self.rate or not entry.condition.writes, "it waits for writes that no client sends"
+            away = [f"{faults[name].variant} {faults[name].exact}" for name in self.missed_writes]
+            if self.followers and entry.condition.new_leader and any("leader" in each for each in away):
+                self.elections += 1
+                self.occur(ELECTION)
+            name = entry.command.fault
+            (self.begin if isinstance(entry.command, Begin) else self.end)(name, faults[name])
+        assert self.rate == (self.trial.choices.get("rate") or 100), "the load was not restored"
+        return self.outcome()
+
+    def outcome(self):
+        trial, seconds = self.trial, sum(seconds for _, seconds in self.episodes)
+        planned = {episode.name: episode for episode in trial.episodes}
+        played = [(planned.get(name), name, seconds) for name, seconds in self.episodes]
+        reach = Reach(
+            seconds=seconds,
+            writes=round(100 * seconds),
+            elections=self.elections,
+            followers=self.followers,
+            failovers_s=(0.5,) * self.elections,
+            episodes=tuple(
+                Played(e.family, name, seconds, True, e.choices, blamed_labels_of(e), WriteOutage(0.5, False))
+                for e, name, seconds in played
+                if e
+            ),
+            background=trial.background,
+            cells=trial.cells,
+            avoided=trial.avoided,
+            families=tuple(trial.families),
+            events={event: dict(counts) for event, counts in self.seen.items()},
+            armed=tuple(pair for fault in trial.script.faults for pair in awaited_by(fault.exact or {})),
+            interrupted=tuple(self.fired),
+        )
+        faults = dict(Counter(fault.kind for fault in trial.script.faults))
+        return trial.outcome(verdict=Verdict.VALID, reach=reach, faults=faults, wall_s=seconds + OVERHEAD_S)
+
+
+def search(space, runs, earlier=(), *, followers=2, total_crash_s=0, first_seed=100):
+    """Returns the new trials and all outcomes. Each run is planned from the outcomes alone, as after --resume."""
+    trials, outcomes = [], list(earlier)
+    for number in range(len(outcomes), len(outcomes) + runs):
+        trials.append(RealStrategy(space, outcomes).trial(number, first_seed + number))
+        outcomes.append(FakeRun(trials[-1], followers, total_crash_s).play())
+    return trials, outcomes

@@ -1,0 +1,49 @@
+"""Each entry of a search has a reproducer that says "Gone" once its own bug is fixed, and never before."""
+
+import json
+import shlex
+from itertools import combinations, product
+
+import pytest
+
+from tests.command import command_output
+from tests.harness.search.real import planted_bugs
+from tests.sampling import slow_after
+
+pytestmark = [pytest.mark.virtual_time, pytest.mark.heavy]
+OPTIONS = ("--system", planted_bugs.__file__, "--cluster=local", "--nodes=1", "--rate=20", "--json")
+PLANTED = ["+".join(bugs) for count in (1, 2) for bugs in combinations(planted_bugs.SYMPTOMS, count)]
+
+
+def search(bugs, *arguments):
+    return json.loads(command_output("explore", *OPTIONS, f"--param=bugs={bugs}", *arguments)[1])["bugs"]
+
+
+def is_gone(entry, bugs, *arguments):
+    code, out, error = command_output(*shlex.split(entry["command"])[1:], f"--param=bugs={bugs}", *arguments)
+    assert code != 3, error
+    print(out)
+    return "\nGone: " in out
+
+
+@pytest.mark.parametrize("case", slow_after(1, [" ".join(each) for each in product(PLANTED, ("first", "all"))]))
+def test_only_the_fix_of_its_own_bug_passes_a_reproducer(case):
+    bugs, extent = case.split()
+    entries = search(bugs, "--minutes=2", f"--seed={PLANTED.index(bugs)}", *["--keep-going"] * (extent == "all"))
+    assert entries
+    for entry in entries:
+        assert entry["experiment"]
+        [own] = (bug for bug in bugs.split("+") if entry["id"].startswith(planted_bugs.SYMPTOMS[bug]))
+        assert not is_gone(entry, bugs, "--runs=1" if entry["rate"] else "--runs=3")  # as the summary asks
+        assert not is_gone(entry, f"{own}+another fix")
+        is_vague = entry["id"].endswith("not-linearizable")  # any wrong data may be the same bug
+        assert is_gone(entry, "fixed" if is_vague else bugs.replace(own, "fixed"))
+
+
+@pytest.mark.slow
+def test_the_shrink_command_of_each_entry_keeps_that_entry():
+    entries = search("unsynced+garbled", "--keep-going", "--minutes=1", "--nemesis=kill,compact")
+    assert len({entry["id"].partition(":")[0] for entry in entries}) == 2
+    for entry in entries:
+        shrunk = json.loads(command_output(*shlex.split(entry["shrink_command"])[1:], "--json")[1])
+        assert {each["id"].partition(":")[0] for each in shrunk["failures"]} == {entry["id"].partition(":")[0]}

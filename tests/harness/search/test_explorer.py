@@ -1,0 +1,105 @@
+"""Stopping, journaling and resuming a search, with fake trials."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from pathlib import Path
+
+import pytest
+
+from raftstorm.harness.batch.local_executors import InlineExecutor
+from raftstorm.harness.batch.progress import BatchProgress
+from raftstorm.harness.batch.runner import BatchRunner
+from raftstorm.harness.errors import BadInput
+from raftstorm.harness.search.explorer import Explorer
+from raftstorm.harness.search.search_store import SearchSettings, SearchStore, create_search, open_search
+from raftstorm.harness.trials.trial import Outcome, Trial
+from tests.harness.search.helpers import experiment, outcome
+
+Work = Callable[[Trial], Outcome]
+
+
+def store(folder: Path) -> SearchStore:
+    return create_search(folder, SearchSettings(options={}, first_seed=10, version="0"))
+
+
+def work(trial: Trial) -> Outcome:
+    """Fail every fifth trial. Each trial reaches one shared state and one unique state."""
+    seed = trial.experiment.seed or 0
+    return outcome(
+        seed,
+        found=trial.number % 5 == 4,
+        states=(1, 2 + trial.number),
+        number=trial.number,
+        faults={"kill": 2},
+    )
+
+
+def explore(
+    search: SearchStore, runs: int, *, keep_going: bool = False, work: Work = work
+) -> tuple[Explorer, list[Outcome]]:
+    explorer = Explorer(experiment(), search, keep_going=keep_going)
+    return explorer, [
+        found for _, found in explorer.explore(BatchRunner(InlineExecutor(), work), BatchProgress(), runs)
+    ]
+
+
+def test_stops_at_the_first_failure(tmp_path: Path) -> None:
+    explorer, found = explore(store(tmp_path / "a"), 100)
+    assert [outcome.seed for outcome in found] == [14]
+    assert explorer.totals.runs == 5
+    assert len(explorer.totals.states) == 6
+    assert explorer.totals.faults["kill"] == 10
+    assert explorer.totals.virtual_s == 100.0
+
+
+def test_keep_going(tmp_path: Path) -> None:
+    explorer, found = explore(store(tmp_path / "a"), 12, keep_going=True)
+    assert [outcome.seed for outcome in found] == [14, 19]
+    assert explorer.totals.runs == 12
+
+
+def test_resumed_search_equals_an_uninterrupted_one(tmp_path: Path) -> None:
+    whole, stopped = store(tmp_path / "whole"), store(tmp_path / "stopped")
+    expected, _ = explore(whole, 20, keep_going=True)
+    for _ in range(4):
+        resumed, _ = explore(open_search(stopped.folder), 5, keep_going=True)
+    assert list(whole.journal.read()) == list(open_search(stopped.folder).journal.read())
+    assert resumed.totals == expected.totals
+
+
+def test_incomplete_entry_is_repeated(tmp_path: Path) -> None:
+    search = store(tmp_path / "a")
+    explore(search, 3)
+    path = search.folder / "trials.jsonl"
+    path.write_bytes(path.read_bytes()[:-20])
+    explore(open_search(search.folder), 2)
+    assert [outcome.number for outcome in open_search(search.folder).journal.read()] == [0, 1, 2, 3]
+
+
+def test_harness_error_makes_the_search_inconclusive(tmp_path: Path) -> None:
+    def fails(trial: Trial) -> Outcome:
+        return outcome(trial.experiment.seed or 0, number=trial.number, error="a traceback")
+
+    explorer, found = explore(store(tmp_path / "a"), 3, work=fails)
+    assert not found
+    assert len(explorer.totals.errors) == 3
+    assert explorer.totals.verdict == "unknown"
+
+
+def test_invalid_search_directory(tmp_path: Path) -> None:
+    with pytest.raises(BadInput, match="not a search directory"):
+        open_search(tmp_path)
+    (tmp_path / "explore.json").write_text("{}")
+    with pytest.raises(BadInput, match="is corrupt"):
+        open_search(tmp_path)
+    store(tmp_path / "a")
+    with pytest.raises(BadInput, match="exists: choose another"):
+        store(tmp_path / "a")
+
+
+def test_corrupt_journal(tmp_path: Path) -> None:
+    search = store(tmp_path / "a")
+    (search.folder / "trials.jsonl").write_text('{"seed": 1}\n')
+    with pytest.raises(BadInput, match="line 1"):
+        list(search.journal.read())

@@ -1,0 +1,238 @@
+"""The three answers after a change, and what counts as a change."""
+
+import tomllib
+from functools import cache
+from types import SimpleNamespace
+
+import pytest
+from msgspec import to_builtins
+from msgspec.structs import asdict, replace
+
+from raftstorm.checkers.raft.polled_invariants import NAME as RAFT_POLLS
+from raftstorm.harness.backends.compose.images import dockerignore_advice
+from raftstorm.harness.backends.source_digest import digest_of_files
+from raftstorm.harness.errors import BadInput
+from raftstorm.harness.provenance.fingerprint import Fingerprint
+from raftstorm.harness.provenance.stored_code import IMAGES_SIGNATURE, sign_images, trusted_images
+from raftstorm.harness.schedules.writing import toml
+from raftstorm.harness.shrink.replay.confirmation import Attempt, Baseline, Tally, answer, stored_baseline
+from raftstorm.harness.trials.witnesses import needs_of
+from raftstorm.results.analysis.expected_patterns import matching_pattern
+from raftstorm.results.analysis.failure_signature import Failure
+from raftstorm.results.analysis.same_failure import sightings_in
+from raftstorm.results.storage.run_info import decode_run
+from raftstorm.results.storage.stored_verdict import decode_verdict
+from tests.results.test_same_failure import sighting
+
+LOST = sighting("lost/power")
+OUTAGE = replace(LOST, failure=Failure("", "", "recovery", "no-recovery"))
+UNRECORDED = {"sighting": OUTAGE, "promises": (), "possible_promises": ("recovery", "failover")}
+OLD = Fingerprint(test="t", built="a", sources="a")
+FIXED = replace(OLD, built="b", sources="b")
+PARTLY_FIXED = replace(OLD, built="c", sources="c")
+UNCOMMITTED = Fingerprint(test="t")
+PASS = Attempt(
+    {"power": 1}, fingerprint=FIXED, sightings=[], promises={"set": True, "durability": True, "no-crashes": True}
+)
+EXPECTED = replace(LOST, failure=replace(LOST.failure, pattern="lost"))
+FAIL = replace(PASS, sightings=[LOST])
+TERM_FELL, STALLED = (
+    replace(PASS, unknown="it ended early", sightings=[replace(LOST, failure=Failure("", "", RAFT_POLLS, kind, rule))])
+    for kind, rule in [("term-went-back", "terms-only-grow"), ("no-progress", "everybody-catches-up")]
+)
+RARER = [replace(each, fingerprint=PARTLY_FIXED) for each in (PASS, FAIL)]
+
+
+@pytest.mark.parametrize(
+    ("rate", "attempts", "earlier", "text", "needed"),
+    [
+        ((5, 5), [PASS] * 3, [], "Gone: it It occurred in 5 of 5 runs before a change of the build, and in 0 of 3", 0),
+        ((5, 5), [PASS], [PASS] * 2, "Gone", 0),
+        ((5, 5), [replace(PASS, sightings=[sighting("stale/power")])] * 3, [], "may now show as: stale", 0),
+        ((5, 5), [replace(PASS, sightings=[sighting("stale/cut")])] * 3, [], "Gone", 0),
+        ((5, 5), [PASS], [replace(PASS, sightings=[sighting("stale/power")])] * 2, "may now show as: stale", 0),
+        ((0, 0), [PASS] * 3, [replace(FAIL, fingerprint=OLD)] * 5, "Gone", 0),
+        ((5, 5), [PASS, FAIL], [], "Still fails: it It has occurred in 1 of 2 runs", 0),
+        ((5, 5), [PASS] * 9, [FAIL], "Still fails", 0),
+        ((5, 5), [PASS] * 3, [*RARER, replace(FAIL, fingerprint=replace(OLD, built="d", sources="d"))], "1 of 2", 16),
+        ((5, 5), [PASS] * 3, [replace(FAIL, fingerprint=PARTLY_FIXED)], "Gone", 0),
+        ((5, 5), [replace(FAIL, fingerprint=OLD)], [], "Reproduced", 0),
+        ((5, 5), [PASS], [], "1 run without it may be luck", 1),
+        ((5, 5), [replace(PASS, fingerprint=OLD)] * 99, [], "no change", 0),
+        ((5, 5), [replace(PASS, fingerprint=replace(OLD, built="again"))] * 9, [], "no change", 0),
+        ((5, 5), [replace(PASS, fingerprint=replace(OLD, sources="with a README"))] * 9, [], "no change", 0),
+        ((5, 5), [replace(PASS, fingerprint=replace(FIXED, test="shorter"))] * 9, [], "is unknown", 0),
+        ((5, 5), [replace(PASS, faults={})] * 9, [], "only 0 of 1 power fault took effect", 0),
+        ((5, 5), [replace(PASS, unknown="no reads")] * 9, [], "inconclusive (no reads)", 0),
+        ((5, 5), [replace(PASS, sightings=[EXPECTED]), *[PASS] * 9], [], "power failure (expected)", 0),
+        ((5, 5), [replace(PASS, unknown="no reads"), PASS, PASS], [], "Not every run counts", 2),
+        ((5, 5), [TERM_FELL, PASS, PASS] * 2, [], "Not every run counts", 2),
+        ((5, 5), [replace(PASS, skipped_restart=True)] * 9, [], "the final restart was skipped", 0),
+        ((5, 5), [replace(PASS, promises={"set": False})] * 9, [], '"set" was not checked', 0),
+        ((5, 5), [PASS], [replace(PASS, promises=None)] * 9, "its checks were not recorded", 1),
+        ((1, 3), [PASS] * 99, [], "too uncertain (1 of 3 runs): go back", 0),
+        ((1, 3), [PASS] * 99, [replace(PASS, fingerprint=OLD)] * 14, "too uncertain (1 of 17 runs): shrink", 0),
+        ((1, 3), [PASS] * 9, [replace(FAIL, fingerprint=OLD)] * 2, "Gone", 0),
+        ((2, 2), [PASS] * 9, [], "Gone", 0),
+        ((0, 5), [PASS] * 99, [], "shrink the run", 0),
+        ((5, 5), [replace(PASS, sightings=[sighting("lost/none")])] * 9, [], "as: lost, without any fault", 0),
+        ((5, 5), [replace(PASS, fingerprint=UNCOMMITTED)] * 9, [], "commit yours", 0),
+        ((5, 5), [replace(PASS, fingerprint=UNCOMMITTED)] * 9, [replace(FAIL, fingerprint=OLD)], "commit yours", 0),
+        ((5, 5), [PASS] * 3, [replace(each, fingerprint=UNCOMMITTED) for each in (PASS, FAIL)], "in 5 of 5 runs", 0),
+    ],
+)
+def test_the_answer(rate, attempts, earlier, text, needed):
+    result = answer(Baseline(LOST, {"power": 1}, ("set",), fingerprint=OLD, rate=Tally(*rate)), attempts, earlier)
+    assert text in " ".join(result.describe("it").split())
+    assert result.runs_needed == needed
+
+
+@pytest.mark.parametrize(
+    ("ended", "passes"), [([], 2), ([TERM_FELL], 4), ([TERM_FELL] * 3, 4), ([TERM_FELL] * 9, 10), ([STALLED] * 3, 8)]
+)
+def test_runs_that_another_safety_rule_has_ended_need_only_be_outnumbered(ended, passes):
+    rule = "snapshots-replace-other-logs"
+    violation = replace(LOST, failure=Failure("", "", RAFT_POLLS, "log-behind-snapshot", rule))
+    baseline = Baseline(violation, {}, promises=("set",), fingerprint=OLD, rate=Tally(5, 5))
+    passed = replace(PASS, promises={"set": True, rule: True})
+    answers = [answer(baseline, [*ended, *[passed] * count]).conclusion for count in (passes - 1, passes)]
+    assert answers == ["nothing-shown", "gone"]
+
+
+@pytest.mark.parametrize(
+    ("recorded", "run", "is_gone"),
+    [
+        ({"promises": ("durability",)}, {}, True),
+        ({"promises": ("durability",)}, {"promises": {"set": True}}, False),
+        ({"promises": ("durability",)}, {"promises": {"set": True, "durability": False}}, False),
+        ({"promises": ("set",), "needs_restart": False}, {"skipped_restart": True}, True),
+        ({"promises": ("no-crashes",)}, {"withdrawn": ("no-crashes@n1",)}, False),
+        ({"promises": ("no-crashes",), "withdrawn": ("no-crashes@n1",)}, {"withdrawn": ("no-crashes@n1",)}, True),
+        (UNRECORDED, {"promises": {"recovery": True, "failover": False}}, False),
+        (UNRECORDED, {"promises": {"recovery": True}}, True),
+        ({"promises": ()}, {}, False),
+        ({"read_mode": "default"}, {"read_mode": "default"}, True),
+        ({"read_mode": "default"}, {"read_mode": "linearizable"}, False),
+    ],
+)
+def test_only_runs_that_checked_the_violated_promise_count(recorded, run, is_gone):
+    baseline = replace(Baseline(LOST, {}, ("set",), fingerprint=OLD, rate=Tally(5, 5)), **recorded)
+    assert (answer(baseline, [replace(PASS, **run)] * 9).conclusion == "gone") is is_gone
+
+
+@pytest.mark.heavy
+@pytest.mark.parametrize("measured", [0, 1, 2, 3, 5])
+@pytest.mark.parametrize("has_control", [False, True])
+def test_a_remaining_bug_is_called_gone_less_than_one_time_in_twenty(measured, has_control):
+    """Sums over every outcome of the measurement and the control, for every true rate."""
+
+    @cache
+    def result(failed, runs):
+        return answer(Baseline(LOST, {}, ("set",), fingerprint=OLD, rate=Tally(failed, runs)), [PASS])
+
+    @cache
+    def risk(rate, failed=0, runs=0):
+        if runs < measured or (has_control and result(failed, runs).needs_control):
+            return rate * risk(rate, failed + 1, runs + 1) + (1 - rate) * risk(rate, failed, runs + 1)
+        assert result(failed, runs).conclusion != "gone"
+        more = result(failed, runs).runs_needed
+        return more and (1 - rate) ** (1 + more)
+
+    assert max(risk(percent / 100) for percent in range(1, 100)) < 0.05
+
+
+def exit_at(site):
+    return crash_at(f"exit code {site}")
+
+
+def crash_at(site):
+    crash = sighting("crash/kill")
+    return replace(crash, failure=replace(crash.failure, site=site))
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "conclusion"),
+    [
+        (exit_at("1 after logging elected"), exit_at("1 after logging connected"), "still-fails"),
+        (crash_at("nil map at log.go"), crash_at("no table at log.go"), "nothing-shown"),
+        (crash_at("nil map at log.go"), crash_at("nil map at wal.go"), "nothing-shown"),
+        (crash_at("nil map at log.go"), crash_at("bad index at wal.go"), "gone"),
+        (exit_at("1 after logging elected"), crash_at("cannot reload"), "nothing-shown"),
+        (replace(OUTAGE, has_leader=False), replace(OUTAGE, has_leader=True), "nothing-shown"),
+        (OUTAGE, replace(OUTAGE, has_leader=True), "still-fails"),
+        (exit_at("1 without an error message"), exit_at("1 after logging connected"), "still-fails"),
+        (exit_at("1 after logging elected"), exit_at("1 without an error message"), "still-fails"),
+        (exit_at("1 after logging elected"), exit_at("2 after logging connected"), "gone"),
+        (sighting("vague/cut"), sighting("stale/cut"), "nothing-shown"),
+        (sighting("vague/cut"), sighting("crash/cut"), "gone"),
+    ],
+)
+def test_a_failure_that_only_looks_different_is_not_gone(before, after, conclusion):
+    attempts = [replace(PASS, sightings=[after], promises=PASS.promises | {"recovery": True})] * 9
+    assert answer(Baseline(before, {}, ("set",), fingerprint=OLD, rate=Tally(5, 5)), attempts).conclusion == conclusion
+
+
+def test_a_pattern_for_a_silent_exit_covers_one_with_a_last_line():
+    pattern = "node failed containing exit code 1 without an error message"
+    assert matching_pattern(exit_at("1 after logging elected").failure, "", [pattern]) == pattern
+
+
+@pytest.mark.parametrize(
+    ("name", "counts"),
+    [
+        ("src/main.go", True),
+        ("results/table.go", True),
+        ("Dockerfile", True),
+        ("results/runs/index.sqlite", False),
+        ("elsewhere/it/run.json", False),
+        (".git/index", False),
+        ("docs/a.md", False),
+        ("output.log", False),
+        ("bugs/lost.toml", False),
+        ("bugs/bug-report.md", False),
+    ],
+)
+def test_only_sources_change_a_build_context(tmp_path, name, counts):
+    (tmp_path / ".dockerignore").write_text("docs\nDockerfile\n")
+    before = digest_of_files(tmp_path, is_build_context=True)
+    (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+    (tmp_path / name).write_text("seed = 1\n[reproduces]\n")
+    assert (digest_of_files(tmp_path, is_build_context=True) != before) is counts
+
+
+def test_only_images_that_this_user_has_run_are_run_again(monkeypatch, tmp_path):
+    run = {"images": {"db": {"id": "a"}}, "tested": {IMAGES_SIGNATURE: sign_images({"db": "a"})}}
+    assert trusted_images(decode_run(run)) == {"db": "a"}
+    assert trusted_images(decode_run(run | {"images": {"db": {"id": "b"}}})) == {}
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
+    assert trusted_images(decode_run(run)) == {}
+
+
+def test_a_damaged_table_is_refused():
+    with pytest.raises(BadInput, match="`reproduces` in it is invalid"):
+        stored_baseline({"reproduces": {"rate": {"failed": 2, "runs": 1}}}, "it")
+
+
+@pytest.mark.parametrize(
+    ("context", "ignored", "advises"),
+    [(".", "", True), (".", "results/", False), (".", "*", False), ("app", "", False)],
+)
+def test_results_in_a_build_context_are_pointed_out(tmp_path, monkeypatch, context, ignored, advises):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / ".dockerignore").write_text(ignored)
+    project = SimpleNamespace(services=dict.fromkeys("ab", SimpleNamespace(build={"context": context})))
+    assert ["`results` to .dockerignore" in each for each in dockerignore_advice(project)] == [True] * advises
+
+
+def test_a_violation_is_not_gone_while_its_consequence_remains():
+    rule = "one-leader-a-term"
+    violation = {"checker": RAFT_POLLS, "kind": "two-leaders", "text": "two led", "details": {"rule": rule}}
+    loss = {"checker": "set: set-full", "kind": "lost", "text": "1 was lost"}
+    cause = {"rule": rule, "text": "two led", "claims": [{"text": "two led"}], "anomalies": [0, 1]}
+    verdict = {"anomalies": [violation, loss], "cause": cause}
+    needs = needs_of(next(iter(sightings_in(decode_verdict(verdict)))), decode_verdict(verdict), PASS)
+    table = to_builtins(Baseline(**asdict(needs), fingerprint=OLD, rate=Tally(5, 5)))
+    baseline = stored_baseline(tomllib.loads(f"reproduces = {toml(table)}"), "reproducer.toml")
+    for kind, is_alike in (("lost-element", True), ("duplicated", False)):
+        attempt = replace(PASS, sightings=[*sightings_in(decode_verdict({"anomalies": [loss | {"kind": kind}]}))])
+        assert ("may now show as" in answer(baseline, [attempt] * 9).reason) == is_alike

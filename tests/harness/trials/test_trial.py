@@ -1,0 +1,70 @@
+"""Trials are simulated and checked in memory, deterministically."""
+
+from __future__ import annotations
+
+import pickle
+import shlex
+
+import pytest
+
+from raftstorm.checkers.verdict import Verdict
+from raftstorm.harness.cli.run import run
+from raftstorm.harness.options.plan import create_plan
+from raftstorm.harness.run.planning import build_experiment
+from raftstorm.harness.simulation.simulate import simulate
+from raftstorm.harness.trials.trial import Trial, run_command, run_trial
+from tests.harness.search.helpers import BUGGY, experiment, first_finding
+
+
+def test_failure_is_deterministic() -> None:
+    tried, outcome = first_finding(**BUGGY)
+    assert outcome.verdict is Verdict.INVALID
+    assert any(found.checker == "simulation" and found.kind == "safety" for found in outcome.findings)
+    again = run_trial(Trial(tried, coverage=True))
+    assert (again.digest, again.findings) == (outcome.digest, outcome.findings)
+    assert again.states
+    assert not outcome.states
+    assert pickle.loads(pickle.dumps(again)) == again
+
+
+@pytest.mark.heavy
+def test_unknown_verdict_has_no_findings() -> None:
+    outcome = run_trial(Trial(experiment(rate=1, time_limit=2, nemesis="none")))
+    assert outcome.verdict is Verdict.UNKNOWN
+    assert outcome.reasons
+    assert not outcome.findings
+    assert outcome.error is None
+
+
+def test_harness_error_is_recorded(monkeypatch: pytest.MonkeyPatch) -> None:
+    def fail(*arguments: object, **options: object) -> None:
+        raise ZeroDivisionError("by us")
+
+    monkeypatch.setattr("raftstorm.harness.simulation.simulate.simulate", fail)
+    outcome = run_trial(Trial(experiment()))
+    assert outcome.verdict is Verdict.UNKNOWN
+    assert "by us" in (outcome.error or "")
+
+
+@pytest.mark.heavy
+def test_fork_keeps_the_earlier_history() -> None:
+    plain, forked = (simulate(create_plan(experiment(time_limit=3, fork=fork))) for fork in ((), ("1.5:1",)))
+    common = sum(1 for one, other in zip(plain.history, forked.history, strict=False) if one == other)
+    before = [line for line in plain.history if int(line.split(b'"time":')[1].split(b",")[0]) < 1_500_000_000]
+    assert len(before) > 20
+    assert forked.history[: len(before)] == before
+    assert common < len(plain.history)
+    assert forked.digest != plain.digest
+
+
+def test_run_command_recreates_the_experiment() -> None:
+    tried = experiment(fork=("1.5:2", "3:1:network+machine"), nodes=3, **BUGGY)
+    words = shlex.split(run_command(tried))
+    assert words[:2] == ["raftstorm", "run"]
+    parsed = run.make_context("run", words[2:]).params
+    given = {
+        name.replace("_", "-"): value
+        for name, value in parsed.items()
+        if value is not None and name not in ("as_json", "debug", "experiment", "verbose")
+    }
+    assert build_experiment(given) == tried
