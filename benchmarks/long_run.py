@@ -34,6 +34,7 @@ from raftstorm.harness.driver.coordinator import Coordinator
 from raftstorm.harness.driver.parts import Environment
 from raftstorm.harness.driver.recorder import MemoryRecorder
 from raftstorm.harness.driver.status_monitor import Monitor
+from raftstorm.harness.fault_sources import create_fault_source
 from raftstorm.harness.plugins.node import Layout, Node
 from raftstorm.harness.plugins.node.capabilities import Capabilities
 from raftstorm.harness.plugins.system import Status
@@ -41,6 +42,7 @@ from raftstorm.harness.progress import Progress
 from raftstorm.harness.run.planning import read_plan
 from raftstorm.harness.run.real.exit_watcher import TICK_S, ExitWatcher
 from raftstorm.harness.runtime_tuning import tune_process
+from raftstorm.harness.steering.fault_source import steer
 from raftstorm.harness.world.real import RealWorld
 from raftstorm.results.storage.store import RunFolder
 
@@ -59,7 +61,8 @@ async def observe(folder: RunFolder) -> None:
     environment = Environment(world, plan.system, [*nodes.values()], Capabilities())
     monitor = Monitor(world, plan.system, environment.nodes, len, wall_base_ns=WALL_BASE_NS)
     recorder, watcher = MemoryRecorder(world.now), ExitWatcher(world, plan.system, environment.nodes, monitor)
-    coordinator = Coordinator(plan, environment, monitor, recorder, nullcontext, {})
+    coordinator = Coordinator(plan, environment, monitor, recorder, nullcontext, create_fault_source, {})
+    steering = steer(coordinator.main)
     observers = [Progress().observe, watcher.observe, monitor.leadership.observe, *recorder._observers]
     polls, exits = deque(folder.statuses()), deque(msgspec.convert(folder.run()["exits"], list[ServerExit]))
 
@@ -83,7 +86,7 @@ async def observe(folder: RunFolder) -> None:
             for server in watcher._servers:
                 watcher._is_due(server)
             coordinator.backend_steps.progress.observe_polls()
-            coordinator.main.steering.status()
+            steering.status()
 
 
 def check_online(folder: RunFolder) -> dict | None:

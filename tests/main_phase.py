@@ -35,10 +35,10 @@ def extend_main_phase(patch: Callable[[object, str, object], None] = setattr) ->
 
 
 def _operations(main: MainPhase) -> Generator:
-    plan, mix = main._plan, main._parts.mix
+    plan, mix = main._plan, main.parts.mix
     assert not (plan.script and plan.script.operations), "scripted operations cannot be extended"
     evidence = Evidence(plan, mix.owner)
-    main._parts.recorder.subscribe(evidence.observe)
+    main.parts.recorder.subscribe(evidence.observe)
     timed = mix.main()
     assert isinstance(timed, TimeLimit)
     extended = gen.time_limit(plan.experiment.time_limit + MAX_EXTENSION_S, timed.generator)

@@ -24,7 +24,7 @@ from raftstorm.harness.batch.sequential_runs import Series, SeriesRun, WorkerRun
 from raftstorm.harness.checking.time_budgets import available_cpus
 from raftstorm.harness.errors import RaftstormError
 from raftstorm.harness.interrupts import interruptible
-from raftstorm.harness.options.plan import Plan
+from raftstorm.harness.options.plan import Plan, Share
 from raftstorm.harness.scenarios.shared_list import ListState, SharedList
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.stored_verdict import decode_verdict
@@ -99,7 +99,7 @@ class ScenarioClusters:
         plan, folder = self._series.create(self._series.plan.with_scenarios(names))
         state.owners[names[0]] = folder.name
         if not plan.backend.simulated:  # a simulated run depends only on its options
-            plan = replace(plan, shared_list=self._list._replace(run=folder.name))
+            plan = replace(plan, share=Share(self._list.path, folder.name))
         return SeriesRun(plan, folder)
 
     def _play_own(self, executor: Executor) -> None:

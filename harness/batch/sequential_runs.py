@@ -16,10 +16,9 @@ from raftstorm.harness.batch.machine_load import CpuMeter, affordable_jobs
 from raftstorm.harness.checking.time_budgets import available_cpus
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.options.experiment import Experiment
-from raftstorm.harness.options.plan import Plan
+from raftstorm.harness.options.plan import Plan, Share
 from raftstorm.harness.progress import PlainDisplay, Progress, RunConsole, display
 from raftstorm.harness.run import dispatch
-from raftstorm.harness.scenarios.shared_list import SharedList
 from raftstorm.results.storage.phase_names import phase_label
 from raftstorm.results.storage.store import RunFolder
 
@@ -41,13 +40,13 @@ class WorkerRun:
     cluster_name: str | None
     folder: RunFolder
     cache: dict[str, Any]
-    shared_list: SharedList | None
+    share: Share | None
 
     def execute(self) -> tuple[dict[str, Any], bool]:
         try:
             with shared_between_runs(self.cache):
                 plan = replace(self.planner()[0], experiment=self.experiment, cluster_name=self.cluster_name)
-                run = SeriesRun(replace(plan, shared_list=self.shared_list), self.folder)
+                run = SeriesRun(replace(plan, share=self.share), self.folder)
                 return execute_with_display(run, is_shown=False)
         except CannotRun as error:  # its subclasses cannot all be rebuilt in another process
             raise CannotRun(str(error)) from None
@@ -84,7 +83,7 @@ class Series:
 
     def for_worker(self, run: SeriesRun) -> WorkerRun:
         plan, folder = run
-        return WorkerRun(self.planner, plan.experiment, plan.cluster_name, folder, dict(self.cache), plan.shared_list)
+        return WorkerRun(self.planner, plan.experiment, plan.cluster_name, folder, dict(self.cache), plan.share)
 
     def create(self, plan: Plan) -> SeriesRun:
         if self.fresh_seeds and self.started and not plan.clock_rates:  # the seed chooses those rates
@@ -105,8 +104,6 @@ def execute_with_display(
     progress = Progress(now_s=lambda: time.monotonic() - started_s, notices=notices)
     with display(progress) if is_shown else PlainDisplay(progress, RunConsole(quiet=True)) as output:
         progress.on_refresh = lambda: on_refresh(progress.phase == phase_label("main"), output.echo)
-        if run.plan.shared_list is not None and not is_shown:
-            progress.on_play = run.plan.shared_list.report
         if notices is None:
             output.echo(f"run {run.folder.name}, seed {run.plan.experiment.seed}, in {run.folder.path}")
         try:

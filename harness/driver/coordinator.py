@@ -25,7 +25,7 @@ from raftstorm.checkers.promises import CONVERGENCE, is_promised
 from raftstorm.harness import plugins
 from raftstorm.harness.driver.load.cold_data import COUNTING, LOADING, ColdDataSteps
 from raftstorm.harness.driver.load.workload_mix import read_limit_s
-from raftstorm.harness.driver.main_phase import MainPhase
+from raftstorm.harness.driver.main_phase import FaultSource, MainPhase
 from raftstorm.harness.driver.parts import Environment, Parts
 from raftstorm.harness.driver.real_steps import RealSteps
 from raftstorm.harness.driver.recorder import Recorder
@@ -88,7 +88,7 @@ def planned_steps(plan: Plan, system: System) -> list[PlannedStep]:
 class Coordinator:
     """Runs the workloads and the nemesis together.
 
-    `manual_faults` are the fault kinds that a user may request during the run; None disables steering.
+    `manual_faults` are the fault kinds that a user may request during the run.
     """
 
     def __init__(
@@ -98,6 +98,7 @@ class Coordinator:
         monitor: Monitor,
         recorder: Recorder,
         phase: Phase,
+        create_source: Callable[[MainPhase], FaultSource],
         manual_faults: Mapping[str, FaultKind] | None = None,
     ) -> None:
         monitor.unawaited = unawaited_nodes(plan)
@@ -108,7 +109,7 @@ class Coordinator:
         self.backend_steps = (
             SimulatedSteps(parts, LEADER_AFTER_HEAL_S) if plan.backend.simulated else RealSteps(parts, terms)
         )
-        self.main = MainPhase(parts, manual_faults, terms.limit_s)
+        self.main = MainPhase(parts, self.backend_steps, terms.limit_s, create_source)
         has_cold_data = COLD_DATA in plan.experiment.load_shape
         self.cold_data = ColdDataSteps(plan, parts.world, parts.client_nodes) if has_cold_data else None
         self._phase = phase
@@ -184,9 +185,9 @@ class Coordinator:
                 await self.cold_data.load()
         if not self.main.is_stopped():
             await self.backend_steps.before_faults(self.main)
-        experiment = self.parts.plan.experiment
-        with self._phase("main", None if experiment.scenario else experiment.time_limit):
-            await self.main.run(self.backend_steps.apply_load, self.backend_steps.play_with_conditions)
+        length_s = self.parts.plan.experiment.time_limit if self.main.source.has_fixed_length else None
+        with self._phase("main", length_s):
+            await self.main.run()
 
     # 2. Healing
 

@@ -1,31 +1,95 @@
-"""The main phase of a run: clients apply load, while a schedule or a user sends commands to the nemesis.
+"""The main phase of a run: clients apply load, while a `FaultSource` sends commands to the nemesis.
 
-In an interactive run, a user can inject faults while it executes.
+There are four sources: random faults and a schedule (timed_faults.py), a list of scenarios, and a user at the keyboard.
+harness/fault_sources.py chooses among them. Whatever the source, a user can also steer a run on real nodes.
 """
 
 from __future__ import annotations
 
+from abc import ABC, abstractmethod
 from collections.abc import Callable, Coroutine, Iterable, Mapping
-from random import Random
-from typing import Any
+from typing import Any, Protocol
 
-from raftstorm.checkers.events import LOAD, NEMESIS, Event, EventType
+from raftstorm.checkers.events import LOAD, NEMESIS, Event
+from raftstorm.checkers.raft.scenario_log import ScenarioLog
+from raftstorm.checkers.verdict import Anomaly
 from raftstorm.harness.driver.conditions import ConditionalSchedule
 from raftstorm.harness.driver.parts import Parts
-from raftstorm.harness.errors import BadInput
+from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.nemesis.commands import Begin, Command, End, Load, Stop
 from raftstorm.harness.nemesis.nemesis import leader_of
-from raftstorm.harness.nemesis.schedule import ScheduledCommand, generate_schedule, play_schedule, splice_schedules
+from raftstorm.harness.nemesis.schedule import ScheduledCommand, play_schedule
+from raftstorm.harness.options.experiment import Experiment
 from raftstorm.harness.options.load_shapes import BURSTS, burst_schedule
-from raftstorm.harness.plugins.fault import FaultKind
 from raftstorm.harness.plugins.generator import Generator
-from raftstorm.harness.scenarios.options import manual_scenario_faults
-from raftstorm.harness.scenarios.player import ScenarioPlayer
-from raftstorm.harness.steering.controller import Controller
 from raftstorm.harness.world.sync import Queue
 from raftstorm.results.storage.stored_verdict import Interruption
 
-Step = Callable[["MainPhase"], Coroutine[Any, Any, None]]
+Work = Coroutine[Any, Any, None]
+
+
+class ViolationFound(CannotRun):
+    """A source of faults has seen a violation, which decides the run."""
+
+    def __init__(self, message: str, anomaly: Anomaly) -> None:
+        super().__init__(message)
+        self.anomaly = anomaly
+
+
+class FaultSource(ABC):
+    """Decides which faults the main phase has, and when it is complete."""
+
+    has_fixed_length = True
+    """True if the phase is to last for the time limit."""
+    is_random = False
+    """True if it may leave out a kind of fault by chance, so that the run should try that kind afterwards."""
+    log: ScenarioLog | None = None
+    """What it has recorded for the checkers, beyond the history."""
+
+    def __init__(self, main: MainPhase) -> None:
+        self.main = main
+
+    async def before_load(self) -> None:  # noqa: B027 - most sources need the load
+        """Acts while there is no load. Raises ViolationFound."""
+
+    @abstractmethod
+    def during_load(self) -> Work:
+        """Returns the work that runs beside the load. It is cancelled when the load ends."""
+
+    def adapt_load(self, operations: Generator) -> Generator:
+        return operations
+
+    def stop(self) -> None:
+        """Ends the phase at a user's request, which is an interruption if it was incomplete."""
+        if not self.is_complete():
+            self.main.mark_interrupted()
+        self.main.parts.interpreter.stop()
+
+    def is_complete(self) -> bool:
+        return self.main.elapsed_ns >= int(self.main.parts.plan.experiment.time_limit * 1e9)
+
+    def as_played(self, experiment: Experiment) -> Experiment:
+        """Returns the options with which a replay does what this run has done."""
+        return experiment
+
+
+class Steering(Protocol):
+    """The part of a run that executes a user's commands."""
+
+    drawn: bool
+    """False while the user has switched the source's faults off."""
+
+    async def watch(self) -> None: ...
+
+    def over(self) -> None: ...
+
+
+class LoadSteps(Protocol):
+    """The steps of the main phase in which real and simulated runs differ."""
+
+    async def apply_load(self, main: MainPhase) -> None: ...
+
+    async def play_with_conditions(self, main: MainPhase, commands: Iterable[ScheduledCommand]) -> None: ...
 
 
 class _ScheduleSwitch:
@@ -50,14 +114,18 @@ class _ScheduleSwitch:
 
 
 class MainPhase:
-    """`manual_faults` are the fault kinds that a user may request during the run; None disables steering."""
-
-    def __init__(self, parts: Parts, manual_faults: Mapping[str, FaultKind] | None, recovery_s: float = 20.0) -> None:
-        self._parts, self._plan, self._world = parts, parts.plan, parts.world
+    def __init__(
+        self, parts: Parts, steps: LoadSteps, recovery_s: float, create_source: Callable[[MainPhase], FaultSource]
+    ) -> None:
+        self.parts, self._plan, self._world = parts, parts.plan, parts.world
+        self.steps = steps
+        self.recovery_s = recovery_s
+        """How long the system may take to recover from a fault."""
         self._began_ns: int | None = None
         self.is_over = False
         self.player: ConditionalSchedule | None = None
         """Plays a schedule that has conditions."""
+        self.steering: Steering | None = None
         self.interrupted: Interruption | None = None
         self.manual_requests: dict[str, Mapping[str, Any] | None] = {}
         """The details of the user's faults by id. Unlike the history, they show whether a node or a role was named."""
@@ -68,102 +136,18 @@ class MainPhase:
         self._commands: Queue[Any] = Queue(self._world)
         self._schedule_switch = _ScheduleSwitch(self._plan.experiment.rate, self._commands.put)
         parts.recorder.subscribe(self._forward_to_load)
-        self.steering = None if manual_faults is None else self._create_steering(manual_faults)
-        self._manual_faults, self._recovery_s = manual_faults or {}, recovery_s
-        self.scenarios = (
-            ScenarioPlayer(parts, self._plan.kinds, recovery_s, self.is_stopped)
-            if self._plan.experiment.scenario
-            else None
-        )
+        self.source = create_source(self)
 
-    def manual_scenarios(self) -> ScenarioPlayer:
-        """Returns the player of the scenarios that a user requests. Raises BadInput."""
-        plan = self._plan
-        if not plan.experiment.interactive:
-            raise BadInput("Scenarios can be requested only in a run that `raftstorm live` has started.")
-        if self.scenarios is None:
-            kinds = manual_scenario_faults(plan, self._manual_faults)
-            self.scenarios = ScenarioPlayer(self._parts, kinds, self._recovery_s, self.is_stopped)
-        return self.scenarios
-
-    def _create_steering(self, manual_faults: Mapping[str, FaultKind]) -> Controller:
-        steering = Controller(
-            self._world,
-            manual_faults,
-            [node.name for node in self._parts.nodes],
-            self._parts.monitor,
-            put=self._put_manual,
-            give_up=self._parts.nemesis.give_up,
-            finish=self._end_interactive_run,
-            load=self._plan.experiment.rate or None,
-            drawn=bool(self._plan.kinds),
-            plan=self._plan,
-            topology=self._plan.topology,
-        )
-        self._parts.recorder.subscribe(steering.observe)
-        return steering
-
-    def _forward_to_load(self, event: Event) -> None:
-        if event.process == NEMESIS and event.f == LOAD:
-            self._parts.interpreter.observe(event)
-        elif event.fault is not None:
-            self._parts.mix.observe_fault(event)
-
-    def _end_interactive_run(self) -> None:
-        if self.stopped_after_s is None:
-            self.stopped_after_s = self.elapsed_s
-            self._parts.interpreter.stop()
-
-    def stop(self) -> None:
-        """Ends the main phase gracefully. Healing and final reads still follow."""
-        if self._plan.experiment.interactive:  # it has no planned length, so this is no interruption
-            self._end_interactive_run()
-            return
-        is_early = self._elapsed_ns() < int(self._plan.experiment.time_limit * 1e9)
-        is_early |= self.player is not None and self.player.is_holding and not self.is_over
-        is_early |= bool(self._plan.experiment.scenario) and not self.is_over
-        if is_early and self.interrupted is None:
-            self.interrupted = Interruption(self.elapsed_s, self._plan.experiment.time_limit)
-        self._parts.interpreter.stop()
-
-    def end(self) -> None:
-        """Ends the main phase without counting that as an interruption. If it has not begun, it will be empty."""
-        if not self.is_over:
-            self.is_over = True
-            self._parts.interpreter.stop()
-
-    def is_stopped(self) -> bool:
-        return self.is_over or self.interrupted is not None or self.stopped_after_s is not None
-
-    def _elapsed_ns(self) -> int:
-        """Returns 0 before the main phase. The user can already stop the run while clock drift is being verified."""
-        return 0 if self._began_ns is None else self._world.now() - self._began_ns
-
-    @property
-    def elapsed_s(self) -> float:
-        return round(self._elapsed_ns() / 1e9, 3)
-
-    async def run(self, apply_load: Step, play_with_conditions: Step) -> None:
-        """The arguments are the steps in which real and simulated runs differ."""
+    async def run(self) -> None:
         self._began_ns = self._world.now()
-        if self.scenarios is not None and self._plan.experiment.scenario:
-            self._record_load(0)
-            if not await self.scenarios.play(self.scenarios.log.plays):
-                self.end()
-            self._record_load(self._plan.experiment.rate or None)
-        nemesis_task = self._world.spawn(self._parts.nemesis.run(self._commands), name="nemesis")
-        if self._plan.experiment.scenario:
-            schedule = self._end_after_enough_operations()
-        elif self._plan.script is not None and self._plan.script.has_conditions:
-            schedule = self._play_to_end(play_with_conditions)
-        else:
-            schedule = play_schedule(self._world, self.schedule(), self.put_scheduled)
-        schedules = [self._world.spawn(schedule, name="schedule")]
+        await self.source.before_load()
+        nemesis_task = self._world.spawn(self.parts.nemesis.run(self._commands), name="nemesis")
+        schedules = [self._world.spawn(self.source.during_load(), name="schedule")]
         if self._has_bursts():
             bursts = play_schedule(self._world, burst_schedule(self._plan.experiment.rate), self.put_scheduled)
             schedules.append(self._world.spawn(bursts, name="bursts"))
         try:
-            await apply_load(self)
+            await self.steps.apply_load(self)
         finally:
             self.is_over = True
             for task in schedules:
@@ -173,34 +157,15 @@ class MainPhase:
             if self.steering is not None:
                 self.steering.over()
 
-    def _record_load(self, per_second: float | None) -> None:
-        self._parts.recorder.record(process=NEMESIS, type=EventType.OK, f=LOAD, value={"per_second": per_second})
-
-    async def _end_after_enough_operations(self) -> None:
-        """A short load follows the scenarios, so that every workload can be checked."""
-        shortfall = self._parts.mix.shortfall()
-        self._parts.recorder.subscribe(shortfall.observe)
-        await self._world.sleep(1)
-        while shortfall.remains():
-            await self._world.sleep(0.1)
-        self._parts.interpreter.stop()
-
-    async def _play_to_end(self, play: Step) -> None:
-        await play(self)
-        if not self._plan.experiment.interactive:
-            self._parts.interpreter.stop()
+    # The load
 
     def operations(self) -> Generator:
         def leader() -> str | None:
-            return name if (name := leader_of(self._parts.monitor.view())) in self._plan.topology.client_nodes else None
+            return name if (name := leader_of(self.parts.monitor.view())) in self._plan.topology.client_nodes else None
 
-        forms = self._parts.forms
-        return self._parts.mix.main(self._world.now(), leader, forms.update_s if forms else 0.0)
-
-    def may_add_faults(self) -> bool:
-        is_switched_on = self.steering is None or self.steering.drawn
-        is_random = self._plan.script is None and not self._plan.experiment.scenario
-        return is_random and is_switched_on and not (self._plan.experiment.interactive or self.is_stopped())
+        forms = self.parts.forms
+        operations = self.parts.mix.main(self._world.now(), leader, forms.update_s if forms else 0.0)
+        return self.source.adapt_load(operations)
 
     def _has_bursts(self) -> bool:
         """Returns True if bursts of load must be generated.
@@ -211,35 +176,58 @@ class MainPhase:
             isinstance(each.command, Load) for each in scripted
         )
 
-    def schedule(self) -> Iterable[ScheduledCommand]:
-        if self._plan.script is not None:
-            return self._plan.script.commands()
-        commands = self._random_schedule(self._world.random("nemesis"))
-        begins_s = self._world.now() / 1e9
-        # A fork reseeds a simulation at some time. The faults from then on come from the fork's random stream.
-        for number, fork in enumerate(self._plan.experiment.forks, start=1):
-            if fork.at_s > begins_s and fork.touches("nemesis"):
-                after_fork = self._random_schedule(fork.stream(self._plan.experiment.seed or 0, "nemesis"))
-                commands = splice_schedules(commands, after_fork, fork.at_s - begins_s, f"-{number}")
-        return commands
+    def _forward_to_load(self, event: Event) -> None:
+        if event.process == NEMESIS and event.f == LOAD:
+            self.parts.interpreter.observe(event)
+        elif event.fault is not None:
+            self.parts.mix.observe_fault(event)
 
-    def _random_schedule(self, rng: Random) -> list[ScheduledCommand]:
-        return generate_schedule(
-            rng,
-            self._plan.kinds,
-            time_limit_s=self._plan.experiment.time_limit,
-            interval_s=self._plan.experiment.interval_s,
-            rarity=self._plan.experiment.rarity,
-            shape=self._plan.experiment.schedule_shape,
-            load=self._plan.experiment.rate if self._plan.experiment.swarm else 0.0,
-            aims_clocks=not self._plan.backend.simulated,  # a simulation has triggers for that
-            nodes=len(self._parts.nodes),
-        )
+    # The faults
 
     def put_scheduled(self, command: Command) -> None:
-        self._schedule_switch.send(command, is_on=self.steering is None or self.steering.drawn)
+        self._schedule_switch.send(command, is_on=self._is_switched_on())
 
-    def _put_manual(self, command: Command) -> None:
+    def put_manual(self, command: Command) -> None:
         if isinstance(command, Begin):
             self.manual_requests[command.fault] = command.exact
         self._commands.put(command)
+
+    def may_add_faults(self) -> bool:
+        return self.source.is_random and self._is_switched_on() and not self.is_stopped()
+
+    def _is_switched_on(self) -> bool:
+        return self.steering is None or self.steering.drawn
+
+    # The end
+
+    def stop(self) -> None:
+        """Ends the main phase as a signal does. Healing and final reads still follow."""
+        self.source.stop()
+
+    def finish(self) -> None:
+        """Ends the main phase as the command `stop` does, so that its length so far becomes its time limit."""
+        if self.stopped_after_s is None:
+            self.stopped_after_s = self.elapsed_s
+            self.parts.interpreter.stop()
+
+    def end(self) -> None:
+        """Ends the main phase because its outcome is decided. If it has not begun, it will be empty."""
+        if not self.is_over:
+            self.is_over = True
+            self.parts.interpreter.stop()
+
+    def mark_interrupted(self) -> None:
+        if self.interrupted is None:
+            self.interrupted = Interruption(self.elapsed_s, self._plan.experiment.time_limit)
+
+    def is_stopped(self) -> bool:
+        return self.is_over or self.interrupted is not None or self.stopped_after_s is not None
+
+    @property
+    def elapsed_ns(self) -> int:
+        """It is 0 before the main phase. The user can already stop the run while clock drift is being verified."""
+        return 0 if self._began_ns is None else self._world.now() - self._began_ns
+
+    @property
+    def elapsed_s(self) -> float:
+        return round(self.elapsed_ns / 1e9, 3)

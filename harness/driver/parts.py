@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
+from typing import Any
 
 from raftstorm.harness.driver.load.form_trials import FormTrials
 from raftstorm.harness.driver.load.interpreter import Interpreter
@@ -34,6 +35,12 @@ class Environment:
     nodes: Sequence[Node]
     capabilities: Capabilities
     forms: FormTrials | None = None
+    exits: Callable[[], Sequence[Mapping[str, Any]]] = tuple
+    """Returns the servers' exits so far, as run.json stores them."""
+    has_crashed: Callable[[], bool] = bool
+    show_activity: Callable[[str], object] = lambda text: None
+    """Shows what the run is doing at the moment, until the next call."""
+    echo: Callable[[str], object] = lambda text: None
 
 
 class Parts:
@@ -50,6 +57,9 @@ class Parts:
         self.plan, self.monitor, self.recorder = plan, monitor, recorder
         self.world, self.system, self.nodes = environment.world, environment.system, environment.nodes
         self.capabilities, self.forms = environment.capabilities, environment.forms
+        self.environment = environment
+        self.manual_faults = manual_faults
+        """The kinds of fault that a user may request during the run."""
         self.client_nodes = [node for node in self.nodes if node.name in plan.topology.client_nodes]
         experiment, simulated = plan.experiment, plan.backend.simulated
         options = replace(experiment.workload_options(traits(plan.system)), convergent_mode=convergent_mode(plan))

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Collection, Coroutine
+from collections.abc import Awaitable, Callable, Collection, Coroutine, Iterable
 from contextlib import suppress
 from functools import partial
 from math import inf
@@ -29,6 +29,7 @@ from raftstorm.harness.driver.recovery.tolerance_wait import is_loss_tolerated
 from raftstorm.harness.errors import ControlError, StartFailed
 from raftstorm.harness.nemesis.catch_up import Behind, wait_caught_up
 from raftstorm.harness.nemesis.nemesis import Nemesis
+from raftstorm.harness.nemesis.schedule import ScheduledCommand
 from raftstorm.harness.plugins.node.capabilities import SeesRetransmissions
 from raftstorm.harness.plugins.system import PreparesFinalReads, traits
 from raftstorm.harness.schedules import Script
@@ -109,7 +110,7 @@ class RealSteps:
                 main.end()
             await self._world.sleep(1)
 
-    async def play_with_conditions(self, main: MainPhase) -> None:
+    async def play_with_conditions(self, main: MainPhase, commands: Iterable[ScheduledCommand]) -> None:
         # A user who steers the run may inject faults of which the schedule knows nothing.
         waits = not self._plan.experiment.interactive
         has_episodes = any(fault.episode for fault in (self._plan.script or Script()).faults)
@@ -124,7 +125,7 @@ class RealSteps:
         self._parts.recorder.subscribe(main.player.observe)
         shortfall = self._parts.mix.shortfall()  # the successful operations that a verdict still needs
         self._parts.recorder.subscribe(shortfall.observe)
-        await main.player.play(main.schedule(), shortfall.remains, self._plan.experiment.rate or None)
+        await main.player.play(commands, shortfall.remains, self._plan.experiment.rate or None)
 
     async def _between_faults(self) -> bool:
         """Waits until the nodes serve and work advances. Returns False if either takes too long."""

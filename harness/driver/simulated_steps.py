@@ -6,7 +6,7 @@ replay to the same end, so these steps must not gain a wait, a task or a random 
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Coroutine
+from collections.abc import Awaitable, Callable, Coroutine, Iterable
 from typing import Any
 
 from raftstorm.harness.driver.conditions import ConditionalSchedule
@@ -16,6 +16,7 @@ from raftstorm.harness.driver.readiness import wait_leader
 from raftstorm.harness.driver.recovery import final_restart
 from raftstorm.harness.driver.recovery.convergence import convergent_mode
 from raftstorm.harness.nemesis.catch_up import Behind, Lag, wait_caught_up
+from raftstorm.harness.nemesis.schedule import ScheduledCommand
 
 
 class SimulatedSteps:
@@ -33,7 +34,7 @@ class SimulatedSteps:
     async def apply_load(self, main: MainPhase) -> None:
         await self._parts.interpreter.run(main.operations())
 
-    async def play_with_conditions(self, main: MainPhase) -> None:
+    async def play_with_conditions(self, main: MainPhase, commands: Iterable[ScheduledCommand]) -> None:
         main.player = ConditionalSchedule(
             self._parts.world,
             self._parts.monitor,
@@ -42,7 +43,7 @@ class SimulatedSteps:
             is_simulated=True,
         )
         self._parts.recorder.subscribe(main.player.observe)
-        await main.player.play(main.schedule())
+        await main.player.play(commands)
 
     async def heal(self, heal_all: Callable[[], Awaitable[None]]) -> None:
         await heal_all()

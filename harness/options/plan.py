@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import Annotated, Any
+from pathlib import Path
+from typing import Annotated, Any, NamedTuple
 
 import msgspec
 
@@ -32,7 +33,6 @@ from raftstorm.harness.plugins.topology import (
     with_role_leaders,
 )
 from raftstorm.harness.plugins.workload import Workload
-from raftstorm.harness.scenarios.shared_list import SharedList
 from raftstorm.harness.schedules import Script
 from raftstorm.harness.world.random_streams import stream
 
@@ -43,6 +43,13 @@ class RecordedCommand(msgspec.Struct, frozen=True, rename={"words": "do"}):
     event: int
     at_ns: int
     words: Annotated[tuple[str, ...], msgspec.Meta(min_length=1)]
+
+
+class Share(NamedTuple):
+    """The file through which several clusters divide the work of one experiment, and this run's name in it."""
+
+    path: Path
+    run: str
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -71,8 +78,8 @@ class Plan:
     """Whether all runs of a series use one seed, instead of consecutive ones."""
     cluster_name: str | None = None
     """Replaces the run's name as the name of its cluster, which must be unique on the machine."""
-    shared_list: SharedList | None = None
-    """Set if other clusters may take some of its scenarios."""
+    share: Share | None = None
+    """Set if other clusters may take some of its work."""
     keeps_sources: bool = False
     """Whether to store the code and the settings that a bug report quotes. They may contain passwords."""
     loses_setup: bool = False

@@ -128,7 +128,7 @@ def _record_and_check(
             loop.run(_record_until_interrupted(runner, display))
             control.enter_phase("judging")
             # The first signal lets the other clusters of a list stop in order, so it must not abort this one's check.
-            is_patient = plan.shared_list is not None and not runner.stopped
+            is_patient = plan.share is not None and not runner.stopped
             with interruptible(display.echo) if is_patient else abort_on_signal() as was_stopped:
                 verdict = _check(folder, progress, display, runner.run)
                 if keep_data and isinstance(runner, Runner) and verdict["verdict"] == Verdict.INVALID:

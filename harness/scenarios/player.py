@@ -23,9 +23,10 @@ from raftstorm.checkers.raft.scenario_log import Ending, Play, ScenarioLog, Step
 from raftstorm.checkers.runner import run_checkers
 from raftstorm.checkers.verdict import Anomaly
 from raftstorm.harness import plugins
+from raftstorm.harness.driver.main_phase import ViolationFound
 from raftstorm.harness.driver.parts import Parts
 from raftstorm.harness.driver.recovery.recovery_wait import recovery_terms
-from raftstorm.harness.errors import CannotRun, PluginError
+from raftstorm.harness.errors import PluginError
 from raftstorm.harness.options.stated_promises import withdrawals
 from raftstorm.harness.plugins.client import NULL, READ_MODES, SEQUENTIAL, STRONG_MODES, Completion, Invocation
 from raftstorm.harness.plugins.fault import FaultKind
@@ -53,7 +54,7 @@ from raftstorm.harness.scenarios.options import (
 from raftstorm.harness.scenarios.progress import Stalled, read_back, require_majority, serve, settle
 from raftstorm.harness.scenarios.requests import EXPIRING, ExpiringWorkload, Requests
 from raftstorm.harness.scenarios.scenario import Records, Witness
-from raftstorm.harness.scenarios.shared_list import Learnt, ListState
+from raftstorm.harness.scenarios.shared_list import Learnt, ListState, SharedList
 from raftstorm.harness.scenarios.stage import FIVE_NODES, MEMBER_NEEDS, MIN_STALL_S, SNAPSHOTS, Stage
 from raftstorm.harness.scenarios.violations import Finding, is_expected, judge
 from raftstorm.results.storage.masking import mask
@@ -65,10 +66,9 @@ MIN_STEP_S: Final = 6.0
 ELECTIONS_PER_STEP: Final = 10
 
 
-class ScenarioViolated(CannotRun):
+class ScenarioViolated(ViolationFound):
     def __init__(self, scenario: str, anomaly: Anomaly) -> None:
-        super().__init__(f"The run ended early, because of a violation during the scenario {scenario}.")
-        self.anomaly = anomaly
+        super().__init__(f"The run ended early, because of a violation during the scenario {scenario}.", anomaly)
 
 
 class Mistimed(NotReached):
@@ -101,6 +101,7 @@ class ScenarioPlayer:
         self.has_crashed: Callable[[], bool] = bool
         self._play = Play("", Ending.NOT_PLAYED)
         self._events: list[Event] = []
+        self._shared = SharedList(*plan.share) if plan.share else None
         self._unshared = ListState()
         self._listed: Mapping[str, str] = {}
         self._tolerated: list[Finding] = []
@@ -183,7 +184,7 @@ class ScenarioPlayer:
 
     async def play(self, plays: Sequence[Play]) -> bool:
         """Fills in these entries of `log`. Returns False if the main phase cannot go on. Raises ScenarioViolated."""
-        self._poller.observer, shared = self._add_poll, self._parts.plan.shared_list
+        self._poller.observer, shared = self._add_poll, self._shared
         try:
             self._tolerated = []
             for play in [*plays]:
@@ -207,7 +208,7 @@ class ScenarioPlayer:
 
     def _skip_dependents(self, plays: Sequence[Play]) -> None:
         """Each would take minutes on a fresh cluster, and not be reached."""
-        basic, shared = self._play, self._parts.plan.shared_list
+        basic, shared = self._play, self._shared
         if self._scenarios[basic.name].is_basic and basic.broken in basic.rules:
             for play in (each for each in plays if each.outcome is Ending.NOT_PLAYED):
                 if shared is None or shared.take(play.name):
@@ -420,7 +421,7 @@ class ScenarioPlayer:
     @contextmanager
     def _learnt(self) -> Iterator[Learnt]:
         """Yields what the command's clusters know, and hands any change to the others. It locks: await nothing."""
-        shared = self._parts.plan.shared_list
+        shared = self._shared
         with shared.edit() if shared else nullcontext(self._unshared) as state:
             yield state.learnt
 

@@ -25,6 +25,7 @@ from raftstorm.checkers.raft.catalog import APPLICATION, INVARIANTS, describe_vi
 from raftstorm.checkers.raft.scenario_log import ScenarioLog
 from raftstorm.checkers.units import NS
 from raftstorm.harness.driver.coordinator import LEADER_DEADLINE_S, Coordinator
+from raftstorm.harness.driver.main_phase import FaultSource, MainPhase, ViolationFound
 from raftstorm.harness.driver.parts import Environment
 from raftstorm.harness.driver.readiness import wait_leader
 from raftstorm.harness.driver.recorder import MemoryRecorder
@@ -32,11 +33,11 @@ from raftstorm.harness.driver.recovery.final_restart import RestartFailed, wants
 from raftstorm.harness.driver.recovery.replica_comparison import States
 from raftstorm.harness.driver.status_monitor import Monitor
 from raftstorm.harness.errors import CannotRun, HealFailed, RaftstormError
+from raftstorm.harness.fault_sources import create_fault_source
 from raftstorm.harness.nemesis.commands import kinds_for
 from raftstorm.harness.nemesis.trigger import is_triggered
 from raftstorm.harness.options.experiment import Experiment
 from raftstorm.harness.options.plan import Plan
-from raftstorm.harness.scenarios.player import ScenarioViolated
 from raftstorm.harness.schedules import Script
 from raftstorm.harness.simulation import swarm
 from raftstorm.harness.simulation.bundled.implementation import describe_node_error
@@ -51,6 +52,8 @@ from raftstorm.harness.simulation.machine import Oscillator
 from raftstorm.harness.simulation.random_node_settings import apply_settings
 from raftstorm.harness.simulation.safety import Violation, ViolationReport
 from raftstorm.harness.simulation.triggers.windows import WindowTracker
+from raftstorm.harness.steering.controller import Controller
+from raftstorm.harness.steering.fault_source import steer
 from raftstorm.harness.world.virtual import Halted, VirtualWorld
 from raftstorm.results.analysis.cause.consequences import may_delay
 from raftstorm.results.analysis.cause.direct_violations import SIMULATION
@@ -138,6 +141,8 @@ class Simulation:
         self._interactive = interactive
         self.coordinator: Coordinator | None = None
         """Set from the main phase on."""
+        self.steering: Controller | None = None
+        """Likewise, in an interactive simulation."""
         self.tracks_windows = False
         """Set this before `run` to get `Simulated.windows` even without triggers."""
         self._windows: WindowTracker | None = None
@@ -208,7 +213,7 @@ class Simulation:
             self._record_violation("safety", rule, text, **details)
             for machine in self.cluster.machines.values():
                 machine.write_final_trace()
-        except ScenarioViolated:
+        except ViolationFound:
             pass  # checking the run finds it again
         except RestartFailed as error:
             self._record_violation("liveness", "data-survives-a-restart", str(error))
@@ -255,8 +260,10 @@ class Simulation:
             available = kinds_for(environment.capabilities)
             manual_kinds = swarm.simulated(supported_kinds(available, cluster.implementation.features))
         self.coordinator = coordinator = Coordinator(
-            self._plan, environment, monitor, self.recorder, self._phase, manual_kinds
+            self._plan, environment, monitor, self.recorder, self._phase, self._create_fault_source, manual_kinds
         )
+        if self._interactive:
+            self.steering = steer(coordinator.main)
         if wants_final_restart(self._plan):
             await self._run_with_final_checks(coordinator)
         else:
@@ -264,6 +271,9 @@ class Simulation:
             await self._check_recovery(coordinator)
         liveness_task.cancel()
         monitor.stop()
+
+    def _create_fault_source(self, main: MainPhase) -> FaultSource:
+        return create_fault_source(main)
 
     async def _run_with_final_checks(self, coordinator: Coordinator) -> None:
         report = partial(self._record_violation, "quiescence")
@@ -367,7 +377,7 @@ class Simulation:
             outcome.logs[name] = machine.log
         if self.coordinator is not None:
             outcome.interrupted = self.coordinator.main.interrupted
-            outcome.scenarios = self.coordinator.main.scenarios.log if self.coordinator.main.scenarios else None
+            outcome.scenarios = self.coordinator.main.source.log
             outcome.states = self.coordinator.states
             outcome.planned_steps = [*self.coordinator.steps.values()]
             if self.coordinator.main.stopped_after_s is not None:

@@ -193,8 +193,7 @@ class Debugger:
 
     @property
     def _controller(self) -> Controller | None:
-        coordinator = self.simulation.coordinator
-        return None if coordinator is None else coordinator.main.steering
+        return self.simulation.steering
 
     # Commands.
 

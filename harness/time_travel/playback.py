@@ -62,8 +62,7 @@ class _Playback:
 
     @property
     def _steering(self) -> Controller | None:
-        coordinator = self.simulation.coordinator
-        return None if coordinator is None else coordinator.main.steering
+        return self.simulation.steering
 
     def _execute(self, words: Sequence[str]) -> None:
         verb, *arguments = words

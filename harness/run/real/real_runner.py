@@ -37,7 +37,6 @@ from raftstorm.checkers.limits import Limit, with_nodes
 from raftstorm.checkers.promises import NO_CRASHES, RAFT_INVARIANTS, RECOVERY, is_promised
 from raftstorm.checkers.raft.catalog import invariant_title
 from raftstorm.checkers.raft.polled_invariants import PROGRESS_RULES, PolledInvariants
-from raftstorm.checkers.raft.scenario_log import Play, Step
 from raftstorm.checkers.servers.node_logs import NodeLogs
 from raftstorm.checkers.servers.server_exits import ServerExit
 from raftstorm.harness import plugins
@@ -49,6 +48,7 @@ from raftstorm.harness.control_socket.server import ControlServer, wait_until_id
 from raftstorm.harness.driver.coordinator import Coordinator
 from raftstorm.harness.driver.load.form_trials import FormTrials
 from raftstorm.harness.driver.load.turns import has_turns, require_playable
+from raftstorm.harness.driver.main_phase import ViolationFound
 from raftstorm.harness.driver.parts import Environment
 from raftstorm.harness.driver.readiness import wait_leader
 from raftstorm.harness.driver.real_steps import RealSteps
@@ -64,6 +64,7 @@ from raftstorm.harness.errors import (
     ServerEnded,
     StartFailed,
 )
+from raftstorm.harness.fault_sources import create_fault_source
 from raftstorm.harness.nemesis.commands import kinds_for
 from raftstorm.harness.nemesis.power import FAULT as POWER
 from raftstorm.harness.nemesis.variant_subset import restrict_variants
@@ -95,7 +96,6 @@ from raftstorm.harness.run.real.stacks import StackCapture
 from raftstorm.harness.run.real.startup import complete_startup, require_formed, startup_timeout_s
 from raftstorm.harness.run.real.tcpdump import PacketCapture
 from raftstorm.harness.run.real.wake_up import WakeUp
-from raftstorm.harness.scenarios.player import ScenarioPlayer, ScenarioViolated
 from raftstorm.harness.schedules import write_script
 from raftstorm.harness.shell.disk_faults import sync_command
 from raftstorm.harness.shell.node_status import idle_worker_advice
@@ -103,6 +103,7 @@ from raftstorm.harness.shell.reachability_probe import peer_host_and_port
 from raftstorm.harness.shell.server import LOG, run_checked, start_node
 from raftstorm.harness.shell.sockets import read_sockets
 from raftstorm.harness.steering.controller import Controller
+from raftstorm.harness.steering.fault_source import steer
 from raftstorm.harness.world.real import RealWorld, start_background
 from raftstorm.results.analysis.expected_patterns import may_be_expected
 from raftstorm.results.analysis.failure_signature import Failure
@@ -111,7 +112,6 @@ from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.masking import mask
 from raftstorm.results.storage.phase_names import phase_label
 from raftstorm.results.storage.store import DATA, STACKS, RunFolder, make_folder, write_atomically
-from raftstorm.results.storage.untrusted_values import plain
 
 log = logging.getLogger("raftstorm")
 
@@ -296,6 +296,7 @@ class Runner:
         self._phases: list[dict[str, Any]] = []
         self._clock: Callable[[], int] = lambda: 0  # the run's time begins when the cluster is up
         self._coordinator: Coordinator | None = None
+        self._steering: Controller | None = None
         self._cutoff: asyncio.Timeout | None = None
         """A timeout around the running coordinator. It has no deadline until `stop` gives it one."""
         self.stopped = False
@@ -332,8 +333,8 @@ class Runner:
         command_handler = None
         if name == "main":
             self._control.cancel_startup = None
-            if self._coordinator is not None and self._coordinator.main.steering is not None:
-                command_handler = self._coordinator.main.steering.execute
+            if self._steering is not None:
+                command_handler = self._steering.execute
         phase = {"name": name, "begin": self._clock()}
         self._phases.append(phase)
         self._control.set_handler(command_handler)
@@ -343,16 +344,6 @@ class Runner:
         finally:
             self._control.set_handler(None)
             phase["end"] = self._clock()
-
-    def _show_step(self, play: Play, step: Step) -> None:
-        log.info("%s: %s", play.name, step.text)
-        self._progress.note(plain(f"{play.name}: {step.text}", 200))
-
-    def _show_outcome(self, play: Play) -> None:
-        self._progress.note("")
-        self._progress.on_play(play)
-        if not play.member_needs:
-            self._echo_detail(plain(play.line(), 1000))
 
     def _echo_detail(self, text: str) -> None:
         if self._progress.notices is None:
@@ -577,28 +568,32 @@ class Runner:
             recorder.subscribe(servers.settings.observe)
             cluster_capabilities = cluster.capabilities(world, self._system).without(self._plan.limitations)
             async with client_paths(world, self._plan, cluster.nodes, cluster_capabilities) as (nodes, capabilities):
-                environment = Environment(world, self._system, nodes, capabilities, self._forms)
+                environment = Environment(
+                    world,
+                    self._system,
+                    nodes,
+                    capabilities,
+                    self._forms,
+                    exits=lambda: msgspec.to_builtins(servers.watcher.exits),
+                    has_crashed=servers.has_crashed,
+                    show_activity=self._progress.note,
+                    echo=self._echo_detail,
+                )
                 self._coordinator = self._create_coordinator(environment, servers, recorder)
                 await self._run_watching_exits(self._coordinator, servers)
 
     def _create_coordinator(self, environment: Environment, servers: _Servers, recorder: Recorder) -> Coordinator:
-        def with_exits(player: ScenarioPlayer) -> ScenarioPlayer:
-            player.exits, player.has_crashed = lambda: msgspec.to_builtins(servers.watcher.exits), servers.has_crashed
-            return player
-
         variants = supported_variants(self._plan.backend, faulty_disks=self._plan.faulty_disks)
         manual_faults = restrict_variants(kinds_for(environment.capabilities), variants)
-        coordinator = Coordinator(self._plan, environment, servers.monitor, recorder, self._phase, manual_faults)
+        coordinator = Coordinator(
+            self._plan, environment, servers.monitor, recorder, self._phase, create_fault_source, manual_faults
+        )
         self._run_file.save(recovery=msgspec.to_builtins(coordinator.recovery_terms))
         assert isinstance(coordinator.backend_steps, RealSteps)
         coordinator.backend_steps.on_probed = servers.on_probed
-        if coordinator.main.steering is not None:
-            coordinator.main.steering.listen(self._control.publish)
-            coordinator.main.steering.read_log = servers.read_log
-            coordinator.main.steering.scenario_player = lambda: with_exits(coordinator.main.manual_scenarios())
-        if coordinator.main.scenarios is not None:
-            player = with_exits(coordinator.main.scenarios)
-            player.on_step, player.on_end = self._show_step, self._show_outcome
+        self._steering = steer(coordinator.main)
+        self._steering.listen(self._control.publish)
+        self._steering.read_log = servers.read_log
         if self.stopped:
             coordinator.main.stop()
         return coordinator
@@ -628,7 +623,7 @@ class Runner:
         experiment = self._plan.experiment
         if servers.accidents.refusal and servers.deployment.may_drop_disks:
             raise DiskUnusable(servers.accidents.refusal)
-        if not (experiment.interactive or experiment.keep or self._plan.shared_list):  # those cannot begin again
+        if not (experiment.interactive or experiment.keep or self._plan.share):  # those cannot begin again
             self.refusal_by_default_disk = servers.accidents.refusal
         if POWER.name in experiment.required_faults and _was_disk_unused(servers.nemesis):
             reason = Obstacle.NOTHING_WRITTEN.text
@@ -666,8 +661,8 @@ class Runner:
             background.append(world.spawn(self._watch_connections(world, cluster), name="connections"))
         try:
             await self._verify_drift(world, cluster)
-            if self._plan.experiment.interactive and coordinator.main.steering is not None:
-                background.append(world.spawn(self._stop_when_idle(coordinator.main.steering), name="idle"))
+            if self._plan.experiment.interactive and self._steering is not None:
+                background.append(world.spawn(self._stop_when_idle(self._steering), name="idle"))
                 background.append(world.spawn(run_online_checker(self._folder, self._control.publish), name="checker"))
             elif self._plan.experiment.time_limit >= LONG_RUN_S:
                 background.append(world.spawn(run_online_checker(self._folder, self._announce), name="checker"))
@@ -735,7 +730,7 @@ class Runner:
         except (StartFailed, HealFailed, RestartFailed):
             self._failed_to_recover = True
             raise
-        except ScenarioViolated as violation:
+        except ViolationFound as violation:
             self._failed_to_recover = violation.anomaly.details.get("rule") in PROGRESS_RULES
             self._run_file.save(violated=violation.anomaly.details.get("rule", violation.anomaly.kind))
             raise
@@ -759,10 +754,9 @@ class Runner:
         as_run = self._plan.experiment
         if (length_s := coordinator.main.extended_to_s or coordinator.main.stopped_after_s) is not None:
             as_run = msgspec.structs.replace(as_run, time_limit=length_s)
-        if (player := coordinator.main.scenarios) is not None:
-            self._run_file.save(scenarios=msgspec.to_builtins(player.log))
-            if as_run.scenario:  # without those that other clusters have taken
-                as_run = msgspec.structs.replace(as_run, scenario=tuple(play.name for play in player.log.plays))
+        as_run = coordinator.main.source.as_played(as_run)
+        if coordinator.main.source.log is not None:
+            self._run_file.save(scenarios=msgspec.to_builtins(coordinator.main.source.log))
         if as_run != self._plan.experiment:
             self._run_file.save(options=as_run.stored_options())
         if coordinator.main.manual_requests:

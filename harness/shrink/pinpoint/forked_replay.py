@@ -23,10 +23,11 @@ import msgspec
 
 from raftstorm.checkers.units import NS
 from raftstorm.harness.batch.journal import Journal
-from raftstorm.harness.driver.main_phase import MainPhase
+from raftstorm.harness.driver.main_phase import FaultSource, MainPhase, Work
+from raftstorm.harness.driver.timed_faults import RandomFaults
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.nemesis.commands import Command
-from raftstorm.harness.nemesis.schedule import ScheduledCommand, splice_schedules
+from raftstorm.harness.nemesis.schedule import ScheduledCommand, play_schedule, splice_schedules
 from raftstorm.harness.options.experiment import Experiment
 from raftstorm.harness.options.plan import Plan, create_plan
 from raftstorm.harness.schedules import Script
@@ -68,44 +69,47 @@ class _ForkableWorld(VirtualWorld):
         self._fork(fork)
 
 
-class _ForkableMainPhase(MainPhase):
-    """A main phase whose random fault schedule can be replaced during the run."""
+class _ForkableFaults(RandomFaults):
+    """Random faults whose schedule can be replaced during the run."""
 
-    _schedule_began_ns: int
-    _timetable: list[ScheduledCommand]
-    _issued: int = 0
+    _began_ns = 0
+    _timetable: list[ScheduledCommand] | None = None
+    _issued = 0
     """The number of scheduled commands issued so far."""
-    _forked: bool = False
+    _forked = False
 
-    def schedule(self) -> Iterable[ScheduledCommand]:
-        self._schedule_began_ns = self._world.now()
-        self._timetable = [*super().schedule()]
-        return self._timetable
+    def during_load(self) -> Work:
+        world = self.main.parts.world
+        self._began_ns = world.now()
+        self._timetable = [*self.commands()]
+        return play_schedule(world, self._timetable, self._put)
 
-    def put_scheduled(self, command: Command) -> None:
+    def _put(self, command: Command) -> None:
         if not self._forked:
             self._issued += 1
-            super().put_scheduled(command)
+            self.main.put_scheduled(command)
 
     def apply_fork(self, fork: Fork) -> None:
         """Switches to the remaining schedule of a run configured with this fork. Can be called only once."""
         assert not self._forked
-        if self._plan.script is not None:
+        if self._timetable is None:  # the main phase has not begun
             return
-        others = self._random_schedule(fork.stream(self._plan.experiment.seed or 0, "nemesis"))
-        mark = f"-{len(self._plan.experiment.forks) + 1}"
-        timetable = splice_schedules(self._timetable, others, fork.at_s - self._schedule_began_ns / NS, mark)
+        experiment = self.main.parts.plan.experiment
+        others = self.draw(fork.stream(experiment.seed or 0, "nemesis"))
+        mark = f"-{len(experiment.forks) + 1}"
+        timetable = splice_schedules(self._timetable, others, fork.at_s - self._began_ns / NS, mark)
         self._forked = True
-        self._world.spawn(self._feed(timetable[self._issued :]), name="schedule")
+        self.main.parts.world.spawn(self._feed(timetable[self._issued :]), name="schedule")
 
     async def _feed(self, rest: Iterable[ScheduledCommand]) -> None:
         """Sends the commands to the nemesis with exactly the timing of `play_schedule`, because the order of
         simultaneous commands affects the run."""
+        world = self.main.parts.world
         for timed in rest:
-            ahead_s = timed.at_s - (self._world.now() - self._schedule_began_ns) / NS
+            ahead_s = timed.at_s - (world.now() - self._began_ns) / NS
             if ahead_s > 0:
-                await self._world.sleep(ahead_s)
-            super().put_scheduled(timed.command)
+                await world.sleep(ahead_s)
+            self.main.put_scheduled(timed.command)
 
 
 class ForkableSimulation(Simulation):
@@ -116,16 +120,15 @@ class ForkableSimulation(Simulation):
         self._own_world = _ForkableWorld(plan.experiment.seed, plan.experiment.forks, before)
         super().__init__(plan, world=self._own_world)
 
-    def _phase(self, name: str, seconds: float | None = None) -> Any:
-        if name == "main" and self.coordinator is not None:
-            self.coordinator.main.__class__ = _ForkableMainPhase
-        return super()._phase(name, seconds)
+    def _create_fault_source(self, main: MainPhase) -> FaultSource:
+        source = super()._create_fault_source(main)
+        return _ForkableFaults(main) if source.is_random else source
 
     def apply_fork(self, fork: Fork) -> None:
         """Switches to the fork's random choices before the next event."""
         self._own_world.apply_fork(fork)
-        if self.coordinator is not None and isinstance(self.coordinator.main, _ForkableMainPhase):
-            self.coordinator.main.apply_fork(fork)
+        if self.coordinator is not None and isinstance(self.coordinator.main.source, _ForkableFaults):
+            self.coordinator.main.source.apply_fork(fork)
 
     def partial_result(self) -> Simulated:
         return self._collect()

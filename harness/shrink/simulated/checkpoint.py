@@ -16,7 +16,7 @@ import gc
 import os
 import signal
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import AbstractContextManager, suppress
+from contextlib import suppress
 from functools import partial
 from math import inf
 from multiprocessing import Pipe
@@ -27,12 +27,14 @@ import msgspec
 
 from raftstorm.checkers.events import Event
 from raftstorm.harness.batch.runner import WorkerDied
-from raftstorm.harness.driver.main_phase import MainPhase
+from raftstorm.harness.driver.main_phase import FaultSource, MainPhase
+from raftstorm.harness.driver.timed_faults import ScheduledFaults
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.schedule import ScheduledCommand
 from raftstorm.harness.plugins.generator import Context, Generator
 from raftstorm.harness.plugins.generator.base import Step
 from raftstorm.harness.plugins.generator.scripted import Play, play
+from raftstorm.harness.schedules import Script
 from raftstorm.harness.shrink.simulated.candidate import Candidate, Prefix, common_prefix
 from raftstorm.harness.shrink.simulated.candidate_simulation import CandidateSimulation, decide
 from raftstorm.harness.simulation.forking import fork
@@ -92,16 +94,17 @@ class _Operations(msgspec.Struct, frozen=True):
         return self
 
 
-class _ResumableMainPhase(MainPhase):
-    reader: _ScriptReader
+class _ResumableFaults(ScheduledFaults):
+    def __init__(self, main: MainPhase, script: Script, reader: _ScriptReader) -> None:
+        super().__init__(main, script)
+        self._reader = reader
 
-    def schedule(self) -> Iterable[ScheduledCommand]:
-        return self.reader.commands()
+    def commands(self) -> Iterable[ScheduledCommand]:
+        return self._reader.commands()
 
-    def operations(self) -> Generator:
-        scripted = super().operations()
-        assert isinstance(scripted, Play)
-        return _Operations(self.reader, scripted)
+    def adapt_load(self, operations: Generator) -> Generator:
+        assert isinstance(operations, Play)
+        return _Operations(self._reader, operations)
 
 
 class _CheckpointSimulation(CandidateSimulation):
@@ -112,12 +115,9 @@ class _CheckpointSimulation(CandidateSimulation):
         self._reader = _ScriptReader(candidate, self._fork_candidate)
         super().__init__(candidate)
 
-    def _phase(self, name: str, seconds: float | None = None) -> AbstractContextManager[None]:  # type: ignore[override]
-        if name == "main" and self.coordinator is not None:
-            self.coordinator.main.__class__ = _ResumableMainPhase
-            assert isinstance(self.coordinator.main, _ResumableMainPhase)
-            self.coordinator.main.reader = self._reader
-        return super()._phase(name, seconds)
+    def _create_fault_source(self, main: MainPhase) -> FaultSource:
+        assert main.parts.plan.script is not None
+        return _ResumableFaults(main, main.parts.plan.script, self._reader)
 
     def _fork_candidate(self) -> None:
         """Returns at once in the child. In the checkpoint, it returns with the next candidate loaded."""

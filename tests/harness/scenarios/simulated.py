@@ -9,7 +9,7 @@ from raftstorm.harness.simulation.simulate import simulate
 
 
 async def _only_scenarios(coordinator, before_restart=None):
-    player = coordinator.main.scenarios
+    player = coordinator.main.source.player
     await player.play(player.log.plays)
 
 

@@ -38,7 +38,7 @@ def workers(textbook, monkeypatch):
     def begin_to_play(*arguments):
         supervise(*arguments)
         for _, task in futures:
-            task.shared_list.take(task.experiment.scenario[0])
+            SharedList(*task.share).take(task.experiment.scenario[0])
 
     def execute(*_):
         future, task = next(each for each in futures if not each[0].done())

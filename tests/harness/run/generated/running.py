@@ -18,6 +18,7 @@ from raftstorm.harness.driver.readiness import wait_leader
 from raftstorm.harness.driver.recorder import MemoryRecorder
 from raftstorm.harness.driver.status_monitor import Monitor
 from raftstorm.harness.errors import RaftstormError
+from raftstorm.harness.fault_sources import create_fault_source
 from raftstorm.harness.nemesis.commands import load_kinds
 from raftstorm.harness.options.experiment import Experiment
 from raftstorm.harness.options.plan import Plan
@@ -122,7 +123,9 @@ async def _record(case, plan, world, folder):
     recorder = MemoryRecorder(world.now)
     recorder.subscribe(monitor.leadership.observe)
     capabilities = Capabilities(processes=system, network=Network(system), disks=getattr(system, "disks", None))
-    coordinator = Coordinator(plan, Environment(world, system, nodes, capabilities), monitor, recorder, phase)
+    coordinator = Coordinator(
+        plan, Environment(world, system, nodes, capabilities), monitor, recorder, phase, create_fault_source
+    )
     if case.interrupted_s is not None:
         world.call_at(world.now() + round(case.interrupted_s * 1e9), coordinator.main.stop)
     trouble = None
