@@ -71,6 +71,15 @@ class Stall(msgspec.Struct, frozen=True):
     """The only node that was away, if the limit was that of the promise of failover."""
 
 
+class Lack(msgspec.Struct, frozen=True):
+    """Something that a scenario needs, and that the set-up does not have. Scenarios with equal ones can be grouped."""
+
+    what: str
+    """It completes "needs", as in "five nodes"."""
+    remedy: str
+    """A sentence that says how to provide it, or that nothing needs to change."""
+
+
 class Play(msgspec.Struct, omit_defaults=True):
     """One scenario in one run, with all its attempts."""
 
@@ -108,6 +117,14 @@ class Play(msgspec.Struct, omit_defaults=True):
     """What the client lacks for changes of the members. All such scenarios share one line, `member_advice`."""
     is_unsupported: bool = False
     """It was not reached because the set-up lacks something that it needs, so playing it again would not help."""
+    family: str = ""
+    """The group of related scenarios to which it belongs. It is empty in the runs of earlier releases."""
+    lacks: list[Lack] = []
+    """What the set-up lacks, if it `is_unsupported`."""
+    advice: str = ""
+    """If it was not reached, what the user can change, or that nothing is needed. It has the remedies of `lacks`."""
+    has_error: bool = False
+    """It was given up because of a mistake in its own code."""
 
     @property
     def brief(self) -> Play:
@@ -125,7 +142,12 @@ class Play(msgspec.Struct, omit_defaults=True):
         )
 
     def line(self) -> str:
-        return f"{SYMBOLS[self.outcome]} {self.name} {self.outcome}{': ' if self.text else ''}{self.text}"
+        line = f"{SYMBOLS[self.outcome]} {self.name} {self.outcome}"
+        if self.text:
+            line += f": {self.text}"
+        if self.advice and self.outcome is Ending.NOT_REACHED:
+            line += f". {self.advice}"
+        return line
 
 
 class ScenarioLog(msgspec.Struct):
