@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import shlex
+from collections.abc import Iterable
 from itertools import accumulate
 from typing import Any, Final
 
@@ -62,8 +63,20 @@ def fault_label(fault: str) -> str:
     return re.sub(r"^f(?=\d)", "#", fault)
 
 
-def seconds(time_ns: int) -> str:
-    return f"{time_ns / 1e9:.3f} s"
+def decimals_for(times_ns: Iterable[int]) -> int:
+    """Returns the decimals of a second with which different times look different: 3, 6 or 9."""
+    times = {*times_ns}
+    for decimals in (3, 6):
+        rounded = {f"{time / 1e9:.{decimals}f}" for time in times}
+        truncated = {time // 10 ** (9 - decimals) for time in times}
+        if len(rounded) == len(truncated) == len(times):
+            return decimals
+    return 9
+
+
+def seconds(time_ns: int, decimals: int | None = None) -> str:
+    """By default, it has milliseconds, or as many more digits as it takes not to look like zero."""
+    return f"{time_ns / 1e9:.{decimals or decimals_for([0, time_ns])}f} s"
 
 
 def at(time_ns: int) -> str:
@@ -155,13 +168,17 @@ def with_interval(op: Operation) -> str:
     return f"{f'process {op.process} {verb_phrase(op)}' if has_result else noun_phrase(op)} {interval(op)}"
 
 
+def keyed_effect(op: Operation) -> str:
+    """Describes what a register operation did, such as "read 41 from x"."""
+    if op.f == "cas" and not is_observation(op):
+        return f"set {'the value' if op.key is None else op.key} from {value(op.value[0])} to {value(op.value[1])}"
+    preposition = "from" if op.f in READS else "in" if op.f == "cas" else "to"
+    return verb_phrase(op) + ("" if op.key is None else f" {preposition} {op.key}")
+
+
 def with_key(op: Operation, *, node: bool = False) -> str:
     """Describes a register operation, such as "process 7 read 41 from x at 12.310 s". `node` adds the serving node."""
-    if op.f == "cas" and not is_observation(op):
-        effect = f"set {'the value' if op.key is None else op.key} from {value(op.value[0])} to {value(op.value[1])}"
-    else:
-        preposition = "from" if op.f in READS else "in" if op.f == "cas" else "to"
-        effect = verb_phrase(op) + ("" if op.key is None else f" {preposition} {op.key}")
+    effect = keyed_effect(op)
     if node and op.node:
         effect += f" on {op.node}"
     time = when(op) if op.outcome is EventType.OK else f"(sent {when(op)}, indeterminate)"

@@ -22,7 +22,7 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from itertools import pairwise
-from typing import Any
+from typing import Any, Final
 
 from raftstorm.checkers.counterexample import MAX_DESCRIBED, Case, Description, at_most, join_and, join_limited
 from raftstorm.checkers.events import EventType
@@ -36,13 +36,16 @@ from raftstorm.checkers.operations.canonical_json import canonical
 from raftstorm.checkers.operations.operation import PUTS
 from raftstorm.checkers.verdict import Anomaly
 
+REGISTER: Final = "register"
+"""The `model` in the details of these anomalies."""
+
 
 def explain(
     counterexample: Counterexample, operations: Sequence[Operation], all_actions: Sequence[Action], initial: Any
 ) -> Anomaly:
     """Builds the anomaly for one key. `all_actions` holds the actions of all `operations`."""
     case = _Case(counterexample, operations, all_actions, initial)
-    return case.to_anomaly(case.describe(), "possible_writes", known=case.known())
+    return case.to_anomaly(case.describe(), "possible_writes", known=case.known(), model=REGISTER, initial=initial)
 
 
 @dataclass(frozen=True)

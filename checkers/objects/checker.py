@@ -52,6 +52,8 @@ def check_object(
     if isinstance(outcome, Violation):
         counterexample = shrink(model, all_actions, outcome, cost, budget)
         anomaly = explain(model, counterexample, operations, has_initial=initial is not None)
+        if type(model) is type(MODELS.get(model.name)):  # a report cannot load a user's own model
+            anomaly.details |= {"model": model.name, "initial": initial}
         return KeyResult(Verdict.INVALID, decision.algorithm, decision.why, len(found), anomalies=[anomaly])
     witness = [action.invoked for action in outcome.witness if action.invoked >= 0]
     return KeyResult(Verdict.VALID, decision.algorithm, decision.why, len(found), witness=witness)

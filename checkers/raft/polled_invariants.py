@@ -35,7 +35,7 @@ TOLD_NS: Final = 1_000_000_000
 """A leader that is polled this soon after a restart may have told the node its term."""
 LOG: Final = "log_entries()"
 _SHOWN_FIELDS: Final = (
-    "node", "polled", "role", "term", "vote", "commit", "applied", "hash", "last_index", "last_term"
+    "node", "polled", "role", "term", "vote", "commit", "applied", "hash", "last_index", "last_term", "snapshot_index"
 )  # fmt: skip
 
 
@@ -273,6 +273,7 @@ class PolledInvariants:
             if own and (stall.rule != CATCH_UP or (own[-1].commit, own[-1].applied) != (None, None)):
                 first = next((poll for poll in own if poll.polled >= stall.since), own[-1])
                 details = {"node": stall.node, "index": own[-1].reached, "time": begin, POLLS: [first, own[-1]]}
+                details["until"] = stall.until  # a node that no longer responds has its last poll long before
                 if stall.away:
                     details[AWAY] = stall.away
                 yield stall.rule, Anomaly(kind=NO_PROGRESS, text=stall.text, details=details)
@@ -366,7 +367,8 @@ def _with_evidence(rule: str, anomaly: Anomaly, group: str, traces: Polls) -> An
             since_ns,
             _last_equal_states_ns(*(traces[record.node] for record in contradicting), index=anomaly.details["index"]),
         )
-    times = {"time": anomaly.details.get("time", since_ns), "until": found_ns, "at_ns": found_ns}
+    until_ns = anomaly.details.get("until", found_ns)
+    times = {"time": anomaly.details.get("time", since_ns), "until": until_ns, "at_ns": until_ns}
     anomaly.details |= {"rule": rule, POLLS: polls, "index": index, "group": group, **times}
     anomaly.text = f"In group {group}, {anomaly.text}" if group else anomaly.text
     return anomaly

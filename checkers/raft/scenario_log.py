@@ -47,6 +47,7 @@ class NodeState(NamedTuple):
     last_index: int | None
     log: list[tuple[int, int, int]]
     """Each term in the entries that a poll has read, with its first and its last index."""
+    snapshot_index: int | None = None
 
 
 class Step(msgspec.Struct, frozen=True, omit_defaults=True):

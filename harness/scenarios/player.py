@@ -52,7 +52,7 @@ from raftstorm.harness.scenarios.options import (
     slow_clocks,
 )
 from raftstorm.harness.scenarios.progress import Stalled, read_back, require_majority, serve, settle
-from raftstorm.harness.scenarios.requests import EXPIRING, ExpiringWorkload, Requests
+from raftstorm.harness.scenarios.requests import EXPIRING, FIRST_KEY, FIRST_KEY_BESIDE_LOAD, ExpiringWorkload, Requests
 from raftstorm.harness.scenarios.scenario import Records, Witness
 from raftstorm.harness.scenarios.shared_list import Learnt, ListState, SharedList
 from raftstorm.harness.scenarios.stage import FIVE_NODES, MEMBER_NEEDS, MIN_STALL_S, SNAPSHOTS, Stage
@@ -175,6 +175,8 @@ class ScenarioPlayer:
             expiring=expiring,
             lock_ttl_s=options.lease_ttl_s,
             timeout_s=options.call_timeout_s,
+            processes=parts.interpreter.lend_processes(),
+            first_key=FIRST_KEY if parts.plan.experiment.scenario else FIRST_KEY_BESIDE_LOAD,
         )
 
     def may_have_lost_state(self) -> bool:

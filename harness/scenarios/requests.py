@@ -7,7 +7,7 @@ node, or a new one with a new process number.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import count
 from string import digits
@@ -20,9 +20,9 @@ from raftstorm.harness.plugins.client import Client, ClientFactory, Completion, 
 from raftstorm.harness.world import Task, World
 from raftstorm.harness.world.sync import cancel_all
 
-FIRST_KEY: Final = 500_000
-FIRST_PROCESS: Final = 100_000
-"""Both are far above the numbers that the load uses."""
+FIRST_KEY: Final = 1000
+FIRST_KEY_BESIDE_LOAD: Final = 500_000
+"""Both are far above the keys that the load uses: after a list of scenarios, and throughout a live run."""
 LARGE_VALUES, LARGE_BYTES = 4, 100_000
 LEASES: Final = "leases"
 SESSIONS: Final = "sessions"
@@ -72,6 +72,9 @@ class Requests:
     lock_ttl_s: float
     timeout_s: float
     """After this long, a client gives up on a request."""
+    processes: Iterator[int]
+    """Unused process numbers."""
+    first_key: int
     keys: list[str] = field(default_factory=list)
     """Those of the current scenario, which are read back at its end."""
     expiring_keys: dict[str, str] = field(default_factory=dict)
@@ -80,7 +83,7 @@ class Requests:
     writes_sent: int = 0
 
     def __post_init__(self) -> None:
-        self._keys, self._values, self._processes = count(FIRST_KEY), count(1), count(FIRST_PROCESS)
+        self._keys, self._values = count(self.first_key), count(1)
         self._idle: dict[str, list[tuple[int, Client]]] = {node: [] for node in self.nodes}
         self._idle_expiring: dict[tuple[str, str], list[tuple[int, Client]]] = defaultdict(list)
         """By node and workload."""
@@ -154,7 +157,7 @@ class Requests:
         if not idle:
             workload = self.expiring_keys.get(fields["key"])
             factory = self.expiring[workload].factory if workload else self.factory
-            process = next(each for each in self._processes if self.nodes[each % len(self.nodes)] == node)
+            process = next(each for each in self.processes if self.nodes[each % len(self.nodes)] == node)
             idle.append((process, factory(self.world, process)))
         process, client = idle.pop()
         request = Request(Invocation(process=process, node=node, time=self.world.now(), **fields))

@@ -65,7 +65,7 @@ LONE_START: Final = "a server that reports its status after a restart without a 
 def _state_of(poll: Poll) -> NodeState:
     by_term = ([*entries] for _, entries in groupby(poll.log, key=lambda entry: entry.term))
     log = [(entries[0].term, entries[0].position, entries[-1].position) for entries in by_term]
-    return NodeState(poll.role, poll.term, poll.reached, poll.last_index, log)
+    return NodeState(poll.role, poll.term, poll.reached, poll.last_index, log, poll.snapshot_index)
 
 
 @dataclass

@@ -48,7 +48,7 @@ class Needs(msgspec.Struct, frozen=True):
     scenario_fields: tuple[str, ...] = ()
     """The fields and methods from which the polls of a violated scenario had any data."""
     read_mode: str = ""
-    """How the clients were told to read, or "default". It is empty if that was not recorded."""
+    """The clients' read mode, or "default". It is empty if that was not recorded."""
     needs_power_loss: bool = False
     """True if it needs the final restart, and that cut the power."""
     possible_promises: tuple[str, ...] = ()

@@ -24,6 +24,7 @@ from raftstorm.results.analysis.cause.direct_violations import (
     SIMULATION,
     crash_error,
 )
+from raftstorm.results.analysis.client_view import SEEN
 from raftstorm.results.analysis.failure_signature import DELETED_VALUE, Failure, FailureGroup, ObservedFailure
 from raftstorm.results.analysis.sent_requests import FORMS, forms_of
 from raftstorm.results.analysis.triggers import (
@@ -150,9 +151,10 @@ def brief_text(anomaly: StoredAnomaly) -> str:
     if anomaly.kind in OLD_INDEX_KINDS:
         why = "That is invalid even if every value is right: such an outdated state can miss a write to this key"
         return plain(f"{anomaly.text}. {why}", 1200)
+    text = anomaly.details.get(SEEN) or anomaly.details.get("brief") or anomaly.text
     if UNACKNOWLEDGED in anomaly.details:
-        return plain(f"{anomaly.text}. The write that disappeared was never acknowledged", 1200)
-    return plain(anomaly.details.get("brief") or anomaly.text, 1200)
+        return plain(f"{text}. The write that disappeared was never acknowledged", 1200)
+    return plain(text, 1200)
 
 
 def amount_of(anomaly: StoredAnomaly, verdict: StoredVerdict, cause: Cause | None) -> str:

@@ -22,7 +22,7 @@ from raftstorm.checkers.operations.operation import REGISTER_UPDATES
 from raftstorm.results.analysis.sent_requests import request_lines
 from raftstorm.results.storage.stored_verdict import StoredAnomaly, decode_verdict
 from raftstorm.results.storage.untrusted_values import plain
-from raftstorm.results.views.formatting import label, seconds_text
+from raftstorm.results.views.formatting import decimals_of, label, seconds_text
 
 MAX_EXPLAINED: Final = 3
 MAX_OPERATIONS: Final = 30
@@ -75,7 +75,8 @@ def _table(operations: Sequence[Operation], history: History, versions: bool) ->
     if not operations:
         return []
     headers = ["line", "event", "process", "key", "operation", "invoked", "completed"]
-    rows = [_row(operation, history, versions) for operation in operations]
+    decimals = decimals_of(operations)
+    rows = [_row(operation, history, versions, decimals) for operation in operations]
     kept = [position for position in range(len(headers)) if any(row[position] for row in rows)]  # non-empty columns
     cells = [[row[position] for position in kept] for row in rows]
     table = tabulate(cells, headers=[headers[position] for position in kept], disable_numparse=True).split("\n")
@@ -85,7 +86,7 @@ def _table(operations: Sequence[Operation], history: History, versions: bool) ->
     return [textwrap.indent("\n".join(lines), "   ")]
 
 
-def _row(operation: Operation, history: History, versions: bool) -> list[str]:
+def _row(operation: Operation, history: History, versions: bool, decimals: int) -> list[str]:
     completion = operation.completion if operation.returned < PENDING else None
     version = completion.log_index if versions and completion is not None else None
     description = label(operation) + ("" if version is None else f" (version {version})")
@@ -95,8 +96,8 @@ def _row(operation: Operation, history: History, versions: bool) -> list[str]:
         str(operation.process),
         "" if operation.key is None else plain(operation.key),
         description,
-        f"{seconds_text(operation.invoke.time)} s" if history.timed else "",
-        ("never" if completion is None else f"{seconds_text(completion.time)} s") if history.timed else "",
+        f"{seconds_text(operation.invoke.time, decimals)} s" if history.timed else "",
+        ("never" if completion is None else f"{seconds_text(completion.time, decimals)} s") if history.timed else "",
     ]
 
 

@@ -8,7 +8,7 @@ from typing import Any, Final
 import msgspec
 
 from raftstorm.checkers.events import EventType
-from raftstorm.checkers.formatting.operation_text import is_delete
+from raftstorm.checkers.formatting.operation_text import decimals_for, is_delete
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.operations.canonical_json import canonical
@@ -164,10 +164,15 @@ def seconds_text(nanoseconds: int, decimals: int = 3) -> str:
     return f"{'-' if nanoseconds < 0 else ''}{seconds}.{rest:0{decimals}d}"
 
 
+def decimals_of(operations: Iterable[Operation]) -> int:
+    """Returns the decimals of a second that tell the operations' invocations and responses apart."""
+    return decimals_for(event.time for each in operations for event in (each.invoke, each.completion) if event)
+
+
 def duration_text(nanoseconds: int) -> str:
     """Formats a duration as "340 µs", "12.3 ms" or "1.24 s"."""
     if nanoseconds >= 1_000_000_000:
         return f"{nanoseconds / 1e9:.3g} s" if nanoseconds < 100_000_000_000 else f"{nanoseconds / 1e9:.0f} s"
     if nanoseconds >= 1_000_000:
         return f"{nanoseconds / 1e6:.3g} ms"
-    return f"{nanoseconds / 1e3:.3g} µs"
+    return f"{nanoseconds} ns" if 0 < nanoseconds < 1000 else f"{nanoseconds / 1e3:.3g} µs"

@@ -17,6 +17,7 @@ from raftstorm.results.analysis.cause.direct_violations import (
     is_declared_failure,
 )
 from raftstorm.results.analysis.cause.log_messages import log_message
+from raftstorm.results.analysis.client_view import SEEN
 from raftstorm.results.analysis.failure_signature import kind_title
 from raftstorm.results.analysis.same_failure import amount_of, brief_text, failure_groups, limit_of, titles
 from raftstorm.results.analysis.sent_requests import forms_of, request_lines
@@ -39,6 +40,8 @@ class Headline:
     title: str
     """The failure's title and where it showed, such as "Stale read on r0"."""
     text: str
+    proof: str = ""
+    """The checker's own argument, if `text` only says what the clients saw."""
     cause: Sequence[Claim] = ()
     """What is established. It is empty if it would only repeat `text`."""
     context: Sequence[Claim] = ()
@@ -95,10 +98,12 @@ def headline(verdict: StoredVerdict, position: int, causes: Sequence[Cause]) -> 
         title, text = crash
     else:
         title = _headline_title(anomaly, titles(verdict)[position], key)
-        text = plain(anomaly.text, 1200) if verdict.source else brief_text(anomaly)  # only a history file has a source
+        is_file = bool(verdict.source)  # only a history file has a source
+        text = plain(anomaly.text, 1200) if is_file and SEEN not in anomaly.details else brief_text(anomaly)
     unexplained = Headline(
         title + expected,
         text,
+        proof=plain(anomaly.text, 1200) if SEEN in anomaly.details else "",
         amount=amount_of(anomaly, verdict, cause),
         forms=forms_of(anomaly),
         requests=request_lines(anomaly),

@@ -157,6 +157,8 @@ def _findings(verdict: StoredVerdict, *, verbose: bool = False) -> Iterator[Fiel
     for rank, failure in enumerate(failures[:MAX_FAILURES]):
         is_first = rank == 0
         yield Field("Anomaly", failure.sentence, _Priority.ESSENTIAL if is_first else _Priority.VERY_HIGH)
+        if failure.proof and (verbose or (is_first and not verdict.source)):  # a file's anomalies are explained below
+            yield Field("Proof", failure.proof, _Priority.LOW)
         if failure.limit:
             yield Field("By design?", failure.limit, _Priority.ESSENTIAL if is_first else _Priority.VERY_HIGH)
         for label, text in (("Cause", failure.cause_text), ("Context", failure.context_text)):

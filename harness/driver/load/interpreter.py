@@ -18,7 +18,8 @@ the next, so a session continues into the final reads.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
+from itertools import count
 from typing import Final
 
 import msgspec
@@ -92,6 +93,7 @@ class Interpreter:
         self._seed = world.random("generator").getrandbits(64)
         self._issued = 0
         self._keys: dict[str, None] = {}
+        self.lent_processes: set[int] = set()
         self.interjected: set[int | str] = set()
         """The processes whose current operation is not the generator's."""
         self._running = False
@@ -202,6 +204,14 @@ class Interpreter:
             thread.start()
             await thread.abandon("its process was needed for a new request")
         return next(iter(self.free_processes(only)), None)
+
+    def lend_processes(self) -> Iterator[int]:
+        """Yields process numbers for other clients. No thread has had them, and none will."""
+        while True:
+            own = [thread.process for thread in self._threads if isinstance(thread.process, int)]
+            process = max([*own, *self.lent_processes]) + 1
+            self.lent_processes.add(process)
+            yield process
 
     async def replace_processes(self) -> None:
         """Gives every thread a new process, and thus a new client. Call it between two runs."""
@@ -435,7 +445,9 @@ class _Thread:
     async def retire(self, step: int | None = None) -> None:
         self._timeout_s = self._interpreter.extended_timeout_s
         if isinstance(self.process, int):
-            self.process += step or self._interpreter.concurrency
+            step = step or self._interpreter.concurrency
+            successors = count(self.process + step, step)
+            self.process = next(each for each in successors if each not in self._interpreter.lent_processes)
             await self.close_client()
 
     async def close_client(self) -> None:

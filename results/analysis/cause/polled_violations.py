@@ -34,6 +34,7 @@ class Poll(msgspec.Struct):
     hash: str | None = None
     last_index: int | None = None
     last_term: int | None = None
+    snapshot_index: int | None = None
     entries: list[tuple[int, int, str | None]] = []
     contradicts: bool = False
     """True for the two polls that together violate the invariant."""
@@ -41,6 +42,38 @@ class Poll(msgspec.Struct):
     def entry(self, index: int | None) -> tuple[int, str | None] | None:
         """Returns the term and the digest of an entry, if the poll has read it."""
         return next(((term, value) for position, term, value in self.entries if position == index), None)
+
+    def has_compacted(self, index: int | None) -> bool:
+        return index is not None and 0 < index <= (self.snapshot_index or 0)
+
+
+_TELLING_FIELDS: Final = {
+    "terms-are-kept": ("term",),
+    "terms-only-grow": ("term",),
+    "votes-are-kept": ("vote",),
+    "one-vote-a-term": ("vote",),
+    "one-leader-a-term": ("role",),
+    "leader-only-appends": ("last_index",),
+    "same-log-same-state": ("hash",),
+    "own-term-is-counted": ("last_term",),
+}
+"""By rule, the fields of a poll that show its violation. That of any other rule lies in an entry."""
+ENTRY: Final = "entry"
+
+
+def telling_fields(poll: Poll, violation: StoredAnomaly) -> tuple[str, ...]:
+    """Returns the fields of a poll that show a violation, or `ENTRY` for the entry at its index. None is empty."""
+    index = whole(violation.details.get("index"))
+    fields: tuple[str, ...]
+    if violation.kind == "log-behind-snapshot":
+        fields = ("snapshot_index", "last_index", "last_term")
+    elif (rule := str(violation.details.get("rule"))) in _TELLING_FIELDS:
+        return _TELLING_FIELDS[rule]
+    elif poll.entry(index) or (index is not None and poll.last_index is not None and index > poll.last_index):
+        return (ENTRY,)
+    else:
+        fields = ("snapshot_index", "commit") if poll.has_compacted(index) else ("commit",)
+    return tuple(name for name in fields if getattr(poll, name) is not None)
 
 
 def polls_of(anomaly: StoredAnomaly) -> list[Poll]:
@@ -63,7 +96,12 @@ def _describe(poll: Poll, violation: StoredAnomaly) -> str:
     index = whole(violation.details.get("index"))
     if violation.kind == "different-states":
         return f"{text}, and had the state {plain(poll.hash, 40)} at index {poll.applied}"
+    if violation.kind == "log-behind-snapshot":
+        snapshot = f"a snapshot up to index {poll.snapshot_index}" if poll.snapshot_index else "a snapshot"
+        return f"{text}, with {snapshot} and a log up to entry {poll.last_index} of term {poll.last_term}"
     commit = [] if poll.commit is None else [f"commit index {poll.commit}"]
+    if poll.has_compacted(index):
+        commit.append(f"a snapshot up to index {poll.snapshot_index}")
     if entry := poll.entry(index):
         content = f" (content {plain(entry[1], 40)})" if entry[1] else ""
         return f"{text}, with {' and '.join([*commit, f'entry {index} of term {entry[0]}{content}'])}"

@@ -8,11 +8,15 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
+from msgspec.structs import replace
+
 from raftstorm.checkers.cluster.node_timelines import Leadership, NodeState
 from raftstorm.checkers.events import EventType
+from raftstorm.checkers.faults.effects import Effect
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.operations.operation import OBSERVING
+from raftstorm.results.analysis.cause.account import event_from_side
 from raftstorm.results.analysis.cause.circumstances import isolation_claim
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.formatting import format_duration, operation_claim, trace_claim
@@ -60,8 +64,17 @@ def deposed_leader(operation: Operation, evidence: Evidence) -> Cause | None:
             operation_claim(f" {action}{' by its lease' if lease else ''}", operation),
             trace_claim(f" as the leader of term {old.term}", old.elected),
             trace_claim(f" while {newer[-1].node} led term {newer[-1].term}", newer[-1].elected),
+            *(_wrong_clock(old, newer[0].begin, end, evidence) if lease else []),
         ],
     )
+
+
+def _wrong_clock(leadership: Leadership, begin: int, end: int, evidence: Evidence) -> list[Claim]:
+    """Names a clock fault between the next election and the read. A lease depends on the leader's clock most of all."""
+    skews = [fault for fault in evidence.during(begin, end) if Effect.SKEWS_CLOCK in fault.effects]
+    events = [event_from_side(fault, [leadership.node], evidence) for fault in skews]
+    events.sort(key=lambda event: event.node != leadership.node)
+    return [replace(event, text=f". {event.as_sentence()}") for event in events[:1]]
 
 
 def _may_be_unconfirmed(leadership: Leadership, time: int, evidence: Evidence) -> bool:

@@ -25,16 +25,16 @@ from raftstorm.results.analysis.cause.log_excerpt import log_excerpt
 from raftstorm.results.analysis.cause.log_messages import warning_about
 from raftstorm.results.analysis.cause.missed_writes import find_miss, is_gone
 from raftstorm.results.analysis.cause.related_faults import Related, members_differ
+from raftstorm.results.analysis.client_view import LAST_CORRECT, SEEN, what_clients_saw
 from raftstorm.results.analysis.read_consistency import stale_reads
 from raftstorm.results.analysis.same_failure import failure_groups, signatures
 from raftstorm.results.analysis.triggers import ERRORS, NEVER_RETURNED, UNACKNOWLEDGED
 from raftstorm.results.storage.claims import UNKNOWN, Cause, Claim, cause
 from raftstorm.results.storage.run_info import RunInfo
-from raftstorm.results.storage.stored_verdict import StoredVerdict, decode_verdict
+from raftstorm.results.storage.stored_verdict import StoredAnomaly, StoredVerdict, convert, decode_verdict
 from raftstorm.results.storage.untrusted_values import listing, mapping, plain, show
 
 _HYPOTHESIS_KINDS: Final = frozenset(VERBS)
-LAST_CORRECT: Final = "last_correct"
 AROUND_NS: Final = 50_000_000
 """The margin that a link into the report shows before and after a claim's period."""
 
@@ -51,6 +51,7 @@ def with_causes(verdict: Mapping[str, Any], evidence: Evidence, related: Sequenc
         anomalies = [_with_acknowledgement(anomaly, evidence) for anomaly in verdict["anomalies"]]
         if not members_differ(decode_verdict(verdict).anomalies):  # otherwise one may keep what another has lost
             anomalies = [_with_fate(anomaly, evidence) for anomaly in anomalies]
+        anomalies = [_with_client_view(anomaly, evidence) for anomaly in anomalies]
         rest["anomalies"] = _with_suspected_writes(anomalies, found, evidence)
         _add_repeated_errors(rest, found)
     elif verdict.get("verdict") == Verdict.UNKNOWN and "checkers" in rest:
@@ -107,6 +108,11 @@ def _with_fate(anomaly: dict[str, Any], evidence: Evidence) -> dict[str, Any]:
         text = f"{text}. The key had later writes, and a read still returned {show(last.value, 40)} at "
         text += f"{last.done_ns / 1e9:.3f} s"
     return anomaly | {"text": text, "details": details}
+
+
+def _with_client_view(anomaly: dict[str, Any], evidence: Evidence) -> dict[str, Any]:
+    seen = what_clients_saw(convert(anomaly, StoredAnomaly), evidence)
+    return anomaly | {"details": {**anomaly.get("details", {}), SEEN: seen}} if seen else anomaly
 
 
 def _add_repeated_errors(verdict: dict[str, Any], found: Sequence[Cause]) -> None:

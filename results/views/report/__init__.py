@@ -2,8 +2,9 @@
 
 Each module prepares one section or diagram from the model of the run, and page.py fills the
 templates. Everything that the templates draw can be read and printed without JavaScript. The scripts add the
-interactive timeline (explorer.js, history.js, operations.js), its search (search.js) and log panel (logs.js), and the
-message diagram (messages.js). shared/ contains the timeline widgets that `raftstorm serve` also uses.
+tabs and the linked selection (workspace.js), the interactive timeline (explorer.js, history.js, operations.js), its
+search (search.js), the log panel (logs.js), and the message diagram (messages.js). shared/ contains the timeline
+widgets that `raftstorm serve` also uses.
 """
 
 from typing import TYPE_CHECKING, Any

@@ -6,6 +6,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from itertools import chain
 from typing import Any, Final
 
 from raftstorm.checkers.cluster.node_timelines import RolePeriod
@@ -14,7 +15,7 @@ from raftstorm.checkers.history import Operation
 from raftstorm.checkers.raft.catalog import INVARIANTS
 from raftstorm.checkers.units import NS
 from raftstorm.results.analysis.cause.evidence import Evidence
-from raftstorm.results.analysis.cause.polled_violations import Poll, polls_of
+from raftstorm.results.analysis.cause.polled_violations import Poll, polls_of, telling_fields
 from raftstorm.results.analysis.cause.verdict_json import find_causes
 from raftstorm.results.analysis.sent_requests import REQUESTS, forms_of, request_lines
 from raftstorm.results.model.fault_intervals import Fault
@@ -22,7 +23,7 @@ from raftstorm.results.model.logs.clocks import injected_offset
 from raftstorm.results.model.run_data import RunData
 from raftstorm.results.model.run_model import RunModel
 from raftstorm.results.storage.claims import Cause
-from raftstorm.results.storage.stored_verdict import StoredAnomaly
+from raftstorm.results.storage.stored_verdict import StoredVerdict
 from raftstorm.results.storage.untrusted_values import is_flat, listing, plain, whole
 from raftstorm.results.views.headline import anomaly_title
 from raftstorm.results.views.report.anomaly_diagram import (
@@ -44,9 +45,12 @@ MAX_LEADERS: Final = 8
 
 @dataclass(frozen=True)
 class AnomalyView:
-    """An anomaly as the report shows it. `number` counts from 1 in the order of verdict.json."""
+    """An anomaly as the report shows it."""
 
+    position: int
+    """In the list of verdict.json."""
     number: int
+    """It counts from 1 in the order of the report, so the headline's anomaly is the first."""
     kind: str
     text: str
     key: str | None
@@ -65,6 +69,10 @@ class AnomalyView:
     forms: Sequence[str] = ()
     requests: Sequence[str] = ()
     polls: Sequence[Poll] = ()
+    marked: Sequence[Sequence[str]] = ()
+    """For each of the `polls`, the fields that show the violation."""
+    moment_ns: int | None = None
+    """When it showed."""
 
     @property
     def jump(self) -> str:
@@ -112,12 +120,25 @@ def causes_of(data: RunData) -> Sequence[Cause]:
 
 def describe_anomalies(data: RunData, context: DiagramContext, causes: Sequence[Cause] = ()) -> list[AnomalyView]:
     """Returns the first anomalies of verdict.json, and the clearest one of each cause, wherever that is in the list."""
-    clearest = set(_clearest_positions(causes))
+    clearest, numbers = set(_clearest_positions(causes)), anomaly_numbers(data.result, causes)
     return [
-        _describe(position + 1, anomaly, data.model, context, drawn=position < MAX_DRAWN or position in clearest)
-        for position, anomaly in enumerate(data.result.anomalies)
+        _describe(position, numbers[position], data, context, drawn=position < MAX_DRAWN or position in clearest)
+        for position in range(len(data.result.anomalies))
         if position < MAX_LISTED or position in clearest
     ]
+
+
+def anomaly_numbers(verdict: StoredVerdict, causes: Sequence[Cause]) -> dict[int, int]:
+    """Maps positions in verdict.json to the numbers in the report, which are in the order of `group_by_cause`."""
+    positions = range(len(verdict.anomalies))
+    explained = dict.fromkeys(position for cause in causes if cause.is_known for position in cause.anomalies)
+    by_kind: dict[tuple[str, str], list[int]] = defaultdict(list)
+    for position in (*_clearest_positions(causes), *positions):
+        if position in positions and position not in explained:
+            anomaly = verdict.anomalies[position]
+            by_kind[plain(anomaly.checker, 80), anomaly_title(anomaly)].append(position)
+    ordered = dict.fromkeys(each for each in chain(explained, *by_kind.values()) if each in positions)
+    return {position: number for number, position in enumerate(ordered, 1)}
 
 
 def _clearest_positions(causes: Sequence[Cause]) -> list[int]:
@@ -127,7 +148,7 @@ def _clearest_positions(causes: Sequence[Cause]) -> list[int]:
 
 def group_by_cause(views: Sequence[AnomalyView], causes: Sequence[Cause]) -> list[Group]:
     """Groups anomalies by cause. Unexplained ones come last, grouped by checker and kind."""
-    ungrouped = {view.number - 1: view for view in views}
+    ungrouped = {view.position: view for view in views}
 
     def take(positions: Iterable[int]) -> list[AnomalyView]:
         return [ungrouped.pop(position) for position in positions if position in ungrouped]
@@ -148,12 +169,13 @@ def _group_by_kind(views: Iterable[AnomalyView]) -> list[Group]:
     return [Group(members[0], members[1:]) for members in by_kind.values()]
 
 
-def _describe(
-    number: int, anomaly: StoredAnomaly, model: RunModel, context: DiagramContext, drawn: bool
-) -> AnomalyView:
+def _describe(position: int, number: int, data: RunData, context: DiagramContext, drawn: bool) -> AnomalyView:
+    anomaly, model = data.result.anomalies[position], data.model
     mentioned = [index for index in listing(anomaly.details.get("also_told_of")) if isinstance(index, int)]
     operations = model.operations_at([*anomaly.operations, *mentioned])
+    polls = sorted(polls_of(anomaly), key=lambda poll: (poll.node, poll.polled))
     view = AnomalyView(
+        position=position,
         number=number,
         kind=anomaly_title(anomaly),
         text=plain(anomaly.text, 4000),
@@ -165,7 +187,9 @@ def _describe(
         operations=operations,
         forms=forms_of(anomaly),
         requests=request_lines(anomaly),
-        polls=sorted(polls_of(anomaly), key=lambda poll: (poll.node, poll.polled)),
+        polls=polls,
+        marked=[telling_fields(poll, anomaly) if poll.contradicts else () for poll in polls],
+        moment_ns=window(operations)[1] if operations else whole(anomaly.details.get("at_ns")),
         unknown_operations=sum(1 for index in anomaly.operations if not model.operations_at([index])),
         cycle=draw_cycle(anomaly.details) if drawn else None,
     )

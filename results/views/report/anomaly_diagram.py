@@ -17,7 +17,7 @@ from rich.cells import cell_len
 
 from raftstorm.checkers.cluster.node_timelines import RolePeriod
 from raftstorm.checkers.events import EventType
-from raftstorm.checkers.formatting.operation_text import seconds
+from raftstorm.checkers.formatting.operation_text import decimals_for, seconds
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.history import Operation
 from raftstorm.results.model.fault_intervals import Fault
@@ -394,11 +394,10 @@ def draw_axis(picture: Drawing, operations: Sequence[Operation], scale: Scale) -
     """Labels the start and end times of the operations, in two rows, and the lengths of the gaps between them."""
     picture.axis_y = picture.height + 4
     moments = scale.moments[1:-1]  # the outer two are the picture's edges
-    needs_microseconds = any(after - before < 1_000_000 for before, after in pairwise(moments))
+    decimals = decimals_for(moments)
     rows = _Lanes(2)
     for moment in moments:
-        # Times are rounded as in the anomaly's text, unless they are so close that they need more digits.
-        text = f"{seconds_text(moment, 6)} s" if needs_microseconds else seconds(moment)
+        text = seconds(moment, decimals)  # rounded as in the anomaly's text
         x = scale.at(moment)
         half_width = SMALL_PX * len(text) / 2 + 4
         row = rows.reserve(x - half_width, x + half_width)

@@ -1,10 +1,10 @@
 "use strict";
-// The report's timeline: its tracks, the selection that the log panel follows, the search box, and the URL fragment for the current view.
+// The report's timeline: its tracks, the selection that the logs and the panels follow, the search box, and the URL fragment for the current view.
 const Explorer = (() => {
   const { element, seconds, duration } = Raftstorm, $ = (id) => document.getElementById(id);
   const data = Raftstorm.read("history-data"), H = RunHistory(data), axis = TimeAxis(0, Math.max(data.end, 1) * 1.01);
   const PAGE = 50, MANY_FAULTS = 20, NODE_TONES = ["write", "read", "kind-0", "cas", "kind-3", "kind-2", "kind-4", "kind-6"];
-  let matches = null, matchIndex = -1, chosen = [];
+  let matches = null, matchIndex = -1, chosen = [], moment = null;
 
   const faults = data.faults.map((fault) => ({
     ...fault, tone: `kind-${fault.colour}`, names: [fault.name, fault.brief, `${fault.label} ${fault.kind}`, fault.label],
@@ -14,7 +14,7 @@ const Explorer = (() => {
   const phases = data.phases.map((phase, k) => ({ ...phase, tone: k % 2 ? "line" : "fail", names: [phase.name] }));
   const clocks = data.nodes.flatMap((name, k) => data.offsets[name] ? [{ name, tone: NODE_TONES[k % 8], ...data.offsets[name] }] : []);
   const offset = (ms) => `${ms > 0 ? "+" : ""}${Math.abs(ms) >= 1000 ? `${+(ms / 1000).toPrecision(3)} s` : `${+ms.toPrecision(3)} ms`}`;
-  const operations = OperationRows(H), parse = Search.over(H);
+  const operations = OperationRows(H, { most: 260 }), parse = Search.over(H);
   const logData = Raftstorm.read("logs-data"), logs = logData && LogPanel(logData, axis, NODE_TONES);
   const tracks = [
     ...(phases.length ? [Tracks.spans("phase", phases, { most: 1 })] : []),
@@ -23,11 +23,11 @@ const Explorer = (() => {
     ...(data.backlog ? [Tracks.curves("backlog", [{ name: "accepted, but not yet seen by a read", tone: NODE_TONES[0], ...data.backlog }], String)] : []),
     ...data.tracks.map(({ nodes, roles, title }) => Tracks.nodes(nodes, roles, title)),
     ...versionTracks(),
+    ...(data.overview ? [Tracks.spans("in detail", data.overview.periods.map(([from, to]) => ({ from, to, tone: "link", names: ["single operations"] })))] : []),
+    operations,
     ...(data.timed ? [Tracks.latency(H), Tracks.throughput(H)] : []),
     Tracks.curves("clocks", clocks, offset),
     ...(logs ? [logs.track] : []),
-    ...(data.overview ? [Tracks.spans("in detail", data.overview.periods.map(([from, to]) => ({ from, to, tone: "link", names: ["single operations"] })))] : []),
-    operations,
   ];
   const timeline = Timeline($("timeline"), axis, tracks, {
     label: "Timeline of the run. Arrow keys move, plus and minus zoom, Home shows all, N and P go to the next and previous match or anomaly. Matches are also listed in the table below.",
@@ -37,6 +37,44 @@ const Explorer = (() => {
   });
 
   logs?.onChange(timeline.redraw);
+  logs?.onPick(chooseLine);
+
+  // The selected moment is a line across all tracks.
+  const cursor = element("div", { className: "moment-cursor", hidden: true });
+  function placeCursor() {
+    cursor.hidden = moment === null || moment < axis.from || moment > axis.to;
+    if (!cursor.hidden) cursor.style.left = `${timeline.x(moment)}px`;
+  }
+  $("timeline").append(cursor);
+  axis.onChange(placeCursor);
+  new ResizeObserver(() => requestAnimationFrame(placeCursor)).observe($("timeline"));
+
+  // Marks a moment on the timeline and in the panels, with the given operations or else with those in progress.
+  function setMoment(time, list = []) {
+    moment = time;
+    placeCursor();
+    Workspace.highlight(time, (index) => {
+      const i = H.byIndex(index);
+      return list.length ? list.includes(i) : time !== null && H.call[i] <= time && time <= H.end[i];
+    });
+    if (ready) Workspace.scrollToSelected();
+  }
+
+  function chooseLine(time) {
+    showOperations([]);
+    setMoment(time);
+    const half = (axis.to - axis.from) / 2;
+    if (time !== null && (time < axis.from || time > axis.to)) axis.show(time - half, time + half);
+  }
+
+  // Selects a period, or a moment if both times are equal.
+  function chooseSpan(from, to, text) {
+    const room = to > from ? (to - from) * 0.1 + 1000 : 1e6;
+    showOperations([]);
+    logs?.select({ from, to, marks: text ? [{ time: from, text }] : [] });
+    setMoment(from);
+    axis.show(from - room, to + room);
+  }
 
   // Many faults leave no room for their names, so each kind then gets a track of its own.
   function faultTracks() {
@@ -64,17 +102,23 @@ const Explorer = (() => {
     const details = [...document.querySelectorAll("[data-fault]")].find((item) => item.dataset.fault === id);
     const evidence = element("button", { type: "button", textContent: "Show evidence", onclick: () => Raftstorm.reveal(details) });
     $("chosen").replaceChildren(element("p", {}, `${lines.join(", ")} `, details ? evidence : ""));
+    setMoment(from);
     logs?.select({ from, to, marks: [{ time: from, text: `injecting ${name}` }, ...(lifted ? [{ time: to, text: `healed ${name}` }] : [])] });
   }
 
   function pick(list) {
+    showOperations(list);
+    logs?.select(list.length ? selection(list.slice(0, 20)) : null);
+    setMoment(list.length ? Math.max(...list.map((i) => H.end[i])) : null, list);
+  }
+
+  function showOperations(list) {
     chosen = list;
     operations.choose(list);
     $("chosen").replaceChildren(...list.slice(0, 20).map((i) => {
       const fields = H.describe(i).map(([name, text]) => element("div", {}, element("dt", { textContent: name }), element("dd", { textContent: `${text}` })));
       return element("dl", {}, ...fields);
     }));
-    logs?.select(list.length ? selection(list.slice(0, 20)) : null);
     timeline.redraw();
     addressSoon();
   }
@@ -98,7 +142,7 @@ const Explorer = (() => {
 
   // Scrolls the timeline into view.
   function scrollToTimeline() {
-    $("history").scrollIntoView();
+    if (!Workspace.isTiled()) $("history").scrollIntoView();
     scrollToChosen();
   }
 
@@ -106,8 +150,9 @@ const Explorer = (() => {
   function scrollToChosen() {
     if (!chosen.length) return;
     const row = timeline.canvas.getBoundingClientRect().top + timeline.topOf(operations) + operations.reveal(chosen[0]);
-    const below = row + $("chosen").offsetHeight + 20 - innerHeight, above = row - 100;
-    if (below > 0) scrollBy(0, below); else if (above < 0) scrollBy(0, above);
+    const [scroller, top] = Workspace.isTiled() ? [$("history"), $("history").offsetTop + 30] : [window, 100];
+    const below = row + $("chosen").offsetHeight + 20 - innerHeight, above = row - top;
+    if (below > 0) scroller.scrollBy(0, below); else if (above < 0) scroller.scrollBy(0, above);
   }
 
   function search() {
@@ -194,7 +239,7 @@ const Explorer = (() => {
     if (rows && [...$("rows").options].some((option) => option.value === rows)) { $("rows").value = rows; operations.by(rows); }
     if (q !== undefined) { $("search").value = q; search(); }
     const list = byIndexes(op);
-    if (t) { if (list.length) operations.reveal(list[0]); pick(list); axis.show(...t); } else if (list.length) focusOn(list); else if (matches?.length) step(1);
+    if (t) { if (list.length) operations.reveal(list[0]); pick(list); if (!list.length && !log) setMoment((t[0] + t[1]) / 2); axis.show(...t); } else if (list.length) focusOn(list); else if (matches?.length) step(1);
     const line = log && logs ? logs.find(log) : -1;
     if (line >= 0) logs.selectLine(line);
     scrollToTimeline();
@@ -225,21 +270,24 @@ const Explorer = (() => {
   // Handles links from anomalies, causes and faults to the timeline.
   document.addEventListener("click", (event) => {
     const jump = event.target.closest("[data-jump]"), span = event.target.closest("[data-span]");
-    if (!jump && !span) return;
+    if ((!jump && !span) || !getSelection().isCollapsed) return;  // the reader may be copying text
     event.preventDefault();
     if (jump) focusOn(byIndexes(jump.dataset.jump));
-    else { const [from, to] = span.dataset.span.split(",").map(Number), room = (to - from) * 0.1 + 1000; pick([]); logs?.select({ from, to }); axis.show(from - room, to + room); }
+    else chooseSpan(...span.dataset.span.split(",").map(Number), span.cells?.[1].textContent);
     scrollToTimeline();
     timeline.canvas.focus({ preventScroll: true });
   });
 
-  // Until something is selected, the logs show the first anomaly.
+  // Until something is selected, everything shows the first anomaly.
   const firstAnomaly = byIndexes($("history").dataset.anomaly).slice(0, 20);
+  const firstMoment = $("history").dataset.moment ? +$("history").dataset.moment : null;
   if (firstAnomaly.length) logs?.select(selection(firstAnomaly));
+  else if (firstMoment !== null) logs?.select({ from: firstMoment, to: firstMoment, marks: [{ time: firstMoment, text: "the violation showed" }] });
+  setMoment(firstMoment, firstAnomaly.slice(-1));
   follow();
   addEventListener("hashchange", follow);
   axis.onChange(addressSoon);
   ready = true;
   requestAnimationFrame(() => setTimeout(() => performance.mark("drawn")));  // once the first frame is there
-  return { axis, timeline, history: H };
+  return { axis, timeline, history: H, moment: () => moment };
 })();

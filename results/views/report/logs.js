@@ -1,5 +1,5 @@
 "use strict";
-// The panel of merged server logs beside the timeline. It follows the selection, or else the visible time range.
+// The panel of merged server logs. It follows the selection, or else the visible time range.
 // Only the rows near the scroll position are in the document. See log_panel.py for the encoding.
 function LogPanel(data, axis, tones) {
   const { element, seconds } = Raftstorm, $ = (id) => document.getElementById(id), list = $("log-lines");
@@ -7,7 +7,7 @@ function LogPanel(data, axis, tones) {
   const order = new Float64Array(count);  // never decreases, unlike the times of lines that were logged out of order
   for (let i = 0; i < count; i++) order[i] = Math.max(data.time[i] ?? Infinity, i ? order[i - 1] : -Infinity);
   const expanded = new Set(), cursor = element("div", { className: "log-cursor", hidden: true });
-  let kept = [], first = 0, last = 0, selection = null, pinned = -1, lower = null, lastPen = null, onChange = () => {};
+  let kept = [], first = 0, last = 0, selection = null, pinned = -1, lower = null, lastPen = null, onChange = () => {}, onPick = () => {};
 
   // Returns the position in `kept` of the first line at or after a time.
   function positionAt(time) {
@@ -117,11 +117,18 @@ function LogPanel(data, axis, tones) {
     if (!cursor.hidden) cursor.style.left = `${lastPen.x(time)}px`;
   }
 
+  function pin(i) { selection = { from: order[i], to: order[i], marks: [] }; pinned = i; }
+
   function toggle(event) {
     const clicked = event.target.closest("[data-line]"), i = +clicked?.dataset.line;
     if (!clicked || !getSelection().isCollapsed) return;  // the reader is copying text
     if (!expanded.delete(i)) expanded.add(i);
-    clicked.replaceWith(row(i));
+    // The line stays where it is on the screen.
+    const offset = clicked.offsetTop - list.scrollTop;
+    pin(i);
+    render(kept.indexOf(i));
+    list.scrollTop = rowAt(kept.indexOf(i)).offsetTop - offset;
+    onPick(data.time[i]);
   }
 
   // A timeline track with a tick for each line that passes the filters.
@@ -167,9 +174,11 @@ function LogPanel(data, axis, tones) {
 
   return {
     track, matching, onChange(listener) { onChange = listener; },
+    // The listener gets the time of a line that was selected, or null if it has none.
+    onPick(listener) { onPick = listener; },
     // `chosen` is null, or a time range with `marks`, which are texts at times, and perhaps a `key`.
     select(chosen) { selection = chosen; pinned = -1; selectKey(chosen?.key); },
-    selectLine(i) { if (!kept.includes(i)) showAll(""); selection = { from: order[i], to: order[i], marks: [] }; pinned = i; follow(); },
+    selectLine(i) { if (!kept.includes(i)) showAll(""); pin(i); follow(); onPick(data.time[i]); },
     // Finds a line by a reference such as "n1:52". Returns -1 if there is none.
     find: (reference) => data.number.findIndex((number, i) => `${data.sources[data.source[i]].name}:${number}` === reference),
     reference: () => pinned < 0 ? "" : `${data.sources[data.source[pinned]].name}:${data.number[pinned]}`,

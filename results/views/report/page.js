@@ -1,5 +1,5 @@
 "use strict";
-// The report's general controls: the theme, copy buttons, and links into collapsed sections.
+// The report's general controls: the theme, copy buttons, and links into tabs and collapsed sections.
 (() => {
   const root = document.documentElement;
 
@@ -24,9 +24,10 @@
     button.textContent = open ? "Close all evidence" : "Open all evidence";
   }
 
-  function follow() {
-    const target = /^#[\w-]+$/.test(location.hash) && document.getElementById(location.hash.slice(1));
-    if (target && target.closest("details")) Raftstorm.reveal(target);
+  function follow(hash) {
+    const target = /^#[\w-]+$/.test(hash) ? document.getElementById(hash.slice(1)) : null;
+    if (target) Raftstorm.reveal(target);
+    if (target?.matches(".panel")) requestAnimationFrame(Workspace.scrollToSelected);
   }
 
   if (["light", "dark"].includes(remembered())) { root.dataset.theme = remembered(); Raftstorm.themeChanged(); }
@@ -35,7 +36,8 @@
     const copier = event.target.closest("[data-copy]"), opener = event.target.closest("[data-open]");
     if (copier) Raftstorm.copy(document.getElementById(copier.dataset.copy).textContent, copier);
     if (opener) openAll(opener);
+    if (!event.defaultPrevented) follow(event.target.closest("a[href^='#']")?.hash);  // the address may not change
   });
-  addEventListener("hashchange", follow);
-  follow();
+  addEventListener("hashchange", () => follow(location.hash));
+  follow(location.hash);
 })();

@@ -30,7 +30,7 @@ from raftstorm.results.analysis.cause.verdict_json import address
 from raftstorm.results.analysis.read_consistency import modes, stale_reads
 from raftstorm.results.model.fault_intervals import kind_colours, note_text
 from raftstorm.results.model.run_data import RunData, from_history, load_run
-from raftstorm.results.storage.claims import Claim
+from raftstorm.results.storage.claims import Cause, Claim
 from raftstorm.results.storage.recorded_cluster import recorded_backend, system_name, tested_build
 from raftstorm.results.storage.store import write_atomically
 from raftstorm.results.storage.stored_verdict import Availability
@@ -52,6 +52,7 @@ from raftstorm.results.views.report import timeline_tracks
 from raftstorm.results.views.report.anomalies import (
     MAX_DRAWN,
     AnomalyView,
+    anomaly_numbers,
     causes_of,
     describe_anomalies,
     group_by_cause,
@@ -61,12 +62,13 @@ from raftstorm.results.views.report.excerpt import Excerpt, excerpt_of
 from raftstorm.results.views.report.history_columns import OUTCOME_NAMES, columns, fault_rows
 from raftstorm.results.views.report.log_panel import log_panel
 from raftstorm.results.views.report.messages import MessageDiagram, fault_bars, message_columns, read_messages
+from raftstorm.results.views.report.order_view import order_view
 from raftstorm.results.views.report.timeline_tracks import probability_track
 from raftstorm.results.views.report.violation_diagram import draw_violation
 from raftstorm.results.views.template_cache import html_environment
 
 _HERE: Final = Path(__file__).parent
-STYLES: Final = ("shared/style.css", "style.css", "cause.css", "logs.css")
+STYLES: Final = ("shared/style.css", "style.css", "cause.css", "logs.css", "workspace.css")
 SCRIPTS: Final = (
     "shared/basics.js",
     "shared/axis.js",
@@ -77,6 +79,7 @@ SCRIPTS: Final = (
     "operations.js",
     "logs.js",
     "failure_probability.js",
+    "workspace.js",
     "explorer.js",
     "messages.js",
     "messages_controls.js",
@@ -125,6 +128,7 @@ def _environment() -> Environment:
     environment.globals |= {
         "guarantee": formatting.guarantee,
         "label": formatting.label,
+        "decimals_of": formatting.decimals_of,
         "response_time": response_ns,
         "outcome_text": formatting.outcome_text,
         "links": links,
@@ -193,12 +197,15 @@ def _findings(data: RunData, context: DiagramContext) -> dict[str, Any]:
     logs = None if data.standalone else log_panel(data, views, causes, excerpt.faults)
     return {
         "excerpt": excerpt,
-        "history_json": embed_json(_timeline_data(data, context, excerpt)),
+        "history_json": embed_json(_timeline_data(data, context, excerpt, causes)),
         "causes": causes,
         "anomalies": views,
         "unlisted": len(verdict.anomalies) - len(views),
         "groups": groups,
-        "headline": headline(verdict, groups[0].clearest.number - 1, causes) if groups else None,
+        "headline": headline(verdict, groups[0].clearest.position, causes) if groups else None,
+        "order": order_view(data, [view.position for view in (groups[0].clearest, *groups[0].rest)])
+        if groups
+        else None,
         "messages": messages,
         "messages_json": None if messages is None else embed_json(_message_data(messages, context, views)),
         "logs": logs,
@@ -216,7 +223,7 @@ def _with_violation_diagrams(
         if data.messages is None or view.checker != "simulation" or view.operations:
             return view
         try:
-            drawing = draw_violation(data.messages, data.node_names, anomalies[view.number - 1], context)
+            drawing = draw_violation(data.messages, data.node_names, anomalies[view.position], context)
         except OSError:  # the file was removed in the meantime
             return view
         return replace(view, drawing=drawing or view.drawing)
@@ -261,24 +268,25 @@ def _facts(data: RunData) -> list[tuple[str, str]]:
     return facts
 
 
-def _timeline_data(data: RunData, context: DiagramContext, excerpt: Excerpt) -> dict[str, Any]:
+def _timeline_data(data: RunData, context: DiagramContext, excerpt: Excerpt, causes: Sequence[Cause]) -> dict[str, Any]:
     """Returns the data for the interactive timeline."""
     verdict = data.result
-    anomaly_numbers: dict[int, int] = {}
+    anomalies = [verdict.anomalies[position] for position in anomaly_numbers(verdict, causes)]
+    numbers: dict[int, int] = {}
     # In reverse, so that an operation of several anomalies is left with the number of the first.
-    for number, anomaly in reversed([*enumerate(verdict.anomalies, 1)]):
-        anomaly_numbers |= dict.fromkeys(anomaly.operations, number)
+    for number, anomaly in reversed([*enumerate(anomalies, 1)]):
+        numbers |= dict.fromkeys(anomaly.operations, number)
     return {
         **columns(excerpt.operations),
         "overview": excerpt.overview,
         "outcomes": OUTCOME_NAMES,
-        "end": microseconds(data.model.end_ns),
+        "end": microseconds(max([data.model.end_ns, *(play.end for play in verdict.scenarios)])),  # polls may go on
         "timed": data.timed,
         "faults": fault_rows(context.faults, context.colours, data.model.end_ns),
-        "anomalies": [[index, number] for index, number in anomaly_numbers.items()],
+        "anomalies": [[index, number] for index, number in numbers.items()],
         "stale": sorted(stale_reads(verdict, data.model) & {op.invoked for op in excerpt.operations}),
-        "kinds": [plain(anomaly.kind or "anomaly", 60) for anomaly in verdict.anomalies],
-        "titles": [anomaly_title(anomaly) for anomaly in verdict.anomalies],
+        "kinds": [plain(anomaly.kind or "anomaly", 60) for anomaly in anomalies],
+        "titles": [anomaly_title(anomaly) for anomaly in anomalies],
         "nodes": data.node_names,
         "tracks": timeline_tracks.role_tracks(data),
         "versions": timeline_tracks.versions(data.model.nemesis, data.model.end_ns),

@@ -17,7 +17,7 @@ from typing import Final
 MARGIN_BEFORE: Final = 48.0
 MARGIN_AFTER: Final = 72.0
 """Pixels before the first and after the last moment; space for operations that never end."""
-MIN_WIDTH: Final = 1000.0
+MIN_WIDTH: Final = 640.0
 """Narrower diagrams are stretched to this width, to leave space for neighbouring operations."""
 
 

@@ -89,7 +89,7 @@ def test_an_overwritten_key_was_correct_until_its_last_read():
     evidence = run(*writes, hit("pause", 2000, 3000, "n1"), hit("kill", 10_000, 11_000, "n1"))
     details, found, _ = explained("stale-read", evidence, 0, 3)
     assert details["candidates"] == ["kill@10000"]
-    assert found.text.endswith("a read still returned 2 at 9.010 s")
+    assert found.proof.endswith("a read still returned 2 at 9.010 s")
     assert (found.cause, faults_in([*found.context, *found.events])) == ((), {"kill@10000"})
 
 

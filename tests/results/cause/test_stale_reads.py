@@ -9,6 +9,7 @@ import pytest
 
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.stale_reads import deposed_leader, new_leader
+from tests.results.cause.short_runs import hit
 from tests.results.cause.story import done, isolated, story, was
 
 WRITE = done(100, 120, "write", 7, node="n2", index=12, process=1)
@@ -49,6 +50,15 @@ def test_lease_read_violates_the_lease_invariant() -> None:
     evidence = story([WRITE, done(200, 210, "read", 6, index=9, read="lease")], {"n1": OLD, "n2": NEW})
     text = "n1 still answered by its lease as the leader of term 4 while n2 led term 5"
     assert output(deposed_leader, evidence) == ("leases-end-in-time", text)
+
+
+@pytest.mark.parametrize(("begin", "end", "is_named"), [(50, None, True), (50, 150, True), (10, 30, False)])
+def test_a_lease_read_names_the_clock_fault_that_overlaps_it(begin: int, end: int | None, is_named: bool) -> None:
+    clock = hit("clock", begin, end, "n1")
+    evidence = story([WRITE, done(200, 210, "read", 6, index=9, read="lease"), clock], {"n1": OLD, "n2": NEW})
+    reported = output(deposed_leader, evidence)
+    assert reported is not None
+    assert ("clock" in reported[1]) == is_named
 
 
 ELECTED = [was(0, "follower", 4, 9, 12, leader="n2"), was(150, "leader", 5, 9, 12), was(230, "leader", 5, 13)]

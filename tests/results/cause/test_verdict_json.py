@@ -1,5 +1,7 @@
 """What the analysis adds to verdict.json."""
 
+from unittest.mock import ANY
+
 import msgspec
 import pytest
 
@@ -57,13 +59,14 @@ def test_each_failure_lists_its_own_anomalies():
 @pytest.mark.parametrize(("kind", "details"), [("lost-write", {"returned_ns": 3010 * MS}), ("stale-read", {})])
 def test_the_return_of_a_lost_value_is_recorded(kind, details):
     evidence = run(WRITE, STALE, op(3000, "read", 7))
-    assert explain(evidence, anomaly(kind, evidence.operations[:2]))["anomalies"][0]["details"] == details
+    recorded = explain(evidence, anomaly(kind, evidence.operations[:2]))["anomalies"][0]["details"]
+    assert recorded == details | {"seen": ANY}
 
 
 def test_a_value_that_one_diverged_member_still_has_is_not_said_to_have_returned():
     evidence = run(WRITE, STALE, op(3000, "read", 7, "n3"))
     verdict = explain(evidence, anomaly("lost-write", evidence.operations[:2]), anomaly("members-differ"))
-    assert verdict["anomalies"][0]["details"] == {}
+    assert verdict["anomalies"][0]["details"] == {"seen": ANY}
 
 
 def test_a_quoted_line_links_to_its_log():

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import shutil
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -10,7 +11,8 @@ from typing import Any
 import pytest
 from playwright.sync_api import Browser, Page
 
-from raftstorm.results.views.report import render
+from raftstorm.harness.checking.history_file import CheckOptions, check_file
+from raftstorm.results.views.report import render, render_history
 from tests.browser import opened
 from tests.results.fake_runs import NODES, make, write_hostile
 from tests.results.report.fake_messages import write_messages
@@ -128,21 +130,72 @@ def test_a_long_history_can_be_searched(operations: int, tmp_path: Path, page: P
     page.get_by_text("2 found").wait_for()
 
 
-def test_the_cause_is_visible_without_scrolling(report: str, browser: Browser) -> None:
-    with opened(browser, viewport={"width": 1280, "height": 800}) as page:
+@pytest.mark.parametrize(("width", "height"), [(1440, 900), (1280, 800)])
+def test_the_verdict_the_timeline_and_the_logs_share_the_first_screen(
+    report: str, browser: Browser, width: int, height: int
+) -> None:
+    with opened(browser, viewport={"width": width, "height": height}) as page:
         page.goto(report)
-        for part in (".cause", "#verdict .drawing", "#command"):
+        for part in (".headline", ".cause", "#command", "#finding .drawing", "#history", "#log-lines"):
             box = page.locator(part).first.bounding_box()
             assert box is not None
-            assert box["y"] + box["height"] <= 800, part
-        assert page.evaluate("document.documentElement.scrollWidth") <= 1280
+            assert box["y"] + box["height"] <= height, part
+        size = page.evaluate("[document.documentElement.scrollWidth, document.documentElement.scrollHeight]")
+        assert size == [width, height]
+
+
+def test_each_panel_is_a_click_away(report: str, page: Page) -> None:
+    page.goto(report)
+    for tab in page.locator("nav a:visible").all():
+        tab.click()
+        shown = page.locator(".panel:visible").evaluate_all("all => all.map(one => '#' + one.id)")
+        assert shown == [tab.get_attribute("href")]
+    page.goto(f"{report}#anomaly-1")
+    assert page.locator("#anomaly-1").is_visible()
+
+
+def test_selecting_an_operation_selects_it_everywhere(report: str, page: Page) -> None:
+    page.goto(report)
+    page.locator("#finding .bar.main").first.click()
+    assert [one["operation"] for one in chosen(page)] == ["write 100041"]
+    assert page.locator(".moment-cursor").is_visible()
+    assert "write 100041" in page.locator("#log-lines .mark").first.inner_text()
+    assert page.locator("#anomalies tr.selected code").all_text_contents() == ["write 100041"]
+
+
+def test_steps_and_the_timeline_select_each_other(tmp_path: Path, page: Page) -> None:
+    released = Path(__file__).parents[2] / "released/version_0_15_0/runs/members-violated"
+    page.goto(render(shutil.copytree(released, tmp_path / "run")).as_uri())
+    page.click("nav a[href='#scenarios']")
+    assert "violation" in page.inner_text("#scenarios tr.selected")
+    page.locator("#scenarios tr", has_text="stop n2").click()
+    assert page.evaluate("Explorer.moment()") / 1e6 == pytest.approx(3.385, abs=0.001)
+    assert "stop n2" in page.inner_text("#log-lines .mark")
+    page.fill("#search", "f:write time:>4")
+    page.press("#search", "Enter")
+    assert float(page.inner_text("#scenarios tr.selected td").split()[0]) > 3.4
+
+
+def test_the_longest_valid_order_ends_at_the_stale_read(tmp_path: Path, page: Page) -> None:
+    history = tmp_path / "ops.csv"
+    rows = ["0,put,a,p,ok,700,720", "0,put,a,q,ok,730,750", "1,get,a,p,ok,755,770"]
+    history.write_text("\n".join(["client,op,key,value,status,start_ns,end_ns", *rows]))
+    verdict, parsed = check_file(str(history), history.read_bytes(), CheckOptions())
+    page.goto(render_history(tmp_path / "report.html", verdict, parsed).as_uri())
+    page.click("nav a[href='#order']")
+    cells = [row.locator("td").all_inner_texts() for row in page.locator("#order tbody tr").all()]
+    assert [(row[0], row[-2], row[-1]) for row in cells] == [
+        ("1", "0.000000720 s", '"p"'),
+        ("2", "0.000000750 s", '"q"'),
+        ("✗", "0.000000770 s", 'cannot follow in the state "q"'),
+    ]
 
 
 def test_a_phone_shows_it_without_scrolling_sideways(report: str, browser: Browser) -> None:
     with opened(browser, viewport={"width": 390, "height": 800}, is_mobile=True, has_touch=True) as page:
         page.goto(report)
         assert page.evaluate("document.documentElement.scrollWidth") <= 390
-        steps = page.locator("#verdict .steps [data-jump]")
+        steps = page.locator("#finding .steps [data-jump]")
         assert [step.inner_text().split(" r0")[0] for step in steps.all() if step.is_visible()] == [
             "1 process 900: write 100041",
             "2 process 901: write 100052",
@@ -178,7 +231,7 @@ def test_a_few_tab_stops_lead_through_the_page(report: str, page: Page) -> None:
 
 
 def test_messages_are_drawn(report: str, page: Page) -> None:
-    page.goto(report)
+    page.goto(f"{report}#messages")
     diagram = page.locator("#message-diagram")
     assert diagram.locator(".name").all_text_contents() == NODES
     for part in (".arrow.m-0", ".cross", ".role.leader"):
@@ -187,7 +240,7 @@ def test_messages_are_drawn(report: str, page: Page) -> None:
 
 
 def test_messages_and_timeline_move_together(report: str, page: Page) -> None:
-    page.goto(report)
+    page.goto(f"{report}#messages")
     view = "[MessageDiagram.view.from / 1e6, MessageDiagram.view.to / 1e6]"
     first = page.evaluate(view)
     page.evaluate("Explorer.axis.show(6.2e6, 6.4e6)")

@@ -67,11 +67,22 @@ def counts(page, queries):
     return page.evaluate(script, queries)
 
 
+def test_selecting_a_log_line_selects_its_moment(report, page):
+    page.goto(f"{report}#t=0.0-0.1")
+    line = page.locator("#log-lines li[data-line]").nth(40)
+    logged_s = float(line.locator("time").inner_text())
+    line.click()
+    assert page.evaluate("Explorer.moment()") / 1e6 == pytest.approx(logged_s, abs=0.01)
+    begin_s, end_s = page.evaluate("[Explorer.axis.from / 1e6, Explorer.axis.to / 1e6]")
+    assert 0.1 < begin_s <= logged_s <= end_s
+    assert page.locator(".moment-cursor").is_visible()
+
+
 def test_the_panel_is_beside_the_timeline_and_follows_the_selection(report, page):
     page.goto(report)
     timeline, logs = (page.locator(name).bounding_box() for name in ("#timeline", "#logs"))
-    assert logs["x"] >= timeline["x"] + timeline["width"]
-    assert abs(logs["y"] - timeline["y"]) < 5
+    assert timeline["x"] >= logs["x"] + logs["width"]
+    page.set_viewport_size({"width": 1280, "height": 1600})
     assert ["3.100", "invoked: p900 on n3 r0 write 100041"] in in_view(page), "it opens at the anomaly"
     search(page, "stale read")
     assert in_view(page)[3:11] == [

@@ -335,7 +335,7 @@ def test_a_system_without_traces_leads_with_the_anomaly(tmp_path: Path) -> None:
     verdict = json.loads((folder / "verdict.json").read_text())
     verdict.pop("cause", None)
     (folder / "verdict.json").write_text(json.dumps(verdict))
-    text = Page(render(folder)).text.partition("Skip to the verdict")[2]
+    text = Page(render(folder)).text.partition("Light / dark")[2]
     assert 0 < text.index("Stale read on r0:") < text.index("Cause: ")
     assert "This report is incomplete" not in text
 

@@ -113,8 +113,9 @@ const Raftstorm = (() => {
     navigator.clipboard ? navigator.clipboard.writeText(text).then(done, selecting) : selecting();
   }
 
-  // Opens all collapsed sections around an element.
+  // Opens all collapsed sections around an element. A page with tabs listens for the event.
   function reveal(target) {
+    target.dispatchEvent(new Event("reveal", { bubbles: true }));
     for (let fold = target.closest("details"); fold; fold = fold.parentElement.closest("details")) fold.open = true;
     target.scrollIntoView();
   }

@@ -168,5 +168,5 @@ function Timeline(frame, axis, tracks, { label = "Timeline", spans = () => [], m
   new ResizeObserver(() => { if (frame.clientWidth !== width) redraw(); }).observe(frame);
   draw();
   const topOf = (track) => places.find((place) => place.track === track)?.top ?? 0;
-  return { canvas, redraw, draw, topOf, replace(others) { tracks = others; redraw(); } };
+  return { canvas, x: pen.x, redraw, draw, topOf, replace(others) { tracks = others; redraw(); } };
 }
