@@ -36,7 +36,8 @@ from raftstorm.harness.shrink.real.recording import main_failure, read_recording
 from raftstorm.harness.shrink.real.search import STRICT_ONLY, RealShrinker, Shrunk
 from raftstorm.harness.shrink.real.settings import settings_of
 from raftstorm.harness.shrink.real.trials import UNCONFIRMED, Target, copy_as_run, write_unreduced
-from raftstorm.harness.shrink.replay.confirmation import MEASURED_RUNS, Tally, stored_baseline
+from raftstorm.harness.shrink.replay.attempts import journal_of
+from raftstorm.harness.shrink.replay.confirmation import MEASURED_RUNS, stored_baseline
 from raftstorm.harness.shrink.simulated.scripted_run import Scenario
 from raftstorm.harness.shrink.simulated.search import FailingRun, Shrinker, candidate_runner, capture_failing_run
 from raftstorm.harness.shrink.stored_plan import load_plan
@@ -44,6 +45,11 @@ from raftstorm.harness.trials.real_trial import RealTrial
 from raftstorm.harness.trials.real_trials import open_trials
 from raftstorm.harness.trials.trial import findings_in
 from raftstorm.results.analysis.failure_signature import ObservedFailure, failure_title
+from raftstorm.results.analysis.likeness import (
+    Repeats,
+    is_same,
+    may_be_same,
+)
 from raftstorm.results.analysis.same_failure import sightings_in
 from raftstorm.results.analysis.sent_requests import describe_forms
 from raftstorm.results.analysis.transcript import PROGRAM
@@ -291,12 +297,12 @@ def make_reproducer(
             progress.begin("storing")
             for path in shrunk.example.path.iterdir():  # the files of one failing trial become the new run
                 path.replace(folder.path / path.name)
-            shrunk.keep_as_test(folder, shrinker.target, shrinker.caveat)
+            shrunk.keep_as_test(folder, shrinker.target, journal_of(source), shrinker.caveat)
             verdict = check_run(folder)  # the verdict and the report contain the run's path
 
     for other, path in others.items():
         command = replay_command(path, command="shrink") + (f" --jobs {jobs}" if jobs else "")
-        doubt = ". It may be the same bug" if failure.may_recur_as(other) else ""
+        doubt = ". It may be the same bug" if may_be_same(failure, other) else ""
         echo(f"Another failure, which was not shrunk: {other.description}{doubt}\n  {command}", err=as_json)
     if shrunk is None:
         if shrinker.errors and len(shrinker.errors) == len(shrinker.trials):  # no trial could run
@@ -331,7 +337,7 @@ def _keep_other_failures(shrinker: RealShrinker, folder: RunFolder) -> dict[Obse
         for other in (occurrence.sighting for occurrence in trial.other_failures):
             # Beside the target, an anomaly without a harm of its own is most likely one more of its symptoms.
             is_distinct = not trial.reproductions or other.harm or other.failure.rule
-            if is_distinct and not any(each.recurs_as(other) for each in kept):
+            if is_distinct and not any(is_same(each, other, Repeats.TEST) for each in kept):
                 kept[other] = next(path for path in paths if not path.exists())
                 copy_as_run(trial, kept[other], kept_for=other)
     return kept
@@ -348,9 +354,9 @@ def _real_summary(
     if shrunk.standalone and shrunk.standalone.program:
         yield f"  {portable_path(folder.path / PROGRAM)}"
     yield f"  {portable_path(folder.report_path)}"
-    yield f"This {shrunk.rate}:"
+    yield f"This {shrunk.rate.of_schedule}:"
     yield f"  {folder.info().command}"
-    if not Tally(shrunk.rate.failed, shrunk.rate.runs).is_measured:
+    if not shrunk.rate.is_measured:
         yield f"Confirming a fix needs a rate, so run that with --runs {MEASURED_RUNS} before you change anything."
 
 
@@ -361,7 +367,7 @@ def _what_is_left(
     yield f"  -> {shrunk.schedule}, in {plural(len(shrinker.trials), 'run')}"
     script = shrunk.schedule.script
     if shrunk.schedule.episodes or len(script.faults) > MAX_LISTED_FAULTS:
-        yield f"     {plain(shrunk.schedule.recipe, 2000)}: {shrunk.rate}"
+        yield f"     {plain(shrunk.schedule.recipe, 2000)}: {shrunk.rate.of_schedule}"
     else:
         for fault in script.faults:
             details = ", ".join(f"{name} = {toml(value)}" for name, value in (fault.exact or {}).items())
@@ -414,7 +420,7 @@ def _real_json(
         "incomplete": shrinker.caveat,
         "before": size(before),
         "after": size(shrunk.schedule),
-        "rate": shrunk.rate._asdict(),
+        "rate": msgspec.structs.asdict(shrunk.rate),
         "unconfirmed": shrunk.unconfirmed,
         "needed_forms": shrunk.needed_forms,
         "anomalies": verdict["anomalies"],

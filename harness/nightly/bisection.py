@@ -38,8 +38,8 @@ from raftstorm.harness.nightly.plan import PlannedRun, seed_of
 from raftstorm.harness.nightly.runners import Runners
 from raftstorm.harness.nightly.shrinking import replay_of
 from raftstorm.results.analysis.failure_signature import FailureGroup
+from raftstorm.results.analysis.rates import RISK, clean_runs_needed
 from raftstorm.results.nightly.comparison import CurrentFailure, Status
-from raftstorm.results.nightly.fix_detection import RISK, clean_runs_needed
 from raftstorm.results.nightly.journal_entry import BUILD, Bisection, JournalEntry, Outcome
 from raftstorm.results.nightly.reader import BISECTION_LINES, BISECTIONS, NightlyResult
 from raftstorm.results.nightly.versions import SHORT, commits_between

@@ -16,11 +16,19 @@ from raftstorm.checkers.servers import assertions
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.batch.machine_load import CpuUse
 from raftstorm.harness.nightly.plan import PlannedRun
+from raftstorm.harness.nightly.shared_fixes import with_shared_evidence
 from raftstorm.harness.options.experiment import run_command
+from raftstorm.harness.shrink.replay.confirmation import attempt_of
 from raftstorm.harness.trials import trial
 from raftstorm.harness.trials.witnesses import needs_of, witness_of
 from raftstorm.results.analysis.failure_signature import Failure, FailureGroup, ObservedFailure
 from raftstorm.results.analysis.fix_evidence import Needs, Witness, missing_evidence
+from raftstorm.results.analysis.likeness import (
+    Likeness,
+    Repeats,
+    is_same,
+    may_be_same,
+)
 from raftstorm.results.analysis.metrics import extract_metrics
 from raftstorm.results.analysis.same_failure import failure_groups, flatten_groups, sightings_in, signatures
 from raftstorm.results.analysis.triggers import circumstances_of, narrowest
@@ -90,6 +98,7 @@ def verdict_entry(
     )
     if folder:
         entry = msgspec.structs.replace(entry, witness=witness, needs=tuple(_regular_needs(stored, witness)))
+        entry = with_shared_evidence(entry, attempt_of({**verdict, "run": str(folder.path)}), run.result_folder)
     return separate_expected(entry, run.expectation)
 
 
@@ -105,7 +114,7 @@ def _may_hide(schedule: ShortSchedule, verdict: StoredVerdict, witness: Witness)
     needs = schedule.needs
     if needs is None:  # its run could not be read, so nothing shows that this one has done what the failure needs
         return True
-    has_look_alike = any(map(needs.may_recur_as, sightings_in(verdict)))
+    has_look_alike = any(needs.likeness(each) is not Likeness.DIFFERENT for each in sightings_in(verdict))
     return has_look_alike or bool(missing_evidence(needs, witness))
 
 
@@ -138,7 +147,9 @@ def _same_failures(schedule: ShortSchedule, verdict: StoredVerdict) -> set[tuple
     """Returns the symptoms of a run that are the failure for which its schedule was made."""
     symptoms, sightings = signatures(RunInfo(), verdict), sightings_in(verdict)
     return {
-        symptoms[positions[0]].symptom for each, positions in sightings.items() if schedule.sighting.recurs_as(each)
+        symptoms[positions[0]].symptom
+        for each, positions in sightings.items()
+        if is_same(schedule.sighting, each, Repeats.TEST)
     }
 
 
@@ -156,10 +167,10 @@ def _merge_symptoms_of_bug(
         if not group.primary.pattern
         and (group.primary.symptom in companions or any(each.symptom in same for each in group.symptoms))
     ]
-    has_its_name = not bug.trigger and any(map(schedule.group.matches, groups))
+    has_its_name = not bug.trigger and any(may_be_same(schedule.group, seen) for seen in groups)
     if not bug_groups or has_its_name:
         return groups
-    example = next((group for group in bug_groups if group.primary.is_listed_with(bug)), bug_groups[0])
+    example = next((group for group in bug_groups if is_same(group.primary, bug)), bug_groups[0])
     merged = FailureGroup((msgspec.structs.replace(example.evidence[0], failure=bug),))
     return [merged] + [group for group in groups if group not in bug_groups]
 

@@ -28,11 +28,16 @@ from raftstorm.harness.nightly.git_checkout import build, remove_abandoned_check
 from raftstorm.harness.nightly.plan import PlannedRun, seed_of
 from raftstorm.harness.nightly.runners import Runners, open_runners
 from raftstorm.harness.nightly.scheduler import Scheduler
+from raftstorm.harness.nightly.shared_fixes import share_fixes
 from raftstorm.harness.nightly.shrinking import find_short_schedule, record_shrink_error, replay_of, shrink_failures
 from raftstorm.harness.nightly.store import NightlyStore, result_folders
 from raftstorm.results.analysis.failure_signature import FailureGroup
+from raftstorm.results.analysis.likeness import (
+    may_be_same,
+)
+from raftstorm.results.analysis.rates import clean_runs_needed
 from raftstorm.results.nightly.comparison import absent_periods, compare_results
-from raftstorm.results.nightly.fix_detection import FailurePeriod, clean_runs_needed
+from raftstorm.results.nightly.fix_detection import FailurePeriod
 from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome, ShortSchedule, format_counts
 from raftstorm.results.nightly.reader import BISECTIONS, PAIRS, NightlyResult, not_reached, read_result, read_results
 from raftstorm.results.storage.store import RunFolder
@@ -99,6 +104,7 @@ class _Session:
         if confirmations := plan_confirmations(result, self.earlier, self.planned, self.store.manifest.seed):
             self.progress.begin("confirming fixes")
             self.scheduler.run(confirmations)
+        share_fixes(read_result(self.store.folder), self.earlier)
 
     def _investigate(self) -> None:
         self.scheduler.run(plan_replays(read_result(self.store.folder), self.earlier, self.planned))
@@ -153,7 +159,7 @@ def _real_run_to_shrink(group: FailureGroup, result: NightlyResult) -> JournalEn
     if any(entry.simulated or entry.replays(group) for entry in failing):
         return None  # a simulation repeats exactly, and a replay already has a short schedule
     # `shrink` preserves only the first failure of a run, so it needs a stored run in which this failure is first.
-    return next((entry for entry in failing if entry.run and group.matches(entry.groups[0])), None)
+    return next((entry for entry in failing if entry.run and may_be_same(group, entry.groups[0])), None)
 
 
 def _build_cells(planned: Sequence[PlannedRun], progress: BatchProgress) -> list[PlannedRun]:

@@ -22,9 +22,13 @@ from raftstorm.harness.nightly.plan import PlannedRun
 from raftstorm.harness.nightly.real_run import ChildResult, run_child, secret_flags, stored_entry
 from raftstorm.harness.options.experiment import OPTIONS, Experiment
 from raftstorm.harness.shrink.real.recording import main_failure
+from raftstorm.harness.shrink.replay.attempts import journal_of
 from raftstorm.harness.shrink.simulated.scripted_run import ScenarioSize
 from raftstorm.harness.trials.witnesses import needs_of, witness_of
 from raftstorm.results.analysis.failure_signature import DELETED_VALUE, FailureGroup
+from raftstorm.results.analysis.likeness import (
+    may_be_same,
+)
 from raftstorm.results.analysis.same_failure import failure_groups
 from raftstorm.results.nightly.journal_entry import JournalEntry, ShortSchedule, run_id
 from raftstorm.results.nightly.reader import ENTRY_LINES, SHRUNK, NightlyResult
@@ -67,7 +71,7 @@ def _shrink(folder: Path, entry: JournalEntry, progress: BatchProgress) -> Journ
         return msgspec.structs.replace(entry, shrink_error=_why_not_shrunk(child))
     shrunk_groups = failure_groups(target.info(), target.stored_verdict())
     for original in entry.groups:
-        if not any(original.matches(group) for group in shrunk_groups):
+        if not any(may_be_same(original, group) for group in shrunk_groups):
             return msgspec.structs.replace(entry, shrink_error="the shrunk run lacks one of its failures")
     response = msgspec.json.decode(child.last_output, type=dict[str, Any])
     size = str(ScenarioSize(**response["after"]))
@@ -124,7 +128,8 @@ def find_short_schedule(
 
 def with_needs(schedule: ShortSchedule, shrunk: RunFolder) -> ShortSchedule:
     verdict = shrunk.stored_verdict()
-    return msgspec.structs.replace(schedule, needs=needs_of(schedule.sighting, verdict, witness_of(verdict, shrunk)))
+    needs = needs_of(schedule.sighting, verdict, witness_of(verdict, shrunk))
+    return msgspec.structs.replace(schedule, needs=needs, journal=journal_of(shrunk))
 
 
 def _why_not_shrunk(child: ChildResult) -> str:

@@ -23,14 +23,20 @@ from msgspec.structs import replace
 
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.limits import Limit
-from raftstorm.harness.search.bugs import CARRIED_OVER, Bug, Occurrence, Reduction, list_bugs
+from raftstorm.harness.search.bugs import CARRIED_OVER, Bug, Reduction, list_bugs
 from raftstorm.harness.search.search_store import SearchStore
 from raftstorm.harness.shrink.real.search import STRICT_ONLY
-from raftstorm.harness.shrink.real.trials import UNCONFIRMED, Rate, Target, unreduced_name
+from raftstorm.harness.shrink.real.trials import UNCONFIRMED, Target, unreduced_name
+from raftstorm.harness.trials.occurrences import Occurrence
 from raftstorm.harness.trials.trial import Outcome
 from raftstorm.results.analysis import triggers
 from raftstorm.results.analysis.expected_patterns import matching_pattern, narrowest_pattern
 from raftstorm.results.analysis.failure_signature import Failure, FailureGroup, ObservedFailure, failure_title
+from raftstorm.results.analysis.likeness import (
+    Repeats,
+    is_obscured_by,
+    is_same,
+)
 from raftstorm.results.analysis.same_failure import examples_of, failure_groups
 from raftstorm.results.analysis.sent_requests import describe_forms, forms_by_use
 from raftstorm.results.nightly.artifacts import REPRODUCER, repeat_command
@@ -130,7 +136,7 @@ class BugEntry(msgspec.Struct, frozen=True, kw_only=True):
         """Says how often the schedule and the search have shown the bug."""
         parts = []
         if self.schedule:
-            parts.append(f"the schedule {Rate(self.schedule.failed, self.schedule.runs)}")
+            parts.append(f"the schedule {self.schedule.rate.of_schedule}")
         parts.append(f"seen in {len(self.seeds)} of the search's {plural(self.search_runs, 'run')}")
         if self.also_as:
             parts.append(self.also_as)
@@ -214,7 +220,7 @@ class BugEntry(msgspec.Struct, frozen=True, kw_only=True):
             yield f"   {self.error}"
         yield from (f"   {label.lower()}: {text}" for label, text in self.explanation.items())
         if self.schedule:
-            yield f"   trigger: {self.trigger}. It {Rate(self.schedule.failed, self.schedule.runs)}"
+            yield f"   trigger: {self.trigger}. It {self.schedule.rate.of_schedule}"
         yield from (f"   {command}" for command in (self.command(store), self.shrink_command(store)) if command)
         if report := self.bug_report(store):
             yield f"   bug report: {report}"
@@ -235,7 +241,7 @@ class BugEntry(msgspec.Struct, frozen=True, kw_only=True):
             "trigger": self.trigger,
             "used_forms": list(self.used_forms),
             "needed_forms": list(self.group.primary.forms),
-            "rate": {"failed": self.schedule.failed, "runs": self.schedule.runs} if self.schedule else None,
+            "rate": msgspec.to_builtins(self.schedule.rate) if self.schedule else None,
             "seeds": self.seeds,
             "cause": ". ".join(self.explanation.values()) or None,
             "established_cause": self.explanation.get("Cause"),
@@ -349,11 +355,11 @@ def bug_entries(
 
 def _obscured_by(entry: BugEntry, entries: Sequence[BugEntry]) -> int | None:
     others = () if entry.schedule else entries
-    return next((each.number for each in others if entry.sightings[0].is_obscured_by(each.sightings[0])), None)
+    return next((each.number for each in others if is_obscured_by(entry.sightings[0], each.sightings[0])), None)
 
 
 def _status(entry: BugEntry, earlier: Sequence[ObservedFailure]) -> str:
-    return "still failing" if any(each.recurs_as(entry.sightings[0]) for each in earlier) else "new"
+    return "still failing" if any(is_same(each, entry.sightings[0], Repeats.TEST) for each in earlier) else "new"
 
 
 def not_seen_again(store: SearchStore, outcomes: Sequence[Outcome]) -> list[str]:
@@ -364,6 +370,8 @@ def not_seen_again(store: SearchStore, outcomes: Sequence[Outcome]) -> list[str]
             tried = (
                 f"nor in {plural(bug.passed, 'run')} of its reproducer" if bug.passed else "no reproducer was checked"
             )
+            if bug.fix:
+                tried = f"gone: its reproducer failed in {bug.fix.before} before, and in {bug.fix.after} now"
             texts.append(f"{bug.sightings[0].description} (from search {plain(bug.search, 80)}; {tried})")
     return list(dict.fromkeys(texts))
 
@@ -390,7 +398,7 @@ def _was_seen(bug: Bug) -> bool:
 
 def _examples_first(bug: Bug) -> list[Occurrence]:
     """Runs with the symptom that names the bug are the best examples."""
-    return sorted(bug.occurrences, key=lambda each: each.failure.is_listed_with(bug.failure), reverse=True)
+    return sorted(bug.occurrences, key=lambda each: is_same(each.failure, bug.failure), reverse=True)
 
 
 def _bare_entry(number: int, bug: Bug, store: SearchStore, runs: int) -> BugEntry:
@@ -451,7 +459,7 @@ def _example(bug: Bug, runs: Sequence[Path | None]) -> ObservedFailure:
                 return failure_groups(RunInfo(), alone)[0].evidence[0]
             if example:
                 return example
-    in_journal = (each.group.evidence[0] for each in bug.occurrences if each.failure.is_listed_with(bug.failure))
+    in_journal = (each.group.evidence[0] for each in bug.occurrences if is_same(each.failure, bug.failure))
     return next(in_journal, ObservedFailure(bug.failure, text=""))
 
 
@@ -484,7 +492,7 @@ def _patterns(bug: Bug) -> list[str]:
     seen += [(_matched_symptom(each, forms), each.after) for each in bug.occurrences]
     patterns = []
     for failure in dict.fromkeys(failure for failure, _ in seen):
-        circumstances = [set(after) for other, after in seen if other.is_listed_with(failure)]
+        circumstances = [set(after) for other, after in seen if is_same(other, failure)]
         patterns.append(narrowest_pattern(failure, _common_circumstance(bug, circumstances)))
     return list(dict.fromkeys(patterns))
 

@@ -17,7 +17,7 @@ The classes are: no fault, a network or process fault, a power failure, and a di
 Forms of the client that a reduction has not been able to remove become part of its key. Occurrences that did
 not use them are then another bug.
 
-Add no rule that shortens the list (results/analysis/failure_signature.py says why). If a run had several kinds of
+Add no rule that shortens the list (results/analysis/likeness.py says why). If a run had several kinds of
 fault, the class may be unknown. Only a reduction of that same run can establish it, or a Raft scenario that shows the
 same symptom after one of its possible classes.
 """
@@ -25,27 +25,27 @@ same symptom after one of its possible classes.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
-from typing import Final, NamedTuple
+from typing import Final
 
 import msgspec
 
 from raftstorm.checkers.limits import Limit
-from raftstorm.checkers.raft.polled_invariants import NAME as RAFT_POLLS
 from raftstorm.checkers.raft.scenario_log import reached_in, violated_in
-from raftstorm.harness.trials.trial import Outcome, groups_of
+from raftstorm.harness.shrink.real.trials import PATIENT_TRIALS
+from raftstorm.harness.trials.occurrences import Area, EpisodeOfRun, Key, Occurrence, occurrences_in
+from raftstorm.harness.trials.trial import Outcome
 from raftstorm.results.analysis import triggers
 from raftstorm.results.analysis.failure_signature import DELETED_VALUE as DELETED_VALUE
 from raftstorm.results.analysis.failure_signature import (
-    KINDS_BY_HARM,
-    LOST,
     Failure,
-    FailureGroup,
-    Harm,
-    ObservedFailure,
-    harm_of,
     severity,
+)
+from raftstorm.results.analysis.likeness import (
+    Repeats,
+    is_obscured_by,
+    is_same,
 )
 from raftstorm.results.nightly.journal_entry import ShortSchedule
 
@@ -53,117 +53,6 @@ CARRIED_OVER: Final = -1
 """The `source` of a reduction that was taken over from an earlier night's search."""
 MAX_ATTEMPTS: Final = 2
 """The most reductions for one key. If the first finds no schedule, another run with that key may do better."""
-PATIENT_TRIALS: Final = 4
-"""A scenario is given up once this many trials have not shown its failure."""
-
-
-class Key(NamedTuple):
-    symptom: tuple[str, ...]
-    trigger: str
-    """The class of the trigger. It is empty in the simulator."""
-    forms: tuple[str, ...] = ()
-
-
-class EpisodeOfRun(NamedTuple):
-    run: int
-    episode: int | None
-    trigger: str
-
-
-class Area(NamedTuple):
-    """Failures that may well be one bug. Areas take turns in being reduced."""
-
-    trigger: str
-    harm: Harm
-    site: str
-
-    @classmethod
-    def of(cls, failure: Failure, trigger: str) -> Area:
-        return cls(trigger, Harm.CRASH if harm_of(failure) is Harm.CANNOT_RESTART else harm_of(failure), failure.site)
-
-
-class Occurrence(NamedTuple):
-    """A failure in one run, under one set of circumstances."""
-
-    outcome: Outcome
-    group: FailureGroup
-    """The failure as the run reports it, with all its symptoms."""
-    listed: ObservedFailure
-    """The symptom under which it is listed."""
-
-    @property
-    def failure(self) -> Failure:
-        return self.listed.failure
-
-    @property
-    def primary(self) -> ObservedFailure:
-        """The group's first symptom under the same circumstances. Its episode is what the search suspects."""
-        return next(each for each in self.group.evidence if each.after == self.after)
-
-    @property
-    def after(self) -> tuple[str, ...]:
-        return self.listed.after
-
-    @property
-    def forms(self) -> tuple[str, ...]:
-        return self.listed.forms
-
-    @property
-    def sighting(self) -> ObservedFailure:
-        return self.listed.sighting
-
-    @property
-    def key(self) -> Key:
-        return Key(self.failure.symptom, triggers.class_of(self.after))
-
-    @property
-    def may_fail_any_run(self) -> bool:
-        """True if it needs no fault, so that the search can avoid it only once it knows which form is to blame."""
-        return bool(self.forms) and self.key.trigger == triggers.NO_FAULT
-
-    @property
-    def preceded_all_faults(self) -> bool:
-        """A loss also has the class NO_FAULT if the last fault ended long before its write, which is only a guess."""
-        is_loss = self.failure.kind in KINDS_BY_HARM[LOST]
-        return self.key.trigger == triggers.NO_FAULT and not (is_loss and self.outcome.faults)
-
-    @property
-    def origin(self) -> EpisodeOfRun:
-        """The episode that most likely caused it. Failures with the same origin share one reduction."""
-        return EpisodeOfRun(self.outcome.number, self.primary.episode, self.key.trigger)
-
-    @property
-    def area(self) -> Area:
-        return Area.of(self.failure, self.key.trigger)
-
-    @property
-    def suspect(self) -> Mapping[str, int]:
-        """The labels by which a search can avoid that episode (trials/avoidance.py)."""
-        episodes = self.outcome.reach.episodes if self.outcome.reach else ()
-        position = self.primary.episode
-        if position is None or position >= len(episodes):
-            return {}
-        return episodes[position].labels
-
-
-def occurrences_in(outcomes: Iterable[Outcome], *, expected: bool = False) -> Iterator[Occurrence]:
-    """Yields the unexpected failures of some runs, or with `expected`, those that `--expected` covers."""
-    for outcome in outcomes:
-        for group in groups_of(outcome.expected if expected else outcome.findings):
-            # The other symptoms of a violation that polls have shown are its consequences, and must not name it.
-            own = [each for each in group.evidence if each.failure == group.primary]
-            for after in dict.fromkeys(each.after for each in own):
-                symptoms = own if group.primary.checker == RAFT_POLLS or not after else group.evidence
-                alike = [each for each in symptoms if each.after == after]
-                # Each set of forms that its anomalies used may be another bug.
-                for forms in dict.fromkeys(each.forms for each in alike if each in own or each.names_forms):
-                    yield Occurrence(outcome, group, _clearest([each for each in alike if each.forms == forms]))
-
-
-def _clearest(symptoms: Sequence[ObservedFailure]) -> ObservedFailure:
-    """Lost or deleted data names a failure even if it is not the first symptom, as does anything but a vague one."""
-    clearest = min(symptoms, key=lambda each: each.obscurity)
-    return clearest if symptoms[0].is_vague or clearest.harm in (LOST, DELETED_VALUE) else symptoms[0]
 
 
 class Reduction(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -223,7 +112,7 @@ class Bug:
 
     @property
     def is_reliable(self) -> bool:
-        return self.schedule is not None and 2 * self.schedule.failed > self.schedule.runs
+        return self.schedule is not None and self.schedule.rate.share > 1 / 2
 
     @property
     def limit(self) -> Limit | None:
@@ -280,7 +169,7 @@ def _reliability(reduction: Reduction) -> tuple[float, int]:
     """Returns the failure rate of a reduction's schedule, and the number of runs that measured it."""
     schedule = reduction.schedule
     assert schedule is not None
-    return schedule.failed / max(schedule.runs, 1), schedule.runs
+    return schedule.rate.share, schedule.runs
 
 
 def _established_key(occurrence: Occurrence, reductions: Sequence[Reduction]) -> Key:
@@ -302,8 +191,8 @@ def _key_of_scenario(occurrence: Occurrence, reduction: Reduction) -> Key | None
     if not (schedule := reduction.schedule) or not schedule.scenarios:
         return None
     key = Key(schedule.group.primary.symptom, schedule.trigger, reduction.kept_forms)
-    is_same = occurrence.key.symptom == key.symptom and schedule.sighting.recurs_as(occurrence.sighting)
-    return key if is_same or reduction.was_for(occurrence) else None
+    recurs = occurrence.key.symptom == key.symptom and is_same(schedule.sighting, occurrence.sighting, Repeats.TEST)
+    return key if recurs or reduction.was_for(occurrence) else None
 
 
 def _key_with_forms(occurrence: Occurrence, reduction: Reduction) -> Key | None:
@@ -375,7 +264,7 @@ def waiting_for_reduction(outcomes: Sequence[Outcome], reductions: Sequence[Redu
             continue
         for occurrence in bug.occurrences:
             has_attempts_left = len(reduced_episodes_by_key[occurrence.key]) < MAX_ATTEMPTS
-            is_obscured = any(map(occurrence.sighting.is_obscured_by, reduced))
+            is_obscured = any(is_obscured_by(occurrence.sighting, seen) for seen in reduced)
             if has_attempts_left and not is_obscured and occurrence.origin not in reduced_episodes:
                 waiting.append(occurrence)
     return sorted(waiting, key=lambda occurrence: _urgency(occurrence, reductions))
@@ -387,7 +276,7 @@ def _urgency(occurrence: Occurrence, reductions: Sequence[Reduction]) -> tuple[o
     A vague anomaly or an unknown class goes last, because it mostly turns out to be one of the others."""
     sighting, is_unknown = occurrence.sighting, occurrence.key.trigger == triggers.UNKNOWN
     was_tried = any(reduction.failure.symptom == occurrence.failure.symptom for reduction in reductions)
-    was_tried |= any(each.schedule and each.schedule.sighting.recurs_as(sighting) for each in reductions)
+    was_tried |= any(each.schedule and is_same(each.schedule.sighting, sighting, Repeats.TEST) for each in reductions)
     turn = reductions_in(occurrence.area, reductions)
     has_known_forms = any(each.kept_forms and {*each.kept_forms} <= {*occurrence.forms} for each in reductions)
     obscurity = sighting.is_vague, is_unknown, was_tried, sighting.obscurity, not occurrence.listed.has_one_suspect

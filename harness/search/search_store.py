@@ -26,6 +26,7 @@ from raftstorm.harness.provenance.stored_code import Origin, sign
 from raftstorm.harness.search.bugs import Reduction
 from raftstorm.harness.trials.trial import OUTCOME_LINES, Outcome
 from raftstorm.results.analysis.failure_signature import ObservedFailure
+from raftstorm.results.analysis.fix_evidence import Fix
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.journal_lines import LineFormat
 from raftstorm.results.storage.migration import searches
@@ -58,6 +59,8 @@ class EarlierBug(msgspec.Struct, frozen=True):
     """Its symptoms. The first names it."""
     passed: int
     """The number of runs of its reproducer that did not show it."""
+    fix: Fix | None = None
+    """Set if that failure is confirmed to be gone."""
 
 
 class SearchStore:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
@@ -18,15 +18,19 @@ from raftstorm.harness.errors import BadInput
 from raftstorm.harness.search.bug_entries import BugEntry, bug_entries
 from raftstorm.harness.search.bugs import rank
 from raftstorm.harness.search.search_store import list_searches, open_search
+from raftstorm.harness.serve.night_grid import grids, summary_of
 from raftstorm.harness.serve.rendering import render
 from raftstorm.harness.serve.run_list import rows
 from raftstorm.harness.serve.run_store import NotFound, RunStore, read_file
 from raftstorm.results.analysis.failure_signature import Failure, FailureGroup, failure_title
+from raftstorm.results.analysis.likeness import (
+    is_same,
+)
 from raftstorm.results.analysis.same_failure import merge_groups, restore_groups
 from raftstorm.results.index import Entry, FailureStats, Filters
 from raftstorm.results.nightly import text_summary
-from raftstorm.results.nightly.comparison import AbsentFailure, CurrentFailure, UntestedFailure, compare_results
-from raftstorm.results.nightly.history import FailureHistory, cell_histories, failure_histories
+from raftstorm.results.nightly.comparison import CurrentFailure, compare_results
+from raftstorm.results.nightly.history import FailureHistory, failure_histories
 from raftstorm.results.nightly.reader import NightlyResult, read_result
 from raftstorm.results.storage.recorded_cluster import display_names
 from raftstorm.results.views.contained import contained
@@ -100,7 +104,7 @@ class SearchedBug:
         entries = [entry for _, entry in self.searches]
         return next((entry for entry in entries if entry.schedule is not None), entries[0])
 
-    def is_same(self, failure: Failure) -> bool:
+    def has(self, failure: Failure) -> bool:
         return failure.group_key == msgspec.structs.replace(self.entry.group.primary, system=self.system).group_key
 
 
@@ -115,11 +119,14 @@ def failure_list(request: Request) -> Response:
     with contained("the failures of runs and nights", errors.append):
         groups, titles = _groups_in_runs_and_nights(store, nightly)
     for group in groups:
-        same_bugs = [bug for bug in searched_bugs if bug.is_same(group.clearest.failure)]
+        same_bugs = [bug for bug in searched_bugs if bug.has(group.clearest.failure)]
         if same_bugs:
             same_bugs[0].elsewhere.append(group.clearest)
         else:
             other_groups.append(group)
+    summaries = [(night, summary_of(night)) for night in nightly]
+    gone = [(each.failure, night) for night, summary in summaries for each in summary.missing if not each.more]
+    untested = [(each.failure, night) for night, summary in summaries for each in summary.untested]
     return render(
         request,
         "failures.html.j2",
@@ -130,32 +137,16 @@ def failure_list(request: Request) -> Response:
         system_names=_system_names(store, nightly),
         failure_title=failure_title,
         titles=titles,
-        gone_in=partial(_said_in, [*_confirmed_fixes(nightly)]),
-        untested_in=partial(_said_in, [*_untested(nightly)]),
+        gone_in=partial(_said_in, gone),
+        untested_in=partial(_said_in, untested),
         errors=errors,
         catching_up=catching_up,
     )
 
 
-def _confirmed_fixes(nightly: Sequence[NightlyResult]) -> Iterator[tuple[Failure, NightlyResult]]:
-    for night in nightly:
-        with suppress(OSError, KeyError, msgspec.MsgspecError):
-            summary = msgspec.json.decode((night.folder / "night.json").read_bytes(), type=dict[str, msgspec.Raw])
-            absent = msgspec.json.decode(summary["missing"], type=list[AbsentFailure])
-            yield from ((each.failure, night) for each in absent if not each.more)
-
-
-def _untested(nightly: Sequence[NightlyResult]) -> Iterator[tuple[Failure, NightlyResult]]:
-    for night in nightly:
-        with suppress(OSError, KeyError, msgspec.MsgspecError):
-            summary = msgspec.json.decode((night.folder / "night.json").read_bytes(), type=dict[str, msgspec.Raw])
-            untested = msgspec.json.decode(summary["untested"], type=list[UntestedFailure])
-            yield from ((each.failure, night) for each in untested)
-
-
 def _said_in(statements: Sequence[tuple[Failure, NightlyResult]], one: Occurrences) -> NightlyResult | None:
     """Returns the night that has called a failure gone or untested, unless it has occurred since."""
-    nights = (night for failure, night in statements if failure.is_listed_with(one.failure))
+    nights = (night for failure, night in statements if is_same(failure, one.failure))
     return next((night for night in nights if night.began >= one.last_seen), None)
 
 
@@ -278,10 +269,8 @@ def _system_names(store: RunStore, nightly: Sequence[NightlyResult]) -> dict[str
 
 def nightly_list(request: Request) -> Response:
     store: RunStore = request.app.state.store
-    newest = store.nightly_results()[-MAX_RESULTS:]
-    return render(
-        request, "nightly_list.html.j2", nights=newest, lines=cell_histories(newest), folder=str(store.nights)
-    )
+    shown = grids(store.nightly_results(), MAX_RESULTS)
+    return render(request, "nightly_list.html.j2", grids=shown, folder=str(store.nights))
 
 
 def nightly_result(request: Request) -> Response:

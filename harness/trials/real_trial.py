@@ -49,6 +49,10 @@ from raftstorm.harness.trials.trial import (
 )
 from raftstorm.harness.trials.witnesses import witness_of
 from raftstorm.results.analysis.failure_signature import Failure, ObservedFailure
+from raftstorm.results.analysis.likeness import (
+    Repeats,
+    is_same,
+)
 from raftstorm.results.analysis.same_failure import sightings_in
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.store import RunFolder, create, make_folder, write_atomically
@@ -229,7 +233,7 @@ def _execute(trial: RealTrial) -> TrialResult:
         trial.ends_at
         and display.has_ended_early
         and not interrupted
-        and not any(map(trial.ends_at.recurs_as, sightings_in(decode_verdict(verdict))))
+        and not any(is_same(trial.ends_at, seen, Repeats.TEST) for seen in sightings_in(decode_verdict(verdict)))
     ):
         # Another bug looks alike at first, as when a missing value comes back. So trials now run to their end.
         return _execute(replace(trial, cache={**(trial.cache or {}), repr(trial.ends_at): "looks like another"}))

@@ -19,6 +19,10 @@ from raftstorm.harness.driver.load.turns import BLOCKED_S
 from raftstorm.harness.driver.recovery import final_restart
 from raftstorm.results.analysis.failure_signature import Harm, ObservedFailure, harm_of
 from raftstorm.results.analysis.fix_evidence import Needs, Witness
+from raftstorm.results.analysis.likeness import (
+    Repeats,
+    is_same,
+)
 from raftstorm.results.analysis.same_failure import consequences, sightings_in
 from raftstorm.results.analysis.sent_requests import FORMS, read_completions
 from raftstorm.results.analysis.triggers import FAILED_BY
@@ -69,7 +73,8 @@ def _has_cut_power(folder: RunFolder) -> bool:
 def needs_of(sighting: ObservedFailure, verdict: StoredVerdict, run: Witness) -> Needs:
     """Takes the verdict and the witness of a run that has the failure."""
     shown = sightings_in(verdict)
-    positions = shown.get(sighting) or [at for each in filter(sighting.recurs_as, shown) for at in shown[each]]
+    alike = (each for each in shown if is_same(sighting, each, Repeats.TEST))
+    positions = shown.get(sighting) or [at for each in alike for at in shown[each]]
     anomalies = [verdict.anomalies[position] for position in positions]
     restart_ns = next((phase.begin for phase in verdict.phases if phase.name == final_restart.PHASE), None)
     failed_ns = [whole(each.details.get(FAILED_BY)) for each in anomalies]

@@ -1,21 +1,10 @@
-"""The one record of a failure, and the two relations that say whether two records show the same bug.
+"""The one record of a failure. likeness.py says whether two of them show the same bug.
 
 An `ObservedFailure` is one symptom in one run. It has a signature, `Failure`, which holds no seed, key or time, and so
 can be compared across runs. One bug usually trips several checkers, and a `FailureGroup` lists their records.
 
 Runs, searches, nights, replays and the shrinker all work with that record. same_failure.py reads it from a verdict.
-Two stored forms are more compact: a search's journal has `Finding`s (trials/trial.py), and reproducers and replay
-journals have only the record's `sighting`.
-
-Nothing but an experiment can show that two failures are one bug, so each relation errs on its safe side:
-
-    `is_listed_with`   prefers to split. A bug that is listed twice costs its reader a minute, but merging two hides
-                       one. The name must be equal, and no known detail may differ. Where all details are known, as
-                       within a search or a night, that is equality of `group_key`.
-    `recurs_as`        prefers to join. A bug that shows in another workload is not fixed, so only the harm and the
-                       class of fault count. Before a bug is called gone, `may_recur_as` also rules out its look-alikes.
-
-Runs differ in what they know, so two details *agree* if they are equal or one is unknown.
+Reproducers and their journals keep only its `sighting`.
 """
 
 from __future__ import annotations
@@ -24,7 +13,6 @@ import re
 from collections.abc import Collection
 from dataclasses import dataclass
 from enum import IntEnum
-from operator import attrgetter
 from typing import Final, NamedTuple
 
 import msgspec
@@ -35,18 +23,16 @@ from raftstorm.checkers.cluster.silences import NO_RECOVERY, STUCK_NODE
 from raftstorm.checkers.limits import Limit
 from raftstorm.checkers.raft.catalog import invariant_title
 from raftstorm.checkers.raft.scenario_log import NO_PROGRESS
-from raftstorm.checkers.servers.stack_traces import innermost, short_error
+from raftstorm.checkers.servers.stack_traces import short_error
 from raftstorm.results.analysis.cause.direct_violations import (
     CRASH,
     NODE_FAILED,
 )
 from raftstorm.results.analysis.sent_requests import with_forms_text
 from raftstorm.results.analysis.triggers import (
-    MAINTENANCE,
     NETWORK_OR_PROCESS,
     NO_FAULT,
     RARITY,
-    UNKNOWN,
     describe,
     describe_guess,
 )
@@ -67,9 +53,7 @@ _SYNONYMS: Final = {
 }
 """Kinds of anomaly that count as one symptom. Which of them a bug causes depends on chance: on the request that it hit,
 on the sign of an amount, or on which checker reports it first."""
-_ONLY_EXIT_CODE: Final = re.compile(r"exited with code [1-9]\d*")
-"""Such a site records nothing about the error. It can be a title, but it tells no two crashes apart."""
-_LAST_WORDS: Final = re.compile(r"^(exit code \d+) after logging .*")
+LAST_WORDS: Final = re.compile(r"^(exit code \d+) after logging .*")
 _TRAILING_VARIABLE: Final = re.compile(r" \S*#\S*$")
 _KIND_TITLES: Final = {
     DELETED_VALUE: "deleted value returned",
@@ -122,31 +106,10 @@ class Failure(msgspec.Struct, frozen=True, order=True):
     def __post_init__(self) -> None:
         msgspec.structs.force_setattr(self, "id", self.rule or ":".join(filter(None, (self.workload, self.kind))))
 
-    def is_listed_with(self, other: Failure) -> bool:
-        """Returns True if both violate one invariant or are one kind of anomaly, and no known detail differs."""
-        report_of = attrgetter("system", "workload", "checker", "shown_kind")
-        is_alike = self._name == other._name or (report_of(self) == report_of(other) and _agree(self.rule, other.rule))
-        is_same_exit = self.site == other.certain_site or self.certain_site == other.site
-        sites_agree = is_same_exit or _agree(self._known_site, other._known_site)
-        forms_agree = _agree("+".join(self.forms), "+".join(other.forms))
-        return is_alike and sites_agree and forms_agree and _triggers_agree(self.trigger, other.trigger)
-
-    def _is_other_crash_than(self, other: Failure) -> bool:
-        """Returns True if two crashes differ in more than a reworded message or moved code can explain."""
-        if _LAST_WORDS.match(self.site) and _LAST_WORDS.match(other.site):
-            return self.certain_site != other.certain_site
-        error, _, location = self.site.rpartition(" at ")
-        other_error, _, other_location = other.site.rpartition(" at ")
-        return bool(error and other_error) and error != other_error and location != other_location
-
     @property
     def certain_site(self) -> str:
         """The site without a last log line, which may be unrelated to the exit."""
-        return _LAST_WORDS.sub(r"\1 without an error message", self.site)
-
-    @property
-    def _known_site(self) -> str:
-        return "" if _ONLY_EXIT_CODE.fullmatch(self.site) else innermost(self.site)
+        return LAST_WORDS.sub(r"\1 without an error message", self.site)
 
     @property
     def symptom(self) -> tuple[str, ...]:
@@ -170,28 +133,17 @@ class Failure(msgspec.Struct, frozen=True, order=True):
         return "lost-write" if self.lost else self.kind
 
     @property
-    def _name(self) -> tuple[str, ...]:
+    def name(self) -> tuple[str, ...]:
         return (self.system, self.rule) if self.rule else (self.system, self.workload, self.shown_kind)
 
     @property
     def group_key(self) -> tuple[str, ...]:
         """Identifies a bug. An expected failure never has the key of an unexpected one."""
-        return (*self._name, *filter(None, (self.site, self.trigger, *self.forms, self.pattern)))
+        return (*self.name, *filter(None, (self.site, self.trigger, *self.forms, self.pattern)))
 
     def __str__(self) -> str:
         what = f"{invariant_title(self.rule)} ({self.kind})" if self.rule else self.kind
         return f"{what}, {self.workload or self.checker}"
-
-
-def _agree(one: str, other: str) -> bool:
-    """Returns True if two fields are equal, or if either is unknown."""
-    return one == other or not one or not other
-
-
-def _triggers_agree(one: str, other: str) -> bool:
-    if _agree(one, other) or UNKNOWN in (one, other):
-        return True
-    return {one, other} == {MAINTENANCE, NETWORK_OR_PROCESS}  # the second includes the first
 
 
 class Harm(IntEnum):
@@ -269,7 +221,7 @@ class ObservedFailure(msgspec.Struct, frozen=True, omit_defaults=True):
 
     @property
     def sighting(self) -> ObservedFailure:
-        """The part that `recurs_as` compares, which is equal for the like anomalies of any run."""
+        """The part that `compare` looks at, which is equal for the like anomalies of any run."""
         return ObservedFailure(
             self.failure,
             returned=self.returned,
@@ -286,53 +238,6 @@ class ObservedFailure(msgspec.Struct, frozen=True, omit_defaults=True):
             return OUTAGE
         harms = (harm for harm, kinds in KINDS_BY_HARM.items() if self.failure.shown_kind in kinds)
         return STALE if self.returned and self.failure.kind != DELETED_VALUE else next(harms, "")
-
-    def recurs_as(self, other: ObservedFailure) -> bool:
-        """Returns whether `other`, from a later run, is the same failure."""
-        first, second = (
-            replace(each, system="", trigger="", site=each.certain_site) for each in (self.failure, other.failure)
-        )
-        if second.pattern and not first.pattern:  # an expected failure cannot stand in for an unexpected one
-            return False
-        if self._has_other_classes_than(other):
-            return False
-        if first.forms and second.forms and first.forms != second.forms:
-            return False
-        if first.rule and second.rule:  # a violated invariant, or the site of a crash, says more than the harm
-            return first.is_listed_with(second)
-        if second.lost and not first.lost and first.id == second.id:  # a stale read may turn out to be a loss
-            return True
-        if self.harm or other.harm:
-            return self.harm == other.harm and {self.has_leader, other.has_leader} != {True, False}
-        return first.symptom == second.symptom or first.is_listed_with(second)
-
-    def recurs_in_scenario_as(self, other: ObservedFailure) -> bool:
-        """Each run of a scenario sends the same requests, and chance decides if a checker can name the wrong one."""
-        mine, theirs = self.failure, other.failure
-        is_alike = mine.workload == theirs.workload and mine.pattern == theirs.pattern
-        is_alike &= all(harm_of(each) is Harm.WRONG_DATA and not each.rule for each in (mine, theirs))
-        return self.recurs_as(other) or (is_alike and (self.is_vague or other.is_vague))
-
-    def _has_other_classes_than(self, other: ObservedFailure) -> bool:
-        return bool(self.classes and other.classes) and set(self.classes).isdisjoint(other.classes)
-
-    def may_recur_as(self, other: ObservedFailure) -> bool:
-        """Returns True if a run with `other` may show this bug in another form."""
-        mine, theirs = self.failure, other.failure
-        is_clearer = self.is_vague and harm_of(theirs) is Harm.WRONG_DATA
-        is_less_clear = other.is_vague and theirs.workload == mine.workload
-        is_alike = is_less_clear or {self.harm, other.harm} == {LOST, STALE}  # a lost value may soon be overwritten
-        if is_clearer or (is_alike and not self._has_other_classes_than(other)):
-            return True
-        is_reworded = mine.site and theirs.site and not mine._is_other_crash_than(theirs)
-        alike = replace(self, failure=theirs if is_reworded else mine, has_leader=None)
-        return alike.recurs_as(other) or alike.is_obscured_by(other)
-
-    def is_obscured_by(self, other: ObservedFailure) -> bool:
-        """Returns True if `other` has this harm without any fault. No run can then show that this one needs a fault."""
-        if not {*other.forms, *other.failure.forms} <= {*self.forms}:  # a run can do without those
-            return False
-        return other.classes == (NO_FAULT,) != self.classes and replace(self, classes=()).recurs_as(other)
 
     @property
     def is_vague(self) -> bool:
@@ -408,28 +313,6 @@ class FailureGroup:
     def with_suspected_trigger(self, suspected: bool) -> FailureGroup:
         first, *others = self.evidence
         return FailureGroup((replace(first, suspected=suspected and bool(self.primary.trigger)), *others))
-
-    def matches(self, other: FailureGroup) -> bool:
-        """Returns True if two groups, usually from different runs, can be the same bug."""
-        return self.includes(other.primary) or other.includes(self.primary)
-
-    def is_same(self, other: FailureGroup) -> bool:
-        """Like `matches`, but stricter, for the runs of one night.
-
-        A failure with a trigger comes from a search, which has already separated its bugs. Its key must be equal."""
-        if self.primary.trigger or other.primary.trigger:
-            return self.primary.group_key == other.primary.group_key
-        differs_in_fate = self.primary.id == other.primary.id and self.primary.lost != other.primary.lost
-        return self.primary.pattern == other.primary.pattern and not differs_in_fate and self.matches(other)
-
-    def includes(self, symptom: Failure) -> bool:
-        """Two bugs may share a kind of anomaly, so a further symptom counts only if the same checker reported it."""
-        alike = (each for each in self.symptoms if each.checker == symptom.checker)
-        # Whether a stale read counts as a loss depends on timing.
-        pairs = ((symptom, each) for each in (self.primary, *alike))
-        return any(
-            a.is_listed_with(b) or replace(a, lost=False).is_listed_with(replace(b, lost=False)) for a, b in pairs
-        )
 
 
 def failure_title(signature: Failure, *, suspected: bool = False) -> str:

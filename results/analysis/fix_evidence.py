@@ -20,6 +20,13 @@ from raftstorm.checkers.raft.polled_invariants import RULES, SCENARIO_RULES, mis
 from raftstorm.checkers.raft.scenario_log import Ending, Play
 from raftstorm.results.analysis.cause.consequences import READS
 from raftstorm.results.analysis.failure_signature import ObservedFailure
+from raftstorm.results.analysis.likeness import (
+    Likeness,
+    Repeats,
+    compare,
+    may_be_same,
+)
+from raftstorm.results.analysis.rates import Rate
 from raftstorm.results.analysis.triggers import NO_FAULT
 from raftstorm.results.storage.untrusted_values import plain
 
@@ -54,12 +61,23 @@ class Needs(msgspec.Struct, frozen=True):
     possible_promises: tuple[str, ...] = ()
     """If `promises` was not recorded: those to which its kind of anomaly can belong."""
 
-    def may_recur_as(self, seen: ObservedFailure) -> bool:
-        return any(each.may_recur_as(seen) for each in (self.sighting, *self.consequences))
+    def likeness(self, seen: ObservedFailure) -> Likeness:
+        """Compares a failure from a run of the same test. One of its consequences may be this failure again."""
+        own = compare(self.sighting, seen, Repeats.SCENARIO if self.scenarios else Repeats.TEST)
+        is_consequence = any(may_be_same(each, seen) for each in self.consequences)
+        return max(own, Likeness.MAYBE) if is_consequence else own
 
     def promises_among(self, made: Collection[str]) -> Sequence[str]:
         """Returns the promises that a run must check, given those that it has `made`."""
         return self.promises or [name for name in self.possible_promises if name in made] or self.possible_promises
+
+
+class Fix(msgspec.Struct, frozen=True):
+    """The evidence with which a command has called a failure gone from a build."""
+
+    sighting: ObservedFailure
+    before: Rate
+    after: Rate
 
 
 class Witness(msgspec.Struct, frozen=True, omit_defaults=True):

@@ -26,6 +26,10 @@ from raftstorm.results.analysis.cause.direct_violations import (
 )
 from raftstorm.results.analysis.client_view import SEEN
 from raftstorm.results.analysis.failure_signature import DELETED_VALUE, Failure, FailureGroup, ObservedFailure
+from raftstorm.results.analysis.likeness import (
+    has_symptom,
+    is_same,
+)
 from raftstorm.results.analysis.sent_requests import FORMS, forms_of
 from raftstorm.results.analysis.triggers import (
     CANDIDATES,
@@ -353,7 +357,7 @@ def _makes_redundant(kept: FailureGroup, dropped: FailureGroup) -> bool:
     if kept.evidence[0].limit and not dropped.evidence[0].limit:
         return False
     # Sharing some symptoms is not enough: stale reads and lost writes both make log indexes go back.
-    return kept.is_same(dropped) and all(kept.includes(symptom) for symptom in dropped.symptoms)
+    return is_same(kept, dropped) and all(has_symptom(kept, symptom) for symptom in dropped.symptoms)
 
 
 def is_simulated_stall(symptom: Failure) -> bool:

@@ -16,6 +16,9 @@ from raftstorm.checkers.events import NOTE, Event
 from raftstorm.checkers.raft.catalog import invariant_title
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.results.analysis.failure_signature import Failure, FailureGroup, ObservedFailure
+from raftstorm.results.analysis.likeness import (
+    has_symptom,
+)
 from raftstorm.results.analysis.same_failure import causes_by_failure, failure_groups, texts_by_failure
 from raftstorm.results.model.fault_intervals import note_text
 from raftstorm.results.nightly.journal_entry import Revision
@@ -230,7 +233,7 @@ def _symptoms(texts: Mapping[Failure, Sequence[str]], groups: Sequence[FailureGr
         for symptom in group.symptoms:
             numbers.setdefault(symptom, number)
     for symptom in texts:  # an unexplained symptom is merged into the bug that explains another like it
-        including = (number for number, group in enumerate(groups, start=1) if group.includes(symptom))
+        including = (number for number, group in enumerate(groups, start=1) if has_symptom(group, symptom))
         numbers.setdefault(symptom, next(including))
     observed = {each.failure: each for group in reversed(groups) for each in group.evidence}
     return tuple(

@@ -11,8 +11,8 @@ Its *period* is the runs since it began or last came back. `compare_results` tak
 4. Describe each earlier failure that has not recurred as an `AbsentFailure`, with the *clean* runs that lack it.
    If the test that showed it has been changed or removed, it is an `UntestedFailure` instead.
 
-Across nights, failures are compared loosely (`matches`, `shows`), because nights differ in what they know of a cause.
-Within a night, `is_same` keeps a search's bugs apart. An example needs an equal `group_key`, so that it fits the title.
+Across nights, a failure that may be the same counts as a recurrence, because nights differ in what they know of a
+cause. Within a night, it must be the same. An example needs an equal `group_key`, so that it fits the title.
 A *short schedule* is the schedule to which a failure on real nodes was reduced, and which later nights replay.
 """
 
@@ -28,6 +28,11 @@ import msgspec
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.results.analysis.expected_patterns import narrowest_pattern
 from raftstorm.results.analysis.failure_signature import Failure, FailureGroup, ObservedFailure, Severity, severity
+from raftstorm.results.analysis.likeness import (
+    has_symptom,
+    is_same,
+    may_be_same,
+)
 from raftstorm.results.analysis.same_failure import combine_groups, is_simulated_stall, merge_groups, restore_groups
 from raftstorm.results.analysis.triggers import NO_FAULT
 from raftstorm.results.nightly.fix_detection import (
@@ -289,7 +294,7 @@ def latest_bisection(group: FailureGroup, results: Sequence[NightlyResult]) -> B
 
 def _is_about(step: Bisection, group: FailureGroup) -> bool:
     """Returns whether a bisection concerns a failure."""
-    return step.failure.is_listed_with(group.primary) and step.failure.pattern == group.primary.pattern
+    return is_same(step.failure, group.primary) and step.failure.pattern == group.primary.pattern
 
 
 def _merge_under_best_name(groups: Sequence[FailureGroup], steps: Sequence[Bisection]) -> FailureGroup:
@@ -352,7 +357,7 @@ def _find_origin(
 
 def _failing_runs(group: FailureGroup, runs: Sequence[JournalEntry]) -> list[JournalEntry]:
     """Selects among one night's runs. Unlike `run.shows`, this keeps apart the bugs that a search has separated."""
-    return [run for run in runs if any(group.is_same(run_group) for run_group in run.groups)]
+    return [run for run in runs if any(is_same(group, run_group) for run_group in run.groups)]
 
 
 def _no_longer_needs_fault(group: FailureGroup, past: Sequence[JournalEntry], tonight: Sequence[JournalEntry]) -> bool:
@@ -367,7 +372,7 @@ def _circumstances(group: FailureGroup, failing: Sequence[JournalEntry]) -> dict
     runs: dict[str, str | None] = {}
     for run in failing:
         for symptom, circumstance in run.circumstances:
-            if symptom.pattern == group.primary.pattern and group.includes(symptom):
+            if symptom.pattern == group.primary.pattern and has_symptom(group, symptom):
                 runs[circumstance] = runs.get(circumstance) or run.run
     return runs
 
@@ -532,7 +537,7 @@ def _open_periods(
     earlier_groups = groups_in(run for night in nights for run in night)
     current_groups = groups_in(current.conclusive)
     for group in merge_by_first_bad_commit(earlier_groups, earlier, expected_groups(earlier_groups, expected)):
-        if any(group.matches(current_group) for current_group in current_groups):
+        if any(may_be_same(group, current_group) for current_group in current_groups):
             continue
         period = latest_period(group, nights)
         if period is not None and period.runs_missing:
@@ -540,13 +545,13 @@ def _open_periods(
 
 
 def _absent_failure(period: FailurePeriod, expected: Sequence[str]) -> AbsentFailure:
-    seen, of, clean = period.evidence
+    evidence = period.evidence
     return AbsentFailure(
         failure=period.group.primary,
         expected=bool(expected_groups([period.group], expected)),
         last_seen=period.failing[-1].ended,
-        seen=seen,
-        of=of,
-        clean=clean,
+        seen=evidence.before.failed,
+        of=evidence.before.runs,
+        clean=evidence.clean,
         more=period.runs_missing,
     )

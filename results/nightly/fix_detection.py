@@ -8,32 +8,29 @@ often, so they are counted apart.
 
 from __future__ import annotations
 
-from bisect import bisect_left
 from collections.abc import Collection, Hashable, Iterable, Sequence
 from dataclasses import dataclass, field
-from math import exp, lgamma
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 from raftstorm.checkers.raft.scenario_log import Ending, violated_in
 from raftstorm.results.analysis.failure_signature import FailureGroup
 from raftstorm.results.analysis.fix_evidence import missing_evidence
+from raftstorm.results.analysis.rates import Rate, clean_runs_needed
 from raftstorm.results.nightly.journal_entry import BUILD, JournalEntry, ShortSchedule
 from raftstorm.results.nightly.versions import build_key, options_of_test, version_key, version_keys
 
-RISK: Final = 0.05
-"""The accepted probability of calling a failure fixed when it is not."""
-
 
 class Evidence(NamedTuple):
-    """A failure occurred in `seen` runs out of a total `of`, and then in none of `clean` further runs."""
+    """A failure occurred at the rate `before`, and then in none of `clean` further runs."""
 
-    seen: int
-    of: int
+    before: Rate
     clean: int
+    is_confirmed: bool = False
+    """True if another command has confirmed the fix. Its runs are among the clean ones."""
 
     @property
     def runs_missing(self) -> int:
-        return max(0, clean_runs_needed(self.seen, self.of) - self.clean)
+        return 0 if self.is_confirmed else max(0, clean_runs_needed(self.before.failed, self.before.runs) - self.clean)
 
 
 @dataclass
@@ -59,19 +56,20 @@ class FailurePeriod:
     def evidence(self) -> Evidence:
         """The evidence from the regular runs or from the short schedule, whichever is closer to proving a fix."""
         clean_replays = sum(run.replays(self.group) for run in self.clean)
-        seen, total = self._count_regular_runs()
-        regular = Evidence(seen, total, clean=len(distinct_runs(self.clean)) - clean_replays)
+        regular = Evidence(self._regular_rate(), clean=len(distinct_runs(self.clean)) - clean_replays)
         schedule = self.schedule
         if schedule is None:
             return regular
-        replays = Evidence(schedule.failed, schedule.runs, clean=clean_replays)
-        if regular.seen and not replays.seen:  # runs that never failed have no rate to compare with
+        if fix := next((run.fix for run in reversed(self.clean) if run.fix and run.replays(self.group)), None):
+            return Evidence(fix.before, fix.after.runs, is_confirmed=True)
+        replays = Evidence(schedule.rate, clean=clean_replays)
+        if regular.before.failed and not replays.before.failed:  # runs that never failed have no rate to compare with
             return regular
-        if replays.seen and not regular.seen:
+        if replays.before.failed and not regular.before.failed:
             return replays
         return min(regular, replays, key=lambda evidence: evidence.runs_missing)
 
-    def _count_regular_runs(self) -> tuple[int, int]:
+    def _regular_rate(self) -> Rate:
         """Returns how many of the regular runs before a fix failed, and how many there are.
 
         A simulated seed counts once. Repeating the seeds that failed would otherwise raise the failure rate, and so
@@ -83,7 +81,7 @@ class FailurePeriod:
             real_runs = [run for run in regular_runs if not run.simulated]
             return len(simulated_seeds) + len(real_runs)
 
-        return count(self.failing), count(with_same_scenarios(self.unfixed_runs, self.failing))
+        return Rate(count(self.failing), count(with_same_scenarios(self.unfixed_runs, self.failing)))
 
     @property
     def runs_missing(self) -> int:
@@ -182,17 +180,3 @@ def distinct_runs(runs: Iterable[JournalEntry]) -> list[JournalEntry]:
         identity = (run.cell, run.seed, version, run.tested.raftstorm) if deterministic else index
         distinct.setdefault(identity, run)
     return [*distinct.values()]
-
-
-def clean_runs_needed(failing: int, total: int, risk: float = RISK) -> int:
-    """Returns how many consecutive clean runs would be unlikely if the failure rate were unchanged.
-
-    The rate is estimated from `failing` of `total` runs with a Jeffreys prior, giving a beta-binomial probability.
-    """
-    hits, misses = failing + 0.5, total - failing + 0.5
-
-    def is_unlikely(clean: int) -> bool:
-        log_chance = lgamma(misses + clean) - lgamma(hits + misses + clean) + lgamma(hits + misses) - lgamma(misses)
-        return exp(log_chance) < risk
-
-    return bisect_left(range(1 << 31), True, key=is_unlikely)  # the smallest number that is unlikely

@@ -16,7 +16,11 @@ from msgspec.structs import replace
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.raft.scenario_log import Play
 from raftstorm.results.analysis.failure_signature import Failure, FailureGroup, ObservedFailure
-from raftstorm.results.analysis.fix_evidence import Needs, Witness
+from raftstorm.results.analysis.fix_evidence import Fix, Needs, Witness
+from raftstorm.results.analysis.likeness import (
+    may_be_same,
+)
+from raftstorm.results.analysis.rates import Rate
 from raftstorm.results.analysis.same_failure import restore_groups
 from raftstorm.results.analysis.triggers import harshest_class
 from raftstorm.results.views.survey_table import SurveyTable
@@ -106,6 +110,12 @@ class ShortSchedule(msgspec.Struct, frozen=True, kw_only=True):
     """What a replay must do to count towards a fix."""
     scenarios: tuple[str, ...] = ()
     """The Raft scenarios that it plays instead of a `text`."""
+    journal: str = ""
+    """The name of its reproducer's journal of attempts, which all commands share."""
+
+    @property
+    def rate(self) -> Rate:
+        return Rate(self.failed, self.runs)
 
     @property
     def trigger(self) -> str:
@@ -146,7 +156,7 @@ class ShortSchedule(msgspec.Struct, frozen=True, kw_only=True):
     def __str__(self) -> str:
         if not self.runs:
             return f"{self.size}; its rate was not measured"
-        return f"{self.size}; fails in {self.failed} of {plural(self.runs, 'run')}"
+        return f"{self.size}; fails in {self.rate}"
 
 
 class SearchFinding(msgspec.Struct, frozen=True):
@@ -204,6 +214,10 @@ class JournalEntry(msgspec.Struct, frozen=True, kw_only=True):
     """Whether it then showed the same failure, if that was recorded."""
     may_hide_it: bool = False
     """True if it instead had a failure that may be the same bug, or did not do what the failure needs."""
+    fix: Fix | None = None
+    """Set if it did not, and another command has confirmed that the failure is gone from this build."""
+    fingerprint: dict[str, str] = {}
+    """On real nodes, the digests by which other commands know its build."""
     circumstances: tuple[tuple[Failure, str], ...] = ()
     """What the failures on real nodes came after (results/analysis/triggers.py). One may have several."""
     searched: dict[Outcome, int] | None = None
@@ -255,7 +269,7 @@ class JournalEntry(msgspec.Struct, frozen=True, kw_only=True):
             return False
         if self.recurred is False and self.replays(group):  # a failure of the same name had another harm or trigger
             return False
-        stored_patterns = {stored.primary.pattern for stored in self.groups if group.matches(stored)}
+        stored_patterns = {stored.primary.pattern for stored in self.groups if may_be_same(group, stored)}
         return group.primary.pattern in stored_patterns or "" in stored_patterns
 
     def needs_of(self, group: FailureGroup) -> list[Needs]:
@@ -266,14 +280,14 @@ class JournalEntry(msgspec.Struct, frozen=True, kw_only=True):
 
     def replays(self, group: FailureGroup) -> bool:
         """Returns True if this run replayed the short schedule of the given failure."""
-        return self.schedule is not None and group.matches(self.schedule.group)
+        return self.schedule is not None and may_be_same(group, self.schedule.group)
 
     def could_show(self, group: FailureGroup) -> bool:
         """Returns True if this run counts as evidence of whether the given failure exists."""
         if not self.has_verdict or (self.may_hide_it and self.replays(group)):
             return False
         expected_by_cell = restore_groups(self.expected) + restore_groups(self.tolerated)
-        if any(group.matches(expected) for expected in expected_by_cell):
+        if any(may_be_same(group, expected) for expected in expected_by_cell):
             return False  # the failure is not among `failures`, so the run would pass for evidence that it is gone
         if self.build_failed:
             return self.shows(group)  # a system that did not start can reveal nothing else

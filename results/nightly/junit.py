@@ -15,6 +15,10 @@ from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.raft.scenario_log import Ending, best_known
 from raftstorm.results.analysis.expected_patterns import split_pattern
 from raftstorm.results.analysis.failure_signature import Failure, FailureGroup
+from raftstorm.results.analysis.likeness import (
+    is_same,
+    may_be_same,
+)
 from raftstorm.results.nightly import text_summary
 from raftstorm.results.nightly.comparison import Comparison, CurrentFailure, groups_in
 from raftstorm.results.nightly.journal_entry import JournalEntry, format_counts, is_checked, is_conclusive
@@ -129,9 +133,9 @@ def _add_failure_cases(
         with text_summary.explaining(failure, partial(_add_error, case)):
             _describe_failure(case, failure, runs)
     for group in past:
-        if not any(group.matches(failure.group) for failure in current):
+        if not any(may_be_same(group, failure.group) for failure in current):
             case = _add_case(suite, cell, _test_name(group))
-            if any(map(group.primary.is_listed_with, untested)):
+            if any(is_same(group.primary, seen) for seen in untested):
                 SubElement(case, "skipped", message="no longer tested: the options of its cell have changed")
             elif not is_conclusive(sum(run.could_show(group) for run in runs), len(runs)):
                 SubElement(case, "skipped", message="not checked: too few conclusive runs")
@@ -150,7 +154,8 @@ def _describe_failure(case: Element, failure: CurrentFailure, runs: Sequence[Jou
         SubElement(case, "skipped", message=clean(f"expected: {failure.group.title}, {frequency}"))
         return
     # The failure's example may be from another cell, with other faults.
-    own = next((group for run in runs for group in run.groups if failure.group.is_same(group)), failure.group)
+    seeds = [str(run.seed) for run in runs if any(is_same(failure.group, group) for group in run.groups)]
+    own = next((group for run in runs for group in run.groups if is_same(failure.group, group)), failure.group)
     details = [
         own.text,
         f"May be by design: {failure.limit}" if failure.limit else "",
@@ -159,7 +164,7 @@ def _describe_failure(case: Element, failure: CurrentFailure, runs: Sequence[Jou
         f"Evidence: {text_summary.evidence(failure)}",
         f"Bisection: {text_summary.describe_bisection(failure.bisection)}" if failure.bisection else "",
         *(f"{label}: {link or commit}" for label, (commit, link) in text_summary.commit_links(failure).items()),
-        f"Seeds: {', '.join(str(run.seed) for run in runs if any(map(failure.group.is_same, run.groups)))}",
+        f"Seeds: {', '.join(seeds)}",
         f"Replay{text_summary.replay_location(failure)}: {failure.command}",
     ]
     message = f"{failure.group.title}, {frequency}: {own.text}"

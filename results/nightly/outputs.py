@@ -15,6 +15,9 @@ import msgspec
 
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.results.analysis.failure_signature import FailureGroup, ObservedFailure
+from raftstorm.results.analysis.likeness import (
+    is_same,
+)
 from raftstorm.results.nightly import text_summary
 from raftstorm.results.nightly.artifacts import REPORT, collect_artifacts, portable_path, repeat_command, run_files
 from raftstorm.results.nightly.bug_report import encode, escape, fenced, report_blocks
@@ -191,7 +194,7 @@ def render_issues(result: NightlyResult, earlier: Sequence[NightlyResult], compa
     files: dict[str, list[str]] = {}
     for state, group, blocks in _issue_updates(result, comparison):
         # The name comes from the first occurrence, because the clearest symptom may vary from night to night.
-        first = next((earlier_group for earlier_group in earlier_groups if earlier_group.is_same(group)), group)
+        first = next((earlier_group for earlier_group in earlier_groups if is_same(earlier_group, group)), group)
         name = f"raftstorm-{sha256(repr(first.primary.group_key).encode()).hexdigest()[:10]}"
         title = " ".join(text_summary.title(group.primary, comparison).split())
         files.setdefault(f"{ISSUES}/{state}/{name}.md", [f"# {title} [{name}]"]).extend(blocks)

@@ -21,10 +21,10 @@ from raftstorm.results.analysis.expected_patterns import (
 )
 from raftstorm.results.analysis.failure_signature import Failure, failure_title
 from raftstorm.results.analysis.metrics import THROUGHPUT, metric_label
+from raftstorm.results.analysis.rates import RISK
 from raftstorm.results.analysis.triggers import describe
 from raftstorm.results.nightly.artifacts import portable_path
 from raftstorm.results.nightly.comparison import AbsentFailure, Comparison, CurrentFailure, Status, UntestedFailure
-from raftstorm.results.nightly.fix_detection import RISK
 from raftstorm.results.nightly.journal_entry import BUILD, Bisection, JournalEntry, format_counts
 from raftstorm.results.nightly.reader import NightlyResult
 from raftstorm.results.nightly.regressions import Regression

@@ -5,6 +5,10 @@ from __future__ import annotations
 import msgspec
 
 from raftstorm.results.analysis.failure_signature import Failure, FailureGroup, ObservedFailure
+from raftstorm.results.analysis.likeness import (
+    is_same,
+    may_be_same,
+)
 from raftstorm.results.analysis.same_failure import failure, texts_by_failure
 from raftstorm.results.storage.run_info import RunInfo, decode_run
 from raftstorm.results.storage.stored_verdict import StoredAnomaly, decode_verdict
@@ -57,4 +61,4 @@ def test_a_stale_read_that_is_now_called_lost_is_not_new_but_has_its_own_entry()
         FailureGroup((ObservedFailure(Failure("s", "register", "linearizable", "stale-read", lost=lost)),))
         for lost in (False, True)
     )
-    assert (stale.matches(lost), lost.matches(stale), stale.is_same(lost)) == (True, True, False)
+    assert (may_be_same(stale, lost), may_be_same(lost, stale), is_same(stale, lost)) == (True, True, False)

@@ -7,11 +7,18 @@ from msgspec.structs import replace
 
 from raftstorm.harness.nightly.journal_entries import verdict_entry
 from raftstorm.harness.options.experiment import Experiment
-from raftstorm.harness.search.bugs import occurrences_in, waiting_for_reduction
+from raftstorm.harness.search.bugs import waiting_for_reduction
+from raftstorm.harness.trials.occurrences import occurrences_in
 from raftstorm.harness.trials.witnesses import needs_of, witness_of
 from raftstorm.results.analysis.cause.direct_violations import CRASH, NODE_FAILED
 from raftstorm.results.analysis.failure_signature import FailureGroup, ObservedFailure
 from raftstorm.results.analysis.fix_evidence import Needs
+from raftstorm.results.analysis.likeness import (
+    Likeness,
+    Repeats,
+    compare,
+    is_same,
+)
 from raftstorm.results.analysis.same_failure import sightings_by_failure
 from raftstorm.results.analysis.triggers import classes_in
 from raftstorm.results.nightly.journal_entry import Revision, ShortSchedule
@@ -56,13 +63,13 @@ def verdict_of(*texts):
     ],
 )
 def test_the_harm_and_the_class_decide(original, later, is_same):
-    assert sighting(original).recurs_as(sighting(later)) is is_same
+    assert (compare(sighting(original), sighting(later), Repeats.TEST) is Likeness.SAME) is is_same
 
 
 def test_an_expected_failure_does_not_stand_in_for_another():
     lost = sighting("lost/cut")
     expected = replace(lost, failure=replace(lost.failure, pattern="lost"))
-    assert (lost.recurs_as(expected), expected.recurs_as(lost)) == (False, True)
+    assert (is_same(lost, expected, Repeats.TEST), is_same(expected, lost, Repeats.TEST)) == (False, True)
 
 
 def test_an_example_with_one_class_is_clearer():

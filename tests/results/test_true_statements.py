@@ -20,6 +20,9 @@ from raftstorm.harness.checking.verdict_json import verdict_object
 from raftstorm.results.analysis.cause.expected import with_expected
 from raftstorm.results.analysis.cause.verdict_json import find_causes, with_causes
 from raftstorm.results.analysis.failure_signature import Failure
+from raftstorm.results.analysis.likeness import (
+    has_symptom,
+)
 from raftstorm.results.analysis.read_consistency import stale_reads
 from raftstorm.results.analysis.same_failure import failure_groups
 from raftstorm.results.model.run_data import RunData, from_history, load_run
@@ -224,7 +227,7 @@ def test_a_declared_log_pattern_is_no_crash_but_matches_its_old_name():
     verdict = checked(evidence, NodeLogs(failure_patterns=["mismatch"]))
     [group] = failure_groups(RunInfo(), decode_verdict(verdict))
     assert "crash" not in f"{group.title} {summary(decode_verdict(verdict))}".lower()
-    assert group.includes(Failure("raft", "", "node-logs", "node-failed", "nodes-keep-running"))
+    assert has_symptom(group, Failure("raft", "", "node-logs", "node-failed", "nodes-keep-running"))
     assert with_expected(verdict, ["Crash freedom containing checksum"], "raft", evidence)["anomalies"][0]["expected"]
 
 

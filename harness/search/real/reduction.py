@@ -32,10 +32,8 @@ from raftstorm.harness.nemesis.power import TORN_ON_ONE
 from raftstorm.harness.nemesis.targets import ALL
 from raftstorm.harness.schedules import Script
 from raftstorm.harness.search.bugs import (
-    Occurrence,
     Reduction,
     list_bugs,
-    occurrences_in,
     reductions_in,
     waiting_for_measurement,
     waiting_for_reduction,
@@ -45,12 +43,17 @@ from raftstorm.harness.search.search_store import SearchStore
 from raftstorm.harness.shrink.real.recording import Recording, read_recording
 from raftstorm.harness.shrink.real.search import RealShrinker
 from raftstorm.harness.shrink.real.trials import FinishedTrial, Target, copy_as_run, write_unreduced
+from raftstorm.harness.shrink.replay.attempts import journal_of
+from raftstorm.harness.trials.occurrences import Occurrence, occurrences_in
 from raftstorm.harness.trials.real_trial import RealTrial, plan_trial
 from raftstorm.harness.trials.real_trials import RealTrials
 from raftstorm.harness.trials.space import SearchSpace
 from raftstorm.harness.trials.trial import Outcome
 from raftstorm.results.analysis import triggers
 from raftstorm.results.analysis.failure_signature import Harm, failure_title, harm_of
+from raftstorm.results.analysis.likeness import (
+    is_obscured_by,
+)
 from raftstorm.results.storage.comments import remove_unless_commented
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.store import BUG_REPORT, SCHEDULE, RunFolder
@@ -268,12 +271,14 @@ class Reducer:
         shrunk = shrinker.shrink()
         reduction = Reduction(source=occurrence.outcome.number, failure=occurrence.failure, trials=len(shrinker.trials))
         others = (other.sighting for trial in shrinker.trials for other in trial.other_failures)
-        if shrunk is None or any(map(occurrence.sighting.is_obscured_by, others)):
+        if shrunk is None or any(is_obscured_by(occurrence.sighting, seen) for seen in others):
             return reduction
         if shrunk.rate.runs == MEASURED_RUNS and shrunk.rate.failed == 0:  # it had failed only by luck
             return reduction
         with suppress(BadInput, StoreError):  # the journal has the schedule, even if a worker did not return its run
-            shrunk.keep_as_test(RunFolder(shrunk.example.path), shrinker.target)
+            source = self.store.run_path(occurrence.outcome)
+            journal = journal_of(RunFolder(source)) if source.exists() else ""
+            shrunk.keep_as_test(RunFolder(shrunk.example.path), shrinker.target, journal)
         run = str(shrunk.example.path.relative_to(self.store.folder))
         return msgspec.structs.replace(reduction, schedule=short_schedule_of(occurrence, shrunk), run=run)
 

@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from itertools import count
+from pathlib import Path
 from typing import Any, Final
 
 import msgspec
@@ -27,21 +28,22 @@ from raftstorm.harness.search.real.reduction import FOLDER, SESSION_SHARE
 from raftstorm.harness.search.search_store import EarlierBug, SearchStore, list_searches, open_search
 from raftstorm.harness.shrink.real.candidate import Schedule
 from raftstorm.harness.shrink.real.settings import settings_of
-from raftstorm.harness.shrink.real.trials import (
-    NOT_IN_REPRODUCER,
-    FinishedTrial,
-    Rate,
-    Target,
-    copy_as_run,
-    keep_as_test,
+from raftstorm.harness.shrink.real.trials import NOT_IN_REPRODUCER, FinishedTrial, Target, copy_as_run, keep_as_test
+from raftstorm.harness.shrink.replay.attempts import journal_name, remember
+from raftstorm.harness.shrink.replay.confirmation import (
+    Baseline,
+    Conclusion,
+    answer,
+    attempt_of,
+    baseline_of,
+    stored_baseline,
 )
-from raftstorm.harness.shrink.replay.confirmation import baseline_of, stored_baseline
 from raftstorm.harness.shrink.replay.planning import stored_schedule
 from raftstorm.harness.trials.real_trial import RealTrial
 from raftstorm.harness.trials.real_trials import RealTrials
 from raftstorm.harness.trials.space import SearchSpace
 from raftstorm.results.analysis.expected_patterns import matching_pattern
-from raftstorm.results.analysis.fix_evidence import Witness, missing_evidence
+from raftstorm.results.analysis.fix_evidence import Fix, Witness, missing_evidence
 from raftstorm.results.analysis.sent_requests import describe_forms
 from raftstorm.results.analysis.transcript import Standalone, standalone_of
 from raftstorm.results.nightly.journal_entry import ShortSchedule
@@ -97,14 +99,14 @@ class Retrial:
             after = bug.schedule.circumstances if bug.schedule else (bug.group.primary.trigger,)
             if matching_pattern(bug.group.primary, bug.group.text, self.space.plan.experiment.expected, after):
                 continue
-            passed = 0
+            passed, fix = 0, None
             if bug.schedule and (path := search.kept_run(bug.reduced_run)):
                 try:
-                    passed = self._retry(bug.schedule, RunFolder(path))
+                    passed, fix = self._retry(bug.schedule, RunFolder(path))
                 except (BadInput, StoreError, OSError) as error:
                     self.progress.echo(f"the reproducer in {path} cannot be tried: {error}")
             with self.store.earlier_bugs as journal:
-                journal.append(EarlierBug(search.folder.name, bug.sightings, passed))
+                journal.append(EarlierBug(search.folder.name, bug.sightings, passed, fix))
 
     def _template(self, folder: RunFolder) -> RealTrial:
         run = folder.info()
@@ -126,8 +128,8 @@ class Retrial:
             choices |= {"nemesis": list(recorded.nemesis), "workload": list(recorded.workload)}
         return choices | {"time-limit": recorded.time_limit, "nodes": recorded.nodes}
 
-    def _retry(self, short: ShortSchedule, folder: RunFolder) -> int:
-        """Runs a reproducer until it shows its failure. Returns the number of runs that count towards a fix."""
+    def _retry(self, short: ShortSchedule, folder: RunFolder) -> tuple[int, Fix | None]:
+        """Runs a reproducer until it has an answer. Returns the number of runs that count towards a fix, and that."""
         allowed = select_forms(self.space.plan.system, self.space.plan.experiment.forms).values()
         # Its recorded --forms would override `excluded_forms`, and a pass without the form would mean nothing.
         if left_out := {*(short.failure.forms or short.sighting.forms)}.difference(*allowed):
@@ -141,6 +143,7 @@ class Retrial:
             scenarios=short.scenarios,
             final_power_loss=template.choices.get("final-power-loss"),
         )
+        fix = None
         for _ in range(MAX_RUNS):
             if self.progress.interrupted() or self.progress.now_s() > SESSION_SHARE * self.progress.budget_s:
                 break
@@ -151,31 +154,45 @@ class Retrial:
             ):
                 trial = FinishedTrial(number, schedule, path, outcome, target.reproductions(outcome))
                 self.progress.echo(f"the last search's reproducer for {short.sighting.title}: {trial.result}")
+                fix = self._record(baseline, path)
                 if outcome.verdict is Verdict.INVALID:
                     copy_as_run(trial, self.store.run_path(outcome))
                     with self.store.journal as journal:
                         journal.append(outcome)
                 if trial.reproductions:
                     short = msgspec.structs.replace(short, failed=short.failed + 1, runs=short.runs + passed + 1)
-                    self._keep(trial, short, baseline.best_of, standalone_of(folder.info()))
-                    return passed
+                    self._keep(trial, short, baseline, standalone_of(folder.info()))
+                    return passed, None
                 if outcome.error:  # today's server may lack a form that it needs
-                    return passed
+                    return passed, None
                 if obstacle := missing_evidence(baseline, outcome.witness or Witness({})):
                     self.progress.echo(f"  that run does not count, since {obstacle}")
                 passed += not obstacle
             remove_unless_commented(path)
-        return passed
+            if fix:
+                break
+        return passed, fix
 
-    def _keep(self, trial: FinishedTrial, short: ShortSchedule, best_of: int, standalone: Standalone | None) -> None:
+    def _record(self, baseline: Baseline, trial: Path) -> Fix | None:
+        """Adds a trial to the reproducer's journal. Returns the evidence if its failure is now known to be gone."""
+        verdict = RunFolder(trial).verdict() if trial.exists() else None
+        if verdict is None:
+            return None
+        attempts = [attempt_of(verdict | {"run": str(trial)})]
+        result = answer(baseline, attempts, remember(attempts, [baseline], self.store.folder.parent))
+        return Fix(baseline.sighting, result.before, result.after) if result.conclusion is Conclusion.GONE else None
+
+    def _keep(
+        self, trial: FinishedTrial, short: ShortSchedule, baseline: Baseline, standalone: Standalone | None
+    ) -> None:
         """Records a reproducer that still fails as a reduction, so that the search spends no time on it again."""
-        rate = Rate(short.failed, short.runs)
         keep_as_test(
             RunFolder(trial.path),
             trial,
             Target(short.sighting),
-            rate,
-            best_of=best_of,
+            short.rate,
+            best_of=baseline.best_of,
+            journal=journal_name([baseline]),
             forms=short.failure.forms,
             standalone=standalone,
         )

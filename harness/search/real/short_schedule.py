@@ -14,9 +14,9 @@ from msgspec.structs import replace
 
 from raftstorm.checkers.faults.effects import SILENT
 from raftstorm.harness.schedules import write_script
-from raftstorm.harness.search.bugs import Occurrence, occurrences_in
 from raftstorm.harness.shrink.real.search import Shrunk
 from raftstorm.harness.shrink.real.trials import Target
+from raftstorm.harness.trials.occurrences import Occurrence, occurrences_in
 from raftstorm.results.analysis import triggers
 from raftstorm.results.analysis.failure_signature import Failure
 from raftstorm.results.nightly.journal_entry import ShortSchedule

@@ -19,7 +19,7 @@ from itertools import filterfalse
 from math import inf
 
 from raftstorm.checkers.raft.scenario_log import Ending
-from raftstorm.harness.search.bugs import Bug, Reduction, list_bugs, occurrences_in
+from raftstorm.harness.search.bugs import Bug, Reduction, list_bugs
 from raftstorm.harness.search.real.reduction import Due, Reducer
 from raftstorm.harness.search.real.run_plan import MIN_LENGTH_S, NextRun
 from raftstorm.harness.search.real.scenario_runs import (
@@ -29,6 +29,7 @@ from raftstorm.harness.search.real.scenario_runs import (
     plays_scenarios,
 )
 from raftstorm.harness.trials.avoidance import form_label, what_to_avoid
+from raftstorm.harness.trials.occurrences import occurrences_in
 from raftstorm.harness.trials.real_trial import RealTrial
 from raftstorm.harness.trials.real_trials import RealTrials
 from raftstorm.harness.trials.space import SearchSpace, read_space

@@ -53,6 +53,10 @@ from raftstorm.harness.shrink.replay.recorded_timing import fault_period
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.preceding_faults import ON_DISK, with_circumstances
 from raftstorm.results.analysis.failure_signature import Harm, ObservedFailure, harm_of
+from raftstorm.results.analysis.likeness import (
+    Repeats,
+    is_same,
+)
 from raftstorm.results.analysis.same_failure import sightings_by_failure, sightings_in
 from raftstorm.results.analysis.sent_requests import REQUESTS
 from raftstorm.results.analysis.triggers import CANDIDATES, CLASSES, FAILED_BY, NO_FAULT
@@ -269,7 +273,9 @@ def _with_requests(
 ) -> list[Surroundings]:
     verdict, found = folder.stored_verdict(), list[Surroundings]()
     shown = sightings_in(verdict)
-    alike = [each for each in shown if each.failure.symptom == target.failure.symptom and target.recurs_as(each)]
+    alike = [
+        each for each in shown if each.failure.symptom == target.failure.symptom and is_same(target, each, Repeats.TEST)
+    ]
     for position in dict.fromkeys(at for each in (target, *alike) for at in shown.get(each, ())):
         anomaly = verdict.anomalies[position]
         if REQUESTS in anomaly.details and harm_of(target.failure) is Harm.WRONG_DATA and len(found) < MAX_SCRIPTED:
@@ -285,7 +291,10 @@ def _possible_classes(folder: RunFolder, target: ObservedFailure) -> tuple[str, 
     """A trial must not swap the target for another failure of the run, which differs from it only by its class."""
     any_class = msgspec.structs.replace(target, classes=())
     taken = {
-        name for each in sightings_in(folder.stored_verdict()) if any_class.recurs_as(each) for name in each.classes
+        name
+        for each in sightings_in(folder.stored_verdict())
+        if is_same(any_class, each, Repeats.TEST)
+        for name in each.classes
     }
     return tuple(each for each in CLASSES if each in target.classes or each not in taken) if target.classes else ()
 
@@ -294,7 +303,7 @@ def _possible_forms(folder: RunFolder, target: ObservedFailure) -> tuple[str, ..
     """Leaves out the forms of anomalies that share none with the target. They may have a bug that passes for it."""
     if (coverage := require_intact(folder.info()).forms) is None:
         return ()
-    others = [each.forms for each in sightings_in(folder.stored_verdict()) if target.recurs_as(each)]
+    others = [each.forms for each in sightings_in(folder.stored_verdict()) if is_same(target, each, Repeats.TEST)]
     left_out = {name for forms in others if target.forms and not {*forms} & {*target.forms} for name in forms}
     return tuple(
         name
@@ -308,7 +317,9 @@ def _read_failure(folder: RunFolder, target: ObservedFailure, evidence: Evidence
     verdict = folder.stored_verdict()
     if any(CANDIDATES not in anomaly.details for anomaly in verdict.anomalies):  # they were not recorded
         verdict = decode_verdict(with_circumstances(folder.verdict() or {}, evidence))
-    alike = {each: positions for each, positions in sightings_in(verdict).items() if target.recurs_as(each)}
+    alike = {
+        each: positions for each, positions in sightings_in(verdict).items() if is_same(target, each, Repeats.TEST)
+    }
     anomaly_indexes = alike.get(target) or [position for positions in alike.values() for position in positions]
     details = [verdict.anomalies[index].details for index in anomaly_indexes]
     candidates = sorted((listing(each[CANDIDATES]) for each in details), key=len)

@@ -18,7 +18,8 @@ from raftstorm.harness.driver.load.turns import forms_in, turns_of
 from raftstorm.harness.plugins.client import Invocation, Part
 from raftstorm.harness.schedules import Script
 from raftstorm.harness.shrink.real.request_guesses import lay_out, with_steps
-from raftstorm.harness.shrink.replay.confirmation import MAX_RUNS, MEASURED_RUNS, Tally
+from raftstorm.harness.shrink.replay.confirmation import MAX_RUNS, MEASURED_RUNS
+from raftstorm.results.analysis.rates import Rate
 
 T = TypeVar("T")
 
@@ -68,7 +69,7 @@ class RequestReducer:
         needed = []
         for name in (names := forms_in(self.smallest)):
             failed = sum(self._fails(self.smallest, max(BLOCKED_S)) for _ in range(MEASURED_RUNS))
-            passes = Tally(failed, MEASURED_RUNS).passes_needed(len(names))
+            passes = Rate(failed, MEASURED_RUNS).passes_needed(len(names))
             scripts = [
                 self._with(_without_form(each, name, is_late=is_late) for each in self.smallest.operations)
                 for is_late in (True, False) * min(passes, MAX_RUNS)

@@ -38,7 +38,6 @@ from raftstorm.checkers.shrinking import minimize
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.batch.progress import BatchProgress
 from raftstorm.harness.driver.load.turns import forms_in
-from raftstorm.harness.search.bugs import PATIENT_TRIALS
 from raftstorm.harness.shrink.real.candidate import (
     GAP_S,
     FaultSelection,
@@ -60,13 +59,14 @@ from raftstorm.harness.shrink.real.recording import Recording
 from raftstorm.harness.shrink.real.request_trials import CALL_TIMEOUT_S, Reduced, reduce_requests
 from raftstorm.harness.shrink.real.settings import Setting, options_without
 from raftstorm.harness.shrink.real.timeline_search import TimelineCandidates
-from raftstorm.harness.shrink.real.trials import FinishedTrial, Rate, Target, keep_as_test
-from raftstorm.harness.shrink.replay.confirmation import ENOUGH_FAILURES, MAX_CONTROL_RUNS
+from raftstorm.harness.shrink.real.trials import PATIENT_TRIALS, FinishedTrial, Target, keep_as_test
+from raftstorm.harness.shrink.replay.confirmation import MAX_CONTROL_RUNS
 from raftstorm.harness.trials.real_trial import RealTrial
 from raftstorm.harness.trials.real_trials import RealTrials
 from raftstorm.harness.trials.trial import Outcome
 from raftstorm.results.analysis.cause.preceding_faults import ON_DISK
 from raftstorm.results.analysis.failure_signature import Harm, harm_of
+from raftstorm.results.analysis.rates import ENOUGH_FAILURES, Rate
 from raftstorm.results.analysis.transcript import Standalone
 from raftstorm.results.storage.store import RunFolder
 
@@ -115,9 +115,9 @@ class Shrunk(NamedTuple):
     unconfirmed: bool = False
     """True if it may need no fault, or only one of the classes of fault that it has."""
 
-    def keep_as_test(self, folder: RunFolder, target: Target, caveat: str | None = None) -> None:
+    def keep_as_test(self, folder: RunFolder, target: Target, journal: str, caveat: str | None = None) -> None:
         keep = partial(keep_as_test, folder, self.example, target, self.rate, caveat, unconfirmed=self.unconfirmed)
-        keep(best_of=self.best_of, forms=self.needed_forms, standalone=self.standalone)
+        keep(best_of=self.best_of, forms=self.needed_forms, standalone=self.standalone, journal=journal)
 
 
 def _complexity(result: CandidateTrial) -> tuple[int, bool]:

@@ -11,7 +11,6 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from raftstorm.checkers.formatting.plural import plural
 from raftstorm.harness.backends.source_digest import digest_of
 from raftstorm.harness.checking.stored_run import check_run, parse_options
 from raftstorm.harness.driver.load.turns import has_turns
@@ -21,18 +20,26 @@ from raftstorm.harness.options.plugin_selection import NONE
 from raftstorm.harness.plugins.fault import kind_names
 from raftstorm.harness.schedules import Script
 from raftstorm.harness.schedules.writing import toml, write_with_repeats
-from raftstorm.harness.search.bugs import Occurrence, occurrences_in
 from raftstorm.harness.shrink.real.candidate import Schedule, schedule_of, up_to_failure
 from raftstorm.harness.shrink.real.recording import Recording
-from raftstorm.harness.shrink.replay.confirmation import MAX_RUNS, Baseline, Tally, baseline_of
+from raftstorm.harness.shrink.replay.attempts import journal_of
+from raftstorm.harness.shrink.replay.confirmation import MAX_RUNS, Baseline, baseline_of
+from raftstorm.harness.trials.occurrences import Occurrence, occurrences_in
 from raftstorm.harness.trials.trial import Outcome, groups_of
 from raftstorm.results.analysis.failure_signature import ObservedFailure
+from raftstorm.results.analysis.likeness import (
+    Repeats,
+    is_same,
+)
+from raftstorm.results.analysis.rates import Rate
 from raftstorm.results.analysis.transcript import PROGRAM, STANDALONE, Standalone
 from raftstorm.results.nightly.artifacts import REPRODUCER, portable_path, repeat_command
 from raftstorm.results.nightly.bug_report import write_bug_report
 from raftstorm.results.storage.replay_command import replay_command
 from raftstorm.results.storage.store import BUG_REPORT, SOURCES, RunFolder, write_atomically
 
+PATIENT_TRIALS: Final = 4
+"""A scenario is given up once this many trials have not shown its failure."""
 UNCONFIRMED: Final = "no experiment has shown that it needs these faults"
 NOT_IN_REPRODUCER: Final = (*BOOKKEEPING_OPTIONS, "schedule", "nemesis", "expected", "swarm")
 ALWAYS_IN_REPRODUCER: Final = ("workload", "nodes")
@@ -49,8 +56,8 @@ class Target(NamedTuple):
         """Returns the symptoms of a trial that are the same failure, the most similar first."""
         groups = [*groups_of(outcome.findings), *groups_of(outcome.expected)]
         shown = [Occurrence(outcome, group, observed) for group in groups for observed in group.evidence]
-        recurs_as = self.sighting.recurs_in_scenario_as if self.is_scenario else self.sighting.recurs_as
-        same = [each for each in shown if recurs_as(each.sighting)]
+        repeats = Repeats.SCENARIO if self.is_scenario else Repeats.TEST
+        same = [each for each in shown if is_same(self.sighting, each.sighting, repeats)]
         same.sort(key=lambda each: (each.failure != self.sighting.failure, len(each.sighting.classes)))
         return sorted(same, key=lambda each: self.is_scenario and each.sighting.is_vague)
 
@@ -60,21 +67,6 @@ class Target(NamedTuple):
         return msgspec.structs.replace(
             shown, failure=msgspec.structs.replace(shown.failure, forms=forms), classes=shared or shown.classes
         )
-
-
-class Rate(NamedTuple):
-    """How many fresh runs showed the failure. The inconclusive ones are among those that did not."""
-
-    failed: int = 0
-    runs: int = 0
-    inconclusive: int = 0
-
-    def __str__(self) -> str:
-        if not self.runs:
-            return "failed during the search, but its rate was not measured"
-        others = f" ({self.inconclusive} inconclusive)" if self.inconclusive else ""
-        rate = f"{self.failed} of {plural(self.runs, 'run')}{others}"
-        return f"fails in {rate}" if self.failed else f"failed during the search, but then in {rate}"
 
 
 class FinishedTrial(NamedTuple):
@@ -130,25 +122,29 @@ def keep_as_test(
     forms: tuple[str, ...] = (),
     standalone: Standalone | None = None,
     unconfirmed: bool = False,
+    journal: str = "",
 ) -> None:
-    """Writes a single file that repeats a failing trial, into the `folder` that has the trial's files."""
+    """Writes a single file that repeats a failing trial, into the `folder` that has the trial's files.
+
+    `journal` names that of the run or the reproducer from which it was made."""
     run, schedule = folder.run(), trial.schedule
     sighting = target.narrowed_to(trial.reproductions[0].sighting, forms)
-    tally = Tally(rate.failed, rate.runs)
     unmeasured = baseline_of(sighting, folder)
-    baseline = msgspec.structs.replace(unmeasured, rate=tally, best_of=best_of)
+    baseline = msgspec.structs.replace(unmeasured, rate=Rate(rate.failed, rate.runs), best_of=best_of, journal=journal)
     recipe = f"{schedule.recipe} ({UNCONFIRMED})" if unconfirmed else schedule.recipe
-    head = [f"Reproduces: {sighting.description}. Trigger: {recipe}. It {rate}."]
+    head = [f"Reproduces: {sighting.description}. Trigger: {recipe}. It {rate.of_schedule}."]
     if caveat:
         head.append(f"It may not be minimal: {caveat}.")
     _write_reproducer(folder.path / REPRODUCER, head, parse_options(folder.info()), schedule, baseline)
-    facts = {"command": repeat_command(folder.path), "name": folder.name, "shrunk": f"{recipe}: {rate}"}
+    facts = {"command": repeat_command(folder.path), "name": folder.name, "shrunk": f"{recipe}: {rate.of_schedule}"}
     if standalone:
         run = run | {STANDALONE: msgspec.to_builtins(standalone)}
         if standalone.program:
             write_atomically(folder.path / PROGRAM, standalone.program.encode())
     folder.save_run(
-        run | facts | {REPRODUCES: msgspec.to_builtins(baseline), "failure_rate": str(rate), "unconfirmed": unconfirmed}
+        run
+        | facts
+        | {REPRODUCES: msgspec.to_builtins(baseline), "failure_rate": rate.of_schedule, "unconfirmed": unconfirmed}
     )
     write_bug_report(folder, sighting.failure)
 
@@ -170,7 +166,8 @@ def write_unreduced(folder: RunFolder, recording: Recording, sighting: ObservedF
     counts = Counter(fault.by_name.kind for fault in recording.faults if fault.at_s <= recording.failed_s)
     faults = {kind: min(count, baseline.faults.get(kind, count)) for kind, count in counts.items()}
     head = [f"Reproduces: {sighting.description}. It was not shrunk, and its rate was not measured."]
-    _write_reproducer(path, head, experiment, schedule, msgspec.structs.replace(baseline, faults=faults))
+    baseline = msgspec.structs.replace(baseline, faults=faults, journal=journal_of(folder))
+    _write_reproducer(path, head, experiment, schedule, baseline)
     return path
 
 

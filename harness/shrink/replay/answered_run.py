@@ -10,6 +10,7 @@ from typing import Any
 import msgspec
 
 from raftstorm.checkers.verdict import Verdict
+from raftstorm.harness.shrink.replay.attempts import remember
 from raftstorm.harness.shrink.replay.confirmation import (
     MAX_RUNS,
     Answer,
@@ -17,7 +18,6 @@ from raftstorm.harness.shrink.replay.confirmation import (
     Baseline,
     answer,
     attempt_of,
-    remember,
     runs_wanted,
     verdict_with,
 )

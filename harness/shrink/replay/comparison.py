@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
@@ -14,6 +14,12 @@ from raftstorm.checkers.events import NEMESIS
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.shrink.replay.confirmation import Answer, Attempt, Baseline, answer, distinct_failures
 from raftstorm.results.analysis.failure_signature import FailureGroup, ObservedFailure
+from raftstorm.results.analysis.likeness import (
+    Likeness,
+    Repeats,
+    compare,
+    is_same,
+)
 from raftstorm.results.analysis.same_failure import failure_groups
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.run_info import RunInfo
@@ -27,8 +33,6 @@ _PROVENANCE: Final = {"system": "system", "commit": "tested commit", "version": 
 """Fields of `tested` in run.json, and what warnings call them."""
 _FRAME_DIRECTORY: Final = re.compile(r'^  File ".*/', re.MULTILINE)
 """The directory in a line of a traceback, which differs in another checkout."""
-
-_IsSame = Callable[[FailureGroup, FailureGroup], bool]
 
 
 class Recurrence(msgspec.Struct, omit_defaults=True):
@@ -94,7 +98,7 @@ def compare_replays(
     runs = [replay.info() for replay in replays]
     # A known crash must not pass for the unexpected one that was fixed.
     same_patterns = all(_patterns(run) == _patterns(recorded_run) for run in runs)
-    is_same = FailureGroup.is_same if same_patterns else FailureGroup.matches
+    enough = Likeness.SAME if same_patterns else Likeness.MAYBE
     recorded = list(failure_groups(recorded_run, decode_verdict(recorded_verdict)))
     # Signatures include the system's name. Using the recorded one lets a renamed copy of the system match.
     replayed = [failure_groups(recorded_run, decode_verdict(verdict)) for verdict in verdicts]
@@ -108,9 +112,9 @@ def compare_replays(
         recorded_verdict=plain(recorded_verdict["verdict"], 20) if "verdict" in recorded_verdict else None,
         runs=len(verdicts),
         inconclusive=sum(verdict["verdict"] == Verdict.UNKNOWN for verdict in verdicts),
-        reproduced=any(_recurrence(group, replayed, is_same).runs for group in unexpected or recorded),
-        failures=[_recurrence(group, replayed, is_same) for group in recorded],
-        new_failures=[_recurrence(group, replayed, is_same) for group in _new_groups(recorded, replayed, is_same)],
+        reproduced=any(_recurrence(group, replayed, enough).runs for group in unexpected or recorded),
+        failures=[_recurrence(group, replayed, enough) for group in recorded],
+        new_failures=[_recurrence(group, replayed, enough) for group in _new_groups(recorded, replayed, enough)],
         identical=identical,
         warnings=warnings,
     )
@@ -125,34 +129,36 @@ def with_answers(
 ) -> Comparison:
     """Judges the failures of a comparison as those of real nodes, where a run may pass by chance."""
 
-    def recurrence(sighting: ObservedFailure, result: Answer | None = None) -> Recurrence:
-        runs = sum(any(map(sighting.recurs_as, attempt.sightings)) for attempt in attempts)
+    def recurrence(sighting: ObservedFailure, repeats: Repeats, result: Answer | None = None) -> Recurrence:
+        runs = sum(any(is_same(sighting, seen, repeats) for seen in attempt.sightings) for attempt in attempts)
         return Recurrence(sighting.description, runs, sighting.failure.id, result)
 
     recorded = [baseline.sighting for baseline in baselines]
+    repeats = Repeats.SCENARIO if any(each.scenarios for each in baselines) else Repeats.TEST
     unexpected = [each for each in recorded if not each.failure.pattern]
+    others = distinct_failures([*map(decode_verdict, verdicts)], recorded)
     return msgspec.structs.replace(
         comparison,
-        reproduced=any(recurrence(each).runs for each in unexpected or recorded),
-        failures=[recurrence(each.sighting, answer(each, attempts, earlier)) for each in baselines],
-        new_failures=[recurrence(each) for each in distinct_failures([*map(decode_verdict, verdicts)], recorded)],
+        reproduced=any(recurrence(each, repeats).runs for each in unexpected or recorded),
+        failures=[recurrence(each.sighting, repeats, answer(each, attempts, earlier)) for each in baselines],
+        new_failures=[recurrence(each, repeats) for each in others],
     )
 
 
 def _new_groups(
-    recorded: Sequence[FailureGroup], replayed: Sequence[Sequence[FailureGroup]], is_same: _IsSame
+    recorded: Sequence[FailureGroup], replayed: Sequence[Sequence[FailureGroup]], enough: Likeness
 ) -> list[FailureGroup]:
     """Returns the failures that only the replays have, each once."""
     new: list[FailureGroup] = []
     for groups in replayed:
         for group in groups:
-            if not any(is_same(group, other) for other in (*recorded, *new)):
+            if not any(compare(group, other) >= enough for other in (*recorded, *new)):
                 new.append(group)
     return new
 
 
-def _recurrence(group: FailureGroup, replayed: Sequence[Sequence[FailureGroup]], is_same: _IsSame) -> Recurrence:
-    runs = sum(any(is_same(group, other) for other in groups) for groups in replayed)
+def _recurrence(group: FailureGroup, replayed: Sequence[Sequence[FailureGroup]], enough: Likeness) -> Recurrence:
+    runs = sum(any(compare(group, other) >= enough for other in groups) for groups in replayed)
     return Recurrence(_title(group), runs, group.primary.id)
 
 

@@ -2,14 +2,13 @@
 
 "Gone" needs a changed system, runs that did what the failure needs, and more of them than luck explains at the rate
 of the same test on the failing build. The run that found a failure is no part of that rate, because it was chosen
-for failing. Earlier replays are remembered, so that repeating a command until it passes confirms nothing.
+for failing. `answer` decides for every command, from the journal that they all share (attempts.py).
 """
 
 from __future__ import annotations
 
 import re
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
 from enum import StrEnum
 from pathlib import Path
 from typing import Annotated, Any, Final
@@ -20,66 +19,46 @@ from msgspec.structs import asdict, replace
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.raft.polled_invariants import NAME as RAFT_POLLS
 from raftstorm.checkers.verdict import Verdict
-from raftstorm.harness.backends.source_digest import digest_of
-from raftstorm.harness.batch.journal import Journal
-from raftstorm.harness.errors import BadInput, CannotRun
+from raftstorm.harness.errors import BadInput
 from raftstorm.harness.options.loading import REPRODUCES
 from raftstorm.harness.provenance.fingerprint import Fingerprint, fingerprint_of
 from raftstorm.harness.provenance.stored_code import IMAGES_SIGNATURE, trusted_images
 from raftstorm.harness.trials.witnesses import needs_of, witness_of
 from raftstorm.results.analysis.failure_signature import Harm, ObservedFailure, harm_of
-from raftstorm.results.analysis.fix_evidence import Needs, Witness, missing_evidence
+from raftstorm.results.analysis.fix_evidence import Fix, Needs, Witness, missing_evidence
+from raftstorm.results.analysis.likeness import (
+    Likeness,
+    Repeats,
+    is_same,
+)
+from raftstorm.results.analysis.rates import ENOUGH_FAILURES, Rate
 from raftstorm.results.analysis.same_failure import sightings_by_failure, sightings_in
-from raftstorm.results.nightly.fix_detection import RISK, clean_runs_needed
 from raftstorm.results.storage.format_versions import unsupported_format
-from raftstorm.results.storage.journal_lines import LineFormat
-from raftstorm.results.storage.migration.reproducers import FORMAT, baseline_to_digest, migrate_baseline
+from raftstorm.results.storage.migration.reproducers import FORMAT, migrate_baseline
 from raftstorm.results.storage.run_info import RunInfo
 from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.stored_verdict import StoredVerdict, decode_verdict
 from raftstorm.results.storage.untrusted_values import plain
 
-REPLAYS: Final = ".replays"
 MEASURED_RUNS: Final = 5
-ENOUGH_FAILURES: Final = 3
-"""With fewer, a measured rate may be luck. The failing build then runs as a control, up to MAX_CONTROL_RUNS times."""
 MAX_CONTROL_RUNS: Final = 15
+"""While its rate may be luck, the failing build runs as a control, up to this many times."""
 MAX_RUNS: Final = 40
 MAX_UNCOUNTED: Final = 3
 """A command gives up after this many runs in a row that do not count."""
-_Count = Annotated[int, msgspec.Meta(ge=0, le=1_000_000)]
-
-
-class Tally(msgspec.Struct, frozen=True):
-    failed: _Count = 0
-    runs: _Count = 0
-
-    def __post_init__(self) -> None:
-        if self.failed > self.runs:
-            raise ValueError("more runs failed than were made")
-
-    @property
-    def is_measured(self) -> bool:
-        """True if this rate of the failing build is certain enough to confirm a fix."""
-        return self.failed >= ENOUGH_FAILURES or self.failed == self.runs > 1
-
-    def passes_needed(self, best_of: int = 1) -> int:
-        """Half of the risk is set aside, because a measurement that ends at a failure overestimates the rate."""
-        return clean_runs_needed(self.failed, self.runs, RISK / 2 / best_of)
-
-    def __str__(self) -> str:
-        return f"{self.failed} of {plural(self.runs, 'run')}"
 
 
 class Baseline(Needs, frozen=True, kw_only=True):
     """A failure, and the run that showed it. A reproducer has this as its table `reproduces`."""
 
     fingerprint: Fingerprint
-    rate: Tally = Tally()
+    rate: Rate = Rate()
     best_of: Annotated[int, msgspec.Meta(ge=1, le=100)] = 1
     """The number of schedules that were measured. The best of several may have been lucky, so they share the risk."""
     build: dict[str, Any] = msgspec.field(default_factory=dict)
     """What `trusted_images` needs of run.json."""
+    journal: str = ""
+    """The name of the journal that it shares with the run from which it was made."""
     format: int = FORMAT
 
 
@@ -88,10 +67,11 @@ class Attempt(Witness, frozen=True, kw_only=True):
 
     fingerprint: Fingerprint
     sightings: list[ObservedFailure]
+    fixes: tuple[Fix, ...] = ()
+    """The failures that were confirmed with it to be gone from its build."""
 
     def shows(self, baseline: Baseline) -> bool:
-        sighting = baseline.sighting
-        return any(map(sighting.recurs_in_scenario_as if baseline.scenarios else sighting.recurs_as, self.sightings))
+        return Likeness.SAME in map(baseline.likeness, self.sightings)
 
     def obstacle(self, baseline: Baseline) -> str:
         return missing_evidence(baseline, self)
@@ -117,21 +97,24 @@ class Answer(msgspec.Struct):
 
     conclusion: Conclusion
     changes: list[str]
-    before: Tally
-    after: Tally
+    before: Rate
+    after: Rate
     reason: str = ""
     runs_needed: int = 0
     needs_control: bool = False
     """True if more runs of the failing build would help."""
     errors: tuple[tuple[str, ...], tuple[str, ...]] | None = None
     """The repeated errors of an outage before and after a change, if they differ."""
+    is_from_journal: bool = False
+    """True if another test of the same failure has confirmed the fix, and the rates are of that."""
 
     def describe(self, title: str) -> str:
         change = f"a change of {' and '.join(self.changes)}"
         if self.conclusion is Conclusion.NOTHING:
             return f"Nothing was shown: {title}\n  It did not recur, but {self.reason}."
         if self.conclusion is Conclusion.GONE:
-            return f"Gone: {title}\n  It occurred in {self.before} before {change}, and in {self.after} since."
+            source = " An earlier command has confirmed that, with another test." if self.is_from_journal else ""
+            return f"Gone: {title}\n  It occurred in {self.before} before {change}, and in {self.after} since.{source}"
         if self.changes:
             text = f"Still fails: {title}\n  It has occurred in {self.after} since {change}."
             old, new = (plain("; ".join(each), 600) or "no repeated error" for each in self.errors or ((), ()))
@@ -187,10 +170,15 @@ def distinct_failures(
 ) -> list[ObservedFailure]:
     """Returns a clear example of each failure of some runs that is none of the `known` ones."""
     found = list(known)
-    for sightings in (each for verdict in verdicts for each in sightings_by_failure(verdict)):
-        for sighting in sightings:
-            if sighting.failure == sightings[0].failure and not any(each.recurs_as(sighting) for each in found):
-                found.append(sighting)
+    for verdict in verdicts:
+        repeats = Repeats.SCENARIO if verdict.scenarios else Repeats.TEST
+        for sightings in sightings_by_failure(verdict):
+            for sighting in (each for each in sightings if each.failure == sightings[0].failure):
+                # Its run may name a known failure after another of its symptoms.
+                symptoms = [each for each in sightings if each.classes == sighting.classes]
+                is_known = any(is_same(each, symptom, repeats) for each in known for symptom in symptoms)
+                if not is_known and not any(is_same(each, sighting, repeats) for each in found):
+                    found.append(sighting)
     return found[len(known) :]
 
 
@@ -201,34 +189,24 @@ def attempt_of(verdict: Mapping[str, Any]) -> Attempt:
     return Attempt(**asdict(witness_of(result, folder)), fingerprint=fingerprint, sightings=[*sightings_in(result)])
 
 
-def remember(attempts: Sequence[Attempt], baselines: Sequence[Baseline], results: Path) -> list[Attempt]:
-    """Stores attempts beside the runs, and returns the earlier ones at the same failures."""
-    name = digest_of([baseline_to_digest(msgspec.to_builtins(each)) for each in baselines])
-    earlier = []
-    with suppress(CannotRun, BadInput, OSError):  # the answer then rests on this command's runs
-        (results / REPLAYS).mkdir(exist_ok=True)
-        with Journal(results / REPLAYS / f"{name}.jsonl", LineFormat[Attempt](Attempt)) as journal:
-            earlier = list(journal.read())
-            for attempt in attempts:
-                journal.append(attempt)
-    return earlier
-
-
 def answer(baseline: Baseline, attempts: Sequence[Attempt], earlier: Sequence[Attempt] = ()) -> Answer:
-    """Judges the `attempts` of one command, together with the earlier ones that had the same test."""
-    now = attempts[-1].fingerprint
+    """Judges the `attempts` of one command, together with the earlier ones in the failure's journal.
+
+    Only runs of the same test make a rate. Another test of the failure can show that it remains, or confirm a fix."""
+    now, everything = attempts[-1].fingerprint, [*earlier, *attempts]
     changes = now.changes_since(baseline.fingerprint)
 
     def runs_of(system: Fingerprint) -> list[Attempt]:
-        same_test = [each for each in (*earlier, *attempts) if each.fingerprint.test == now.test]
-        runs = [each for each in same_test if not each.fingerprint.changes_since(system)]
-        # A run with uncommitted changes may have been of either build.
-        return [each for each in runs if each.fingerprint.sources] if changes and system.sources else runs
+        return [
+            each for each in of_build(everything, system, is_changed=bool(changes)) if each.fingerprint.test == now.test
+        ]
 
-    failed, runs = msgspec.structs.astuple(baseline.rate if now.test == baseline.fingerprint.test else Tally())
-    old, new = runs_of(baseline.fingerprint), runs_of(now)
-    before = Tally(failed + _tally(baseline, old).failed, runs + len(old))  # leaving runs out would raise the rate
-    after = _tally(baseline, [each for each in new if each.shows(baseline) or not each.obstacle(baseline)])
+    recorded = baseline.rate if now.test == baseline.fingerprint.test else Rate()
+    before = recorded + _rate(baseline, runs_of(baseline.fingerprint))  # leaving runs out would raise the rate
+    new, of_new_build = runs_of(now), of_build(everything, now, is_changed=bool(changes))
+    other_tests = [each for each in of_new_build if changes and each.fingerprint.test != now.test]
+    counted = [each for each in new if each.shows(baseline) or not each.obstacle(baseline)]
+    after = _rate(baseline, counted + [each for each in other_tests if each.shows(baseline)])
     if any(each.shows(baseline) for each in attempts) or (changes and after.failed):
         return Answer(Conclusion.FAILS, changes, before, after, errors=_changed_errors(baseline.sighting, new))
     result = Answer(Conclusion.NOTHING, changes, before, after)
@@ -238,8 +216,25 @@ def answer(baseline: Baseline, attempts: Sequence[Attempt], earlier: Sequence[At
         return replace(result, reason=attempts[-1].obstacle(baseline))
     if not changes:
         return _without_change(result, is_uncommitted=bool(baseline.fingerprint.sources) and not now.sources)
-    others = [_tally(baseline, runs_of(build)) for build in _other_failing_builds(baseline, earlier)]
-    return _after_change(result, baseline, new, others)
+    others = [_rate(baseline, runs_of(build)) for build in _other_failing_builds(baseline, earlier)]
+    result = _after_change(result, baseline, new, others)
+    if result.conclusion is Conclusion.NOTHING and (fix := confirmed_fix(baseline, other_tests)):
+        return Answer(Conclusion.GONE, changes, fix.before, fix.after, is_from_journal=True)
+    return result
+
+
+def of_build(attempts: Sequence[Attempt], build: Fingerprint, *, is_changed: bool = True) -> list[Attempt]:
+    runs = [each for each in attempts if not each.fingerprint.changes_since(build)]
+    # A run with uncommitted changes may have been of either build.
+    return [each for each in runs if each.fingerprint.sources] if is_changed and build.sources else runs
+
+
+def confirmed_fix(needs: Needs, attempts: Sequence[Attempt]) -> Fix | None:
+    """Returns the evidence with which some `attempts` at one build have confirmed a fix, unless one refutes it."""
+    if any(needs.likeness(seen) is not Likeness.DIFFERENT for each in attempts for seen in each.sightings):
+        return None
+    fixes = (fix for each in reversed(attempts) for fix in each.fixes)
+    return next((fix for fix in fixes if needs.likeness(fix.sighting) is Likeness.SAME), None)
 
 
 def runs_wanted(baseline: Baseline, attempts: Sequence[Attempt], result: Answer, min_runs: int = 1) -> int:
@@ -259,15 +254,18 @@ def _changed_errors(outage: ObservedFailure, runs: Sequence[Attempt]) -> tuple[t
         return {re.sub(r"\d+", "", error) for error in errors} or {""}
 
     later = [
-        each.errors for run in runs for each in run.sightings if outage.recurs_as(each) and each.errors is not None
+        each.errors
+        for run in runs
+        for each in run.sightings
+        if is_same(outage, each, Repeats.TEST) and each.errors is not None
     ]
     if outage.errors is None or not later or any(masked(outage.errors) & masked(each) for each in later):
         return None
     return outage.errors, later[-1]
 
 
-def _tally(baseline: Baseline, runs: Sequence[Attempt]) -> Tally:
-    return Tally(sum(each.shows(baseline) for each in runs), len(runs))
+def _rate(baseline: Baseline, runs: Sequence[Attempt]) -> Rate:
+    return Rate(sum(each.shows(baseline) for each in runs), len(runs))
 
 
 def _other_failing_builds(baseline: Baseline, attempts: Sequence[Attempt]) -> list[Fingerprint]:
@@ -275,13 +273,13 @@ def _other_failing_builds(baseline: Baseline, attempts: Sequence[Attempt]) -> li
     return [build for build in failing if build.changes_since(baseline.fingerprint)]
 
 
-def _lowest(rate: Tally, others: Sequence[Tally]) -> Tally:
-    return min([rate, *(each for each in others if each.failed)], key=lambda each: each.failed / max(1, each.runs))
+def _lowest(rate: Rate, others: Sequence[Rate]) -> Rate:
+    return min([rate, *(each for each in others if each.failed)], key=lambda each: each.share)
 
 
 def _look_alike(baseline: Baseline, runs: Sequence[Attempt]) -> str:
     for seen in (sighting for each in runs for sighting in each.sightings):
-        if baseline.may_recur_as(replace(seen, failure=replace(seen.failure, pattern=""))):
+        if baseline.likeness(replace(seen, failure=replace(seen.failure, pattern=""))) is not Likeness.DIFFERENT:
             return f"the same bug may now show as: {seen.description}"
     return ""
 
@@ -294,11 +292,11 @@ def _without_change(result: Answer, *, is_uncommitted: bool) -> Answer:
     return replace(result, reason=reason, runs_needed=max(int(is_weak), MEASURED_RUNS - result.before.runs))
 
 
-def _needs_measuring(rate: Tally) -> bool:
+def _needs_measuring(rate: Rate) -> bool:
     return rate.failed < ENOUGH_FAILURES and rate.runs < (MAX_CONTROL_RUNS if rate.failed else MEASURED_RUNS)
 
 
-def _after_change(result: Answer, baseline: Baseline, runs: Sequence[Attempt], others: Sequence[Tally]) -> Answer:
+def _after_change(result: Answer, baseline: Baseline, runs: Sequence[Attempt], others: Sequence[Rate]) -> Answer:
     """Judges `runs` without the failure. `others` are its rates after incomplete fixes, which may have made it rare."""
     before, passes = result.before, result.after.runs
     result = replace(result, needs_control=_needs_measuring(before))

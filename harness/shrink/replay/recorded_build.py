@@ -17,16 +17,15 @@ from raftstorm.harness.errors import CannotRun, RaftstormError
 from raftstorm.harness.options.plan import Plan
 from raftstorm.harness.provenance.fingerprint import SETTINGS, Fingerprint, digests_of, fingerprint_of
 from raftstorm.harness.provenance.stored_code import trusted_images
+from raftstorm.harness.shrink.replay.attempts import REPLAYS, remember
 from raftstorm.harness.shrink.replay.confirmation import (
     MAX_RUNS,
-    REPLAYS,
     Answer,
     Attempt,
     Baseline,
     Conclusion,
     answer,
     attempt_of,
-    remember,
     runs_wanted,
 )
 from raftstorm.results.storage.errors import StoreError

@@ -48,6 +48,9 @@ from raftstorm.harness.trials.trial import (
     unknown_reasons,
 )
 from raftstorm.results.analysis.failure_signature import Failure
+from raftstorm.results.analysis.likeness import (
+    is_same,
+)
 
 if TYPE_CHECKING:
     from raftstorm.harness.simulation.simulate import Simulated
@@ -311,7 +314,7 @@ class Shrinker:
         """Returns True if a finding is one of the symptoms of the original run.
 
         An unexpected crash must not turn into an expected one, although both have the same name."""
-        return any(finding.failure.is_listed_with(each) and finding.expected == each.pattern for each in self.failures)
+        return any(is_same(finding.failure, each) and finding.expected == each.pattern for each in self.failures)
 
 
 def _fingerprint(experiment: Experiment, script: Script | None) -> bytes:

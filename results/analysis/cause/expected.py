@@ -19,6 +19,9 @@ from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.verdict_json import find_causes, with_failures
 from raftstorm.results.analysis.expected_patterns import matching_pattern, named_forms
 from raftstorm.results.analysis.failure_signature import Failure
+from raftstorm.results.analysis.likeness import (
+    is_same,
+)
 from raftstorm.results.analysis.same_failure import failure_groups, signatures
 from raftstorm.results.analysis.sent_requests import forms_of
 from raftstorm.results.analysis.triggers import circumstances_of
@@ -134,7 +137,7 @@ def _message(anomaly: StoredAnomaly) -> str:
 
 def _may_follow(known: Failure, known_ns: int | None, other: Failure, other_ns: int | None) -> bool:
     """Returns True if the other failure may be a consequence of the known one. A time of None is unknown."""
-    if other.is_listed_with(known):  # then only the pattern decides, whose `containing` may exclude `other` on purpose
+    if is_same(other, known):  # then only the pattern decides, whose `containing` may exclude `other` on purpose
         return False
     if other_ns is None and (other.rule == CRASH or other.kind == NODE_FAILED):
         return False  # the crash may have come first

@@ -23,7 +23,7 @@ from raftstorm.harness.nightly.real_run import _store_kept_runs
 from raftstorm.harness.nightly.search_entries import kept_runs
 from raftstorm.harness.options.experiment import Experiment
 from raftstorm.harness.schedules import Script, ScriptedFault
-from raftstorm.harness.search.bugs import Reduction, occurrences_in
+from raftstorm.harness.search.bugs import Reduction
 from raftstorm.harness.search.explorer import Explorer
 from raftstorm.harness.search.real.short_schedule import short_schedule_of
 from raftstorm.harness.search.search_store import SearchSettings, create_search
@@ -31,10 +31,12 @@ from raftstorm.harness.serve.run_store import RunStore
 from raftstorm.harness.serve.server import application
 from raftstorm.harness.shrink.real.candidate import Schedule
 from raftstorm.harness.shrink.real.search import Shrunk
-from raftstorm.harness.shrink.real.trials import FinishedTrial, Rate, Target
+from raftstorm.harness.shrink.real.trials import FinishedTrial, Target
+from raftstorm.harness.trials.occurrences import occurrences_in
 from raftstorm.harness.trials.real_findings import real_findings
 from raftstorm.harness.trials.trial import Outcome
 from raftstorm.results.analysis.expected_patterns import matching_pattern
+from raftstorm.results.analysis.rates import Rate
 from raftstorm.results.analysis.same_failure import signatures
 from raftstorm.results.nightly.journal_entry import Revision
 from raftstorm.results.nightly.reader import ENTRY_LINES, JOURNAL

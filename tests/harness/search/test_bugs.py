@@ -15,14 +15,15 @@ from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.nightly.search_entries import entry_of, kept_runs
 from raftstorm.harness.search import bug_entries as stored_list
 from raftstorm.harness.search.bug_entries import bug_entries, headings_of, list_lines
-from raftstorm.harness.search.bugs import DELETED_VALUE, Reduction, list_bugs, occurrences_in, waiting_for_reduction
+from raftstorm.harness.search.bugs import Reduction, list_bugs, waiting_for_reduction
 from raftstorm.harness.search.real.retrial import _bugs_to_try
 from raftstorm.harness.search.search_page import render_search_page, write_search_page
 from raftstorm.harness.search.search_store import EarlierBug, SearchSettings, create_search, open_search
 from raftstorm.harness.serve.failure_pages import _searched_bugs
+from raftstorm.harness.trials.occurrences import occurrences_in
 from raftstorm.harness.trials.trial import Finding, Outcome, Suspect
 from raftstorm.results.analysis.expected_patterns import matching_pattern
-from raftstorm.results.analysis.failure_signature import ObservedFailure
+from raftstorm.results.analysis.failure_signature import DELETED_VALUE, ObservedFailure
 from raftstorm.results.analysis.triggers import UNKNOWN, class_of, classes_in, harshest_class
 from raftstorm.results.nightly import journal_entry
 from raftstorm.results.nightly.comparison import compare_results

@@ -98,7 +98,7 @@ def test_the_verdict_and_the_exit_code_remain(owner, name, bugs, store, inject, 
         (search_page, "survey_table", "/searches/search/", 200, "stuck node"),
         (run_list, "_best_matches", "/", 200, "c-0"),
         (index_entry, "summary_fields", "/", 200, "c-0"),
-        (failure_pages, "cell_histories", "/nights/", 500, "All runs"),
+        (failure_pages, "grids", "/nights/", 500, "All runs"),
     ],
 )
 def test_a_page_of_serve_says_what_failed(owner, name, path, status, remains, store, inject, tmp_path):

@@ -8,7 +8,7 @@ from xml.etree import ElementTree
 import pytest
 
 from raftstorm.harness.search.bug_entries import numbered_bugs
-from raftstorm.harness.search.bugs import occurrences_in
+from raftstorm.harness.trials.occurrences import occurrences_in
 from raftstorm.results.analysis.cause.expected import _covered
 from raftstorm.results.analysis.sent_requests import forms_of
 from raftstorm.results.analysis.triggers import circumstances_of

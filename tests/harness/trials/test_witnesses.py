@@ -19,11 +19,12 @@ from raftstorm.harness.nightly.shrinking import with_needs
 from raftstorm.harness.options.experiment import Experiment
 from raftstorm.harness.schedules import Script
 from raftstorm.harness.search.real.retrial import MAX_RUNS, Retrial
-from raftstorm.harness.shrink.replay.confirmation import Attempt, Baseline, Tally, answer
+from raftstorm.harness.shrink.replay.confirmation import Attempt, Baseline, answer
 from raftstorm.harness.trials.real_trial import RealTrial
 from raftstorm.harness.trials.trial import Outcome
 from raftstorm.harness.trials.witnesses import needs_of, overtaken_requests, witness_of
 from raftstorm.results.analysis.fix_evidence import missing_evidence
+from raftstorm.results.analysis.rates import Rate
 from raftstorm.results.analysis.same_failure import sightings_in
 from raftstorm.results.nightly.fix_detection import latest_period
 from raftstorm.results.nightly.journal_entry import Revision, ShortSchedule
@@ -65,7 +66,7 @@ def test_only_a_lock_may_change_the_order_of_requests(name):
 
 @pytest.mark.parametrize(("recorded", "conclusion"), [((), "nothing-shown"), (((0, 1),), "gone")])
 def test_a_request_may_be_overtaken_only_if_it_was_in_the_failing_run(recorded, conclusion):
-    baseline = Baseline(LOST, {}, ("set",), overtaken=recorded, fingerprint=OLD, rate=Tally(5, 5))
+    baseline = Baseline(LOST, {}, ("set",), overtaken=recorded, fingerprint=OLD, rate=Rate(5, 5))
     assert answer(baseline, [replace(PASS, overtaken=((0, 1),))] * 9).conclusion == conclusion
 
 

@@ -19,6 +19,9 @@ from raftstorm.harness.systems.custom.session import error_text
 from raftstorm.results.analysis.cause.expected import with_expected
 from raftstorm.results.analysis.cause.verdict_json import with_causes
 from raftstorm.results.analysis.failure_signature import FailureGroup, ObservedFailure
+from raftstorm.results.analysis.likeness import (
+    may_be_same,
+)
 from raftstorm.results.analysis.same_failure import failure_groups
 from raftstorm.results.storage.masking import known_secrets
 from raftstorm.results.storage.run_info import RunInfo, decode_run
@@ -135,9 +138,9 @@ def test_a_crash_is_identified_by_its_error_and_function():
     assert verdict["anomalies"][0]["text"].endswith("IndexError: no entry 3 (at raft/log.py:57 in term)")
     assert [each["anomalies"] for each in verdict["failures"]] == [[0, 1], [2]]
     first, second = failure_groups(RunInfo(), decode_verdict(verdict))
-    assert not first.matches(second)
+    assert not may_be_same(first, second)
     released = FailureGroup((ObservedFailure(msgspec.structs.replace(first.primary, site=""), ""),))
-    assert released.matches(first)
+    assert may_be_same(released, first)
     expected = with_expected(verdict, ["node failed containing ^^^^ / IndexError: no entry 99"], "raft", evidence)
     assert [bool(each.get("expected")) for each in expected["anomalies"]] == [False, True, False]
 

@@ -9,6 +9,9 @@ import pytest
 
 from raftstorm.checkers.events import FINAL_RESTART, NEMESIS, Event, EventType
 from raftstorm.results.analysis.cause.verdict_json import find_causes, with_causes
+from raftstorm.results.analysis.likeness import (
+    may_be_same,
+)
 from raftstorm.results.analysis.same_failure import failure_groups
 from raftstorm.results.model.isolation import find_isolation
 from raftstorm.results.storage.run_info import RunInfo, decode_run
@@ -156,7 +159,7 @@ def test_one_circumstance_is_one_failure_that_matches_its_old_signatures():
     after = with_causes(before, evidence)
     [group], old = failure_groups(RunInfo(), decode_verdict(after)), failure_groups(RunInfo(), decode_verdict(before))
     assert len(old) == 2
-    assert all(map(group.matches, old))
+    assert all(may_be_same(group, seen) for seen in old)
     assert {*group.symptoms} == {each.primary for each in old}
     assert group.brief.endswith("(at least 3 lost writes)")
     assert after["cause"]["text"].endswith(". 3 lost writes were acknowledged on n1 between 1.1 s and 2.5 s")

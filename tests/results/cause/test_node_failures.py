@@ -14,6 +14,9 @@ from raftstorm.results.analysis.cause.damaged_files import names_file, shared_wo
 from raftstorm.results.analysis.cause.log_messages import _ELECTED, REPLACED_DATA, affirms
 from raftstorm.results.analysis.cause.verdict_json import with_causes
 from raftstorm.results.analysis.failure_signature import Failure, failure_title
+from raftstorm.results.analysis.likeness import (
+    is_same,
+)
 from raftstorm.results.analysis.same_failure import failure_groups
 from raftstorm.results.storage.run_info import RunInfo, decode_run
 from raftstorm.results.storage.stored_verdict import decode_verdict
@@ -152,7 +155,7 @@ def crash(site, **fields):
     ],
 )
 def test_stored_crashes_match_those_of_this_release(stored, tonight, matches):
-    assert stored.is_listed_with(tonight) == tonight.is_listed_with(stored) == matches
+    assert is_same(stored, tonight) == is_same(tonight, stored) == matches
 
 
 def test_the_title_of_a_crash_without_an_error_says_how_it_ended():

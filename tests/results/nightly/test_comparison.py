@@ -11,8 +11,8 @@ import msgspec
 import pytest
 
 from raftstorm.results.analysis.failure_signature import Failure
+from raftstorm.results.analysis.rates import clean_runs_needed
 from raftstorm.results.nightly.comparison import Comparison, compare_results
-from raftstorm.results.nightly.fix_detection import clean_runs_needed
 from raftstorm.results.nightly.journal_entry import Revision
 from raftstorm.results.nightly.reader import JOURNAL, PAIRS, NightlyResult, read_result, read_results
 from raftstorm.results.nightly.regressions import is_slower, suspected_regressions

@@ -12,7 +12,7 @@ from raftstorm.checkers.raft.scenario_log import Ending, Play
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.batch.progress import BatchProgress
 from raftstorm.harness.nemesis.power import TORN_ON_ONE
-from raftstorm.harness.search.bugs import Reduction, occurrences_in, waiting_for_measurement
+from raftstorm.harness.search.bugs import Reduction, waiting_for_measurement
 from raftstorm.harness.search.real import reduction
 from raftstorm.harness.search.real.reduction import Reducer
 from raftstorm.harness.search.search_store import SearchSettings, create_search
@@ -20,8 +20,13 @@ from raftstorm.harness.shrink.real import search, trials
 from raftstorm.harness.shrink.real.recording import Recording
 from raftstorm.harness.shrink.real.search import Rate
 from raftstorm.harness.shrink.real.trials import FinishedTrial
+from raftstorm.harness.trials.occurrences import occurrences_in
 from raftstorm.harness.trials.trial import Finding, Outcome
 from raftstorm.results.analysis.failure_signature import ObservedFailure
+from raftstorm.results.analysis.likeness import (
+    Repeats,
+    is_same,
+)
 from raftstorm.results.analysis.triggers import classes_in
 from raftstorm.results.nightly.journal_entry import ShortSchedule
 from raftstorm.results.storage.store import RunFolder
@@ -253,4 +258,4 @@ def test_in_a_scenario_a_vague_anomaly_and_a_clear_one_are_the_same_failure(targ
     same = trials.Target(occurrence.sighting, is_scenario).reproductions(trial)
     assert bool(same) is counts
     expected = (replace(each.sighting, failure=replace(each.failure, pattern="known")) for each in same)
-    assert not any(map(occurrence.sighting.recurs_in_scenario_as, expected))
+    assert not any(is_same(occurrence.sighting, seen, Repeats.SCENARIO) for seen in expected)

@@ -14,13 +14,13 @@ from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.backends.local.backend import LocalBackend
 from raftstorm.harness.batch.progress import BatchProgress
 from raftstorm.harness.search.bug_entries import bug_entries
-from raftstorm.harness.search.bugs import occurrences_in
 from raftstorm.harness.search.real.reduction import Reducer
 from raftstorm.harness.search.real.strategy import RealStrategy, avoided_by
 from raftstorm.harness.search.real.summary import avoided_in
 from raftstorm.harness.search.search_store import SearchSettings, create_search
 from raftstorm.harness.shrink.real.episodes import split_episodes
 from raftstorm.harness.shrink.real.recording import Recording
+from raftstorm.harness.trials.occurrences import occurrences_in
 from raftstorm.harness.trials.trial import Finding, Outcome, Suspect
 from tests.harness.search.real.fake_cluster import FakeRun
 from tests.harness.search.real.test_planner import space_of

@@ -6,10 +6,10 @@ import msgspec
 import pytest
 
 from raftstorm.harness.schedules import Script, ScriptedFault
-from raftstorm.harness.search.bugs import occurrences_in
 from raftstorm.harness.search.real.short_schedule import short_schedule_of
 from raftstorm.harness.shrink.real.search import Rate, Shrunk
 from raftstorm.harness.shrink.real.trials import FinishedTrial
+from raftstorm.harness.trials.occurrences import occurrences_in
 from raftstorm.harness.trials.reach import Played, Reach
 from raftstorm.harness.trials.trial import Suspect
 from tests.harness.search.real.test_reducer import KILL, POWER, crash, lost, runs_with

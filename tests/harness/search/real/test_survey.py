@@ -17,7 +17,6 @@ from raftstorm.harness.cli.search_session import RealSession
 from raftstorm.harness.nemesis.by_role import by_role
 from raftstorm.harness.plugins.fault import ClusterView
 from raftstorm.harness.plugins.topology import Topology, TopologyNode
-from raftstorm.harness.search.bugs import Occurrence
 from raftstorm.harness.search.real import summary
 from raftstorm.harness.search.real.compositions import compositions
 from raftstorm.harness.search.real.connections import connection_rows
@@ -29,6 +28,7 @@ from raftstorm.harness.search.real.survey import survey_rows
 from raftstorm.harness.search.real.survey_results import SurveyResults, survey_table
 from raftstorm.harness.search.search_page import render_search_page, totals_of
 from raftstorm.harness.search.search_store import SearchSettings, create_search
+from raftstorm.harness.trials.occurrences import Occurrence
 from raftstorm.harness.trials.reach import Cell, Played, Reach, WriteOutage
 from raftstorm.harness.trials.situations import CATCH_UP, START_UP, STEADY
 from raftstorm.harness.trials.trial import Finding, Outcome, Suspect

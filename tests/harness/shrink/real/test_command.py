@@ -33,11 +33,11 @@ from raftstorm.harness.schedules import Script, ScriptedFault, write_script
 from raftstorm.harness.shrink.real import timeline_search
 from raftstorm.harness.shrink.real.recorded_faults import _with_tiers
 from raftstorm.harness.shrink.real.search import RealShrinker
-from raftstorm.harness.shrink.real.trials import Rate
 from raftstorm.harness.shrink.replay import recorded_build
 from raftstorm.harness.shrink.replay.recorded_timing import roles_in
 from raftstorm.harness.trials.real_trial import RealTrial, execute_trial
 from raftstorm.results.analysis.failure_signature import Failure, ObservedFailure
+from raftstorm.results.analysis.rates import Rate
 from raftstorm.results.storage.store import RunFolder
 from tests.command import RUN_NAME, command
 from tests.harness.shrink.real import forgetful

@@ -19,6 +19,7 @@ from raftstorm.harness.shrink.real.episodes import play, split_episodes
 from raftstorm.harness.shrink.real.recorded_faults import RecordedFault
 from raftstorm.harness.shrink.real.recording import Recording
 from raftstorm.harness.shrink.real.settings import Setting
+from raftstorm.results.analysis.rates import Rate
 from tests.harness.search.test_bugs import finding, outcome
 from tests.harness.shrink.real.test_search import BOTH, Cluster, unknown
 from tests.sampling import slow_after
@@ -301,7 +302,7 @@ def test_a_bad_repetition_is_refused(tmp_path, table, error):
 
 @pytest.mark.parametrize("runs", [2, 5])
 def test_the_caller_chooses_how_many_runs_are_measured(runs):
-    assert shrink(lambda counts, _: counts["c"], measured_runs=runs)[0].rate[:2] == (runs, runs)
+    assert shrink(lambda counts, _: counts["c"], measured_runs=runs)[0].rate == Rate(runs, runs)
 
 
 def test_fewer_repetitions_that_prove_unreliable_are_taken_back_even_without_time_to_measure_again():

@@ -22,7 +22,6 @@ from raftstorm.harness.plugins.client import Invocation
 from raftstorm.harness.schedules import Script, ScriptedFault
 from raftstorm.harness.schedules.observed_conditions import TIMEOUT_S
 from raftstorm.harness.schedules.timeline import TimedCommand
-from raftstorm.harness.search.bugs import DELETED_VALUE
 from raftstorm.harness.shrink.real.candidate import FaultSelection, Schedule, schedule_of
 from raftstorm.harness.shrink.real.episodes import split_episodes
 from raftstorm.harness.shrink.real.recorded_faults import RecordedFault
@@ -33,7 +32,7 @@ from raftstorm.harness.shrink.real.timeline_search import TimelineCandidates
 from raftstorm.harness.shrink.real.trials import FinishedTrial, Target, _option_lines
 from raftstorm.harness.trials.real_trial import RealTrial
 from raftstorm.harness.trials.trial import Outcome
-from raftstorm.results.analysis.failure_signature import ObservedFailure
+from raftstorm.results.analysis.failure_signature import DELETED_VALUE, ObservedFailure
 from raftstorm.results.analysis.triggers import CLASSES, NETWORK_OR_PROCESS
 from tests.harness.search.test_bugs import finding, outcome, runs
 from tests.sampling import slow_after
@@ -336,7 +335,7 @@ def test_a_trigger_keeps_the_outage_that_it_waits_for_and_is_aimed_at_the_blamed
     ],
 )
 def test_a_rate_says_what_was_measured(rate, text):
-    assert str(rate) == text
+    assert rate.of_schedule == text
 
 
 def test_an_inconclusive_run_counts_against_the_rate():

@@ -9,18 +9,15 @@ import msgspec
 import pytest
 
 from raftstorm.harness.provenance.fingerprint import Fingerprint
-from raftstorm.harness.search.bugs import occurrences_in
 from raftstorm.harness.shrink.real.recording import Recording
 from raftstorm.harness.shrink.real.trials import Target
-from raftstorm.harness.shrink.replay.confirmation import (
-    MAX_RUNS,
-    Attempt,
-    Baseline,
-    Conclusion,
-    Tally,
-    answer,
-    runs_wanted,
+from raftstorm.harness.shrink.replay.confirmation import MAX_RUNS, Attempt, Baseline, Conclusion, answer, runs_wanted
+from raftstorm.harness.trials.occurrences import occurrences_in
+from raftstorm.results.analysis.likeness import (
+    Repeats,
+    is_same,
 )
+from raftstorm.results.analysis.rates import Rate
 from tests.harness.search.test_bugs import finding, outcome
 from tests.harness.shrink.real.test_search import RUN, VALID, Cluster, longest_s, needs, recorded
 from tests.results.test_same_failure import sighting
@@ -51,14 +48,15 @@ def reworded(attempt, target):
     if target.harm in ("lost", "stale"):
         failure = finding("stale" if target.harm == "lost" else "lost").failure
     seen = [
-        msgspec.structs.replace(each, failure=failure) if target.recurs_as(each) else each for each in attempt.sightings
+        msgspec.structs.replace(each, failure=failure) if is_same(target, each, Repeats.TEST) else each
+        for each in attempt.sightings
     ]
     return msgspec.structs.replace(attempt, sightings=seen)
 
 
 def unchecked(attempt, target):
     """The worst case: the check is skipped in just those runs in which it would have failed."""
-    seen = [each for each in attempt.sightings if not target.recurs_as(each)]
+    seen = [each for each in attempt.sightings if not is_same(target, each, Repeats.TEST)]
     return msgspec.structs.replace(attempt, sightings=seen, promises={"it": seen == attempt.sightings})
 
 
@@ -89,7 +87,7 @@ def conclusions(seed):
     cluster = Cluster(lambda each: run([mine, other], each, rng), recording, budget_s=900, target=Target(target))
     if shrunk := cluster.shrinker.shrink():
         assert mine.fault in shrunk.schedule.script.kinds
-        baseline = Baseline(target, {}, ("it",), fingerprint=OLD, rate=Tally(*shrunk.rate[:2]), best_of=shrunk.best_of)
+        baseline = Baseline(target, {}, ("it",), fingerprint=OLD, rate=shrunk.rate, best_of=shrunk.best_of)
 
         def attempt(build, *bugs):
             seen = [each.sighting for each in occurrences_in([run(bugs, shrunk.schedule, rng)])]
@@ -102,7 +100,7 @@ def conclusions(seed):
         yield "this bug, beside one like it" if is_alike else "this bug", confirm(baseline, lambda: attempt(NEW, other))
         yield "a message", confirm(baseline, lambda: reworded(attempt(NEW, mine, other), target))
         yield "a skipped check", confirm(baseline, lambda: unchecked(attempt(NEW, mine, other), target))
-        weak, rare = msgspec.structs.replace(baseline, rate=Tally(1, 3)), mine._replace(chance=mine.chance / 20)
+        weak, rare = msgspec.structs.replace(baseline, rate=Rate(1, 3)), mine._replace(chance=mine.chance / 20)
         yield "luck", confirm(weak, lambda: attempt(NEW, rare))
         yield "luck, with a control", confirm(weak, lambda: attempt(NEW, rare), lambda: attempt(OLD, rare))
         yield "this bug, with a control", confirm(weak, lambda: attempt(NEW), lambda: attempt(OLD, mine))

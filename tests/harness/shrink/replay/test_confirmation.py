@@ -15,10 +15,11 @@ from raftstorm.harness.errors import BadInput
 from raftstorm.harness.provenance.fingerprint import Fingerprint
 from raftstorm.harness.provenance.stored_code import IMAGES_SIGNATURE, sign_images, trusted_images
 from raftstorm.harness.schedules.writing import toml
-from raftstorm.harness.shrink.replay.confirmation import Attempt, Baseline, Tally, answer, stored_baseline
+from raftstorm.harness.shrink.replay.confirmation import Attempt, Baseline, answer, stored_baseline
 from raftstorm.harness.trials.witnesses import needs_of
 from raftstorm.results.analysis.expected_patterns import matching_pattern
 from raftstorm.results.analysis.failure_signature import Failure
+from raftstorm.results.analysis.rates import Rate
 from raftstorm.results.analysis.same_failure import sightings_in
 from raftstorm.results.storage.run_info import decode_run
 from raftstorm.results.storage.stored_verdict import decode_verdict
@@ -82,7 +83,7 @@ RARER = [replace(each, fingerprint=PARTLY_FIXED) for each in (PASS, FAIL)]
     ],
 )
 def test_the_answer(rate, attempts, earlier, text, needed):
-    result = answer(Baseline(LOST, {"power": 1}, ("set",), fingerprint=OLD, rate=Tally(*rate)), attempts, earlier)
+    result = answer(Baseline(LOST, {"power": 1}, ("set",), fingerprint=OLD, rate=Rate(*rate)), attempts, earlier)
     assert text in " ".join(result.describe("it").split())
     assert result.runs_needed == needed
 
@@ -93,7 +94,7 @@ def test_the_answer(rate, attempts, earlier, text, needed):
 def test_runs_that_another_safety_rule_has_ended_need_only_be_outnumbered(ended, passes):
     rule = "snapshots-replace-other-logs"
     violation = replace(LOST, failure=Failure("", "", RAFT_POLLS, "log-behind-snapshot", rule))
-    baseline = Baseline(violation, {}, promises=("set",), fingerprint=OLD, rate=Tally(5, 5))
+    baseline = Baseline(violation, {}, promises=("set",), fingerprint=OLD, rate=Rate(5, 5))
     passed = replace(PASS, promises={"set": True, rule: True})
     answers = [answer(baseline, [*ended, *[passed] * count]).conclusion for count in (passes - 1, passes)]
     assert answers == ["nothing-shown", "gone"]
@@ -116,7 +117,7 @@ def test_runs_that_another_safety_rule_has_ended_need_only_be_outnumbered(ended,
     ],
 )
 def test_only_runs_that_checked_the_violated_promise_count(recorded, run, is_gone):
-    baseline = replace(Baseline(LOST, {}, ("set",), fingerprint=OLD, rate=Tally(5, 5)), **recorded)
+    baseline = replace(Baseline(LOST, {}, ("set",), fingerprint=OLD, rate=Rate(5, 5)), **recorded)
     assert (answer(baseline, [replace(PASS, **run)] * 9).conclusion == "gone") is is_gone
 
 
@@ -128,7 +129,7 @@ def test_a_remaining_bug_is_called_gone_less_than_one_time_in_twenty(measured, h
 
     @cache
     def result(failed, runs):
-        return answer(Baseline(LOST, {}, ("set",), fingerprint=OLD, rate=Tally(failed, runs)), [PASS])
+        return answer(Baseline(LOST, {}, ("set",), fingerprint=OLD, rate=Rate(failed, runs)), [PASS])
 
     @cache
     def risk(rate, failed=0, runs=0):
@@ -169,7 +170,7 @@ def crash_at(site):
 )
 def test_a_failure_that_only_looks_different_is_not_gone(before, after, conclusion):
     attempts = [replace(PASS, sightings=[after], promises=PASS.promises | {"recovery": True})] * 9
-    assert answer(Baseline(before, {}, ("set",), fingerprint=OLD, rate=Tally(5, 5)), attempts).conclusion == conclusion
+    assert answer(Baseline(before, {}, ("set",), fingerprint=OLD, rate=Rate(5, 5)), attempts).conclusion == conclusion
 
 
 def test_a_pattern_for_a_silent_exit_covers_one_with_a_last_line():
@@ -231,7 +232,7 @@ def test_a_violation_is_not_gone_while_its_consequence_remains():
     cause = {"rule": rule, "text": "two led", "claims": [{"text": "two led"}], "anomalies": [0, 1]}
     verdict = {"anomalies": [violation, loss], "cause": cause}
     needs = needs_of(next(iter(sightings_in(decode_verdict(verdict)))), decode_verdict(verdict), PASS)
-    table = to_builtins(Baseline(**asdict(needs), fingerprint=OLD, rate=Tally(5, 5)))
+    table = to_builtins(Baseline(**asdict(needs), fingerprint=OLD, rate=Rate(5, 5)))
     baseline = stored_baseline(tomllib.loads(f"reproduces = {toml(table)}"), "reproducer.toml")
     for kind, is_alike in (("lost-element", True), ("duplicated", False)):
         attempt = replace(PASS, sightings=[*sightings_in(decode_verdict({"anomalies": [loss | {"kind": kind}]}))])
