@@ -20,6 +20,7 @@ from raftstorm.results.nightly.comparison import AbsentFailure, CurrentFailure, 
 from raftstorm.results.nightly.history import CellHistory, cell_histories
 from raftstorm.results.nightly.reader import NightlyResult
 from raftstorm.results.nightly.versions import commit_link, version_label
+from raftstorm.results.storage.stored_verdict import convert
 
 T = TypeVar("T")
 
@@ -101,7 +102,7 @@ def summary_of(night: NightlyResult) -> Summary:
 
 def _read(path: Path, kind: type[T]) -> T:
     with suppress(OSError, msgspec.MsgspecError):
-        return msgspec.json.decode(path.read_bytes(), type=kind)
+        return convert(msgspec.json.decode(path.read_bytes()), kind)
     return kind()
 
 
@@ -122,10 +123,12 @@ def _grid(name: str, nights: Sequence[NightlyResult]) -> Grid:
 
 
 def _absences(summary: Summary) -> list[tuple[Failure, Mark]]:
-    marks = [(each.failure, Mark(State.UNTESTED, "")) for each in summary.untested]
-    for each in summary.missing:
-        marks.append((each.failure, Mark(State.UNCONFIRMED if each.more else State.GONE, f"0 of {each.clean}")))
-    return marks
+    untested = [(each.failure, Mark(State.UNTESTED, "")) for each in summary.untested]
+    return untested + [(each.failure, _mark_of(each)) for each in summary.missing]
+
+
+def _mark_of(absent: AbsentFailure) -> Mark:
+    return Mark(State.UNCONFIRMED if absent.more else State.GONE, f"0 of {absent.clean}")
 
 
 def _row_of(failure: Failure, rows: Sequence[FailureRow], position: int) -> FailureRow | None:

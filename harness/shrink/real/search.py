@@ -228,7 +228,9 @@ class RealShrinker:
                 self._shorten()
                 self._measure_until_reliable()
                 if self.removes_settings and self._is_reliable(best := self._best_candidate()):
-                    self.progress.echo(f"this {self._rate(best)}. To skip the tests of what it needs, press Ctrl-C")
+                    self.progress.echo(
+                        f"this {self._rate(best).of_schedule}. To skip the tests of what it needs, press Ctrl-C"
+                    )
                 self._confirm_forms()
                 self._confirm_faults()
                 self._remove_settings()
@@ -333,7 +335,7 @@ class RealShrinker:
                 self._accept(candidate)
                 self._reduced, runner.has_refused_time = reduced, not reduced.is_minimal
                 return True
-            self.why_no_script = f"the script that was found {self._rate(candidate)}"
+            self.why_no_script = f"the script that was found {self._rate(candidate).of_schedule}"
             self.target = runner.target = target
             self._measurement_trials.clear()
         self.progress.echo(f"no script of requests: {self.why_no_script}")

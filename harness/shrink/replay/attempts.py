@@ -24,7 +24,7 @@ from raftstorm.results.storage.migration.reproducers import baseline_to_digest
 from raftstorm.results.storage.store import DEFAULT_ROOT, RunFolder
 
 REPLAYS: Final = ".replays"
-_BESIDE_RUNS: Final = ("searches", "nights")
+_BESIDE_RUNS: Final = ("explore", "nights")
 """The directories in results/ whose commands use the journals of results/runs."""
 
 

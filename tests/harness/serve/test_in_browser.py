@@ -2,17 +2,22 @@
 
 from __future__ import annotations
 
+import json
+import shutil
 from pathlib import Path
 
 import pytest
 from playwright.sync_api import Browser, Page, Route, expect
 
 from raftstorm.harness.control_socket.server import ControlServer
+from raftstorm.results.nightly.outputs import write_outputs
 from raftstorm.results.storage.comments import read_comments
 from tests.browser import opened, steady
 from tests.end_to_end.processes import wait
 from tests.harness.serve.serving import Served, served
 from tests.results.fake_runs import make
+from tests.results.nightly import fake_results
+from tests.results.nightly.fake_results import write_nightly
 from tests.results.test_index import STALE, write
 
 pytestmark = pytest.mark.heavy
@@ -165,3 +170,32 @@ def test_a_report_reaches_nothing_but_itself(browser: Browser, server: Served, r
     refused = [f"{what}: refused" for what in ("page", "cookie", "storage", "request")]
     expect(page.frame_locator("#report").locator("p")).to_have_text(refused)
     page.close()
+
+
+def test_the_grid_tells_a_lucky_night_from_a_fix(page: Page, tmp_path: Path) -> None:
+    """The third night has too few runs to confirm anything. Another configuration ran before all of them."""
+    root, cells = tmp_path / "nights", ["kills"]
+    other = write_nightly(root, 1, {}, cells=["other"], runs=2)
+    plan = [({}, 10), ({fake_results.STALE: 0.5}, 10), ({}, 1), ({}, 30)]
+    folders = [
+        write_nightly(root, day, rates, sources=day, cells=cells, runs=runs)
+        for day, (rates, runs) in enumerate(plan, 2)
+    ]
+    for count, folder in enumerate(folders, 1):
+        write_outputs(folder, folders[:count], [])
+    for folder in (other, *folders):
+        (folder / "plan.json").write_text(json.dumps({"file": "weekly.toml" if folder is other else "ci/night.toml"}))
+    (tmp_path / "runs").mkdir()
+    with served(tmp_path / "runs") as server:
+        page.goto(f"{server.url}nights/")
+        expect(page.locator(".nights h2")).to_have_text(["night.toml", "weekly.toml"])
+        grid = page.locator(".grid").first
+        expect(grid.locator(".commits code")).to_have_text(["0000002", "0000003", "0000004", "0000005"])
+        failure, cell = grid.locator("tbody tr").all()
+        expect(failure.locator("td a")).to_contain_text(["fails", "not confirmed", "gone"])
+        expect(cell.locator("td a")).to_contain_text(["✓", "✗", "~", "✓"])
+        expect(page.locator(".open-failure")).to_have_count(0)
+        shutil.rmtree(folders[-1])
+        page.reload()
+        expect(page.locator(".open-failure")).to_contain_text("fix not confirmed stale read")
+        expect(page.locator(".open-failure code")).to_contain_text("raftstorm run")

@@ -61,7 +61,7 @@ def test_a_client_file_is_called_by_its_class(tmp_path: Path) -> None:
 
 def test_nights_are_a_grid(with_nights: Served) -> None:
     page = with_nights.get("/nights/").text
-    assert re.findall(r'<th scope="row">([^<]*)<', page) == [*CELLS]
+    assert re.findall(r'<th scope="row">([^<]+)<', page) == [*CELLS]
     assert re.findall(r'<th scope="col"><a href="([^"]*)/"', page) == [f"night-0{day}" for day in (1, 2, 3, 4)]
     assert "Oldest on the left" in with_nights.get("/nights/night-04/index.html").text
     cell = with_nights.get("/nights/night-04/?cell=reads/clock").text

@@ -3,6 +3,7 @@
 import json
 import shlex
 from itertools import combinations, product
+from pathlib import Path
 
 import pytest
 
@@ -38,6 +39,17 @@ def test_only_the_fix_of_its_own_bug_passes_a_reproducer(case):
         assert not is_gone(entry, f"{own}+another fix")
         is_vague = entry["id"].endswith("not-linearizable")  # any wrong data may be the same bug
         assert is_gone(entry, "fixed" if is_vague else bugs.replace(own, "fixed"))
+
+
+def test_a_fix_that_a_reproducer_has_confirmed_is_confirmed_for_a_replay_and_a_search():
+    bug = PLANTED[0]
+    [entry, *_] = search(bug, "--minutes=2", "--seed=0")
+    assert is_gone(entry, "fixed")
+    [found_in, *_] = sorted(Path("results/explore").glob("*/runs/*"))
+    replay = ("replay", str(found_in), "--system", planted_bugs.__file__, "--param=bugs=fixed", "--runs=1")
+    assert "An earlier command has confirmed that" in command_output(*replay)[1]
+    again = command_output("explore", *OPTIONS[:-1], "--param=bugs=fixed", "--minutes=1")[1]
+    assert "gone: its reproducer failed in" in " ".join(again.split())
 
 
 @pytest.mark.slow

@@ -1,5 +1,6 @@
 """The three answers after a change, and what counts as a change."""
 
+import random
 import tomllib
 from functools import cache
 from types import SimpleNamespace
@@ -12,17 +13,23 @@ from raftstorm.checkers.raft.polled_invariants import NAME as RAFT_POLLS
 from raftstorm.harness.backends.compose.images import dockerignore_advice
 from raftstorm.harness.backends.source_digest import digest_of_files
 from raftstorm.harness.errors import BadInput
+from raftstorm.harness.nightly.shared_fixes import share_fixes, with_shared_evidence
 from raftstorm.harness.provenance.fingerprint import Fingerprint
 from raftstorm.harness.provenance.stored_code import IMAGES_SIGNATURE, sign_images, trusted_images
 from raftstorm.harness.schedules.writing import toml
-from raftstorm.harness.shrink.replay.confirmation import Attempt, Baseline, answer, stored_baseline
+from raftstorm.harness.shrink.replay.attempts import remember
+from raftstorm.harness.shrink.replay.confirmation import Attempt, Baseline, answer, distinct_failures, stored_baseline
 from raftstorm.harness.trials.witnesses import needs_of
 from raftstorm.results.analysis.expected_patterns import matching_pattern
 from raftstorm.results.analysis.failure_signature import Failure
 from raftstorm.results.analysis.rates import Rate
 from raftstorm.results.analysis.same_failure import sightings_in
+from raftstorm.results.nightly.comparison import compare_results
+from raftstorm.results.nightly.journal_entry import Revision, ShortSchedule
+from raftstorm.results.nightly.reader import NightlyResult
 from raftstorm.results.storage.run_info import decode_run
 from raftstorm.results.storage.stored_verdict import decode_verdict
+from tests.results.nightly.fake_results import commit, valid_entry, with_failures
 from tests.results.test_same_failure import sighting
 
 LOST = sighting("lost/power")
@@ -237,3 +244,72 @@ def test_a_violation_is_not_gone_while_its_consequence_remains():
     for kind, is_alike in (("lost-element", True), ("duplicated", False)):
         attempt = replace(PASS, sightings=[*sightings_in(decode_verdict({"anomalies": [loss | {"kind": kind}]}))])
         assert ("may now show as" in answer(baseline, [attempt] * 9).reason) == is_alike
+
+
+REPRODUCER = Baseline(LOST, {"power": 1}, ("set",), fingerprint=OLD, rate=Rate(5, 5), journal="shared")
+ORIGINAL = replace(REPRODUCER, fingerprint=replace(OLD, test="the whole run"), rate=Rate())
+
+
+def of_original(attempt):
+    return replace(attempt, fingerprint=replace(attempt.fingerprint, test="the whole run"))
+
+
+@pytest.mark.parametrize(
+    ("of_reproducer", "own", "baseline", "conclusion"),
+    [
+        ([PASS] * 3, PASS, ORIGINAL, "gone"),
+        ([PASS], PASS, ORIGINAL, "nothing-shown"),
+        ([PASS] * 3, FAIL, ORIGINAL, "still-fails"),
+        ([PASS, PASS, PASS, FAIL], PASS, ORIGINAL, "still-fails"),
+        ([PASS] * 3, replace(PASS, fingerprint=PARTLY_FIXED), ORIGINAL, "nothing-shown"),
+        ([PASS] * 3, replace(PASS, faults={}), ORIGINAL, "nothing-shown"),
+        ([PASS] * 3, PASS, replace(ORIGINAL, sighting=sighting("lost/cut")), "nothing-shown"),
+        ([PASS] * 3, PASS, replace(ORIGINAL, journal="another"), "nothing-shown"),
+    ],
+)
+def test_what_a_reproducer_has_shown_holds_for_its_run(tmp_path, of_reproducer, own, baseline, conclusion):
+    for attempt in of_reproducer:
+        remember([attempt], [REPRODUCER], tmp_path)
+    earlier = remember([], [baseline], tmp_path)
+    assert answer(baseline, [of_original(own)], earlier).conclusion == conclusion
+
+
+def test_a_reproducer_cannot_put_its_journal_elsewhere(tmp_path):
+    remember([PASS], [replace(REPRODUCER, journal="../../elsewhere")], tmp_path / "runs")
+    assert not [*tmp_path.rglob("*")]
+
+
+def test_a_night_and_a_reproducer_confirm_a_fix_for_each_other(tmp_path):
+    bug = replace(LOST.failure, system="raft")
+    schedule = ShortSchedule(
+        failure=bug, text="", options={}, size="", failed=5, runs=5, sighting=LOST, needs=REPRODUCER, journal="shared"
+    )
+
+    def night(day, attempts):
+        folder, entries = tmp_path / "nights" / str(day), []
+        for number, attempt in enumerate(attempts):
+            entry = valid_entry(random.Random(day), day, Revision(commit=commit(day), clean=True), "kills", number)
+            entry = with_failures(entry, tuple(replace(each, failure=bug) for each in attempt.sightings))
+            entries.append(with_shared_evidence(replace(entry, schedule=schedule), attempt, folder))
+        return NightlyResult(folder, tuple(entries))
+
+    broken = night(1, [replace(FAIL, fingerprint=OLD)])
+    assert [each.more > 0 for each in compare_results(night(2, [PASS]), [broken], []).absent] == [True]
+    for _ in range(3):
+        remember([PASS], [REPRODUCER], tmp_path / "runs")
+    assert [each.more for each in compare_results(night(2, [PASS]), [broken], []).absent] == [0]
+
+    other_fix = replace(PASS, fingerprint=PARTLY_FIXED)
+    share_fixes(night(3, [other_fix] * 2), [broken])
+    assert answer(REPRODUCER, [other_fix], remember([], [REPRODUCER], tmp_path / "runs")).conclusion == "gone"
+
+
+def test_a_known_failure_is_not_another_one_under_its_other_symptom():
+    anomalies = [
+        {"checker": f"register: {checker}", "kind": kind, "text": kind, "operations": [1, 5]}
+        for checker, kind in (("linearizable", "stale-read"), ("linearizable-by-index", "index-behind"))
+    ]
+    verdict = decode_verdict({"anomalies": anomalies})
+    for known in sightings_in(verdict):
+        assert distinct_failures([verdict], [known]) == []
+    assert len(distinct_failures([verdict], [LOST])) == 1
