@@ -8,22 +8,18 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Final
 
 import msgspec
 from msgspec.structs import replace
 
 from raftstorm.harness.provenance.fingerprint import Fingerprint
-from raftstorm.harness.shrink.replay.attempts import append_attempts
+from raftstorm.harness.shrink.replay.attempts import NO_TEST, append_attempts, record_fix
 from raftstorm.harness.shrink.replay.confirmation import Attempt, confirmed_fix, of_build
 from raftstorm.results.analysis.fix_evidence import Fix
 from raftstorm.results.analysis.rates import Rate
 from raftstorm.results.nightly.comparison import absent_periods
 from raftstorm.results.nightly.journal_entry import JournalEntry
 from raftstorm.results.nightly.reader import NightlyResult
-
-NIGHTLY: Final = "nightly"
-"""Stands for the test of an attempt that a night has made."""
 
 
 def with_shared_evidence(entry: JournalEntry, attempt: Attempt, night: Path) -> JournalEntry:
@@ -33,7 +29,7 @@ def with_shared_evidence(entry: JournalEntry, attempt: Attempt, night: Path) -> 
     if schedule is None or schedule.needs is None:
         return entry
     # The run for which a schedule was kept was chosen for failing, so no replay of a night may enter a rate.
-    attempt = replace(attempt, fingerprint=replace(attempt.fingerprint, test=NIGHTLY))
+    attempt = replace(attempt, fingerprint=replace(attempt.fingerprint, test=NO_TEST))
     earlier = append_attempts(schedule.journal, [attempt], night.parent)
     return replace(entry, fix=confirmed_fix(schedule.needs, of_build([*earlier, attempt], attempt.fingerprint)))
 
@@ -44,7 +40,5 @@ def share_fixes(result: NightlyResult, earlier: Sequence[NightlyResult]) -> None
         schedule, evidence = period.schedule, period.evidence
         builds = [run.fingerprint for run in period.clean if run.fingerprint]
         if schedule and builds and not period.runs_missing and not evidence.is_confirmed:
-            build = replace(msgspec.convert(builds[-1], Fingerprint), test=NIGHTLY)
             fix = Fix(schedule.sighting, evidence.before, Rate(0, evidence.clean))
-            conclusion = Attempt(faults={}, fingerprint=build, sightings=[], fixes=(fix,))
-            append_attempts(schedule.journal, [conclusion], result.folder.parent)
+            record_fix(schedule.journal, fix, msgspec.convert(builds[-1], Fingerprint), result.folder.parent)

@@ -17,6 +17,7 @@ from msgspec.structs import replace
 from raftstorm.harness.backends.source_digest import digest_of
 from raftstorm.harness.batch.journal import Journal
 from raftstorm.harness.errors import BadInput, CannotRun
+from raftstorm.harness.provenance.fingerprint import Fingerprint
 from raftstorm.harness.shrink.replay.confirmation import Attempt, Baseline, Conclusion, answer, baselines_of
 from raftstorm.results.analysis.fix_evidence import Fix
 from raftstorm.results.storage.journal_lines import LineFormat
@@ -24,6 +25,8 @@ from raftstorm.results.storage.migration.reproducers import baseline_to_digest
 from raftstorm.results.storage.store import DEFAULT_ROOT, RunFolder
 
 REPLAYS: Final = ".replays"
+NO_TEST: Final = "none"
+"""Takes the place of the test in a line that must not enter any rate."""
 _BESIDE_RUNS: Final = ("explore", "nights")
 """The directories in results/ whose commands use the journals of results/runs."""
 
@@ -54,15 +57,20 @@ def append_attempts(name: str, attempts: Sequence[Attempt], results: Path) -> li
     return earlier
 
 
+def record_fix(name: str, fix: Fix, build: Fingerprint, results: Path) -> None:
+    conclusion = Attempt(faults={}, fingerprint=replace(build, test=NO_TEST), sightings=[], fixes=(fix,))
+    append_attempts(name, [conclusion], results)
+
+
 def remember(attempts: Sequence[Attempt], baselines: Sequence[Baseline], results: Path) -> list[Attempt]:
-    """Stores attempts with the fixes that they confirm, and returns the earlier ones at the same failures."""
+    """Stores attempts and the fixes that they confirm, and returns the earlier ones at the same failures."""
     name = journal_name(baselines)
-    earlier = append_attempts(name, [], results)
-    if not attempts:
-        return earlier
-    fixes = []
-    for baseline in baselines:
-        result = answer(baseline, attempts, earlier)
-        if result.conclusion is Conclusion.GONE and not result.is_from_journal:
-            fixes.append(Fix(baseline.sighting, result.before, result.after))
-    return append_attempts(name, [*attempts[:-1], replace(attempts[-1], fixes=tuple(fixes))], results)
+    earlier = append_attempts(name, attempts, results)
+    for baseline in baselines if attempts else ():
+        # A run of the failing build can be what completes the evidence for the last build that was changed.
+        runs = [each for each in (*earlier, *attempts) if each.fingerprint.test == attempts[-1].fingerprint.test]
+        runs.sort(key=lambda each: bool(each.fingerprint.changes_since(baseline.fingerprint)))
+        result = answer(baseline, runs[-1:], runs[:-1])
+        if result.conclusion is Conclusion.GONE:
+            record_fix(name, Fix(baseline.sighting, result.before, result.after), runs[-1].fingerprint, results)
+    return earlier

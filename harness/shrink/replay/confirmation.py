@@ -68,7 +68,7 @@ class Attempt(Witness, frozen=True, kw_only=True):
     fingerprint: Fingerprint
     sightings: list[ObservedFailure]
     fixes: tuple[Fix, ...] = ()
-    """The failures that were confirmed with it to be gone from its build."""
+    """In a line that records a conclusion instead of a run: the failures that are gone from its build."""
 
     def shows(self, baseline: Baseline) -> bool:
         return Likeness.SAME in map(baseline.likeness, self.sightings)
@@ -113,7 +113,7 @@ class Answer(msgspec.Struct):
         if self.conclusion is Conclusion.NOTHING:
             return f"Nothing was shown: {title}\n  It did not recur, but {self.reason}."
         if self.conclusion is Conclusion.GONE:
-            source = " An earlier command has confirmed that, with another test." if self.is_from_journal else ""
+            source = " An earlier command has confirmed that." if self.is_from_journal else ""
             return f"Gone: {title}\n  It occurred in {self.before} before {change}, and in {self.after} since.{source}"
         if self.changes:
             text = f"Still fails: {title}\n  It has occurred in {self.after} since {change}."
@@ -218,7 +218,8 @@ def answer(baseline: Baseline, attempts: Sequence[Attempt], earlier: Sequence[At
         return _without_change(result, is_uncommitted=bool(baseline.fingerprint.sources) and not now.sources)
     others = [_rate(baseline, runs_of(build)) for build in _other_failing_builds(baseline, earlier)]
     result = _after_change(result, baseline, new, others)
-    if result.conclusion is Conclusion.NOTHING and (fix := confirmed_fix(baseline, other_tests)):
+    fix = None if attempts[-1].obstacle(baseline) else confirmed_fix(baseline, other_tests)
+    if fix and result.conclusion is Conclusion.NOTHING:
         return Answer(Conclusion.GONE, changes, fix.before, fix.after, is_from_journal=True)
     return result
 

@@ -152,7 +152,8 @@ def test_a_report(capsys: pytest.CaptureFixture[str]) -> None:
     page = Path("report.html").read_text()
     assert "checked as register" in page
     assert 'id="anomaly-1"' in page
-    assert re.findall(r'<section id="(\w+)"', page) == ["verdict", "history", "anomalies"], "the others need a run"
+    sections = ["verdict", "finding", "order", "checks", "anomalies", "history"]
+    assert re.findall(r'<section id="(\w+)"', page) == sections, "the others need a run"
 
 
 def test_a_report_that_cannot_be_written(capsys: pytest.CaptureFixture[str]) -> None:

@@ -47,7 +47,8 @@ def test_a_fix_that_a_reproducer_has_confirmed_is_confirmed_for_a_replay_and_a_s
     assert is_gone(entry, "fixed")
     [found_in, *_] = sorted(Path("results/explore").glob("*/runs/*"))
     replay = ("replay", str(found_in), "--system", planted_bugs.__file__, "--param=bugs=fixed", "--runs=1")
-    assert "An earlier command has confirmed that" in command_output(*replay)[1]
+    out = command_output(*replay)[1]
+    assert "An earlier command has confirmed that" in out, out
     again = command_output("explore", *OPTIONS[:-1], "--param=bugs=fixed", "--minutes=1")[1]
     assert "gone: its reproducer failed in" in " ".join(again.split())
 
