@@ -20,6 +20,7 @@ from raftstorm.harness.errors import BadInput, CannotRun
 from raftstorm.harness.provenance.fingerprint import Fingerprint
 from raftstorm.harness.shrink.replay.confirmation import Attempt, Baseline, Conclusion, answer, baselines_of
 from raftstorm.results.analysis.fix_evidence import Fix
+from raftstorm.results.analysis.rates import Rate
 from raftstorm.results.storage.journal_lines import LineFormat
 from raftstorm.results.storage.migration.reproducers import baseline_to_digest
 from raftstorm.results.storage.store import DEFAULT_ROOT, RunFolder
@@ -67,10 +68,19 @@ def remember(attempts: Sequence[Attempt], baselines: Sequence[Baseline], results
     name = journal_name(baselines)
     earlier = append_attempts(name, attempts, results)
     for baseline in baselines if attempts else ():
-        # A run of the failing build can be what completes the evidence for the last build that was changed.
         runs = [each for each in (*earlier, *attempts) if each.fingerprint.test == attempts[-1].fingerprint.test]
+        # A run of the failing build can be what completes the evidence for the last build that was changed.
         runs.sort(key=lambda each: bool(each.fingerprint.changes_since(baseline.fingerprint)))
-        result = answer(baseline, runs[-1:], runs[:-1])
-        if result.conclusion is Conclusion.GONE:
-            record_fix(name, Fix(baseline.sighting, result.before, result.after), runs[-1].fingerprint, results)
+        for failure in (baseline, *_other_symptoms(baseline, runs)):
+            result = answer(failure, runs[-1:], runs[:-1])
+            if result.conclusion is Conclusion.GONE:
+                record_fix(name, Fix(failure.sighting, result.before, result.after), runs[-1].fingerprint, results)
     return earlier
+
+
+def _other_symptoms(baseline: Baseline, runs: Sequence[Attempt]) -> list[Baseline]:
+    """Another command may know the failure by another of its workload's anomalies. Each needs a rate of its own."""
+    own = baseline.sighting.failure
+    seen = dict.fromkeys(each for run in runs if run.shows(baseline) for each in run.sightings)
+    others = [each for each in seen if own.workload and each.failure.workload == own.workload and each.failure != own]
+    return [replace(baseline, sighting=each, rate=Rate()) for each in others]

@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Hashable, Sequence
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import Any, Final, cast
 
 from raftstorm.checkers import longest_order
 from raftstorm.checkers.checker import Budget, ModelMismatch, OutOfTime
@@ -87,7 +87,7 @@ def _as_json(state: Hashable) -> Any:
         case ("boolean", "true" | "false" as word):
             return word == "true"
         case ("object", *members):
-            return {name: _as_json(value) for name, value in members}
+            return {name: _as_json(value) for name, value in cast("list[tuple[str, Hashable]]", members)}
         case tuple() if hasattr(state, "_asdict"):
             return {name: _as_json(value) for name, value in state._asdict().items()}
         case ("array", *items) | (*items,):
