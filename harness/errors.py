@@ -7,6 +7,7 @@ RaftstormError             reported to the user in one sentence, with exit code 
     PluginError            a plug-in raised an unexpected exception
     StartFailed            the system cannot be built or started; in a nightly run, a failure of that commit
     WrongGuess             a starting cluster contradicts its inferred topology, and starts again
+    OutOfCapacity          the backend has no room for another cluster
     HelperFailed           one of the harness's own processes or containers failed; never a finding
     ControlError           a node could not be controlled; a harness error, never a finding
       DiskUnusable         a faulty disk cannot be mounted, or the servers do not work on it
@@ -21,6 +22,18 @@ from collections.abc import Mapping, Sequence
 from typing import Any, Literal
 
 from raftstorm.errors import RaftstormError as RaftstormError
+
+
+class WarningText(str):
+    """A line for the user that is a warning. The Python API, which prints nothing, passes it to `warnings.warn`."""
+
+    message: str
+
+
+def warning(message: str) -> WarningText:
+    text = WarningText(f"warning: {message}")
+    text.message = message
+    return text
 
 
 class BadInput(RaftstormError):
@@ -81,6 +94,10 @@ class NameTaken(CannotRun):
             f"A cluster for a run named {name!r} already exists: choose another --name, or remove the cluster with "
             "`raftstorm clean`."
         )
+
+
+class OutOfCapacity(CannotRun):
+    """The backend has run out of something that each cluster needs. It may work once other clusters are gone."""
 
 
 class HelperFailed(CannotRun):

@@ -42,12 +42,13 @@ def use_node_source(experiment: Experiment) -> Iterator[None]:
 
     Does nothing unless the run is simulated and has `--node-source`. Raises BadInput if the node cannot be imported.
     """
-    if experiment.node_source is None or not experiment.simulated:
+    source = experiment.node_source
+    if source is None or not experiment.simulated or active_node_source() == str(Path(source).resolve()):
         yield
         return
     before = _unload_modules()
     try:
-        load_node_source(experiment.node_source)
+        load_node_source(source)
         yield
     finally:
         _unload_modules()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import threading
+import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
@@ -16,8 +17,8 @@ from rich.table import Table
 from rich.text import Text
 
 from raftstorm.checkers.events import NEMESIS, Event, EventType
-from raftstorm.checkers.raft.scenario_log import Play
 from raftstorm.harness.checking.time_budgets import KEY_PROGRESS
+from raftstorm.harness.errors import WarningText
 from raftstorm.results.model.fault_intervals import place_text, size_text
 from raftstorm.results.storage.phase_names import phase_label
 from raftstorm.results.storage.sanitize import for_terminal, printable
@@ -25,8 +26,15 @@ from raftstorm.results.storage.sanitize import for_terminal, printable
 REFRESH_S = 0.25
 LINE_EVERY_S = 60.0
 RATE_OVER_S = 2.0
-SERVING = ("main", "healing", "final reads", "reads after restart")
+MAIN = "main"
+CHECKING = "checking"
+SERVING = (MAIN, "healing", "final reads", "reads after restart")
 """Phases in which clients can reach nodes. In other phases a rate, a leader and faults would be misleading."""
+
+
+def start_stopwatch(from_s: float = 0.0) -> Callable[[], float]:
+    started_s = time.monotonic() - from_s
+    return lambda: time.monotonic() - started_s
 
 
 @dataclass
@@ -54,8 +62,8 @@ class Progress:
     is_out_of_time: bool = False
     """Set by a search, to end the main phase as its time limit would."""
     on_refresh: Callable[[], object] = bool
-    on_play: Callable[[Play], object] = bool
-    """Called at the end of each scenario."""
+    warnings: list[str] = field(default_factory=list)
+    """Those of the notices that are warnings."""
     _samples: list[tuple[float, int]] = field(default_factory=list)
 
     def begin(self, phase: str, seconds: float | None = None) -> None:
@@ -65,6 +73,9 @@ class Progress:
         self.detail = detail
 
     def is_news(self, notice: str) -> bool:
+        """Records a notice. Returns False if it is not to be shown again."""
+        if isinstance(notice, WarningText):
+            self.warnings.append(notice.message)
         printed = set() if self.notices is None else self.notices
         is_new = notice not in printed
         printed.add(notice)
@@ -138,6 +149,8 @@ class Progress:
 class Display(Protocol):
     """A display of a run's progress. `refresh` is called about four times a second."""
 
+    progress: Progress
+
     def __enter__(self) -> Self: ...
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
@@ -150,7 +163,7 @@ class PlainDisplay:
     """Prints a line at every change of phase, and once a minute."""
 
     def __init__(self, progress: Progress, console: Console) -> None:
-        self._progress = progress
+        self.progress = progress
         self._console = console
         self._last_line: tuple[str, float] = ("", 0.0)
 
@@ -163,15 +176,15 @@ class PlainDisplay:
         pass
 
     def refresh(self) -> None:
-        self._progress.sample()
+        self.progress.sample()
         phase, shown_s = self._last_line
-        now = self._progress.now_s()
-        if (phase != self._progress.phase and self._progress.notices is None) or now - shown_s >= LINE_EVERY_S:
-            self._last_line = (self._progress.phase, now)
-            self.echo(self._progress.line())
+        now = self.progress.now_s()
+        if (phase != self.progress.phase and self.progress.notices is None) or now - shown_s >= LINE_EVERY_S:
+            self._last_line = (self.progress.phase, now)
+            self.echo(self.progress.line())
 
     def echo(self, text: str) -> None:
-        if self._progress.is_news(text):
+        if self.progress.is_news(text):
             self._console.print(for_terminal(text), markup=False, highlight=False, soft_wrap=True)
 
 
@@ -179,7 +192,7 @@ class LiveDisplay:
     """A panel that is redrawn in place."""
 
     def __init__(self, progress: Progress, console: Console) -> None:
-        self._progress = progress
+        self.progress = progress
         self._console = console
         self._live = Live(console=console, auto_refresh=False, transient=True)
 
@@ -193,11 +206,11 @@ class LiveDisplay:
         self._live.stop()
 
     def refresh(self) -> None:
-        self._progress.sample()
-        self._live.update(self._progress.view(), refresh=True)
+        self.progress.sample()
+        self._live.update(self.progress.view(), refresh=True)
 
     def echo(self, text: str) -> None:
-        if self._progress.is_news(text):
+        if self.progress.is_news(text):
             self._console.print(for_terminal(text), markup=False, highlight=False)
 
 
@@ -237,6 +250,16 @@ class RunConsole(Console):
         self.quiet = True
 
 
+def echo_detail(output: Display, text: str) -> None:
+    """Prints a line, unless the run is one of a series, in which it gets only one line."""
+    if output.progress.notices is None:
+        output.echo(text)
+
+
+def quiet_display(progress: Progress) -> Display:
+    return PlainDisplay(progress, Console(quiet=True))
+
+
 def display(progress: Progress) -> Display:
     """Returns a live panel if stderr is a terminal, and a line-based display otherwise."""
     console = RunConsole(stderr=True)
@@ -244,13 +267,13 @@ def display(progress: Progress) -> Display:
 
 
 @contextmanager
-def refresh_in_background(progress: Progress, output: Display) -> Iterator[None]:
+def refresh_in_background(output: Display) -> Iterator[None]:
     """Refreshes the display from a thread while checkers run. Nothing else may use the display meanwhile."""
     ended = threading.Event()
 
     def redraw() -> None:
         while not ended.wait(REFRESH_S):
-            progress.note(KEY_PROGRESS.words())
+            output.progress.note(KEY_PROGRESS.words())
             output.refresh()
 
     thread = threading.Thread(target=redraw, daemon=True)

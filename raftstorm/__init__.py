@@ -13,6 +13,8 @@ this module is cheap, because each function imports what it needs.
 
 from __future__ import annotations
 
+import warnings
+from functools import partial
 from os import PathLike
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -22,7 +24,7 @@ if TYPE_CHECKING:
 
     from raftstorm.checkers.library import AnyModel
     from raftstorm.checkers.verdict import Result
-    from raftstorm.harness.options.plan import Plan
+    from raftstorm.harness.run.record import RunRecord
     from raftstorm.results.storage.store import RunFolder
 
 __all__ = ["check", "read_run", "run"]
@@ -57,68 +59,44 @@ def run(experiment: str | PathLike[str] | None = None, /, **options: Any) -> Run
     The options are those of the command, with underscores for dashes and Python lists for lists. They override
     those of the `experiment` file. With several `runs`, it returns the first one with the worst verdict. A
     reproducer runs until there is an answer, unless `runs` is given here. The result is valid only if its failure is
-    gone, and unknown if nothing was shown."""
-    from raftstorm.checkers.raft.scenario_log import remaining
-    from raftstorm.checkers.verdict import Verdict, merge
+    gone, and unknown if nothing was shown. What the command would warn of is passed to `warnings.warn`."""
+    from raftstorm.harness.errors import CannotRun
+    from raftstorm.harness.experiment_runs import ExperimentRuns
     from raftstorm.harness.interrupts import treat_hangup_as_sigterm
     from raftstorm.harness.options.loading import normalize, override, read_experiment
-    from raftstorm.harness.run import dispatch
-    from raftstorm.harness.run.planning import prepare_plan
-    from raftstorm.harness.shrink.replay.answered_run import AnsweredRun, Attempts
+    from raftstorm.harness.progress import quiet_display
+    from raftstorm.harness.run.planning import own_node, plan_with
+    from raftstorm.harness.shrink.replay.answered_run import AnsweredRun
     from raftstorm.harness.shrink.replay.confirmation import stored_baseline
-    from raftstorm.results.storage.stored_verdict import decode_verdict
 
     treat_hangup_as_sigterm()
-    options = {name.replace("_", "-"): value for name, value in options.items()}
-    has_exact_runs, baseline = "runs" in options, None
-    if experiment:
-        recorded, file = read_experiment(str(experiment))
-        baseline = stored_baseline(file.content, str(experiment))
-        options = override(recorded, normalize(options))
-    plan, _ = prepare_plan(options)
-    attempts = Attempts(baseline, Path(plan.experiment.results)) if baseline else None
-    first_run_by_verdict: dict[Verdict, RunFolder] = {}
-    cache: dict[str, Any] = {}
-    started, runs, rest = 0, 0, tuple[str, ...]()
-    goes_on = True
-    while goes_on:
-        seeded, folder = dispatch.create_run(plan.with_scenarios(rest) if rest else plan, started)
-        started, runs = started + 1, runs + (not rest)
-        verdict, interrupted = _execute_quietly(seeded, folder, cache)
-        first_run_by_verdict.setdefault(Verdict(verdict["verdict"]), folder)
-        if attempts:
-            attempts.add(verdict)
-        if attempts and not has_exact_runs:
-            goes_on = Verdict.INVALID not in first_run_by_verdict and attempts.needs_another(plan.experiment.runs)
-        else:
-            rest = remaining(decode_verdict(verdict).scenarios)  # those that a violation has cut off
-            goes_on = bool(rest) or runs < plan.experiment.runs
-        if interrupted:
-            break
-    result = first_run_by_verdict[merge(first_run_by_verdict.keys())]
-    if attempts:
-        result = AnsweredRun(result.path, attempts.answer())
+    given = normalize(options)
+    recorded, file = read_experiment(str(experiment)) if experiment else ({}, None)
+    baseline = stored_baseline(file.content, str(experiment)) if file else None
+    node = own_node(override(recorded, given), Path(experiment or "").parent)
+    planner = partial(plan_with, recorded | node)
+    plan, notice = planner(given)
+    for line in notice.splitlines():
+        warnings.warn(line.removeprefix("warning: "), stacklevel=2)
+
+    def require_stored(record: RunRecord) -> None:
+        if reason := record.content.get("not_kept"):
+            raise CannotRun(f"The run, whose verdict is {record.verdict.value}, was not stored: {reason}")
+
+    # A worker process would import the caller's main module again, and could not be given a system that is an object.
+    runs = ExperimentRuns(plan, planner, given, [baseline] if baseline else [], jobs=1, create_display=quiet_display)
+    runs.execute(require_stored)
+    if runs.was_aborted:
+        raise KeyboardInterrupt
+    for message in dict.fromkeys(message for record in runs.records for message in record.warnings):
+        warnings.warn(message, stacklevel=2)
+    result = runs.worst().folder
+    assert result is not None
+    if runs.confirmation:
+        result = AnsweredRun(result.path, runs.confirmation.answers()[0], runs.verdict())
     for observe in _observers:
         observe(result)
     return result
-
-
-def _execute_quietly(plan: Plan, folder: RunFolder, cache: dict[str, Any]) -> tuple[dict[str, Any], bool]:
-    """Returns the verdict of one run, and whether it was interrupted."""
-    from rich.console import Console
-
-    from raftstorm.harness.backends.search_cache import shared_between_runs
-    from raftstorm.harness.errors import CannotRun
-    from raftstorm.harness.progress import PlainDisplay, Progress
-    from raftstorm.harness.run import dispatch
-
-    progress = Progress()
-    with shared_between_runs(cache):
-        display = PlainDisplay(progress, Console(quiet=True))
-        verdict, interrupted = dispatch.execute(plan, folder, progress, display, keep_data=True)
-    if verdict.get("not_kept"):
-        raise CannotRun(f"The run, whose verdict is {verdict['verdict']}, was not stored: {verdict['not_kept']}")
-    return verdict, interrupted
 
 
 def read_run(name: str = "latest", results: str | PathLike[str] = "results/runs") -> RunFolder:

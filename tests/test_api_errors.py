@@ -6,6 +6,7 @@ import pytest
 
 import raftstorm
 from raftstorm.errors import RaftstormError
+from raftstorm.harness.run.record import RunRecord
 
 SMALL = {"cluster": "sim", "time_limit": 1, "nodes": 3}
 CALLS = {
@@ -38,14 +39,12 @@ def test_a_missing_file_can_still_be_caught_as_such(tmp_path):
 
 
 def test_several_runs_are_all_executed_and_the_worst_is_returned(tmp_path, monkeypatch):
-    from raftstorm.harness.run import dispatch
-
     verdicts, folders = iter(["valid", "unknown", "invalid", "valid"]), {}
 
     def execute(plan, folder, *_, **options):
         folders[plan.experiment.seed] = folder
-        return {"verdict": next(verdicts)}, False
+        return RunRecord({"verdict": next(verdicts), "run": str(folder.path)})
 
-    monkeypatch.setattr(dispatch, "execute", execute)
+    monkeypatch.setattr("raftstorm.harness.run.execute.execute_run", execute)
     worst = raftstorm.run(cluster="sim", seed=5, runs=4, results=str(tmp_path))
     assert (list(folders), worst) == ([5, 6, 7, 8], folders[7])

@@ -64,7 +64,7 @@ RULES = {
             "results/analysis/triggers.py": {"restart", "power"},
             "harness/search/bug": {"restart", "trigger"},
             "harness/search/real/reduction.py": {"restart"},
-            "harness/run/real/real_runner.py": {"restart"},
+            "harness/run/real/preparation.py": {"restart"},
             # Operations on containers, and keys in compose files, histories, evidence and message traces:
             "harness/backends/compose/service_definition.py": {"memory", "restart"},
             "harness/backends/compose/container.py": {"kill", "pause"},

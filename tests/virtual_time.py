@@ -11,21 +11,24 @@ So a limit of a minute costs little, and no outcome depends on the speed of the 
 
 import asyncio
 import json
-import os
 import re
 import selectors
 import threading
 import time
 from concurrent.futures import Future
+from contextlib import nullcontext
 from inspect import isawaitable
 from math import ceil, inf
 from types import SimpleNamespace
+from unittest import mock
 
 from raftstorm.client import Client, ClientSystem
+from raftstorm.harness import plugins
 from raftstorm.harness.backends.local.backend import LocalBackend
-from raftstorm.harness.batch.local_executors import InlineExecutor, ProcessExecutor, ThreadExecutor
+from raftstorm.harness.batch import machine_load
+from raftstorm.harness.batch.executors import InlineExecutor, ProcessExecutor
 from raftstorm.harness.errors import ServerEnded
-from raftstorm.harness.nightly import real_run, shrinking
+from raftstorm.harness.nightly import cell_run, search_run
 from raftstorm.harness.plugins.backend import Cluster
 from raftstorm.harness.plugins.node import CommandResult, Node
 from raftstorm.harness.plugins.node.capabilities import Capabilities
@@ -35,7 +38,6 @@ from raftstorm.harness.shell.user_defined_faults import ShellCommands
 from raftstorm.harness.systems.custom.client_thread import ClientThread, Job, Outcome
 from raftstorm.harness.world import Unreachable, load_meter
 from raftstorm.harness.world.real import RealWorld
-from tests.command import command_output
 
 LATENCY_S = 0.002
 """Each request and each response takes this long."""
@@ -222,24 +224,22 @@ def _replace_backend(patch):
 def _replace_child_processes(patch):
     """A search or a night executes its runs one after another, and none is checked before its end."""
 
-    def run_child(arguments, should_abort):
-        code, *outputs = command_output(*arguments, "--json")
-        return real_run.ChildResult(code, *(text.strip().rpartition("\n")[2] for text in outputs))
+    def submit(executor, function, task):
+        if not getattr(task, "needs_new_process", False):
+            return InlineExecutor().submit(function, task)
+        with mock.patch.dict(plugins._systems, clear=True), mock.patch.dict(plugins._imported, clear=True):
+            return InlineExecutor().submit(function, task)
 
-    for executor in (ThreadExecutor, ProcessExecutor):
-        patch(executor, "__init__", lambda executor, jobs=None: None)
-        patch(executor, "submit", InlineExecutor.submit)
-        patch(executor, "close", InlineExecutor.close)
-    for module in (real_run, shrinking):
-        patch(module, "run_child", run_child)
-    patch("raftstorm.harness.batch.scenario_clusters.affordable_jobs", lambda *_, **__: 1)
-    patch(os, "setpgid", lambda *_: None)
-    for module in ("run.real.real_runner", "trials.real_trial"):
+    patch(ProcessExecutor, "submit", submit)
+    patch(machine_load, "affordable_jobs", lambda *_, **__: 1)
+    for module in (cell_run, search_run):  # its thread has another clock
+        patch(module, "watch_load", lambda: nullcontext(bool))
+    for module in ("run.real.recording", "trials.real_trial"):
         patch(f"raftstorm.harness.{module}.run_online_checker", lambda *_: asyncio.sleep(0))
 
 
 def use_virtual_time(monkeypatch):
     monkeypatch.setenv("RAFTSTORM_BUILDS", "")  # a search would leave its own value behind
-    monkeypatch.setattr("raftstorm.harness.run.dispatch.MAX_SEED", 1)  # the default seed is 0
+    monkeypatch.setattr("raftstorm.harness.run.naming.MAX_SEED", 1)  # the default seed is 0
     for replace in (_replace_child_processes, _replace_backend, _replace_client_threads, _replace_clock):
         replace(monkeypatch.setattr)

@@ -1,10 +1,10 @@
-"""Infrastructure for commands that execute many runs: `run --runs`, `explore`, `bugs hunt`, `nightly`, `shrink`.
+"""The pool, which executes the runs of every command that has more than one. Start reading at pool.py.
 
-runner.py           the loop that keeps an executor busy, and the executor interface
-local_executors.py  executors on this machine: inline, threads, worker processes
-dask/               the executor for a Dask cluster
-machine_load.py     how many real clusters a machine can run at once
-journal.py          the append-only file from which a batch resumes
-progress.py         the progress display, time budget and Ctrl-C handling
-sequential_runs.py  the simplest batch: `run --runs N`
+pool.py               the loop that keeps an executor busy, and the time limit of a task
+cluster_pool.py       the pool for tasks that start clusters, which it follows and stops through mailbox.py
+machine_load.py       how many clusters a machine can run at once
+executors.py          executors on this machine; dask/ has the one for a Dask cluster
+series.py             the runs of one experiment; scenario_clusters.py plans those of a list of scenarios
+journal.py            the append-only file from which a batch resumes
+progress.py           the progress display and the time budget
 """

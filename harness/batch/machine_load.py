@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import os
 import time
-from collections import Counter, defaultdict
-from collections.abc import Iterable
+from collections import Counter, defaultdict, deque
+from collections.abc import Iterable, Sequence
 from math import floor
 from typing import Final, NamedTuple
 
@@ -30,6 +30,12 @@ MIN_MEASURED_S: Final = 300.0
 """The rate of episodes with some number of clusters counts once the runs that measured it add up to this time."""
 CLEARLY_MORE: Final = 1.2
 """Episodes differ in length, so two rates may differ by this factor by chance."""
+RECENT_RUNS: Final = 30
+"""The throughput of older runs is forgotten, so that a number of clusters that did badly gets another try."""
+MEASUREMENT_S: Final = 5.0
+MAX_ADDED_JOBS: Final = 2
+"""A CPU measurement of MEASUREMENT_S adds at most this many jobs, because it may have seen only a quiet time, and
+leaves out the cost of starting clusters."""
 
 
 class CpuUse(NamedTuple):
@@ -99,6 +105,46 @@ def productive_jobs(affordable: int, runs: Iterable[RunThroughput]) -> int:
     rates = {clusters: clusters * episodes[clusters] / seconds[clusters] for clusters in measured}
     fastest, largest = max(rates, key=rates.__getitem__), max(measured)
     return fastest if rates[fastest] > CLEARLY_MORE * rates[largest] else affordable
+
+
+class ClusterLimit:
+    """Sets `jobs`, the number of clusters to run at once on all machines, from their CPU use and their throughput.
+
+    It is at most `most`, or exactly that if it `is_fixed`. `searching` is as for `affordable_jobs`."""
+
+    def __init__(self, most: int, machines: int = 1, *, is_fixed: bool = False, searching: bool = False) -> None:
+        self.most = most
+        self.jobs = most if is_fixed else min(machines, most)
+        self.throughput: deque[RunThroughput] = deque(maxlen=RECENT_RUNS)
+        """A search adds that of its runs."""
+        self._machines = machines
+        self._is_fixed = is_fixed
+        self._searching = searching
+        self._meter: CpuMeter | None = None
+
+    def adjust(self, cpu: CpuUse, running: float) -> None:
+        """`cpu` was measured on one machine, while all machines together had `running` clusters."""
+        if not self._is_fixed:
+            per_machine = affordable_jobs(cpu, max(1, running / self._machines), searching=self._searching)
+            self.jobs = productive_jobs(min(self._machines * per_machine, self.most), self.throughput)
+
+    def during_runs(self, are_in_main_phase: Sequence[bool]) -> None:
+        """Measures once all clusters have been in their main phase for a while, since runs end too seldom.
+
+        Starting and checking a cluster take more CPU, but only briefly."""
+        running = len(are_in_main_phase)
+        if running < self.jobs or not all(are_in_main_phase):
+            self._meter = None
+        elif self._meter is None:
+            self._meter = CpuMeter()
+        elif self._meter.elapsed_s >= MEASUREMENT_S:
+            self.adjust(self._meter.read(), running)
+            self.jobs = min(self.jobs, running + MAX_ADDED_JOBS)
+            self._meter = None
+
+    def lower_to(self, most: int) -> None:
+        self.most = max(1, min(self.most, most))
+        self.jobs = min(self.jobs, self.most)
 
 
 def _busy_cpu_s() -> float:

@@ -1,8 +1,7 @@
-"""The progress display, time budget and Ctrl-C handling of a batch."""
+"""The progress display and the time budget of a batch."""
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -13,7 +12,7 @@ from rich.text import Text
 
 from raftstorm.checkers.formatting.durations import format_duration
 from raftstorm.harness.interrupts import interruptible
-from raftstorm.harness.progress import Progress, display
+from raftstorm.harness.progress import Display, Progress, display, quiet_display, start_stopwatch
 
 
 @dataclass
@@ -47,14 +46,15 @@ class BatchProgress(Progress):
 
 
 @contextmanager
-def show_progress(phase: str, budget_s: float | None = None, *, used_s: float = 0.0) -> Iterator[BatchProgress]:
-    """Displays a batch on stderr and catches the first Ctrl-C. `used_s` is the time spent before it was resumed."""
-    started_s = time.monotonic() - used_s
-    progress = BatchProgress(
-        phase=phase,
-        now_s=lambda: time.monotonic() - started_s,
-        budget_s=inf if budget_s is None else budget_s,
-    )
-    with display(progress) as output, interruptible(output.echo) as interrupted:
+def show_progress(
+    phase: str, budget_s: float | None = None, *, used_s: float = 0.0, within: Display | None = None
+) -> Iterator[BatchProgress]:
+    """Displays a batch on stderr and catches the first Ctrl-C. `used_s` is the time spent before it was resumed.
+
+    A batch that is itself a task of a pool runs `within` that task's display, and shows only its phase there."""
+    progress = BatchProgress(phase=phase, now_s=start_stopwatch(used_s), budget_s=inf if budget_s is None else budget_s)
+    if within is not None:
+        within.progress.begin(phase)
+    with quiet_display(progress) if within else display(progress) as output, interruptible(output.echo) as interrupted:
         progress.refresh, progress.echo, progress.interrupted = output.refresh, output.echo, interrupted
         yield progress

@@ -15,14 +15,12 @@ import msgspec
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness import node_loader
 from raftstorm.harness.backends.selection import is_simulator
-from raftstorm.harness.batch.local_executors import ProcessExecutor, local_executor
-from raftstorm.harness.batch.machine_load import CLUSTERS_PER_CPU
-from raftstorm.harness.checking.time_budgets import available_cpus
+from raftstorm.harness.batch.executors import local_executor
 from raftstorm.harness.cli.app import EXIT_INTERRUPTED
 from raftstorm.harness.cli.batch_options import connect_workers, jobs_option, require_positive, workers_option
 from raftstorm.harness.cli.options import EXIT_CODES, MINUTES, debug_option, json_option
 from raftstorm.harness.cli.output import echo, echo_json
-from raftstorm.harness.cli.run_options import RunCommand, given_options, run_options
+from raftstorm.harness.cli.run_options import RunCommand, choose_node, given_options, run_options
 from raftstorm.harness.cli.search_session import RealSession, Session, SimulatedSession
 from raftstorm.harness.errors import BadInput, CannotRun
 from raftstorm.harness.options.experiment import OPTIONS
@@ -30,10 +28,11 @@ from raftstorm.harness.options.loading import load_file, normalize, override
 from raftstorm.harness.options.plan import create_plan
 from raftstorm.harness.options.validation import check_expected
 from raftstorm.harness.provenance.stored_code import require_trusted
-from raftstorm.harness.run.dispatch import MAX_SEED
+from raftstorm.harness.run.naming import MAX_SEED
 from raftstorm.harness.run.planning import build_experiment
 from raftstorm.harness.search.explorer import Explorer
 from raftstorm.harness.search.real.retrial import last_search
+from raftstorm.harness.search.real.run_search import local_clusters, remote_clusters
 from raftstorm.harness.search.search_page import write_search_page
 from raftstorm.harness.search.search_store import ROOT, SearchSettings, SearchStore, create_search, open_search
 from raftstorm.harness.search.strategy import SHOWN_DEFAULTS, varied_options
@@ -140,6 +139,7 @@ def explore(
     if resume is None:
         store = None
         is_real = _selects_real_nodes(given, from_file=experiment is not None)
+        given |= choose_node(given, experiment)
     else:
         _reject_if_given(fixed_at_start, "--resume, which keeps the original options")
         store = open_search(resume)
@@ -211,24 +211,11 @@ def _real_session(given: Mapping[str, Any], search: _SearchOptions, resumed_stor
     backend = space.plan.backend
     if dask := connect_workers(search.workers):
         dask.check_backend(type(backend), "This search")
-    if backend.runs_on_workers:
-        max_clusters = search.jobs or CLUSTERS_PER_CPU * available_cpus()
-        processes = 2 * max_clusters  # a run is checked while the next one starts
-    elif search.jobs in (None, 1):
-        processes = 1
-    else:
-        raise BadInput(
-            f"--jobs cannot be combined with the {backend.name} backend, whose hosts serve one run at a time."
-        )
-    executor = dask.real_executor() if dask else ProcessExecutor(processes)
-    # With fixed addresses, each machine has room for one cluster.
-    jobs = executor.machines if backend.has_fixed_addresses else search.jobs
+    clusters = remote_clusters(backend, dask.real_executor()) if dask else local_clusters(backend, search.jobs)
     store = resumed_store or _create_store(space.options, search, real=True)
     explorer = Explorer(space.plan.experiment, store, keep_going=search.keep_going)
     last = None if resumed_store else last_search(store)
-    return RealSession(
-        space.plan.experiment, store, explorer, space, executor, jobs, is_remote=dask is not None, last_search=last
-    )
+    return RealSession(space.plan.experiment, store, explorer, space, clusters, search.jobs, last)
 
 
 def _simulated_session(given: Mapping[str, Any], search: _SearchOptions, resumed_store: SearchStore | None) -> Session:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import time
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 from importlib.metadata import version
 from pathlib import Path
 from typing import Any, Final
@@ -16,9 +15,9 @@ from tabulate import tabulate
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness import node_loader, plugins
 from raftstorm.harness.backends.selection import is_simulator
-from raftstorm.harness.batch.local_executors import local_executor
+from raftstorm.harness.batch.executors import local_executor
+from raftstorm.harness.batch.pool import Pool
 from raftstorm.harness.batch.progress import show_progress
-from raftstorm.harness.batch.runner import BatchRunner
 from raftstorm.harness.cli.batch_options import require_positive, simulation_jobs_option
 from raftstorm.harness.cli.options import MINUTES, debug_option, json_option, results_option
 from raftstorm.harness.cli.output import echo, echo_json
@@ -28,6 +27,7 @@ from raftstorm.harness.options.experiment import Experiment, run_command
 from raftstorm.harness.options.plan import create_plan
 from raftstorm.harness.options.plugin_selection import ALL, USUAL
 from raftstorm.harness.plugins.system import Bug
+from raftstorm.harness.progress import Progress, display, start_stopwatch
 from raftstorm.harness.run.planning import read_plan
 from raftstorm.harness.search.bug_detection_benchmark import BugResult, Hunt, HuntSettings, HuntStore, result_json
 from raftstorm.harness.search.strategy import SHOWN_DEFAULTS, varied_options, with_choices
@@ -139,15 +139,13 @@ def _select_bugs(catalogue: Mapping[str, Bug], names: Sequence[str], simulated: 
 def _run(hunt: Hunt, bugs: Sequence[str | None], jobs: int | None) -> int:
     """Runs the hunt and returns the number of bugs whose result is final."""
     on_docker = not hunt.experiment.simulated
-    docker, finished = DockerTrials(), 0
+    finished = 0
     with (
         node_loader.use_node_source(hunt.experiment),
         show_progress("hunting") as progress,
         local_executor(1 if on_docker else jobs) as executor,
     ):
-        batch_interrupted = progress.interrupted
-        progress.interrupted = lambda: batch_interrupted() or docker.interrupted  # a Docker run catches Ctrl-C itself
-        runner = BatchRunner(executor, docker) if on_docker else trial_runner(executor)
+        runner = Pool(executor, _run_on_docker) if on_docker else trial_runner(executor)
         for result in hunt.run(bugs, runner, progress):
             finished += 1
             columns = zip(HEADERS[1:], _row(result)[1:], strict=True)
@@ -155,34 +153,32 @@ def _run(hunt: Hunt, bugs: Sequence[str | None], jobs: int | None) -> int:
     return finished
 
 
-@dataclass
-class DockerTrials:
-    """Executes trials as stored runs on Docker. `interrupted` is set if the user presses Ctrl-C during a run."""
+def _run_on_docker(trial: Trial) -> Outcome:
+    """Executes a trial as a stored run."""
+    from raftstorm.harness.run import execute  # `raftstorm bugs` starts faster without it
 
-    interrupted: bool = False
-
-    def __call__(self, trial: Trial) -> Outcome:
-        from raftstorm.harness.batch.sequential_runs import (  # `raftstorm bugs` starts faster without it
-            SeriesRun,
-            execute_with_display,
-        )
-
-        experiment, seed = trial.experiment, trial.experiment.seed
-        assert seed is not None
-        cpu_started_s = time.process_time()
-        timestamp = time.strftime("%Y%m%dT%H%M%S", time.gmtime())
-        folder = create(Path(experiment.results), f"hunt-{experiment.bug or 'none'}-{seed}-{timestamp}")
-        verdict, self.interrupted = execute_with_display(SeriesRun(create_plan(experiment), folder))
-        unknown = [result for result in verdict["checkers"] if result["verdict"] == Verdict.UNKNOWN]
-        return Outcome(
-            number=trial.number,
-            seed=seed,
-            verdict=Verdict(verdict["verdict"]),
-            findings=findings_in(verdict) if verdict["verdict"] == Verdict.INVALID else (),
-            reasons=tuple(f"{result['checker']}: {result.get('reason')}" for result in unknown),
-            cpu_s=round(time.process_time() - cpu_started_s, 3),  # the harness only, without the nodes
-            faults={fault["kind"]: fault["effective"] for fault in verdict["faults"]},
-        )
+    experiment, seed = trial.experiment, trial.experiment.seed
+    assert seed is not None
+    cpu_started_s = time.process_time()
+    timestamp = time.strftime("%Y%m%dT%H%M%S", time.gmtime())
+    folder = create(Path(experiment.results), f"hunt-{experiment.bug or 'none'}-{seed}-{timestamp}")
+    with display(Progress(now_s=start_stopwatch())) as output:
+        output.echo(f"run {folder.name}, seed {seed}, in {folder.path}")
+        try:
+            verdict = execute.execute_run(create_plan(experiment), folder, output, keep_data=True).content
+        except BaseException:
+            folder.discard_if_empty()
+            raise
+    unknown = [result for result in verdict["checkers"] if result["verdict"] == Verdict.UNKNOWN]
+    return Outcome(
+        number=trial.number,
+        seed=seed,
+        verdict=Verdict(verdict["verdict"]),
+        findings=findings_in(verdict) if verdict["verdict"] == Verdict.INVALID else (),
+        reasons=tuple(f"{result['checker']}: {result.get('reason')}" for result in unknown),
+        cpu_s=round(time.process_time() - cpu_started_s, 3),  # the harness only, without the nodes
+        faults={fault["kind"]: fault["effective"] for fault in verdict["faults"]},
+    )
 
 
 def _report(experiment: Experiment, path: Path, results: Sequence[BugResult], finished: int, as_json: bool) -> None:

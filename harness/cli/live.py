@@ -18,13 +18,13 @@ from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.cli.live_script import LiveScript, SimulatorScript
 from raftstorm.harness.cli.options import EXIT_CODES, debug_option
 from raftstorm.harness.cli.output import echo
-from raftstorm.harness.cli.run_options import RunCommand, given_options, run_options
+from raftstorm.harness.cli.run_options import RunCommand, choose_node, given_options, run_options
 from raftstorm.harness.control_socket.client import ControlClient, select_run
 from raftstorm.harness.errors import BadInput, CannotRun
 from raftstorm.harness.live.background_run import BackgroundRun
 from raftstorm.harness.options.experiment import INTERACTIVE_DEFAULTS, INTERACTIVE_SIM_DEFAULTS, OPTIONS
-from raftstorm.harness.options.loading import load_file, override
-from raftstorm.harness.run import dispatch
+from raftstorm.harness.options.loading import load_file, normalize, override
+from raftstorm.harness.run.naming import with_seed_and_name
 from raftstorm.harness.run.planning import prepare_plan
 from raftstorm.harness.time_travel.reopen_at_anomaly import reopen_request
 from raftstorm.results.storage.store import DEFAULT_ROOT, find
@@ -64,11 +64,11 @@ def live(experiment: str | None, join: str | None, **given: Any) -> None:
         options = reopen_options(experiment, options)
     elif experiment:
         options = override(load_file(experiment), options)
-    options |= {"interactive": True}
+    options |= choose_node(normalize(options), experiment) | {"interactive": True}
     plan, notice = prepare_plan(options)
     if notice:
         echo(notice, err=True)
-    background_run = BackgroundRun(dispatch.with_seed_and_name(plan.experiment))
+    background_run = BackgroundRun(with_seed_and_name(plan.experiment))
     try:
         if _has_terminal():
             import_module("raftstorm.harness.live.screen.app")  # slow, so overlap it with the run's startup

@@ -117,6 +117,8 @@ def nightly(
     else:
         store, config = _start(results, night, this_shard, cells=cells, budget_s=budget_s, seed=seed, cluster=cluster)
 
+    for line in dict.fromkeys(line for cell in config.cells for line in cell.notice.splitlines()):
+        echo(line, err=True)
     settings = config.settings
     planned = plan_runs(config.cells, store.manifest.seed, store.manifest.shard, store.runs)
     try:

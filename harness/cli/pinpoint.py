@@ -10,7 +10,7 @@ import msgspec
 
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness import node_loader
-from raftstorm.harness.batch.local_executors import ProcessExecutor
+from raftstorm.harness.batch.executors import ProcessExecutor
 from raftstorm.harness.batch.progress import show_progress
 from raftstorm.harness.cli.app import EXIT_INTERRUPTED
 from raftstorm.harness.cli.batch_options import node_command_option, require_positive, simulation_jobs_option

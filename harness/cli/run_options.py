@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping, Sequence
 from copy import copy
+from pathlib import Path
 from typing import Any, Final
 
 import click
 
 from raftstorm.harness.cli.options import HELP_ALL, Command, Duration, split_names
+from raftstorm.harness.cli.output import echo
 from raftstorm.harness.options.experiment import OPTIONS
 from raftstorm.harness.options.option import DURATION, Heading, Option
 
@@ -125,3 +127,13 @@ def _default_text(option: Option, default: Any) -> str:
     if isinstance(default, list | tuple):
         return ",".join(default)
     return f"{default:g}{'s' if option.metavar == DURATION else ''}"
+
+
+def choose_node(options: Mapping[str, Any], experiment_file: str | None) -> dict[str, Any]:
+    """Like `own_node`, for the checkout that has the experiment's file or else the working directory. It says so."""
+    from raftstorm.harness.run.planning import own_node  # --help starts faster without it
+
+    node = own_node(options, Path(experiment_file or "").parent)
+    if node:
+        echo(f"testing this checkout's own node, in {node['node-source']}", err=True)
+    return node

@@ -22,24 +22,20 @@ from raftstorm.checkers.promises import never_checked
 from raftstorm.checkers.raft.scenario_log import tally
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness import node_loader
+from raftstorm.harness.batch.executors import Executor
 from raftstorm.harness.batch.progress import BatchProgress, show_progress
-from raftstorm.harness.batch.runner import Executor
-from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.options.experiment import Experiment, run_command
 from raftstorm.harness.options.plan import create_plan
 from raftstorm.harness.plugins.node.trigger_steps import FOCUSES, PROTOCOLS
 from raftstorm.harness.search.bug_entries import BugEntry, bug_entries, list_lines, not_seen_again
 from raftstorm.harness.search.expected_counts import ExpectedCount, count_expected
 from raftstorm.harness.search.explorer import Explorer
-from raftstorm.harness.search.real.reduction import Reducer
-from raftstorm.harness.search.real.retrial import Retrial
+from raftstorm.harness.search.real.run_search import Clusters, run_search
 from raftstorm.harness.search.real.scenario_runs import checklist
-from raftstorm.harness.search.real.strategy import RealStrategy
 from raftstorm.harness.search.real.summary import add_up, avoided_in, warnings
 from raftstorm.harness.search.real.survey_results import survey_table
 from raftstorm.harness.search.search_store import SearchStore
 from raftstorm.harness.search.strategy import with_choices
-from raftstorm.harness.trials.real_trials import open_trials
 from raftstorm.harness.trials.space import SearchSpace
 from raftstorm.harness.trials.trial import Outcome, Trial, store_simulation, trial_runner
 from raftstorm.results.analysis.expected_patterns import no_fault_warning
@@ -325,38 +321,24 @@ class SimulatedSession(Session):
 @dataclass
 class RealSession(Session):
     space: SearchSpace
-    executor: Executor
+    clusters: Clusters
     jobs: int | None
-    is_remote: bool
     last_search: SearchStore | None = None
     tested: Mapping[str, Any] | None = field(default=None, init=False)
     """The version that the latest run recorded."""
 
     def _explore(self, progress: BatchProgress, max_runs: int | None) -> None:
-        with open_trials(self.store, progress, self.executor, self.jobs, is_remote=self.is_remote) as trials:
-            progress.status = lambda: [*trials.status(), self._run_counts()]
-            if self.last_search:
-                Retrial(self.space, self.store, trials, progress).run(self.last_search)
-                if not self.explorer.keep_going and any(self.store.journal.read()):  # it has its failure
-                    max_runs = 0
-            reductions = [*self.store.reductions.read()]
-            reducer = Reducer(self.space, self.store, trials, progress, reductions, not self.explorer.keep_going)
-            create_strategy = partial(
-                RealStrategy, self.space, time_left_s=progress.time_left_s, reductions=reductions, reducer=reducer
-            )
-            try:
-                for _, outcome in self.explorer.explore(trials, progress, max_runs, create_strategy):
-                    titles = "; ".join(group.title for group in outcome.groups)
-                    progress.echo(f"  {titles}: {self.store.run_path(outcome)}")
-                    if self.explorer.has_its_result:
-                        trials.stop()
-            except (CannotRun, StoreError) as error:
-                if not self.explorer.totals.runs:
-                    raise
-                self.explorer.journal_error = str(error)  # the command prints the results so far, and then this error
-        self.tested = trials.tested
-        with contained("the reproducers", self.errors.add):
-            reducer.write_remaining_reproducers(self.explorer.totals.failures)
+        progress.status = lambda: [self._run_counts()]
+        self.tested = run_search(
+            self.space,
+            self.store,
+            self.explorer,
+            self.clusters,
+            progress,
+            on_view_error=self.errors.add,
+            max_runs=max_runs,
+            last_search=self.last_search,
+        )
 
     def _coverage_phrases(self) -> list[str]:
         return add_up(self.explorer.totals.real).facts() if self.explorer.totals.real else []

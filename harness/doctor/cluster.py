@@ -44,7 +44,7 @@ from raftstorm.harness.plugins.system import (
     System,
     traits,
 )
-from raftstorm.harness.progress import Display, Progress
+from raftstorm.harness.progress import Display
 from raftstorm.harness.run.default_disks import has_default_disks, without_faulty_disks
 from raftstorm.harness.run.real.client_paths import client_paths
 from raftstorm.harness.run.real.deploy import Deployment, deploy_cluster
@@ -86,7 +86,7 @@ async def diagnose(plan: Plan, name: str, display: Display, report: Callable[[Ch
 
 async def _diagnose(plan: Plan, name: str, display: Display, report: Callable[[Check], None]) -> Deployment:
     folder = RunFolder(Path(plan.experiment.results) / name)
-    deployment = Deployment(plan, name, display, Progress(), lambda _: nullcontext(), folder)
+    deployment = Deployment(plan, name, display, lambda _: nullcontext(), folder)
     deployment.may_drop_disks = has_default_disks(plan)
 
     def report_and_keep_disks(check: Check) -> None:

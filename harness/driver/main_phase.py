@@ -43,6 +43,8 @@ class FaultSource(ABC):
     """True if the phase is to last for the time limit."""
     is_random = False
     """True if it may leave out a kind of fault by chance, so that the run should try that kind afterwards."""
+    checks_invariants = False
+    """True if it checks Raft's invariants itself, and decides what follows a violation."""
     log: ScenarioLog | None = None
     """What it has recorded for the checkers, beyond the history."""
 

@@ -52,8 +52,8 @@ def run_pairs(
                 # The builds of both commits may write to the same place, such as the tag of an image.
                 is_needed = (cell, run.seed, run.tested.commit, run.tested.clean) not in finished
                 if is_needed and build(run, progress).source_error is None:
-                    [(_, entry)] = runners.run([run], simulated=run.is_simulated)
-                    journal.append(entry)
+                    for _, entry in runners.run([run], simulated=run.is_simulated):
+                        journal.append(entry)
 
 
 def _differs(old: Revision, new: Revision) -> bool:

@@ -14,7 +14,6 @@ from raftstorm.checkers.promises import were_checked
 from raftstorm.checkers.raft.scenario_log import suspected_in
 from raftstorm.checkers.servers import assertions
 from raftstorm.checkers.verdict import Verdict
-from raftstorm.harness.batch.machine_load import CpuUse
 from raftstorm.harness.nightly.plan import PlannedRun
 from raftstorm.harness.nightly.shared_fixes import with_shared_evidence
 from raftstorm.harness.options.experiment import run_command
@@ -46,12 +45,12 @@ START_FAILURES: Final = {"build": "build-fails", "start": "server-does-not-start
 
 class RunResult(NamedTuple):
     entry: JournalEntry
-    cpu: CpuUse | None = None
     outcomes: tuple[trial.Outcome, ...] = ()
     """The new runs of a search."""
     search_page: bytes = b""
     further: tuple[JournalEntry, ...] = ()
     """The entries of the other runs that a search has kept, or that played the scenarios after a violation."""
+    was_interrupted: bool = False
 
 
 def _why_unknown(verdict: Mapping[str, Any]) -> list[str]:

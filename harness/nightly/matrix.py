@@ -22,13 +22,12 @@ from raftstorm.harness.backends.selection import is_simulator
 from raftstorm.harness.backends.source_digest import digest_of
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.options.experiment import BOOKKEEPING_OPTIONS, OPTIONS, Experiment
-from raftstorm.harness.options.plan import Plan
 from raftstorm.harness.options.plugin_selection import OWN_PLUGINS
 from raftstorm.harness.plugins.declarations import setting_text
 from raftstorm.harness.plugins.forms import select_forms
 from raftstorm.harness.plugins.system import traits
 from raftstorm.harness.provenance.run_description import repository_root
-from raftstorm.harness.run.planning import prepare_plan
+from raftstorm.harness.run.planning import own_node, prepare_plan
 from raftstorm.harness.scenarios.options import resolve_scenarios, scenarios_of
 from raftstorm.harness.schedules import Script, write_script
 from raftstorm.harness.trials.trial import DEFAULTS, Outcome
@@ -91,6 +90,8 @@ class Cell:
     """The client's forms that the cell allows."""
     options: dict[str, str] = field(default_factory=dict)
     """What its table says about the test. A night compares that with earlier nights."""
+    notice: str = ""
+    """What `raftstorm run` would say about these options."""
 
 
 def min_duration_s(experiment: Experiment) -> float:
@@ -194,7 +195,7 @@ def _create_cell(name: str, table: Mapping[str, Any], folder: Path, canary: bool
         if value is not None and (not isinstance(value, int) or isinstance(value, bool) or value < minimum):
             raise BadInput(f"{option!r} must be an integer of at least {minimum}, not {value!r}")
     try:
-        plan, _ = prepare_plan(options)
+        plan, notice = prepare_plan(options)
     except BadInput:
         if (source_error := _source_error(options)) is None:
             raise
@@ -203,25 +204,16 @@ def _create_cell(name: str, table: Mapping[str, Any], folder: Path, canary: bool
             plan.experiment, node_source=options["node-source"], bug=options.get("bug")
         )
         return Cell(name, experiment, plan.script, runs, seed, canary, source_error)
-    if not canary and (own := _node_in_checkout(plan, folder)):
-        return _create_cell(name, {**table, "node-source": os.path.relpath(own, folder.resolve())}, folder, canary)
+    if not canary and (node := own_node(options, folder)):
+        source = os.path.relpath(Path(node["node-source"]).resolve(), folder.resolve())
+        return _create_cell(name, {**table, "node-source": source}, folder, canary)
     rate = RATE_PER_WORKLOAD * len(plan.workloads)
     has_default_load = plan.backend.simulated and table.keys().isdisjoint(("rate", "time-limit", "schedule"))
     if has_default_load and not plan.experiment.swarm and rate > plan.experiment.rate:
         return _create_cell(name, {**table, "rate": rate}, folder, canary)
     forms = frozenset[str]().union(*select_forms(plan.system, plan.experiment.forms).values())
-    return Cell(
-        name, plan.experiment, plan.script, runs, seed, canary, inputs=tuple(plan.backend.inputs()), forms=forms
-    )
-
-
-def _node_in_checkout(plan: Plan, folder: Path) -> Path | None:
-    """Returns the copy of the installed node that the configuration's repository has. CI is there to test that one."""
-    installed = traits(plan.system).source_directory
-    if installed is None or plan.experiment.node_source or plan.experiment.node_command:
-        return None
-    own = (repository_root(folder) or folder.resolve()) / installed.name
-    return own if own.resolve() != installed.resolve() and any(own.glob("*.py")) else None
+    inputs = tuple(plan.backend.inputs())
+    return Cell(name, plan.experiment, plan.script, runs, seed, canary, inputs=inputs, forms=forms, notice=notice)
 
 
 def _source_error(options: Mapping[str, Any]) -> str | None:

@@ -24,7 +24,7 @@ from raftstorm.harness.provenance.run_description import (
     source_directory,
     with_git_state,
 )
-from raftstorm.harness.run.dispatch import MAX_SEED
+from raftstorm.harness.run.naming import MAX_SEED
 from raftstorm.harness.schedules import Script
 from raftstorm.harness.world.random_streams import stream
 from raftstorm.results.nightly.journal_entry import Revision, ShortSchedule
@@ -70,6 +70,15 @@ class PlannedRun:
     @property
     def is_simulated(self) -> bool:
         return self.experiment.simulated
+
+    @property
+    def needs_new_process(self) -> bool:
+        """Cells, and the commits of a bisection, may have different clients in files of the same name."""
+        return not self.is_simulated
+
+    @property
+    def extra_s(self) -> float:
+        return self.search.seconds if self.search else 0.0
 
     @property
     def folder(self) -> Path:

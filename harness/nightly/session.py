@@ -66,7 +66,7 @@ def run_session(
     total = sum(not run.canary for run in planned)
     with (
         show_progress("running", budget_s, used_s=store.used_s()) as progress,
-        open_runners(cluster, progress.refresh, jobs) as runners,
+        open_runners(cluster, progress, jobs) as runners,
     ):
         progress.status = lambda: [f"{format_counts(store.entries)}; {total} planned"]
         progress.echo(f"nightly run with seed {store.manifest.seed}, in {store.folder}")

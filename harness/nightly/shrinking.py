@@ -7,7 +7,6 @@ which the journal keeps for bisection and for later nights.
 from __future__ import annotations
 
 import shutil
-from contextlib import suppress
 from dataclasses import replace
 from hashlib import sha256
 from pathlib import Path
@@ -19,11 +18,11 @@ from raftstorm.checkers.formatting.plural import plural
 from raftstorm.harness.batch.journal import Journal
 from raftstorm.harness.batch.progress import BatchProgress
 from raftstorm.harness.nightly.plan import PlannedRun
-from raftstorm.harness.nightly.real_run import ChildResult, run_child, secret_flags, stored_entry
+from raftstorm.harness.nightly.run_entries import stored_entry
+from raftstorm.harness.nightly.shrink_task import shrink_in_worker
 from raftstorm.harness.options.experiment import OPTIONS, Experiment
 from raftstorm.harness.shrink.real.recording import main_failure
 from raftstorm.harness.shrink.replay.attempts import journal_of
-from raftstorm.harness.shrink.simulated.scripted_run import ScenarioSize
 from raftstorm.harness.trials.witnesses import needs_of, witness_of
 from raftstorm.results.analysis.failure_signature import DELETED_VALUE, FailureGroup
 from raftstorm.results.analysis.likeness import (
@@ -66,29 +65,15 @@ def _shrink(folder: Path, entry: JournalEntry, progress: BatchProgress) -> Journ
     target = RunFolder(folder / FOLDER / Path(entry.run).name)
     shutil.rmtree(target.path, ignore_errors=True)  # a killed session may have left part of it
     minutes = min(MAX_MINUTES_PER_RUN, progress.time_left_s() / 60)
-    child = _run_shrink(RunFolder(folder / entry.run), target, minutes, progress)
-    if child.exit_code != 0:
-        return msgspec.structs.replace(entry, shrink_error=_why_not_shrunk(child))
+    shrunk = shrink_in_worker(RunFolder(folder / entry.run), target, minutes, progress)
+    if isinstance(shrunk, str):
+        return msgspec.structs.replace(entry, shrink_error=shrunk)
     shrunk_groups = failure_groups(target.info(), target.stored_verdict())
     for original in entry.groups:
         if not any(may_be_same(original, group) for group in shrunk_groups):
             return msgspec.structs.replace(entry, shrink_error="the shrunk run lacks one of its failures")
-    response = msgspec.json.decode(child.last_output, type=dict[str, Any])
-    size = str(ScenarioSize(**response["after"]))
-    return msgspec.structs.replace(entry, run=f"{FOLDER}/{target.name}", command=response["command"], shrunk_size=size)
-
-
-def _run_shrink(
-    source: RunFolder, target: RunFolder, minutes: float, progress: BatchProgress, *more: str
-) -> ChildResult:
-    def should_abort() -> bool:
-        progress.refresh()
-        return progress.interrupted()
-
-    options = {"results": str(target.path.parent), "name": target.name, "minutes": f"{minutes:.3f}"}
-    options |= explicit_options(source.info().options)
-    flags = [word for name, value in options.items() for word in (f"--{name}", value)]
-    return run_child(["shrink", str(source.path), *flags, *more], should_abort)
+    run = f"{FOLDER}/{target.name}"
+    return msgspec.structs.replace(entry, run=run, command=target.info().command, shrunk_size=shrunk.size)
 
 
 def find_short_schedule(
@@ -102,24 +87,22 @@ def find_short_schedule(
         return "`raftstorm shrink` would keep another failure of its run"
     target = RunFolder(run.folder)
     minutes = min(MAX_MINUTES_PER_REAL_RUN, progress.time_left_s() / 2 / 60)  # the other half is left for bisection
-    child = _run_shrink(source, target, minutes, progress, *secret_flags(source.info().options, run))
-    if child.exit_code != 0:
-        return _why_not_shrunk(child)
-    response = msgspec.json.decode(child.last_output, type=dict[str, Any])
-    if not response["rate"]["runs"]:
+    secrets = secret_parameters(source.info().options, run.experiment.param)
+    shrunk = shrink_in_worker(source, target, minutes, progress, secrets)
+    if isinstance(shrunk, str):
+        return shrunk
+    if not shrunk.runs:
         return "there was no time to measure how often the shrunk schedule fails"
-    if not response["rate"]["failed"]:
-        return f"the shrunk schedule failed in 0 of {plural(response['rate']['runs'], 'run')}"
-    after, scenarios = response["after"], tuple(target.info().options.get("scenario", ()))
-    size = plural(len(scenarios), "scenario") if scenarios else plural(after["faults"], "fault")
+    if not shrunk.failed:
+        return f"the shrunk schedule failed in 0 of {plural(shrunk.runs, 'run')}"
     schedule = ShortSchedule(
         failure=group.primary,
-        text=target.schedule() if response["schedule"] else "",
+        text=target.schedule() if shrunk.has_schedule else "",
         options=options_of(target, run),
-        size=f"{size}, {after['time_limit_s']:g} s",
-        scenarios=scenarios,
-        failed=response["rate"]["failed"],
-        runs=response["rate"]["runs"],
+        size=shrunk.size,
+        scenarios=tuple(target.info().options.get("scenario", ())),
+        failed=shrunk.failed,
+        runs=shrunk.runs,
         sighting=main_failure(target),
     )
     entry = stored_entry(replay_of(run, with_needs(schedule, target)), target.verdict() or {})
@@ -130,13 +113,6 @@ def with_needs(schedule: ShortSchedule, shrunk: RunFolder) -> ShortSchedule:
     verdict = shrunk.stored_verdict()
     needs = needs_of(schedule.sighting, verdict, witness_of(verdict, shrunk))
     return msgspec.structs.replace(schedule, needs=needs, journal=journal_of(shrunk))
-
-
-def _why_not_shrunk(child: ChildResult) -> str:
-    with suppress(msgspec.MsgspecError):
-        if reason := msgspec.json.decode(child.last_output, type=dict[str, Any]).get("reason"):
-            return str(reason)
-    return child.last_error.removeprefix("raftstorm: ") or "`raftstorm shrink` ended without a result"
 
 
 def record_shrink_error(folder: Path, entry: JournalEntry, reason: str) -> None:

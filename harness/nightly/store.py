@@ -27,7 +27,7 @@ from raftstorm.harness.batch.journal import Journal, read_settings
 from raftstorm.harness.errors import BadInput, CannotRun
 from raftstorm.harness.nightly.plan import Shard
 from raftstorm.harness.provenance.stored_code import Origin, sign
-from raftstorm.harness.run.dispatch import MAX_SEED
+from raftstorm.harness.run.naming import MAX_SEED
 from raftstorm.harness.toml_file import read_toml
 from raftstorm.results.nightly.journal_entry import JournalEntry
 from raftstorm.results.nightly.reader import ENTRY_LINES, JOURNAL

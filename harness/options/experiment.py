@@ -359,19 +359,20 @@ OPTION_NAMES: Final = tuple(OPTIONS)
 """The keys of run.json's options."""
 
 
-def to_flags(experiment: Experiment, left_out: Sequence[str] = ()) -> list[str]:
-    """Returns the `raftstorm run` flags for all options that differ from their defaults."""
+def changed_options(experiment: Experiment, left_out: Sequence[str] = ()) -> dict[str, Any]:
+    """Returns the options that differ from their defaults."""
     given, defaults = msgspec.to_builtins(experiment), msgspec.to_builtins(Experiment())
     if experiment.interactive and "interactive" not in left_out:
         defaults |= INTERACTIVE_SIM_DEFAULTS if experiment.simulated else INTERACTIVE_DEFAULTS
     if _must_name_workloads(experiment, left_out):
         defaults["workload"] = None
-    return [
-        word
-        for name, value in given.items()
-        if name not in left_out and value != defaults[name]
-        for word in option_flags(OPTIONS[name], value)
-    ]
+    return {name: value for name, value in given.items() if name not in left_out and value != defaults[name]}
+
+
+def to_flags(experiment: Experiment, left_out: Sequence[str] = ()) -> list[str]:
+    """Returns the `raftstorm run` flags for all options that differ from their defaults."""
+    options = changed_options(experiment, left_out)
+    return [word for name, value in options.items() for word in option_flags(OPTIONS[name], value)]
 
 
 def _must_name_workloads(experiment: Experiment, left_out: Sequence[str]) -> bool:

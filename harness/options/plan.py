@@ -80,6 +80,8 @@ class Plan:
     """Replaces the run's name as the name of its cluster, which must be unique on the machine."""
     share: Share | None = None
     """Set if other clusters may take some of its work."""
+    command: str | None = None
+    """The command that the run records, if that is not the command line of this process."""
     keeps_sources: bool = False
     """Whether to store the code and the settings that a bug report quotes. They may contain passwords."""
     loses_setup: bool = False

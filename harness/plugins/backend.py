@@ -283,6 +283,10 @@ class Backend:
         return ()
 
     @classmethod
+    def remove_crashed(cls) -> None:
+        """Removes the clusters whose process was killed, except for those of `--keep`. Raises CannotRun."""
+
+    @classmethod
     def clean(cls, *, force: bool, images: bool, inventory: str | None) -> Cleanup:
         """Removes what killed runs and `--keep` left behind. The arguments are the options of `raftstorm clean`."""
         return Cleanup()

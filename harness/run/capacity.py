@@ -11,7 +11,7 @@ from typing import Final
 
 import psutil
 
-from raftstorm.harness.errors import CannotRun
+from raftstorm.harness.errors import CannotRun, warning
 from raftstorm.harness.options.experiment import Experiment
 from raftstorm.results.storage.replay_command import check_elsewhere
 
@@ -42,8 +42,8 @@ def capacity_warnings(experiment: Experiment) -> Iterator[str]:
         needs[f"disk space in {experiment.results}"] = DISK_PER_OPERATION, shutil.disk_usage(existing).free
     for what, (cost, available) in needs.items():
         if operations * cost > available:
-            yield (
-                f"warning: a run of {operations:,.0f} operations needs about {operations * cost / 1e9:.1f} GB of "
+            yield warning(
+                f"a run of {operations:,.0f} operations needs about {operations * cost / 1e9:.1f} GB of "
                 f"{what}, but {available / 1e9:.1f} GB are available. Lower --time-limit or --rate."
             )
 
@@ -54,7 +54,7 @@ def memory_advice(run: Path, echo: Callable[[str], object]) -> Iterator[None]:
     advice = check_elsewhere(run)
     size = sum(file.stat().st_size for file in (*run.glob("*.jsonl"), *run.glob("nodes/*/*")) if file.is_file())
     if size / DISK_PER_OPERATION * MEMORY_PER_OPERATION > available_memory() / 2:
-        echo(f"warning: the check may run out of memory. {advice}")
+        echo(warning(f"the check may run out of memory. {advice}"))
     try:
         yield
     except MemoryError as error:

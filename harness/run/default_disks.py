@@ -6,16 +6,53 @@ therefore count as the default ones if they are exactly what a keyword stands fo
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import replace
+from pathlib import Path
+from typing import Final, TypeVar
 
 import msgspec
 
+from raftstorm.harness.errors import DiskUnusable
 from raftstorm.harness.nemesis.upgrade import UPGRADE
 from raftstorm.harness.options.plan import Plan
 from raftstorm.harness.options.plugin_selection import ALL, USUAL, resolve_faults
 from raftstorm.harness.plugins.backend import DISK_CAPABILITIES, Limitation
 from raftstorm.harness.plugins.fault import kind_names
+from raftstorm.harness.progress import Display
 from raftstorm.harness.scenarios.options import scenario_faults
+from raftstorm.results.storage.masking import mask
+from raftstorm.results.storage.store import RunFolder, make_folder
+from raftstorm.results.storage.untrusted_values import plain
+
+R = TypeVar("R")
+FIRST_ATTEMPT: Final = "on-faulty-disk"
+"""The subdirectory of a run that has the files of an attempt whose servers could not use the faulty disk."""
+
+
+def on_usable_disks(attempt: Callable[[Plan], R], plan: Plan, folder: RunFolder, display: Display) -> R:
+    """Makes an attempt at a run. If its servers cannot use disks that nobody asked for, it makes another without."""
+    own_files = set(folder.path.iterdir())
+    try:
+        return attempt(plan)
+    except DiskUnusable as error:
+        if not has_default_disks(plan):
+            raise
+        problem = mask(str(error), foreign=True).rstrip(".")
+    _set_aside(folder, but=own_files)
+    reason = f"an attempt on the faulty disk failed ({plain(problem, 400)}; its logs are in {FIRST_ATTEMPT}/)"
+    display.echo("starting again on ordinary disks, where a crash is only a process kill")
+    return attempt(without_faulty_disks(plan, reason))
+
+
+def _set_aside(folder: RunFolder, but: set[Path]) -> None:
+    """Moves what an attempt has recorded out of the way of the next. Raises StoreError."""
+    nodes, aside = folder.path / "nodes", folder.path / FIRST_ATTEMPT
+    recorded = [path for path in folder.path.iterdir() if path not in but or path == nodes]
+    make_folder(aside)
+    for path in recorded:
+        path.rename(aside / path.name)
+    make_folder(nodes)
 
 
 def fault_keyword(plan: Plan) -> str | None:

@@ -61,6 +61,8 @@ def verdict_in_memory(simulated: Simulated) -> dict[str, Any]:
     history = decode(b"".join(simulated.history))
     results = check_simulated(simulated, history) + incomplete_run_results(None, simulated.interrupted)
     verdict = verdict_object(results, history, simulated.experiment.fault_kinds)
+    if simulated.scenarios is not None:
+        verdict["scenarios"] = msgspec.to_builtins(judged(simulated.scenarios.plays, results))
     return explained(verdict, simulated, history) | {
         "run": None,
         "seed": simulated.experiment.seed,

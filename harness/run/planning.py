@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from functools import reduce
+from pathlib import Path
 from typing import Any, Final
 
 import msgspec
@@ -13,7 +15,7 @@ import msgspec
 from raftstorm.harness import node_loader, plugins
 from raftstorm.harness.backends.selection import AUTO, SIMULATOR, choose_backend, is_simulator, load_backend
 from raftstorm.harness.driver.recovery.final_restart import durability_notice
-from raftstorm.harness.errors import BadInput
+from raftstorm.harness.errors import BadInput, warning
 from raftstorm.harness.nemesis.clock import FAULT as CLOCK
 from raftstorm.harness.nemesis.power import FAULT as POWER
 from raftstorm.harness.nemesis.upgrade import UPGRADE
@@ -44,6 +46,7 @@ from raftstorm.harness.plugins.backend import Backend
 from raftstorm.harness.plugins.fault import kind_names
 from raftstorm.harness.plugins.forms import ops_per_key, select_forms
 from raftstorm.harness.plugins.system import Registers, System, Traits, traits
+from raftstorm.harness.provenance.run_description import repository_root
 from raftstorm.harness.run.capacity import capacity_warnings
 from raftstorm.harness.scenarios.options import (
     check_scenarios,
@@ -58,6 +61,8 @@ from raftstorm.results.storage.masking import has_mask, known_secrets
 CLOCK_WORKLOADS_MIN_S: Final = 20
 CLOCK_WORKLOADS_MIN_RATE: Final = 100
 """In a shorter or slower run, too few locks would change hands, and the verdict would be unknown."""
+OTHER_NODE_OPTIONS: Final = ("node-source", "node-command", "server", "compose", "opens")
+"""With any of these, the user has chosen what the nodes run."""
 ATTRIBUTE_USERS: Final[Mapping[str, tuple[type, ...]]] = {
     "at_least_once": (session.Sets, session.Queues, session.Streams),
     "idempotent": (session.Sets,),
@@ -79,7 +84,29 @@ def prepare_plan(options: Mapping[str, Any]) -> tuple[Plan, str]:
     session.check(plan.workloads, plan.system, plan.experiment.read_mode)
     node_loader.check(plan.experiment)
     notices = [notice, durability_notice(plan), *_unused_attributes(plan), *capacity_warnings(plan.experiment)]
+    if plan.script is not None and plan.script.warning:
+        notices.append(warning(plan.script.warning))
     return plan, "\n".join(filter(None, notices))
+
+
+def plan_with(options: Mapping[str, Any], overrides: Mapping[str, Any]) -> tuple[Plan, str]:
+    return prepare_plan(override(options, overrides))
+
+
+def own_node(options: Mapping[str, Any], folder: Path) -> dict[str, Any]:
+    """Returns the option `node-source` if `options` name no node, and the repository around `folder` has its own.
+
+    Whoever keeps a copy of the installed node wants to test it. A replay keeps the node of its recording."""
+    if any(options.get(name) for name in OTHER_NODE_OPTIONS):
+        return {}
+    system = plugins.load("system", plugins.register_system(options.get("system", OPTIONS["system"].default)))
+    installed = traits(system).source_directory
+    if installed is None:
+        return {}
+    own = (repository_root(folder) or folder.resolve()) / installed.name
+    if own.resolve() == installed.resolve() or not any(own.glob("*.py")):
+        return {}
+    return {"node-source": os.path.relpath(own)}
 
 
 def _requested_backend(options: Mapping[str, Any], *, has_image: bool) -> str:
@@ -102,7 +129,7 @@ def _unused_attributes(plan: Plan) -> Iterator[str]:
     for name, protocols in ATTRIBUTE_USERS.items():
         is_set = any(name in vars(each) for each in own_classes) and getattr(client, name) != getattr(Traits(), name)
         if is_set and needed.isdisjoint(protocols):
-            yield f"warning: {name} has no effect on the workloads of this run ({', '.join(plan.experiment.workload)})."
+            yield warning(f"{name} has no effect on the workloads of this run ({', '.join(plan.experiment.workload)}).")
 
 
 def build_experiment(*layers: Mapping[str, Any]) -> Experiment:

@@ -29,6 +29,7 @@ class ScenarioList(FaultSource):
     """Plays the scenarios without load. A short load follows, so that every workload can be checked."""
 
     has_fixed_length = False
+    checks_invariants = True
 
     def __init__(self, main: MainPhase) -> None:
         super().__init__(main)

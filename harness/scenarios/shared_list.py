@@ -14,8 +14,6 @@ from typing import NamedTuple
 
 import msgspec
 
-from raftstorm.checkers.raft.scenario_log import Play
-
 
 class Learnt(msgspec.Struct):
     """What the clusters of a command have found out about their set-up, so that a later one need not do so again."""
@@ -40,8 +38,6 @@ class ListState(msgspec.Struct):
     playing: set[str] = set()
     """The runs that have begun to play, and may take further scenarios."""
     dismissed: set[str] = set()
-    unprinted: list[Play] = []
-    """What has ended on the clusters that have no display."""
 
 
 class SharedList(NamedTuple):
@@ -69,7 +65,3 @@ class SharedList(NamedTuple):
                 state.playing.add(self.run)
                 state.owners.setdefault(scenario, self.run)
             return state.owners.get(scenario) == self.run
-
-    def report(self, play: Play) -> None:
-        with self.edit() as state:
-            state.unprinted.append(play.brief)

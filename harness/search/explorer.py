@@ -7,8 +7,8 @@ from itertools import count, islice
 from typing import Any, Protocol
 
 from raftstorm.checkers.verdict import Verdict
+from raftstorm.harness.batch.executors import T
 from raftstorm.harness.batch.progress import BatchProgress
-from raftstorm.harness.batch.runner import T
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.options.experiment import Experiment
 from raftstorm.harness.search.search_store import SearchStore

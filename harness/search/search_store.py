@@ -11,7 +11,7 @@ runs/             the failing runs, and on real nodes the inconclusive ones
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -43,8 +43,6 @@ class SearchSettings(msgspec.Struct, kw_only=True, frozen=True):
     """The options that the search chooses for each run."""
     real: bool = False
     """True for a search of real nodes."""
-    max_jobs: int | None = None
-    """The most clusters that the search may choose to run on one machine. A nightly run sets it."""
     had_other_simulator: bool = False
     """True if its first runs cannot be repeated from their seeds."""
     signatures: dict[str, str] | None = None
@@ -91,7 +89,10 @@ class SearchStore:
         return path if (path / "verdict.json").exists() else None
 
 
-def create_search(folder: Path, settings: SearchSettings) -> SearchStore:
+def create_search(
+    folder: Path, settings: SearchSettings, outcomes: Sequence[Outcome] = (), reductions: Sequence[Reduction] = ()
+) -> SearchStore:
+    """The search begins with the `outcomes` and `reductions` of earlier ones, as if they were its own."""
     try:
         folder.mkdir(parents=True)
     except FileExistsError as error:
@@ -103,7 +104,14 @@ def create_search(folder: Path, settings: SearchSettings) -> SearchStore:
     signatures = sign(normalize(settings.options))
     settings = msgspec.structs.replace(settings, signatures=signatures)
     write_atomically(folder / SETTINGS_FILE, msgspec.json.format(msgspec.json.encode(settings), indent=1) + b"\n")
-    return SearchStore(folder, settings)
+    store = SearchStore(folder, settings)
+    if outcomes or reductions:
+        with store.journal, store.reductions:
+            for outcome in outcomes:
+                store.journal.append(outcome)
+            for reduction in reductions:
+                store.reductions.append(reduction)
+    return store
 
 
 def list_searches(root: Path) -> list[Path]:

@@ -20,7 +20,7 @@ import msgspec
 from raftstorm.harness.control_socket.server import ControlServer, wait_until_idle
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.options.plan import Plan
-from raftstorm.harness.progress import Display, Progress
+from raftstorm.harness.progress import Display
 from raftstorm.harness.provenance.run_description import identify_system
 from raftstorm.harness.schedules import write_script
 from raftstorm.harness.time_travel.reopen_at_anomaly import reopen_request
@@ -35,14 +35,11 @@ MAX_MESSAGE_BYTES: Final = 64 * 1024 * 1024
 
 
 class VirtualSession:
-    """Records a simulated live run, as `Runner` does for real nodes."""
+    """Records a simulated live run."""
 
-    def __init__(
-        self, plan: Plan, folder: RunFolder, progress: Progress, display: Display, control: ControlServer
-    ) -> None:
+    def __init__(self, plan: Plan, folder: RunFolder, display: Display, control: ControlServer) -> None:
         self._plan = plan
         self._folder = folder
-        self._progress = progress
         self._display = display
         self._control = control
         self._writer: asyncio.StreamWriter | None = None
@@ -52,18 +49,13 @@ class VirtualSession:
         self._stopping: asyncio.Task[Any] | None = None
         self._phase = ""
         self._ending = False
-        self.stopped = False
-        self.run: dict[str, Any] | None = None
-        """Always None, because the simulator process writes run.json."""
 
-    @property
-    def recording(self) -> bool:
-        return self._writer is not None
-
-    def stop(self) -> None:
-        """Stops the run gracefully."""
-        self.stopped = True
+    def stop(self) -> bool:
+        """Stops the run gracefully. Returns False if it has not begun."""
+        if self._writer is None:
+            return False
         self._stopping = start_background(self._execute(["stop"]), name="stop")
+        return True
 
     async def record(self) -> None:
         """Runs the simulator process to its end. Raises CannotRun if it exits early."""
@@ -148,7 +140,7 @@ class VirtualSession:
             self._control.publish(event)
         elif event["text"] != self._phase:  # a rewind repeats the phase
             self._phase = event["text"]
-            self._progress.begin(self._phase)
+            self._display.progress.begin(self._phase)
             self._control.enter_phase(self._phase)
 
     async def _request(self, message: Any) -> dict[str, Any]:

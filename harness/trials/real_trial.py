@@ -3,17 +3,14 @@
 from __future__ import annotations
 
 import asyncio
-import gc
-import os
 import shutil
-import signal
 import time
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from pathlib import Path
 from secrets import token_hex
-from typing import Any, ClassVar, Final, NamedTuple, Self
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
@@ -21,20 +18,17 @@ from raftstorm.checkers.faults.outcomes import Obstacle
 from raftstorm.checkers.promises import were_checked
 from raftstorm.checkers.raft.scenario_log import NAME as SCENARIOS
 from raftstorm.checkers.verdict import Result, Verdict
-from raftstorm.harness import plugins
-from raftstorm.harness.backends.search_cache import BUILDS_VARIABLE, shared_between_runs
-from raftstorm.harness.batch.machine_load import CpuMeter, CpuUse
+from raftstorm.harness.backends.search_cache import SEARCH_CACHE
 from raftstorm.harness.checking.missing_files import require_intact
 from raftstorm.harness.checking.online_checker_process import run_online_checker
-from raftstorm.harness.errors import BadInput, CannotRun, FixedClock, PluginError, RaftstormError, WrongGuess
-from raftstorm.harness.interrupts import abort_on_signal
+from raftstorm.harness.errors import BadInput, FixedClock, WrongGuess
 from raftstorm.harness.nemesis.schedule import Condition
 from raftstorm.harness.options.experiment import Experiment
 from raftstorm.harness.options.loading import override
 from raftstorm.harness.options.plan import Plan
 from raftstorm.harness.options.plugin_selection import ALL, NONE
-from raftstorm.harness.progress import Progress
-from raftstorm.harness.run import dispatch
+from raftstorm.harness.progress import MAIN, Display, Progress
+from raftstorm.harness.run import execute
 from raftstorm.harness.run.planning import prepare_plan
 from raftstorm.harness.schedules import Script, write_script
 from raftstorm.harness.trials.episode_schedule import Episode, compile_episodes
@@ -54,17 +48,11 @@ from raftstorm.results.analysis.likeness import (
     is_same,
 )
 from raftstorm.results.analysis.same_failure import sightings_in
-from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.store import RunFolder, create, make_folder, write_atomically
 from raftstorm.results.storage.stored_verdict import decode_verdict
 
-SIGNALS_FILE: Final = "signals"
-"""Has one character for each interrupt that the runs should act on: the first stops them, and the second aborts."""
-OUT_OF_TIME_FILE: Final = "out-of-time"
-"""Once it exists, the runs end their main phases, and then finish as usual."""
-CHECKING: Final = "checking"
 _UNAVAILABLE_KINDS: Final = "unavailable kinds of fault"
-"""A key in `RealTrial.cache`."""
+"""A key in the cache of a search."""
 _RELOCATED: Final = ("compose", "system")
 """The options that name files, which a Dask worker has in another place."""
 
@@ -73,7 +61,6 @@ _RELOCATED: Final = ("compose", "system")
 class RealTrial:
     """The plan of one run, as it is sent to a worker process."""
 
-    needs_process: ClassVar[bool] = True
     experiment: Experiment
     """The options that all runs share, with this run's seed, and once it is submitted, its schedule and directory."""
     options: Mapping[str, Any]
@@ -97,10 +84,6 @@ class RealTrial:
     """Where a trial of the shrinker is stored. A run of the search itself has none."""
     ends_at: ObservedFailure | None = None
     """The main phase ends as soon as the history has an anomaly of this kind."""
-    mailbox: Path | None = None
-    """A directory that the search shares with the runs on its own machine."""
-    cache: dict[str, Any] | None = field(default=None, repr=False)
-    """What earlier runs on this machine have computed (search_cache.py). The run adds to it."""
 
     @property
     def is_for_shrinker(self) -> bool:
@@ -110,141 +93,92 @@ class RealTrial:
         return Outcome(number=self.number, seed=self.experiment.seed or 0, choices=dict(self.choices), **fields)
 
 
-class TrialStatus(msgspec.Struct, omit_defaults=True):
-    phase: str = "starting"
-    notices: list[str] = []
-    is_building: bool = False
-
-
 class TrialResult(NamedTuple):
     outcome: Outcome | None
     """None if the run was stopped without a verdict, because the search no longer needs it."""
     tested: Mapping[str, Any] | None = None
-    cpu: CpuUse | None = None
-    notices: tuple[str, ...] = ()
-    cache: dict[str, Any] | None = None
 
 
-@dataclass
-class _Mailbox:
-    """The display of a run. It passes the run's status to the search, and the search's interrupts to the run."""
+class _EarlyEnd:
+    """Checks the history during the main phase, and ends that at a failure. The final reads have the last word."""
 
-    trial: RealTrial
-    progress: Progress = field(default_factory=Progress)
-    notices: list[str] = field(default_factory=list)
-    _posted: bytes = b""
-    _signals: int = 0
-    _checker: asyncio.Task[None] | None = None
-    has_ended_early: bool = False
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        pass
-
-    def echo(self, text: str) -> None:
-        self.notices.append(text)
-
-    def _watch(self, failure: Failure) -> None:
-        """Checks the history during the main phase. The final reads still follow, and have the last word."""
-
-        def on_event(event: Mapping[str, Any]) -> None:
-            self.has_ended_early = self.progress.is_out_of_time = "kind" in event
-
-        if self.progress.phase == "main" and self._checker is None:
-            folder = RunFolder(Path(self.trial.experiment.results, str(self.trial.experiment.name)))
-            with suppress(RuntimeError):  # an aborted run has no event loop any more
-                self._checker = asyncio.get_running_loop().create_task(
-                    run_online_checker(folder, on_event, failure.kind)
-                )
-        elif self.progress.phase != "main" and self._checker and not self._checker.cancelling():
-            self._checker.cancel()
+    def __init__(self, folder: RunFolder, failure: Failure, progress: Progress) -> None:
+        self._folder = folder
+        self._failure = failure
+        self._progress = progress
+        self._checker: asyncio.Task[None] | None = None
+        self.has_happened = False
 
     def refresh(self) -> None:
-        target = self.trial.ends_at
-        if target and target.failure.workload and repr(target) not in (self.trial.cache or {}):
-            self._watch(target.failure)
-        if (directory := self.trial.mailbox) is None:
-            return
-        with suppress(OSError, StoreError):
-            status = msgspec.json.encode(TrialStatus(self.progress.phase, self.notices, self.progress.is_building))
-            if status != self._posted:
-                write_atomically(directory / str(self.trial.number), status)
-                self._posted = status
-            if not self.trial.is_for_shrinker:
-                self.progress.is_out_of_time = (directory / OUT_OF_TIME_FILE).exists()
-            if (directory / SIGNALS_FILE).stat().st_size > self._signals:
-                self._signals += 1
-                if self._signals > 1 or self.progress.phase != CHECKING:  # any signal aborts a check
-                    os.kill(os.getpid(), signal.SIGTERM)
+        if self._progress.phase == MAIN and self._checker is None:
+            with suppress(RuntimeError):  # an aborted run has no event loop any more
+                loop = asyncio.get_running_loop()
+                self._checker = loop.create_task(run_online_checker(self._folder, self._on_event, self._failure.kind))
+        elif self._progress.phase != MAIN and self._checker and not self._checker.cancelling():
+            self._checker.cancel()
+
+    def _on_event(self, event: Mapping[str, Any]) -> None:
+        self.has_happened = self._progress.is_out_of_time = "kind" in event
 
 
-def execute_trial(trial: RealTrial) -> TrialResult:
+def execute_trial(trial: RealTrial, display: Display) -> TrialResult:
     """Executes a run, and keeps its directory only if it needs a closer look.
 
     Raises RaftstormError if the run cannot start."""
-    os.setpgid(0, 0)  # Ctrl-C goes to the search alone, which passes it on
-    if trial.mailbox:  # the cache reaches other runs only once this one has ended
-        os.environ.setdefault(BUILDS_VARIABLE, str(trial.mailbox))
-    try:
-        with shared_between_runs(trial.cache):
-            return _execute(trial)
-    except CannotRun as error:  # its subclasses cannot all be rebuilt in another process
-        raise CannotRun(str(error)) from None
-    except Exception as error:
-        # Only the traceback shows whether a plug-in raised the error, and it is lost on the way to the search.
-        if isinstance(error, RaftstormError) or not plugins.raised_by_plugin(error):
-            raise
-        raise PluginError(f"Error in a plug-in: {plugins.describe(error)}.") from None
-    finally:
-        gc.collect()  # a history is full of cycles, and this process seldom collects its oldest objects by itself
+    cache = SEARCH_CACHE.get()
+    return _execute(trial, display, {} if cache is None else cache)
 
 
-def _execute(trial: RealTrial) -> TrialResult:
-    trial = _without_unavailable_faults(trial)
+def _execute(trial: RealTrial, display: Display, cache: dict[str, Any]) -> TrialResult:
+    """`cache` has what earlier trials have found out, and this one adds to it."""
+    trial = _without_faults(trial, cache.get(_UNAVAILABLE_KINDS, set()))
     started_s = time.monotonic()
-    meter = CpuMeter()
-    display = _Mailbox(trial)
     plan = plan_trial(trial)
     root, name = Path(trial.experiment.results), str(trial.experiment.name)
     shutil.rmtree(root / name, ignore_errors=True)  # it holds only the schedule, or an attempt that was killed
     folder = create(root, name)
     plan = replace(plan, cluster_name=f"{name}-{token_hex(2)}")  # another search may have the same seed
     plan = replace(plan, keeps_sources=trial.is_for_shrinker)
+    target, early_end = trial.ends_at, None
+    if target and target.failure.workload and repr(target) not in cache:
+        early_end = _EarlyEnd(folder, target.failure, display.progress)
+    display.progress.on_refresh = early_end.refresh if early_end else bool
 
     try:
-        with abort_on_signal():
-            verdict, interrupted = dispatch.execute(plan, folder, display.progress, display)
-            outcome = _classify(trial, verdict, folder)
+        record = execute.execute_run(plan, folder, display)
     except KeyboardInterrupt:
-        outcome, interrupted = trial.outcome(verdict=Verdict.UNKNOWN), True
+        folder.discard()
+        return TrialResult(None)
     except FixedClock:
         is_users_choice = ALL not in trial.options.get("nemesis", [ALL])
-        if is_users_choice or _UNAVAILABLE_KINDS in (trial.cache or {}):
+        if is_users_choice or _UNAVAILABLE_KINDS in cache:
             raise
-        clock_kinds = {name for name, kind in plan.kinds.items() if kind.needs == "clocks"}
-        return _execute(replace(trial, cache={**(trial.cache or {}), _UNAVAILABLE_KINDS: clock_kinds}))
+        cache[_UNAVAILABLE_KINDS] = {name for name, kind in plan.kinds.items() if kind.needs == "clocks"}
+        return _execute(trial, display, cache)
     except BadInput as error:
         if not isinstance(error.__context__, WrongGuess) or "services" in trial.choices:
             raise
-        return _execute(_for_services(trial, error.__context__.services))
+        return _execute(_for_services(trial, error.__context__.services), display, cache)
+
+    has_ended_early = early_end is not None and early_end.has_happened and not record.was_interrupted
     if (
-        trial.ends_at
-        and display.has_ended_early
-        and not interrupted
-        and not any(is_same(trial.ends_at, seen, Repeats.TEST) for seen in sightings_in(decode_verdict(verdict)))
+        target
+        and has_ended_early
+        and not any(is_same(target, seen, Repeats.TEST) for seen in sightings_in(record.details))
     ):
         # Another bug looks alike at first, as when a missing value comes back. So trials now run to their end.
-        return _execute(replace(trial, cache={**(trial.cache or {}), repr(trial.ends_at): "looks like another"}))
+        cache[repr(target)] = "looks like another"
+        display.progress.is_out_of_time = False
+        return _execute(trial, display, cache)
+    outcome = _classify(trial, record.content, folder)
     # A run that has overrun the time limit may have met a slow recovery, so it is kept even without a verdict.
     is_of_use = outcome.reach is not None and (outcome.verdict is Verdict.VALID or display.progress.is_out_of_time)
-    if interrupted and outcome.verdict is not Verdict.INVALID and not is_of_use:
+    if record.was_interrupted and outcome.verdict is not Verdict.INVALID and not is_of_use:
         folder.discard()
         return TrialResult(None)
 
     outcome = msgspec.structs.replace(outcome, wall_s=round(time.monotonic() - started_s, 3))
-    result = TrialResult(outcome, folder.info().tested or None, meter.read(), tuple(display.notices), trial.cache)
+    result = TrialResult(outcome, folder.info().tested or None)
     if is_unremarkable(outcome) and not outcome.expected:
         folder.discard()
     return result
@@ -261,8 +195,7 @@ def _for_services(trial: RealTrial, services: Sequence[str]) -> RealTrial:
     return replace(_with_episodes(trial, episodes), choices={**trial.choices, "services": services}, cells=cells)
 
 
-def _without_unavailable_faults(trial: RealTrial) -> RealTrial:
-    unavailable = (trial.cache or {}).get(_UNAVAILABLE_KINDS, set())
+def _without_faults(trial: RealTrial, unavailable: set[str]) -> RealTrial:
     possible = [each for each in trial.episodes if unavailable.isdisjoint(fault.kind for fault in each.faults)]
     return _with_episodes(trial, possible) if len(possible) < len(trial.episodes) else trial
 

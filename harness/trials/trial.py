@@ -23,7 +23,8 @@ from raftstorm.checkers.history import History, decode
 from raftstorm.checkers.limits import Limit
 from raftstorm.checkers.raft.scenario_log import Play
 from raftstorm.checkers.verdict import Result, Verdict, merge
-from raftstorm.harness.batch.runner import BatchRunner, Executor, WorkerDied
+from raftstorm.harness.batch.executors import Executor, WorkerDied
+from raftstorm.harness.batch.pool import Pool
 from raftstorm.harness.checking.stored_run import check_run
 from raftstorm.harness.checking.verdict_json import serialize_anomalies
 from raftstorm.harness.errors import BadInput, RaftstormError
@@ -233,11 +234,11 @@ def groups_of(findings: Iterable[Finding]) -> list[FailureGroup]:
     ]
 
 
-TrialRunner = BatchRunner[Trial, Outcome]
+TrialRunner = Pool[Trial, Outcome]
 
 
 def trial_runner(executor: Executor) -> TrialRunner:
-    return BatchRunner(executor, run_trial, outcome_of_dead_worker)
+    return Pool(executor, run_trial, outcome_of_dead_worker)
 
 
 def outcome_of_dead_worker(trial: Trial, error: RaftstormError) -> Outcome:

@@ -42,7 +42,7 @@ from raftstorm.harness.backends.docker.cluster import DockerCluster, NodeSpec, i
 from raftstorm.harness.backends.docker.published_ports import wait_published
 from raftstorm.harness.backends.docker.shared_fuse_mounts import create_shared_mount
 from raftstorm.harness.backends.uncancellable_tasks import gather_all, in_thread
-from raftstorm.harness.errors import CannotRun, HelperFailed, PluginError, StartFailed
+from raftstorm.harness.errors import CannotRun, HelperFailed, PluginError, StartFailed, warning
 from raftstorm.harness.plugins.backend import ClientProbe, FileContent, ServerSetup, StartHook
 from raftstorm.harness.plugins.node import Address, Node
 from raftstorm.harness.plugins.node.capabilities import Capabilities
@@ -195,9 +195,9 @@ class ComposeCluster(DockerCluster):
 
     async def down(self) -> None:
         try:
-            if self._firewall_holders and (warning := await self.describe_blocked()):
-                log.warning("%s", warning)
-                self._notify(f"warning: {warning}")
+            if self._firewall_holders and (blocked := await self.describe_blocked()):
+                log.warning("%s", blocked)
+                self._notify(warning(blocked))
         finally:
             self._firewall_holders = {}
             await super().down()
@@ -439,12 +439,12 @@ class ComposeCluster(DockerCluster):
         for name in sorted(project.others.keys() - project.services.keys()):
             yield f"{name} is {project.others[name]}"  # such as "left out by --services"
         for override in project.unread_overrides:
-            yield f"warning: {override} is not read, unlike under Compose: add it to --compose-override"
+            yield warning(f"{override} is not read, unlike under Compose: add it to --compose-override")
         yield from outbound.notices(project, self._firewalled)
         if self._faulty_disks and self._diskless:
             yield f"without a data directory, so that a power failure is a kill: {', '.join(self._diskless)}"
         if project.unset_variables:
-            yield f"warning: {project.path} uses unset variables: {', '.join(project.unset_variables)}"
+            yield warning(f"{project.path} uses unset variables: {', '.join(project.unset_variables)}")
         if copied := sorted({path for name in project.services for path in self._volumes.copied_directories(name)}):
             yield f"services start with private copies of {', '.join(copied)}"
 
@@ -457,7 +457,7 @@ class ComposeCluster(DockerCluster):
         selected = {entry.port for entry in self._project.selected.values() if entry.port}
         declared = self._traits.client_ports
         if selected and declared and selected.isdisjoint(declared) and not self._traits.protocol_ports:
-            yield f"warning: the port {min(selected)} in `services` overrides {declared[0]} in `client_ports`"
+            yield warning(f"the port {min(selected)} in `services` overrides {declared[0]} in `client_ports`")
 
     def _address_pools(self) -> IPAMConfig | None:
         pools = []

@@ -15,7 +15,7 @@ from raftstorm.harness.backends.compose.container import ServiceContainer
 from raftstorm.harness.backends.compose.project import Project
 from raftstorm.harness.backends.compose.service_definition import Service
 from raftstorm.harness.backends.compose.software import settings
-from raftstorm.harness.errors import CannotRun
+from raftstorm.harness.errors import CannotRun, warning
 from raftstorm.harness.plugins.node.layout import IMAGE
 from raftstorm.results.storage.masking import mask
 
@@ -84,7 +84,7 @@ def notices(project: Project, blocked_names: Collection[str]) -> Iterator[str]:
     blocked = [service for name in blocked_names for service in project.network_group(name)]
     unblocked = [service for service in _networked_services(project) if service not in blocked]
     if hosts := outside_hosts(unblocked, project.host_names):
-        yield f"warning: services can reach {format_hosts(hosts)}, because block-outbound is false"
+        yield warning(f"services can reach {format_hosts(hosts)}, because block-outbound is false")
     if hosts := outside_hosts(blocked, project.host_names):
         yield f"outside hosts that are blocked: {format_hosts(hosts)}"
 

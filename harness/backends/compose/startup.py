@@ -11,7 +11,7 @@ from typing import Final, Literal
 from raftstorm.harness.backends.compose.container import POLL_INTERVAL_S, ServiceContainer
 from raftstorm.harness.backends.compose.service_definition import COMPLETED, HEALTHY
 from raftstorm.harness.backends.docker.cluster import SSH_PORT
-from raftstorm.harness.errors import BadInput, ServerEnded, StartFailed
+from raftstorm.harness.errors import BadInput, ServerEnded, StartFailed, warning
 from raftstorm.harness.plugins.backend import ClientProbe, ProbeResult, StartHook
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.shell.sockets import read_sockets
@@ -102,7 +102,7 @@ class Startup:
             raise error
         if name not in self._failed:
             self._failed.add(name)
-            self._notify(f"warning: an optional dependency failed. {error}")
+            self._notify(warning(f"an optional dependency failed. {error}"))
 
     async def wait_started(self) -> None:
         for name in self._nodes:
@@ -120,7 +120,7 @@ class Startup:
                 self._notify(f"waiting for {name} to finish")
             await asyncio.sleep(2 * POLL_INTERVAL_S)
         if code:
-            self._notify(f"warning: {await self._error(name, f'exited with code {code}')}")
+            self._notify(warning(str(await self._error(name, f"exited with code {code}"))))
 
     async def _bring_up(self, name: str) -> None:
         for dependency, condition in self._containers[name].service.depends_on.items():

@@ -74,6 +74,14 @@ class DockerBackend(Backend):
         return diagnose()
 
     @classmethod
+    def remove_crashed(cls) -> None:
+        from raftstorm.harness.backends.docker.cleanup import clean_crashed
+        from raftstorm.harness.backends.docker.engine import connect
+
+        with closing(connect()) as client:
+            clean_crashed(client)
+
+    @classmethod
     def clean(cls, *, force: bool, images: bool, inventory: str | None) -> Cleanup:
         from raftstorm.harness.backends.docker.cleanup import clean
 

@@ -51,7 +51,7 @@ from raftstorm.harness.backends.docker.published_ports import (
 from raftstorm.harness.backends.docker.resource_limits import ContainerLimits
 from raftstorm.harness.backends.owner_process import owner, user
 from raftstorm.harness.backends.uncancellable_tasks import gather_all, in_thread
-from raftstorm.harness.errors import CannotRun, ControlError, DiskUnusable, HelperFailed, NameTaken
+from raftstorm.harness.errors import CannotRun, ControlError, DiskUnusable, HelperFailed, NameTaken, OutOfCapacity
 from raftstorm.harness.plugins.backend import Cluster
 from raftstorm.harness.plugins.node import Address, Node
 from raftstorm.harness.plugins.node.capabilities import Capabilities
@@ -62,6 +62,8 @@ from raftstorm.harness.shell.connection_faults import ShellResets
 from raftstorm.harness.shell.disk_faults import wait_for_disk
 from raftstorm.harness.world import World
 
+NO_FREE_SUBNET: Final = ("non-overlapping IPv4 address pool", "address pools have been fully subnetted")
+"""How older and newer engines refuse a network once their address pools, of about 30 subnets, are used up."""
 CONTROL_CHANNELS: Final = 32
 """The concurrent commands per node. Each armed trigger occupies one."""
 SSH_PORT: Final = 22
@@ -258,6 +260,8 @@ class DockerCluster(Cluster):
         except CannotRun as error:
             if isinstance(error.__cause__, docker.errors.APIError) and error.__cause__.status_code == 409:
                 raise NameTaken(self._name) from error
+            if any(words in str(error.__cause__) for words in NO_FREE_SUBNET):
+                raise OutOfCapacity(str(error)) from error
             raise
         self._owns_name = True
 

@@ -61,6 +61,10 @@ class LocalBackend(Backend):
         yield leftovers_row("local leftovers", [folder.name for folder in run_directories.abandoned()])
 
     @classmethod
+    def remove_crashed(cls) -> None:
+        run_directories.remove_all(run_directories.crashed())
+
+    @classmethod
     def clean(cls, *, force: bool, images: bool, inventory: str | None) -> Cleanup:
         in_use = run_directories.in_use()
         names = run_directories.remove_all(run_directories.abandoned() + (in_use if force else []))

@@ -30,8 +30,7 @@ from raftstorm.harness.batch.dask.payload import (
     pack_project,
     unpack_run,
 )
-from raftstorm.harness.batch.local_executors import ThreadExecutor
-from raftstorm.harness.batch.runner import IS_CANCELLED, Executor, R, T, WorkerDied
+from raftstorm.harness.batch.executors import IS_CANCELLED, Executor, R, T, WaitingExecutor, WorkerDied
 from raftstorm.harness.errors import BadInput, CannotRun
 from raftstorm.harness.options.experiment import Experiment
 from raftstorm.harness.options.plan import create_plan
@@ -232,8 +231,10 @@ class DaskCluster:
         return now_s - self._last_seen_s[host] > OFFLINE_AFTER_S
 
 
-class _DaskExecutor(ThreadExecutor):
+class _DaskExecutor(WaitingExecutor):
     """An executor that runs tasks on a Dask cluster, with one local thread waiting for each task."""
+
+    is_remote = True
 
     def __init__(self, cluster: DaskCluster, capacity: int, machines: int) -> None:
         super().__init__(capacity)

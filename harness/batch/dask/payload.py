@@ -20,7 +20,7 @@ from zipfile import ZIP_DEFLATED, ZipFile
 
 import msgspec
 
-from raftstorm.harness.batch.runner import R, T
+from raftstorm.harness.batch.executors import R, T
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.options.experiment import Experiment, run_command
 from raftstorm.harness.plugins import system_loader

@@ -1,24 +1,29 @@
-"""The code that runs on a Dask worker. Tasks that compute use child processes: threads would share one core."""
+"""The code that runs on a Dask worker. Tasks use child processes: threads would share one core, and get no signals."""
 
 from __future__ import annotations
 
 import asyncio
+import os
 from collections.abc import Callable
+from concurrent.futures import wait
 from contextlib import suppress
+from dataclasses import replace
 from functools import cache
 from hashlib import sha256
 from importlib.resources import files
 from multiprocessing import current_process
 from pathlib import Path
-from tempfile import TemporaryDirectory
-from typing import Final, NamedTuple
+from tempfile import TemporaryDirectory, mkdtemp
+from typing import Any, Final, NamedTuple
 
 from distributed import get_worker
 
+from raftstorm.harness.backends.search_cache import BUILDS_VARIABLE
 from raftstorm.harness.backends.selection import installed_backends
+from raftstorm.harness.batch.cluster_pool import remove_crashed_clusters
 from raftstorm.harness.batch.dask.payload import Request, Response, pack_run
-from raftstorm.harness.batch.local_executors import ProcessExecutor
-from raftstorm.harness.batch.runner import IS_CANCELLED, R, T
+from raftstorm.harness.batch.executors import TICK_S, Executor, ProcessExecutor, R, T, WorkerDied
+from raftstorm.harness.batch.mailbox import ClusterCall, Mailbox, Order
 from raftstorm.harness.errors import CannotRun
 
 PACKAGES: Final = ("checkers", "results", "harness", "workloads", "node_image")
@@ -65,17 +70,31 @@ def execute(function: Callable[[T], R], request: Request[T]) -> Response[R]:
     scratch = Path(worker.local_directory)  # Dask cleans this up even if the process is killed
     with TemporaryDirectory(dir=scratch) as folder:
         task = request.unpack(Path(folder), scratch)
-        if task.experiment.simulated or getattr(task, "needs_process", False):
-            result = _simulators(worker.state.nthreads).submit(function, task).result()
-        else:
+        workers = _worker_processes(worker.state.nthreads, scratch)
+        if isinstance(function, ClusterCall):
             dask_task = worker.state.tasks[worker.get_current_task()]
-            IS_CANCELLED.set(lambda: dask_task.state == "cancelled")
-            result = function(task)
+            call = replace(function, mailbox=Mailbox(Path(folder), "task"))
+            result = _run_cluster_task(workers, call, task, lambda: dask_task.state == "cancelled")
+        else:
+            result = workers.submit(function, task).result()
         return Response(result, pack_run(task.experiment))
 
 
+def _run_cluster_task(workers: Executor, call: ClusterCall[T, Any], task: T, is_cancelled: Callable[[], bool]) -> Any:
+    assert call.mailbox is not None
+    future = workers.submit(call, task)
+    while not wait([future], TICK_S).done:
+        if is_cancelled():
+            call.mailbox.give(Order.ABORT)
+            workers.abandon(future)
+    if isinstance(future.exception(), WorkerDied):
+        remove_crashed_clusters(task.experiment)
+    return future.result()
+
+
 @cache
-def _simulators(count: int) -> ProcessExecutor:
+def _worker_processes(count: int, scratch: Path) -> ProcessExecutor:
     # A worker under a nanny is a daemon, which may not have children because they could outlive it. Ours do not.
     current_process().daemon = False
+    os.environ.setdefault(BUILDS_VARIABLE, mkdtemp(dir=scratch))  # the notes must outlast each task's directory
     return ProcessExecutor(count)

@@ -24,7 +24,16 @@ import msgspec
 from raftstorm.checkers.faults.effects import Effect
 from raftstorm.harness import plugins
 from raftstorm.harness.backends.uncancellable_tasks import gather_all
-from raftstorm.harness.errors import CannotRun, DiskUnusable, FixedClock, NameTaken, StartFailed, WrongGuess
+from raftstorm.harness.errors import (
+    CannotRun,
+    DiskUnusable,
+    FixedClock,
+    NameTaken,
+    OutOfCapacity,
+    StartFailed,
+    WrongGuess,
+    warning,
+)
 from raftstorm.harness.nemesis.clock import FAULT as CLOCK
 from raftstorm.harness.nemesis.power import FAULT as POWER
 from raftstorm.harness.on_nodes.server_processes import DEPLOYED
@@ -42,7 +51,7 @@ from raftstorm.harness.plugins.system import (
     UsesAllNodes,
     traits,
 )
-from raftstorm.harness.progress import Display, Progress
+from raftstorm.harness.progress import Display
 from raftstorm.harness.run.default_disks import fault_keyword, has_default_disks
 from raftstorm.harness.run.real import tcpdump
 from raftstorm.harness.run.real.crash_points import recording_crash_points
@@ -74,7 +83,6 @@ class Deployment:
     """Once the cluster is up, it has the topology that was observed."""
     name: str
     display: Display
-    progress: Progress
     phase: Phase
     folder: RunFolder | None = None
     """Where to keep the logs if the cluster fails to start."""
@@ -90,9 +98,9 @@ class Deployment:
         def note(detail: str) -> None:
             if cancelled.is_set():
                 raise CannotRun("Building the node image was interrupted.")
-            self.progress.note(detail)
+            self.display.progress.note(detail)
 
-        self.progress.is_building = True
+        self.display.progress.is_building = True
         try:
             with self.phase(phase):
                 return await asyncio.to_thread(build, note)
@@ -100,7 +108,7 @@ class Deployment:
             cancelled.set()
             raise
         finally:
-            self.progress.is_building = False
+            self.display.progress.is_building = False
 
 
 class FirstStart:
@@ -195,7 +203,7 @@ async def _deploy(deployment: Deployment, system: System) -> AsyncIterator[Clust
     is_interactive = plan.experiment.interactive
     may_upgrade = is_interactive or any_declares(plan.kinds.values(), Effect.CHANGES_VERSION)
     if plan.experiment.upgrade_to is not None and not may_upgrade:
-        deployment.display.echo("warning: no fault of this run upgrades a node, so --upgrade-to has no effect")
+        deployment.display.echo(warning("no fault of this run upgrades a node, so --upgrade-to has no effect"))
     first_start = FirstStart(system, plan.topology.client_nodes)
     probes = ClientProbes(system)
     probe = None if deployment.correction else probes.probe  # only the first start checks the guesses
@@ -222,7 +230,7 @@ async def _deploy(deployment: Deployment, system: System) -> AsyncIterator[Clust
         if isinstance(error, StartFailed):
             await _add_blocked_connections(error, cluster)
         has_reached_servers = bool(cluster.nodes) or plan.backend.provides_servers
-        is_about_cluster = isinstance(error, WrongGuess | NameTaken)
+        is_about_cluster = isinstance(error, WrongGuess | NameTaken | OutOfCapacity)
         may_be_disk = isinstance(error, DiskUnusable) or (has_reached_servers and not is_about_cluster)
         if may_be_disk and deployment.may_drop_disks and has_default_disks(plan):
             keep = False  # the next attempt needs the name
@@ -241,7 +249,7 @@ async def _tear_down(deployment: Deployment, system: System, cluster: Cluster, *
     if isinstance(system, RunsClientProgram):
         await system.stop_program()
         for problem in system.take_program_problems():
-            deployment.display.echo(f"warning: {problem}")
+            deployment.display.echo(warning(problem))
     if keep and cluster.nodes:
         cluster.detach()
         _report_kept(cluster, deployment.display)
@@ -250,7 +258,7 @@ async def _tear_down(deployment: Deployment, system: System, cluster: Cluster, *
             try:
                 await cluster.down()
             except CannotRun as error:  # what the run has recorded can still be checked
-                deployment.display.echo(f"warning: {error}")
+                deployment.display.echo(warning(str(error)))
 
 
 async def _install_and_start(plan: Plan, system: System, nodes: Sequence[Node]) -> None:

@@ -1,5 +1,6 @@
 """`explore` on real nodes: many short runs, each a series of episodes that follow one another without a pause.
 
+run_search.py   runs one session of a search; search_trials.py follows its runs
 survey.py       the plain faults with which a search begins; survey_results.py reads what they have shown
 compositions.py composes most episodes from a state, a moment and a strike; start here
 states.py       the table of those states

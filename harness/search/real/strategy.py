@@ -28,10 +28,10 @@ from raftstorm.harness.search.real.scenario_runs import (
     plan_scenario_run,
     plays_scenarios,
 )
+from raftstorm.harness.search.real.search_trials import SearchTrials
 from raftstorm.harness.trials.avoidance import form_label, what_to_avoid
 from raftstorm.harness.trials.occurrences import occurrences_in
 from raftstorm.harness.trials.real_trial import RealTrial
-from raftstorm.harness.trials.real_trials import RealTrials
 from raftstorm.harness.trials.space import SearchSpace, read_space
 from raftstorm.harness.trials.trial import Outcome
 from raftstorm.results.analysis.expected_patterns import named_forms
@@ -56,13 +56,13 @@ class RealStrategy:
         self._reducer = reducer
         self._outcomes = list(finished)
         self._running: dict[int, RealTrial] = {}
-        self._runner: RealTrials | None = None
+        self._runner: SearchTrials | None = None
         self._has_started = False
         self._is_out_of_runs = False  # whether `_trials` last ended for lack of time or of seeds
 
     def run(
         self,
-        runner: RealTrials,
+        runner: SearchTrials,
         runs: Iterable[tuple[int, int]],
         should_stop: Callable[[], bool],
         tick: Callable[[], object],

@@ -23,6 +23,7 @@ import msgspec
 
 from raftstorm.checkers.units import NS
 from raftstorm.harness.batch.journal import Journal
+from raftstorm.harness.batch.pool import SIMULATED_FACTOR
 from raftstorm.harness.driver.main_phase import FaultSource, MainPhase, Work
 from raftstorm.harness.driver.timed_faults import RandomFaults
 from raftstorm.harness.errors import CannotRun
@@ -249,6 +250,12 @@ class ReplayRequest:
     fork_times_ns: tuple[int, ...]
     salts: tuple[int, ...]
     response_path: Path
+
+    @property
+    def extra_s(self) -> float:
+        """Each fork may run to the end."""
+        return len(self.fork_times_ns) * len(self.salts) * SIMULATED_FACTOR * self.experiment.time_limit
+
     """Removing the directory of this file cancels the request."""
     history_path: Path
 

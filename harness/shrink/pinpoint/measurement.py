@@ -19,8 +19,9 @@ import msgspec
 
 from raftstorm.checkers.history import History
 from raftstorm.checkers.units import NS
+from raftstorm.harness.batch.executors import Executor
+from raftstorm.harness.batch.pool import Pool
 from raftstorm.harness.batch.progress import BatchProgress
-from raftstorm.harness.batch.runner import BatchRunner, Executor
 from raftstorm.harness.errors import BadInput, CannotRun
 from raftstorm.harness.options.plan import Plan
 from raftstorm.harness.shrink.first_failure import TimedFailure, events_between, find_first_failure
@@ -86,7 +87,7 @@ def response_directory() -> Iterator[Path]:
 class Pinpoint:
     def __init__(self, run: FailedRun, executor: Executor, scratch: Path, tries: int, progress: BatchProgress) -> None:
         self._run = run
-        self._runner = BatchRunner(executor, _replay)
+        self._runner: Pool[ReplayRequest, object] = Pool(executor, _replay)
         self._response_paths = (scratch / f"{number}.jsonl" for number in count())
         self._tries = tries
         self._progress = progress
@@ -161,7 +162,7 @@ class Pinpoint:
 
     def _sample(self, times_ns: Sequence[int], salts: Sequence[int]) -> Mapping[int, tuple[int, int]]:
         """Has each worker replay the run once, forking with its share of the salts at each of the times."""
-        jobs = min(self._runner.concurrency, len(salts))
+        jobs = min(self._runner.executor.capacity, len(salts))
         return _count_forks(self._execute([self._request(times_ns, salts[job::jobs]) for job in range(jobs)]))
 
     def _request(self, times_ns: Sequence[int], salts: Sequence[int]) -> ReplayRequest:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -12,11 +13,12 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from raftstorm.harness.backends.search_cache import RECORDED_IMAGES
-from raftstorm.harness.batch.sequential_runs import Series
+from raftstorm.harness.batch.series import Series
 from raftstorm.harness.errors import CannotRun, RaftstormError
 from raftstorm.harness.options.plan import Plan
 from raftstorm.harness.provenance.fingerprint import SETTINGS, Fingerprint, digests_of, fingerprint_of
 from raftstorm.harness.provenance.stored_code import trusted_images
+from raftstorm.harness.run.record import RunRecord
 from raftstorm.harness.shrink.replay.attempts import REPLAYS, remember
 from raftstorm.harness.shrink.replay.confirmation import (
     MAX_RUNS,
@@ -50,22 +52,22 @@ class Confirmation:
         self.attempts: list[Attempt] = []
         self.earlier = remember([], self.baselines, self._results)
 
-    def run(self, *, until_answered: bool) -> Iterator[dict[str, Any]]:
-        """Yields the verdicts of the new build."""
+    def run(self, *, until_answered: bool) -> Iterator[RunRecord]:
+        """Yields the records of the new build."""
         series, asked, control = self.series, self.series.plan.experiment.runs, self._control()
         wanted, deadline_s = 1, time.monotonic() + 60 * MAX_MINUTES
         while not series.is_interrupted:
-            for verdict in series.run(wanted) if wanted else ():
-                self.attempts.append(attempt_of(verdict))
+            for record in series.run(min(wanted, series.limit.jobs)) if wanted else ():
+                self.attempts.append(attempt_of(record.content))
                 remember(self.attempts[-1:], self.baselines, self._results)
-                yield verdict
+                yield record
             answers = self.answers()
             if series.is_interrupted or (until_answered and Conclusion.FAILS in [each.conclusion for each in answers]):
                 return
             if until_answered and time.monotonic() > deadline_s:
                 return
             has_run_control = any(each.needs_control for each in answers) and next(control, False)
-            wanted = self._runs_wanted(has_run_control) if until_answered else int(series.started < asked)
+            wanted = self._runs_wanted(has_run_control) if until_answered else asked - series.started
             if not wanted and not has_run_control:
                 return
 
@@ -89,11 +91,11 @@ class Confirmation:
             control, build = self._restore()
             while control.started < MAX_RUNS:
                 control.plan, _ = control.planner()
-                [verdict] = control.run()
+                records = [*control.run()]
                 if control.is_interrupted:  # counting it only if it had failed already would raise the rate
                     self.series.is_interrupted = True
                     return
-                self.earlier.append(attempt := replace(attempt_of(verdict), fingerprint=build))
+                self.earlier.append(attempt := replace(attempt_of(records[0].content), fingerprint=build))
                 remember([attempt], self.baselines, self._results)
                 outcome = "failed as before" if any(map(attempt.shows, self._sought)) else "did not show the failure"
                 self.echo(f"control {control.started}: the recorded build {outcome}")
@@ -119,4 +121,4 @@ class Confirmation:
             build = replace(build, program=recorded.program, built=recorded.built, sources=recorded.sources)
         if changes := build.changes_since(recorded):
             raise CannotRun(f"{changes[0]} has changed, and only the images of your own compose runs can be restored.")
-        return Series(plan, planner, self.series.fresh_seeds, self.series.notices, {RECORDED_IMAGES: images}), build
+        return dataclasses.replace(self.series, plan=plan, planner=planner, cache={RECORDED_IMAGES: images}), build

@@ -26,7 +26,7 @@ from typing import NoReturn
 import msgspec
 
 from raftstorm.checkers.events import Event
-from raftstorm.harness.batch.runner import WorkerDied
+from raftstorm.harness.batch.executors import WorkerDied
 from raftstorm.harness.driver.main_phase import FaultSource, MainPhase
 from raftstorm.harness.driver.timed_faults import ScheduledFaults
 from raftstorm.harness.errors import BadInput

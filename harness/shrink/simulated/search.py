@@ -24,8 +24,9 @@ from raftstorm.checkers.shrinking import minimize
 from raftstorm.checkers.units import NS
 from raftstorm.checkers.verdict import Verdict, merge
 from raftstorm.harness import plugins
+from raftstorm.harness.batch.executors import Executor
+from raftstorm.harness.batch.pool import Pool
 from raftstorm.harness.batch.progress import BatchProgress
-from raftstorm.harness.batch.runner import BatchRunner, Executor
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.fault_arguments import STEPS
 from raftstorm.harness.nemesis.trigger import is_triggered, simpler_steps
@@ -152,7 +153,7 @@ def _main_start(simulated: Simulated) -> int:
 class Shrinker:
     """Searches for smaller scenarios that still show at least one of `failures`."""
 
-    runner: BatchRunner[Candidate, Outcome]
+    runner: Pool[Candidate, Outcome]
     failures: frozenset[Failure]
     progress: BatchProgress = field(default_factory=BatchProgress)
     goal: Goal = field(default_factory=Goal)
@@ -399,11 +400,11 @@ def run_candidate(candidate: Candidate) -> Outcome:
 
 
 @contextmanager
-def candidate_runner(executor: Executor) -> Iterator[BatchRunner[Candidate, Outcome]]:
+def candidate_runner(executor: Executor) -> Iterator[Pool[Candidate, Outcome]]:
     """Provides a batch runner for candidates, and ends this process's checkpoint afterwards."""
     from raftstorm.harness.shrink.simulated.checkpoint import discard
 
     try:
-        yield BatchRunner(executor, run_candidate, outcome_of_dead_worker)
+        yield Pool(executor, run_candidate, outcome_of_dead_worker)
     finally:
         discard()  # those of other processes end with them

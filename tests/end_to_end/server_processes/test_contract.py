@@ -133,7 +133,7 @@ def answers(node):
 def test_a_paused_or_killed_server_answers_nothing(options, name):
     given = {flag.removeprefix("--"): value for flag, value in zip(options[::2], options[1::2], strict=True)}
     plan = read_plan(given, {"nodes": 4, "nemesis": "kill,pause"})
-    deployment = Deployment(plan, name, PlainDisplay(Progress(), Console()), Progress(), lambda _: nullcontext())
+    deployment = Deployment(plan, name, PlainDisplay(Progress(), Console()), lambda _: nullcontext())
 
     async def main():
         async with deploy_cluster(deployment, plan.system) as cluster:

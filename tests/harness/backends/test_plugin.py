@@ -118,7 +118,7 @@ def test_a_simulation_loads_no_other_backend_and_checking_loads_none(tmp_path):
         pattern = r"docker|paramiko|yaml|raftstorm\.harness\.backends\.(simulator|\w+\.backend)"
         return [name for name in output.decode().split() if re.fullmatch(pattern, name)]
 
-    assert loaded("import raftstorm.harness.run.dispatch; assert 'numpy' not in sys.modules") == []
+    assert loaded("import raftstorm.harness.run.execute; assert 'numpy' not in sys.modules") == []
     simulate = "raftstorm.run(cluster='sim', nodes=1, nemesis='none', time_limit=1, rate=5)"
     assert loaded(simulate) == ["raftstorm.harness.backends.simulator"]
     check = "from raftstorm.harness.checking.stored_run import check_run; check_run(raftstorm.read_run())"

@@ -15,6 +15,7 @@ from typing import Any, Final
 import pytest
 
 from raftstorm.harness.options.plan import Plan
+from raftstorm.harness.run.record import RunRecord
 from tests.command import command
 from tests.paths import ROOT
 
@@ -114,7 +115,7 @@ def test_an_interrupted_series(
     """The output reports how many runs finished, and an incomplete series is never valid."""
     seeds: list[int | None] = []
 
-    def fake_execute(plan: Plan, *_: object, keep_data: bool) -> tuple[dict[str, object], bool]:
+    def fake_execute(plan: Plan, *_: object, keep_data: bool) -> RunRecord:
         outcome = outcomes[len(seeds)]
         seeds.append(plan.experiment.seed)
         if outcome is KeyboardInterrupt:
@@ -128,9 +129,9 @@ def test_an_interrupted_series(
             "seconds": 1,
             "operations": {"total": 1},
         }
-        return summary | {"interrupted": interruption}, interruption is not None
+        return RunRecord(summary | {"interrupted": interruption}, interruption is not None)
 
-    monkeypatch.setattr("raftstorm.harness.run.dispatch.execute", fake_execute)
+    monkeypatch.setattr("raftstorm.harness.run.execute.execute_run", fake_execute)
     assert command("run", "--runs", "3", "--seed", "7", "--name", "some", "--json") == code
     out, err = capsys.readouterr()
     output = json.loads(out.strip().splitlines()[-1])

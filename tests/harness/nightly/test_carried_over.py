@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from raftstorm.harness.cli import explore
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.nightly import journal_entries, real_run, shrinking
+from raftstorm.harness.nightly import journal_entries, search_run, shrinking
 from raftstorm.harness.nightly.matrix import Search
 from raftstorm.harness.nightly.plan import PlannedRun
 from raftstorm.harness.nightly.session import short_schedules
@@ -32,8 +32,9 @@ def test_a_search_cell_gets_its_secret_parameters(run, monkeypatch, tmp_path):
     secrets = masking.Secrets()
     secrets.add_parameter(*SECRET.split("="))
     monkeypatch.setattr(masking, "known_secrets", lambda: secrets)
-    assert real_run._prepare_search(run, Search(60, frozenset({"param"})))[-1] == f"--param={SECRET}"
-    store = open_search(tmp_path / "c-0-search")
+    search = Search(60, frozenset({"param"}))
+    assert SECRET in search_run._given_options(run, search)["param"]
+    store = open_search(search_run._create_store(run, search).folder)
     assert explore._resumed_options(store, {"param": [SECRET]}, from_file=False)["param"] == ["size=1", MASKED, SECRET]
     with pytest.raises(BadInput, match="keeps the original options"):
         explore._resumed_options(store, {"param": [SECRET, "size=2"]}, from_file=False)
@@ -43,9 +44,9 @@ def test_a_search_cell_gets_its_secret_parameters(run, monkeypatch, tmp_path):
 def test_shrinking_and_its_replays_get_the_secret_parameters(run, size, monkeypatch):
     stored = SimpleNamespace(path="failed", info=lambda: RunInfo(options={"param": [size, MASKED], "seed": 1}))
     monkeypatch.setattr(shrinking, "main_failure", lambda _: SCHEDULE.sighting)
-    monkeypatch.setattr(shrinking, "run_child", lambda arguments, _: real_run.ChildResult(3, "", arguments[-1], 0))
+    monkeypatch.setattr(shrinking, "shrink_in_worker", lambda *arguments: " ".join(arguments[-1]))
     progress = SimpleNamespace(time_left_s=lambda: 60)
-    assert shrinking.find_short_schedule(stored, SCHEDULE.group, run, progress) == f"--param={SECRET}"
+    assert shrinking.find_short_schedule(stored, SCHEDULE.group, run, progress) == SECRET
     options = shrinking.options_of(stored, run)
     assert ("param" in options, SECRET in str(options)) == (size == "size=2", False)
     assert shrinking.replay_of(run, replace(SCHEDULE, text="", options=options)).experiment.param == (size, SECRET)

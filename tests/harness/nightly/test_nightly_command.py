@@ -14,12 +14,15 @@ from pathlib import Path
 
 import pytest
 
-from raftstorm.harness.nightly import real_run
-from raftstorm.python_child import python_argv
+from raftstorm.harness.nightly import runners
+from raftstorm.harness.nightly.cell_run import execute_real_run
+from raftstorm.harness.nightly.journal_entries import RunResult
+from raftstorm.harness.nightly.plan import PlannedRun
+from raftstorm.harness.progress import Display
 from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome, run_id
 from raftstorm.results.nightly.reader import ENTRY_LINES, read_entries
 from tests.command import command
-from tests.paths import ROOT
+from tests.main_phase import extend_main_phase
 from tests.sampling import sizes
 
 pytestmark = [pytest.mark.processes, pytest.mark.usefixtures("in_tmp_path")]
@@ -63,11 +66,14 @@ def journal() -> list[JournalEntry]:
     return read_entries(path, ENTRY_LINES)
 
 
+def execute_extended(run: PlannedRun, display: Display) -> RunResult:
+    extend_main_phase()  # in the worker process
+    return execute_real_run(run, display)
+
+
 @pytest.mark.smoke
 def test_simulated_and_real_cells(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
-    child = f"import runpy, sys; sys.path.append({str(ROOT)!r}); from tests.main_phase import extend_main_phase; "
-    child += "extend_main_phase(); runpy.run_module(sys.argv.pop(1), run_name='__main__')"
-    monkeypatch.setattr(real_run, "python_argv", lambda _, *arguments: python_argv("-c", child, *arguments))
+    monkeypatch.setattr(runners, "execute_real_run", execute_extended)
     assert nightly(SIMULATED.format(name="quick", runs=2) + REAL + CANARY, "--json") == 0
     response = json.loads(capsys.readouterr().out.splitlines()[-1])
     assert response["verdict"] == "valid"

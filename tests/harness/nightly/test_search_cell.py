@@ -7,9 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from raftstorm.harness.nightly import real_run, session
+from raftstorm.harness.nightly import session
 from raftstorm.harness.search.real import reduction
-from raftstorm.harness.search.search_store import open_search
 from raftstorm.harness.shrink.real import candidate
 from tests.command import command
 from tests.harness.search.real import fake_sets
@@ -57,20 +56,18 @@ def test_a_reduced_bug_has_the_title_and_trigger_of_the_search_and_is_known_to_t
     assert command("explore", "search.toml", *options) == 1
     output = capsys.readouterr().out.splitlines()[-1]
     # The first is the reduced one. Chance decides whether another symptom of the loss has an entry of its own.
-    (bug, *others), known, run_child = json.loads(output)["bugs"], [], real_run.run_child
+    bug, *others = json.loads(output)["bugs"]
+    known = []
 
-    def run_stored_search(arguments, should_abort):
+    def copy_stored_search(space, store, explorer, *_, **__):
         """The night must list the very bugs that the search above has listed."""
-        if arguments[0] != "explore":
-            return run_child(arguments, should_abort)
-        assert "--keep-going" in arguments
-        store = open_search(Path(arguments[2].removeprefix("--resume=")))
+        assert explorer.keep_going
         known.append([each.schedule.recipe for each in store.reductions.read()])
         if not known[-1]:
             shutil.copytree("results/explore/done", store.folder, dirs_exist_ok=True, symlinks=True)
-        return real_run.ChildResult(int(not known[-1]), output, "", 0.0)
+        return json.loads(output)["tested"]
 
-    monkeypatch.setattr(real_run, "run_child", run_stored_search)
+    monkeypatch.setattr("raftstorm.harness.search.real.run_search.run_search", copy_stored_search)
     shrunk = []
     monkeypatch.setattr(session, "find_short_schedule", lambda _, group, *__: shrunk.append(group.title) or "no time")
     Path("night.toml").write_text(f'[[cell]]\nname = "search"\nexplore = "1m"\n{SEARCH}')

@@ -30,7 +30,7 @@ def test_checking_shows_key_progress() -> None:
     progress = Progress(ok=7)
     progress.begin("checking")
     shown = Shown(progress)
-    with budgets(60, 3) as budget, refresh_in_background(progress, shown):
+    with budgets(60, 3) as budget, refresh_in_background(shown):
         answers = budget().map(abs, [-1, 2, -3])
         assert [next(answers), next(answers)] == [1, 2]
         assert shown.twice.wait(30)

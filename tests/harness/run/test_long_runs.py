@@ -27,10 +27,11 @@ from raftstorm.harness.plugins import generator as gen
 from raftstorm.harness.plugins.system import traits
 from raftstorm.harness.progress import PlainDisplay, Progress
 from raftstorm.harness.run import capacity
-from raftstorm.harness.run.dispatch import create_run, execute
+from raftstorm.harness.run.execute import execute_run
+from raftstorm.harness.run.naming import create_run
 from raftstorm.harness.run.planning import prepare_plan, read_plan
 from raftstorm.harness.run.real.exit_watcher import _Faults
-from raftstorm.harness.run.real.real_runner import LONG_RUN_S
+from raftstorm.harness.run.real.recording import LONG_RUN_S
 from raftstorm.harness.world.load_meter import LoadMeter
 from raftstorm.harness.world.real import RealWorld
 from raftstorm.results.storage.store import RunFolder
@@ -166,8 +167,8 @@ def test_a_long_run_announces_its_first_anomaly_during_the_main_phase(tmp_path):
     stale = {"read-mode": "stale", "check-reads-as": "linearizable"}
     plan, _ = prepare_plan(options | stale | {"time-limit": LONG_RUN_S, "results": str(tmp_path)})
     progress, phases = Progress(), []
-    verdict, _ = execute(*create_run(plan), progress, StopAtAnomaly(progress, None))
-    assert (phases, verdict["verdict"]) == (["main"], "invalid")
+    record = execute_run(*create_run(plan), StopAtAnomaly(progress, None))
+    assert (phases, record.verdict) == (["main"], "invalid")
 
 
 def test_a_long_report_has_an_overview_of_all_and_the_operations_around_its_anomaly(tmp_path, monkeypatch, page):

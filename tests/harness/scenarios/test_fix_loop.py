@@ -11,7 +11,7 @@ import pytest
 from benchmarks.raft_invariants.textbook import Raft
 from raftstorm.checkers.raft.scenario_log import Ending, Play
 from raftstorm.checkers.verdict import Verdict
-from raftstorm.harness.batch.sequential_runs import Series
+from raftstorm.harness.batch.series import Series
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.nightly.bisection import _probe
 from raftstorm.harness.nightly.plan import PlannedRun

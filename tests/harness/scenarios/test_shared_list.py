@@ -1,26 +1,30 @@
-"""Several clusters share a list of scenarios. In virtual time, a worker's cluster starts once the first has ended."""
+"""Several clusters share a list of scenarios. In virtual time, each cluster starts once the one before it has ended."""
 
 import json
 import signal
 import subprocess
 from concurrent.futures import Future
+from itertools import count
 from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
 
 from benchmarks.raft_invariants import system
-from raftstorm.harness.batch import scenario_clusters
-from raftstorm.harness.batch.local_executors import ProcessExecutor
-from raftstorm.harness.batch.scenario_clusters import ScenarioClusters, why_one_cluster
-from raftstorm.harness.batch.sequential_runs import WorkerRun
+from raftstorm.harness.batch import machine_load, scenario_clusters
+from raftstorm.harness.batch.executors import ProcessExecutor
+from raftstorm.harness.batch.mailbox import TaskStatus
+from raftstorm.harness.batch.scenario_clusters import ScenarioClusters
+from raftstorm.harness.batch.series import SeriesRun, why_one_cluster
 from raftstorm.harness.checking import stored_run
 from raftstorm.harness.errors import CannotRun
+from raftstorm.harness.options.experiment import Experiment
 from raftstorm.harness.scenarios.shared_list import SharedList
 from raftstorm.harness.scenarios.stage import Stage
 from raftstorm.python_child import python_argv
 from raftstorm.results.storage.store import RunFolder
 from tests.command import command_output
+from tests.harness.batch.fake_workers import Submitted
 from tests.harness.scenarios.test_command import CLUSTER, outcomes
 
 FOUR = ["short-log-campaigns", "two-candidates", "figure-8", "short-stale-log"]
@@ -28,29 +32,28 @@ FOUR = ["short-log-campaigns", "two-candidates", "figure-8", "short-stale-log"]
 
 @pytest.fixture
 def workers(textbook, monkeypatch):
-    """Has each task that was submitted. A worker counts as playing from then on."""
-    futures, supervise = [], ScenarioClusters._supervise
+    """Has each task that was submitted. A task executes once the pool starts no more, and counts as playing before."""
+    submitted = []
+    looks = count(1)
 
     def submit(executor, function, task):
-        futures.append((Future(), task))
-        return futures[-1][0]
-
-    def begin_to_play(*arguments):
-        supervise(*arguments)
-        for _, task in futures:
-            SharedList(*task.share).take(task.experiment.scenario[0])
+        function.mailbox.post(TaskStatus("main"))
+        submitted.append(Submitted(function, task, Future()))
+        return submitted[-1].future
 
     def execute(*_):
-        future, task = next(each for each in futures if not each[0].done())
+        if next(looks) < 5:
+            return
+        call, task, future = next(each for each in submitted if not each.future.done())
         try:
-            future.set_result(task.execute())
+            future.set_result(call(task))
         except CannotRun as error:
             future.set_exception(error)
 
     monkeypatch.setattr(ProcessExecutor, "submit", submit)
-    monkeypatch.setattr(ScenarioClusters, "_supervise", begin_to_play)
-    monkeypatch.setattr(scenario_clusters, "wait", execute)
-    return futures
+    monkeypatch.setattr(ScenarioClusters, "_is_worth_adding", lambda *_: True)
+    monkeypatch.setattr("raftstorm.harness.batch.pool.wait", execute)
+    return submitted
 
 
 def run(names, *arguments):
@@ -104,7 +107,7 @@ def test_a_violation_on_a_further_cluster_is_the_verdict(workers):
 @pytest.mark.heavy
 def test_one_interrupt_during_the_check_of_a_further_cluster_keeps_its_violation(workers, monkeypatch):
     def check_run(folder, check_run=stored_run.check_run, **options):
-        if folder.name == workers[0][1].folder.name:
+        if folder.name == workers[1].task.folder.name:
             signal.raise_signal(signal.SIGINT)
         return check_run(folder, **options)
 
@@ -121,7 +124,12 @@ def test_a_share_that_cannot_be_reached_does_not_make_the_list_unknown(workers):
 
 @pytest.mark.heavy
 def test_the_share_of_a_cluster_that_cannot_start_is_played_by_another(workers, monkeypatch):
-    monkeypatch.setattr(WorkerRun, "execute", Mock(side_effect=CannotRun("No port is free.")))
+    def execute(task, plan, display, execute=SeriesRun.execute):
+        if task is workers[1].task:
+            raise CannotRun("No port is free.")
+        return execute(task, plan, display)
+
+    monkeypatch.setattr(SeriesRun, "execute", execute)
     code, out, err = run(FOUR[:2], "--jobs=2")
     assert (code, "2 passed" in out, "no more are added. No port is free." in err) == (0, True, True), out
 
@@ -129,24 +137,24 @@ def test_the_share_of_a_cluster_that_cannot_start_is_played_by_another(workers, 
 @pytest.mark.heavy
 @pytest.mark.parametrize(("affordable", "is_dismissed"), [([2] * 99, False), ([2] + [1] * 99, True)])
 def test_the_number_of_clusters_follows_the_cpu_use(workers, monkeypatch, affordable, is_dismissed):
-    dismissed, stop = [], ScenarioClusters._wait_for_workers
+    dismissed, finish = [], ScenarioClusters._finish
 
-    def note(clusters):
+    def note(clusters, *arguments):
         with clusters._list.edit() as state:
             dismissed.append(bool(state.dismissed))
-        stop(clusters)
+        finish(clusters, *arguments)
 
-    monkeypatch.setattr(ScenarioClusters, "_wait_for_workers", note)
-    monkeypatch.setattr(scenario_clusters, "affordable_jobs", Mock(side_effect=affordable))
+    monkeypatch.setattr(ScenarioClusters, "_finish", note)
+    monkeypatch.setattr(machine_load, "affordable_jobs", Mock(side_effect=affordable))
+    monkeypatch.setattr(machine_load, "MEASUREMENT_S", 0)
     monkeypatch.setattr(scenario_clusters, "MIN_SHARE", 1)
-    monkeypatch.setattr(scenario_clusters, "MEASUREMENT_S", 1)
     verdict = json.loads(run(FOUR, "--json")[1])
-    assert (verdict["verdict"], len(workers), dismissed) == ("valid", 1, [is_dismissed])
+    assert (verdict["verdict"], len(workers), dismissed[0]) == ("valid", 2, is_dismissed)
 
 
 @pytest.mark.parametrize(
     ("arguments", "message"),
-    [(["--scenario=all"], "cannot be combined with a simulated run"), ([], "needs --scenario or a reproducer")],
+    [(["--scenario=all"], "with scenarios in the simulator"), ([], "add --runs or --scenario")],
 )
 def test_jobs_are_not_ignored(arguments, message):
     code, _, error = command_output("run", "--cluster=sim", "--jobs=2", *arguments)
@@ -154,7 +162,7 @@ def test_jobs_are_not_ignored(arguments, message):
 
 
 def test_hosts_have_one_cluster():
-    assert "hosts" in why_one_cluster(Mock(experiment=Mock(inventory="hosts.toml")))
+    assert "hosts" in why_one_cluster(Mock(experiment=Experiment(inventory="hosts.toml")))
 
 
 @pytest.mark.processes

@@ -19,8 +19,8 @@ from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.cli.explore import _report
 from raftstorm.harness.cli.search_session import RealSession
 from raftstorm.harness.nightly.plan import PlannedRun
-from raftstorm.harness.nightly.real_run import _store_kept_runs
 from raftstorm.harness.nightly.search_entries import kept_runs
+from raftstorm.harness.nightly.search_run import _store_kept_runs
 from raftstorm.harness.options.experiment import Experiment
 from raftstorm.harness.schedules import Script, ScriptedFault
 from raftstorm.harness.search.bugs import Reduction

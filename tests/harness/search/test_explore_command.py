@@ -13,8 +13,8 @@ from typing import Any
 
 import pytest
 
-from raftstorm.harness.batch.local_executors import InlineExecutor, local_executor
-from raftstorm.harness.batch.runner import BatchRunner
+from raftstorm.harness.batch.executors import InlineExecutor, local_executor
+from raftstorm.harness.batch.pool import Pool
 from raftstorm.harness.checking.stored_run import stored_experiment
 from raftstorm.harness.interrupts import interruptible
 from raftstorm.harness.search.search_store import open_search
@@ -148,7 +148,7 @@ def test_first_interrupt_is_graceful_and_second_aborts() -> None:
         return outcome()
 
     with interruptible(output.append) as stopping:
-        runner = BatchRunner(InlineExecutor(), interrupted)
+        runner = Pool(InlineExecutor(), interrupted)
         first = runner.run(takewhile(lambda _: not stopping(), repeat(Trial(experiment()))))
         assert len(list(first)) == 1
         with pytest.raises(KeyboardInterrupt):

@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from raftstorm.harness.batch.local_executors import InlineExecutor
+from raftstorm.harness.batch.executors import InlineExecutor
+from raftstorm.harness.batch.pool import Pool
 from raftstorm.harness.batch.progress import BatchProgress
-from raftstorm.harness.batch.runner import BatchRunner
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.search.explorer import Explorer
 from raftstorm.harness.search.search_store import SearchSettings, SearchStore, create_search, open_search
@@ -39,9 +39,7 @@ def explore(
     search: SearchStore, runs: int, *, keep_going: bool = False, work: Work = work
 ) -> tuple[Explorer, list[Outcome]]:
     explorer = Explorer(experiment(), search, keep_going=keep_going)
-    return explorer, [
-        found for _, found in explorer.explore(BatchRunner(InlineExecutor(), work), BatchProgress(), runs)
-    ]
+    return explorer, [found for _, found in explorer.explore(Pool(InlineExecutor(), work), BatchProgress(), runs)]
 
 
 def test_stops_at_the_first_failure(tmp_path: Path) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import signal
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -11,13 +12,14 @@ import msgspec
 import pytest
 
 from raftstorm.checkers.verdict import Verdict
-from raftstorm.harness.batch.local_executors import InlineExecutor
+from raftstorm.harness.batch.executors import InlineExecutor
+from raftstorm.harness.batch.pool import Pool
 from raftstorm.harness.batch.progress import BatchProgress
-from raftstorm.harness.batch.runner import BatchRunner
-from raftstorm.harness.cli.hunt import DockerTrials
+from raftstorm.harness.cli.hunt import _run_on_docker
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.options.plan import Plan
 from raftstorm.harness.run.planning import build_experiment
+from raftstorm.harness.run.record import RunRecord
 from raftstorm.harness.search.bug_detection_benchmark import BugResult, Hunt, HuntSettings, HuntStore, result_json
 from raftstorm.harness.trials.trial import Outcome, Trial
 from raftstorm.results.storage.store import RunFolder
@@ -53,7 +55,7 @@ def run_hunt(
     record = HuntStore(Path("hunt.jsonl"), HUNTING)
     hunt = Hunt(experiment(), record, seconds_per_bug, runs)
     progress = BatchProgress(now_s=lambda: clock.s, interrupted=stops)
-    return {row.bug: row for row in hunt.run(list(FOUND_AT), BatchRunner(InlineExecutor(), clock), progress)}
+    return {row.bug: row for row in hunt.run(list(FOUND_AT), Pool(InlineExecutor(), clock), progress)}
 
 
 def test_results_per_bug() -> None:
@@ -172,18 +174,18 @@ class FakeRuns:
         self.made: list[tuple[str | None, int | None, str]] = []
         self._interrupted_at = interrupted_at
 
-    def __call__(
-        self, plan: Plan, folder: RunFolder, progress: object, shown: object, keep_data: bool
-    ) -> tuple[dict[str, Any], bool]:
+    def __call__(self, plan: Plan, folder: RunFolder, display: object, keep_data: bool) -> RunRecord:
         assert folder.path.is_dir()
         experiment = plan.experiment
         self.made.append((experiment.bug, experiment.seed, experiment.cluster))
-        return verdict(experiment.bug is not None and experiment.seed == 2), len(self.made) >= self._interrupted_at
+        if len(self.made) >= self._interrupted_at:
+            signal.raise_signal(signal.SIGINT)
+        return RunRecord(verdict(experiment.bug is not None and experiment.seed == 2))
 
 
 def test_docker_runs_are_sequential(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
     runs = FakeRuns()
-    monkeypatch.setattr("raftstorm.harness.run.dispatch.execute", runs)
+    monkeypatch.setattr("raftstorm.harness.run.execute.execute_run", runs)
     assert hunt_command("forget-vote", "--cluster", "docker", "--runs-per-bug", "3", "--json") == 0
     output = json.loads(capsys.readouterr().out.splitlines()[-1])
     assert runs.made == [("forget-vote", 1, "docker"), ("forget-vote", 2, "docker")] + [
@@ -208,7 +210,7 @@ def test_interrupted_docker_run_ends_the_hunt(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     runs = FakeRuns(interrupted_at=1)
-    monkeypatch.setattr("raftstorm.harness.run.dispatch.execute", runs)
+    monkeypatch.setattr("raftstorm.harness.run.execute.execute_run", runs)
     assert hunt_command("forget-vote", "--cluster", "docker") == 2
     assert len(runs.made) == 1
     assert "interrupted: " in capsys.readouterr().err
@@ -219,7 +221,7 @@ def test_simulator_only_bugs_are_skipped_on_docker(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     runs = FakeRuns()
-    monkeypatch.setattr("raftstorm.harness.run.dispatch.execute", runs)
+    monkeypatch.setattr("raftstorm.harness.run.execute.execute_run", runs)
     hunt_command("--cluster", "docker", "--runs-per-bug", "1")
     made = {bug for bug, _, _ in runs.made}
     assert {"forget-vote", None} <= made
@@ -227,7 +229,7 @@ def test_simulator_only_bugs_are_skipped_on_docker(
 
 
 def test_outcome_of_a_docker_run(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("raftstorm.harness.run.dispatch.execute", FakeRuns())
-    made = DockerTrials()(Trial(build_experiment({"seed": 5, "bug": "forget-vote"}), 4))
+    monkeypatch.setattr("raftstorm.harness.run.execute.execute_run", FakeRuns())
+    made = _run_on_docker(Trial(build_experiment({"seed": 5, "bug": "forget-vote"}), 4))
     assert (made.number, made.seed, made.verdict, made.findings) == (4, 5, Verdict.VALID, ())
     assert made.faults == {"kill": 2}

@@ -21,7 +21,7 @@ from raftstorm.harness.cli.live import live as live_command
 from raftstorm.harness.cli.live_script import SimulatorScript
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.live.background_run import BackgroundRun
-from raftstorm.harness.run import dispatch
+from raftstorm.harness.run.naming import with_seed_and_name
 from raftstorm.harness.run.planning import build_experiment
 from raftstorm.results.storage.store import RunFolder
 from raftstorm.testing import Cluster
@@ -216,7 +216,7 @@ def test_another_client_can_stop_the_run(tmp_path: Path, capsys: pytest.CaptureF
 @pytest.mark.processes
 def test_a_killed_run_leaves_no_process_and_reopens(tmp_path: Path) -> None:
     options = {"cluster": "sim", "interactive": True, "results": str(tmp_path), "rate": 60}
-    session = BackgroundRun(dispatch.with_seed_and_name(build_experiment(options)))
+    session = BackgroundRun(with_seed_and_name(build_experiment(options)))
     with session.connect() as connect:
         connect.request(["watch"])
         next(event for event in connect.events() if event["event"] == "still")

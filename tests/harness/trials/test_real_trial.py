@@ -7,7 +7,8 @@ import pytest
 
 from raftstorm.checkers.coverage.fault_coverage import FaultCoverage
 from raftstorm.checkers.verdict import Verdict
-from raftstorm.harness.run import dispatch
+from raftstorm.harness.progress import Progress, quiet_display
+from raftstorm.harness.run.record import RunRecord
 from raftstorm.harness.schedules import Script, ScriptedFault
 from raftstorm.harness.trials import real_trial as worker
 from raftstorm.harness.trials.reach import Cell, Reach
@@ -53,15 +54,16 @@ def execute(tmp_path, monkeypatch):
     experiment = msgspec.structs.replace(space.plan.experiment, results=str(tmp_path), name="run", seed=1)
 
     def execute(verdict, *, interrupted=False, is_late=False, services=(), **fields):
-        def run(plan, folder, progress, _):
-            progress.is_out_of_time = is_late
+        def run(plan, folder, display):
+            display.progress.is_out_of_time = is_late
             folder.save_run({"options": {"services": services}})
             if verdict is None:
                 raise KeyboardInterrupt
-            return verdict, interrupted
+            return RunRecord(verdict, interrupted)
 
-        monkeypatch.setattr(dispatch, "execute", run)
-        result = worker._execute(RealTrial(experiment, space.options, 1, {"param": []}, SCRIPT, **fields))
+        monkeypatch.setattr("raftstorm.harness.run.execute.execute_run", run)
+        trial = RealTrial(experiment, space.options, 1, {"param": []}, SCRIPT, **fields)
+        result = worker.execute_trial(trial, quiet_display(Progress()))
         return result.outcome, (tmp_path / "run").exists()
 
     return execute

@@ -103,8 +103,8 @@ def wait_for_phase(directory, name, phase, process):
 def test_an_interrupt_cuts_healing_short_and_leaves_a_verdict(tmp_path, name):
     write_system(tmp_path)
     program = (
-        "import asyncio; from raftstorm.harness.run.real import real_runner; from raftstorm.harness import nemesis;"
-        f"real_runner.INTERRUPT_GRACE_S = 0; nemesis.Nemesis._verify = lambda self: asyncio.sleep(1000); {MAIN}"
+        "import asyncio; from raftstorm.harness.run.real import recording; from raftstorm.harness import nemesis;"
+        f"recording.INTERRUPT_GRACE_S = 0; nemesis.Nemesis._verify = lambda self: asyncio.sleep(1000); {MAIN}"
     )
     process = start_run(tmp_path, name, "--nemesis=none", "--time-limit=1", program=program)
     wait_for_phase(tmp_path, name, "healing", process)

@@ -52,10 +52,11 @@ SYSTEM = Local(Mine)
 """
 TRIAL = """
 import json, pathlib, sys
-from raftstorm.harness.trials.real_trial import Experiment, RealTrial, Script, _execute
+from raftstorm.harness.trials.real_trial import Experiment, RealTrial, Script, execute_trial
+from raftstorm.harness.progress import Progress, quiet_display
 options = json.loads(sys.argv[1])
 experiment = Experiment(seed=1, results=".", name="trial", system=options["system"], compose=options.get("compose"))
-_execute(RealTrial(experiment, options, 1, {}, Script(), path=pathlib.Path("trial")))
+execute_trial(RealTrial(experiment, options, 1, {}, Script(), path=pathlib.Path("trial")), quiet_display(Progress()))
 """
 SHORT = ["run", "--name=it", "--nemesis=none", "--time-limit=1", "--no-final-restart", "--concurrency=4"]
 SOURCE = "self.server.write(key, value)"

@@ -77,8 +77,8 @@ def test_kills_and_the_final_restart_are_not_crashes(tmp_path):
 def test_a_replay_uses_several_jobs_and_stops_at_its_answer(tmp_path):
     write_system(tmp_path, server=ON_WRITE.format("os._exit(1)").replace("once", str(tmp_path / "once")))
     assert outcome(tmp_path, *RUN, *QUIET)[0] == 1
-    two_jobs = "from raftstorm.harness.batch import sequential_runs as it\n"
-    two_jobs += "it.MIN_PARALLEL_S, it.affordable_jobs = 0, lambda *_: 2\n"
+    two_jobs = "from raftstorm.harness.batch import machine_load as it\n"
+    two_jobs += "it.affordable_jobs = lambda *_, **__: 2\n"
     _, out, err = finish(start(tmp_path, "replay", RUN_NAME, "--time-limit=6", "--json", program=two_jobs + MAIN))
     assert "It has occurred in 0 of 5 runs so far" in err
     runs = [json.loads((tmp_path / each["run"] / "run.json").read_text()) for each in json.loads(out)["runs"]]

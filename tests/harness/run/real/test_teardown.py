@@ -9,15 +9,17 @@ from tests.end_to_end.processes import MAIN, finish, start
 pytestmark = [pytest.mark.processes, pytest.mark.skipif(sys.platform != "linux", reason="needs the local backend")]
 SIGNAL_DURING_TEARDOWN = """
 import contextlib, signal
-from raftstorm.harness.run import dispatch
+from raftstorm.harness.run.real import testbed
 
 class Teardown(contextlib.AsyncExitStack):
     async def aclose(self):
+        if not self._exit_callbacks:
+            return
         signal.raise_signal(signal.SIGTERM)
         await super().aclose()
         print("the cluster is gone")
 
-dispatch.AsyncExitStack = Teardown
+testbed.AsyncExitStack = Teardown
 """
 
 

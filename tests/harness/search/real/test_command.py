@@ -16,6 +16,7 @@ from raftstorm.harness.backends.local.backend import LocalBackend
 from raftstorm.harness.cli.search_session import RealSession
 from raftstorm.harness.nemesis.schedule import Condition
 from raftstorm.harness.options.loading import load_file
+from raftstorm.harness.progress import Progress, quiet_display
 from raftstorm.harness.run.real import deploy
 from raftstorm.harness.schedules import write_script
 from raftstorm.harness.search.real import reduction
@@ -139,7 +140,7 @@ def test_a_run_does_without_the_clock_faults_that_its_server_cannot_get(monkeypa
     script = compile_episodes(episodes, Condition(), 120)
     Path("schedule.toml").write_text(write_script(script))
     experiment = replace(space.plan.experiment, seed=1, name=RUN_NAME, schedule="schedule.toml")
-    result = execute_trial(RealTrial(experiment, space.options, 0, {}, script, episodes))
+    result = execute_trial(RealTrial(experiment, space.options, 0, {}, script, episodes), quiet_display(Progress()))
     assert result.outcome.faults == {"pause": 1}
 
 

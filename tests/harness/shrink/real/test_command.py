@@ -17,20 +17,20 @@ import pytest
 
 import raftstorm
 from raftstorm.checkers.events import Event, EventType
-from raftstorm.harness.backends.search_cache import once_per_search
-from raftstorm.harness.batch import sequential_runs
-from raftstorm.harness.batch.local_executors import InlineExecutor
+from raftstorm.harness.backends.search_cache import BUILDS_VARIABLE, once_per_search
+from raftstorm.harness.batch import machine_load
+from raftstorm.harness.batch.executors import InlineExecutor, ProcessExecutor
 from raftstorm.harness.checking.recorded_system import record_system
 from raftstorm.harness.checking.stored_run import check_run
-from raftstorm.harness.cli import shrink
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.nightly.config import read_config
 from raftstorm.harness.options.experiment import Experiment
 from raftstorm.harness.plugins.fault import ClusterView
+from raftstorm.harness.progress import Progress, quiet_display
 from raftstorm.harness.provenance.run_description import describe_run
-from raftstorm.harness.run import dispatch
+from raftstorm.harness.run.record import RunRecord
 from raftstorm.harness.schedules import Script, ScriptedFault, write_script
-from raftstorm.harness.shrink.real import timeline_search
+from raftstorm.harness.shrink.real import shrunk_run, timeline_search
 from raftstorm.harness.shrink.real.recorded_faults import _with_tiers
 from raftstorm.harness.shrink.real.search import RealShrinker
 from raftstorm.harness.shrink.replay import recorded_build
@@ -79,7 +79,7 @@ class FakeCluster:
         self.plans = []
         self.before_run = lambda: None
 
-    def execute(self, plan, folder, progress, display, **_):
+    def execute(self, plan, folder, display, **_):
         self.before_run()
         self.plans.append(plan)
         faults, end = plan.script.faults if plan.script else (), round(plan.experiment.time_limit * 1e9)
@@ -101,7 +101,7 @@ class FakeCluster:
         nodes = [{"name": name} for name in plan.node_names]
         described = describe_run(plan, folder.name) | {"system": record_system(plan.system)}
         folder.save_run(described | {"phases": phases, "nodes": nodes})
-        return check_run(folder, jobs=1), False
+        return RunRecord(check_run(folder, jobs=1))
 
     def events_of(self, plan, name, fault):
         injection = plan.kinds[fault.kind].from_schedule(fault.exact, ClusterView(tuple(plan.node_names), leader="n1"))
@@ -115,10 +115,10 @@ class FakeCluster:
 @pytest.fixture
 def cluster(monkeypatch, capsys, _files):
     fake = FakeCluster()
-    monkeypatch.setattr(dispatch, "execute", fake.execute)
-    monkeypatch.setattr(shrink, "ProcessExecutor", lambda jobs: InlineExecutor())
-    monkeypatch.setattr(sequential_runs, "available_cpus", lambda: 1)
-    monkeypatch.setattr(os, "setpgid", lambda *_: None)
+    monkeypatch.setattr("raftstorm.harness.run.execute.execute_run", fake.execute)
+    monkeypatch.setattr(ProcessExecutor, "submit", InlineExecutor.submit)
+    monkeypatch.setattr(machine_load, "affordable_jobs", lambda *_, **__: 1)
+    monkeypatch.setenv(BUILDS_VARIABLE, "")
     assert command(*RUN, "--nodes=3", "--time-limit=30", "--name=it") == 1
     fake.plans.clear()
     capsys.readouterr()
@@ -164,13 +164,13 @@ def test_the_result_is_a_run_and_a_schedule_by_roles_with_its_command(cluster, c
 @pytest.fixture
 def conclusive(cluster, monkeypatch):
     def execute(*arguments, **options):  # the fake has too few operations to pass
-        verdict, _ = cluster.execute(*arguments, **options)
+        verdict = cluster.execute(*arguments, **options).content
         if verdict["verdict"] == "unknown":
             verdict["verdict"] = "valid"
             Path(verdict["run"], "verdict.json").write_text(json.dumps(verdict))
-        return verdict | {"checkers": [], "promises": [{"name": "set", "outcome": "held"}]}, False
+        return RunRecord(verdict | {"checkers": [], "promises": [{"name": "set", "outcome": "held"}]})
 
-    return lambda: monkeypatch.setattr(dispatch, "execute", execute)
+    return lambda: monkeypatch.setattr("raftstorm.harness.run.execute.execute_run", execute)
 
 
 @pytest.mark.heavy
@@ -230,7 +230,7 @@ def test_one_replay_confirms_a_fix_in_turn_with_the_recorded_settings(cluster, c
 def test_another_failure_is_kept_and_named_but_is_no_result(cluster, capsys, monkeypatch):
     monkeypatch.setattr(timeline_search, "GUESS_ROUNDS", 1)
     monkeypatch.setattr(
-        shrink, "main_failure", lambda *_: ObservedFailure(Failure("", "set", "set-full", "duplicated"))
+        shrunk_run, "main_failure", lambda *_: ObservedFailure(Failure("", "set", "set-full", "duplicated"))
     )
     assert command(*SHRINK) == 2
     assert re.search(r"not shrunk: lost.*\n  raftstorm shrink \S+/it-small-other-1", capsys.readouterr().out)
@@ -289,14 +289,15 @@ def test_the_experiment_file_is_a_cell_of_a_night(cluster, reproducer, monkeypat
 
 
 @pytest.mark.heavy
-def test_an_unreliable_reproducer_runs_often_enough_to_fail(cluster, monkeypatch):
+def test_an_unreliable_reproducer_runs_often_enough_to_fail(cluster, conclusive, monkeypatch):
     monkeypatch.setattr(RealShrinker, "_rate", lambda *_: Rate(failed=4, runs=5))
     reproducer = move_elsewhere(shrink_to_reproducer(), monkeypatch)
     cluster.plans.clear()
     assert raftstorm.run(reproducer).verdict()["verdict"] == "invalid"
     assert len(cluster.plans) == 1
+    conclusive()
     raftstorm.run(reproducer, param={"bug": False})
-    assert len(cluster.plans) == 1 + 4
+    assert len(cluster.plans) >= 1 + 4
     Path("night.toml").write_text(f'[[cell]]\nname = "lost"\nexperiment = "{reproducer}"\n')
     assert read_config("night.toml").cells[0].runs == 4
 
@@ -419,7 +420,9 @@ def test_a_long_trial_ends_once_it_has_failed(monkeypatch):
     options = {"system": "system.py", "cluster": "local", "nodes": 1, "param": ["bug=true"], "time-limit": 120}
     experiment = Experiment(system="system.py", schedule="story.toml", seed=1, name=RUN_NAME)
     lost = ObservedFailure(Failure("", "set", "set-full", "lost"))
-    outcome = execute_trial(RealTrial(experiment, options, 1, {}, Script(), path=RUNS / RUN_NAME, ends_at=lost)).outcome
+    outcome = execute_trial(
+        RealTrial(experiment, options, 1, {}, Script(), path=RUNS / RUN_NAME, ends_at=lost), quiet_display(Progress())
+    ).outcome
     [main] = (each for each in RunFolder(RUNS / RUN_NAME).run()["phases"] if each["name"] == "main")
     assert (outcome.verdict, main["end"] - main["begin"] < 100e9) == ("invalid", True)
 

@@ -17,7 +17,9 @@ import pytest
 
 import raftstorm
 from raftstorm.harness.options.experiment import Experiment
-from raftstorm.harness.run import dispatch
+from raftstorm.harness.run import simulated_testbeds
+from raftstorm.harness.run.execute import execute_run
+from raftstorm.harness.run.naming import create_run
 from raftstorm.harness.run.planning import read_plan
 from raftstorm.harness.shrink.replay.planning import plan_replay
 from raftstorm.harness.simulation.record import record
@@ -135,7 +137,7 @@ def test_a_reopened_session_keeps_its_commands(replay: Replay) -> None:
 def test_a_running_simulation_is_listed_and_a_killed_one_is_checked(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    plan, running = dispatch.create_run(read_plan(OPTIONS | {"time-limit": 3, "nemesis": "none", "name": "running"}))
+    plan, running = create_run(read_plan(OPTIONS | {"time-limit": 3, "nemesis": "none", "name": "running"}))
     killed = RunFolder(running.path.with_name("killed"))
     seen = {}
 
@@ -146,8 +148,8 @@ def test_a_running_simulation_is_listed_and_a_killed_one_is_checked(
             seen.update({row["run"]: row["verdict"] for row in json.loads(capsys.readouterr().out)})
             seen["check"] = command("check", "running"), "is still running" in capsys.readouterr().err
 
-    monkeypatch.setattr(dispatch, "REFRESH_S", 0)
-    dispatch.execute(plan, running, Mock(note=copy_as_if_killed), Mock())
+    monkeypatch.setattr(simulated_testbeds, "REFRESH_S", 0)
+    execute_run(plan, running, Mock(progress=Mock(note=copy_as_if_killed, warnings=[])))
     assert seen == {"running": "running", "killed": "not checked (raftstorm check)", "check": (3, True)}
 
     run = killed.run()

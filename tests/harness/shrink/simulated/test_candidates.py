@@ -9,7 +9,7 @@ import pytest
 
 from raftstorm.checkers.history import decode
 from raftstorm.checkers.shrinking import minimize
-from raftstorm.harness.batch.runner import WorkerDied
+from raftstorm.harness.batch.executors import WorkerDied
 from raftstorm.harness.options.plan import create_plan
 from raftstorm.harness.schedules import ScriptedFault
 from raftstorm.harness.shrink.simulated import checkpoint

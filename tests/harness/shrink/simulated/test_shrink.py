@@ -14,8 +14,8 @@ import pytest
 from raftstorm.checkers.events import NEMESIS
 from raftstorm.checkers.history import decode
 from raftstorm.checkers.verdict import Verdict
-from raftstorm.harness.batch.local_executors import InlineExecutor
-from raftstorm.harness.batch.runner import BatchRunner
+from raftstorm.harness.batch.executors import InlineExecutor
+from raftstorm.harness.batch.pool import Pool
 from raftstorm.harness.options.plan import create_plan
 from raftstorm.harness.plugins.client import Invocation
 from raftstorm.harness.schedules import Script, ScriptedFault
@@ -63,7 +63,7 @@ def shrinker(fails: Callable[[Trial, Script], bool]) -> Shrinker:
         assert trial.script.operations
         return outcome(1, found=fails(trial, trial.script), number=trial.number)
 
-    return Shrinker(BatchRunner(InlineExecutor(), work), FAILURES)
+    return Shrinker(Pool(InlineExecutor(), work), FAILURES)
 
 
 def keys(script: Script) -> set[str | None]:
@@ -268,7 +268,7 @@ def test_runs_that_cannot_be_shrunk(capsys: pytest.CaptureFixture[str], monkeypa
 
 def test_harness_errors_are_not_taken_as_proof_of_minimality() -> None:
     crashed = Outcome(seed=1, verdict=Verdict.UNKNOWN, error="MemoryError")
-    search = Shrinker(BatchRunner(InlineExecutor(), lambda trial: crashed), FAILURES)
+    search = Shrinker(Pool(InlineExecutor(), lambda trial: crashed), FAILURES)
     assert search.shrink(scenario()) == scenario()
     assert "harness error (seed 1: MemoryError)" in search.caveat
 

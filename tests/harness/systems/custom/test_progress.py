@@ -1,5 +1,6 @@
 """Complete runs of a front end with a background worker that is stuck, slow or forgetful."""
 
+import signal
 import time
 from collections import defaultdict
 from contextlib import contextmanager
@@ -12,7 +13,8 @@ from raftstorm.client import Client
 from raftstorm.clients.postgres import Postgres
 from raftstorm.harness.checking import progress
 from raftstorm.harness.run.planning import prepare_plan
-from raftstorm.harness.run.real import real_runner
+from raftstorm.harness.run.real import recording
+from raftstorm.harness.run.real.run_state import RunState
 from tests.virtual_time import FakeSystem
 
 pytestmark = pytest.mark.virtual_time
@@ -82,20 +84,20 @@ def system(worker, **attributes):
 
 @pytest.fixture
 def run(tmp_path, monkeypatch):
-    monkeypatch.setattr(real_runner, "INTERRUPT_GRACE_S", 0.4)
-    enter_phase = real_runner.Runner._phase
+    monkeypatch.setattr(recording, "INTERRUPT_GRACE_S", 0.4)
+    enter_phase = RunState.phase
 
     def run(worker, *, kills=(0.1,), condition=WAITS, stop_in=None, attributes=None, **options):
         @contextmanager
-        def phase(runner, name, seconds=None):
-            with enter_phase(runner, name, seconds):
+        def phase(state, name, seconds=None):
+            with enter_phase(state, name, seconds):
                 if name == "final reads":
                     worker.healed()
                 if name == stop_in:
-                    runner.stop()
+                    signal.raise_signal(signal.SIGINT)
                 yield
 
-        monkeypatch.setattr(real_runner.Runner, "_phase", phase)
+        monkeypatch.setattr(RunState, "phase", phase)
         schedule = tmp_path / "schedule.toml"
         schedule.write_text("".join(KILL.format(at=at, condition=condition) for at in kills))
         defaults = {"cluster": "local", "nodes": 1, "rate": 100, "concurrency": 4, "keys": 1, "time_limit": 60}

@@ -7,12 +7,13 @@ import signal
 import subprocess
 import sys
 import time
+from contextlib import suppress
 
 import pytest
 
-from raftstorm.harness.batch import local_executors
-from raftstorm.harness.batch.local_executors import ProcessExecutor, WorkerDied
-from raftstorm.harness.batch.runner import BatchRunner
+from raftstorm.harness.batch import executors
+from raftstorm.harness.batch.executors import ProcessExecutor, WorkerDied
+from raftstorm.harness.batch.pool import Pool
 from raftstorm.harness.interrupts import interruptible
 from raftstorm.harness.options.experiment import Experiment
 from raftstorm.harness.trials.trial import Trial
@@ -36,7 +37,7 @@ def pid_or_crash(trial: Trial) -> int:
 
 def test_crashed_worker_loses_only_its_own_task() -> None:
     with ProcessExecutor(2) as executor:
-        runner = BatchRunner(executor, pid_or_crash, lambda trial, error: error)
+        runner = Pool(executor, pid_or_crash, lambda trial, error: error)
         results = {trial.number: result for trial, result in runner.run(Trial(Experiment(), n) for n in range(4))}
     assert isinstance(results.pop(1), WorkerDied)
     assert [isinstance(pid, int) and pid != os.getpid() for pid in results.values()] == [True] * 3
@@ -49,12 +50,26 @@ def interrupt_twice_and_hang(trial: Trial) -> None:
 
 
 def test_the_second_interrupt_ends_a_worker_that_hangs(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(local_executors, "ABORT_GRACE_S", 0.1)
-    with ProcessExecutor(1) as executor, interruptible(print):
+    monkeypatch.setattr(executors, "ABORT_GRACE_S", 0.1)
+    executor = ProcessExecutor(1)
+    with suppress(KeyboardInterrupt), interruptible(print), executor:
         future = executor.submit(interrupt_twice_and_hang, Trial(Experiment(), os.getpid()))
-        with pytest.raises(KeyboardInterrupt):
-            [time.sleep(0.05) for _ in range(1200)]
+        [time.sleep(0.05) for _ in range(1200)]
     assert isinstance(future.exception(), WorkerDied)
+
+
+def hang_unless_first(trial: Trial) -> int:
+    time.sleep(60 * trial.number)
+    return trial.number
+
+
+def test_a_task_that_hangs_times_out_alone(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(executors, "ABORT_GRACE_S", 0)
+    monkeypatch.setattr("raftstorm.harness.batch.pool.time_limit_s", lambda trial: 0 if trial.number else 600)
+    with ProcessExecutor(1) as executor:
+        pool = Pool(executor, hang_unless_first, lambda trial, error: str(error))
+        results = [result for _, result in pool.run(Trial(Experiment(), number) for number in (1, 0))]
+    assert results == ["The run timed out after 0 s.", 0]
 
 
 def test_pool_size_follows_cpu_affinity(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -1,0 +1,133 @@
+"""Executes one run of a cell in a worker process, and turns it into journal entries.
+
+A run has one entry: its verdict, or else a system that does not start, or else a harness error. If a violation leaves
+some of its scenarios to further runs, each of those has an entry too.
+"""
+
+from __future__ import annotations
+
+import time
+import traceback
+from contextlib import nullcontext
+from dataclasses import replace
+from functools import partial
+
+import msgspec
+
+from raftstorm.checkers.verdict import Verdict
+from raftstorm.harness import plugins
+from raftstorm.harness.errors import OutOfCapacity, RaftstormError
+from raftstorm.harness.experiment_runs import ExperimentRuns
+from raftstorm.harness.nightly.journal_entries import RunResult, error_entry, verdict_entry
+from raftstorm.harness.nightly.plan import PlannedRun
+from raftstorm.harness.nightly.run_entries import entry_without_verdict, stored_entry, watch_load
+from raftstorm.harness.nightly.search_entries import FURTHER_RUNS
+from raftstorm.harness.nightly.search_run import execute_search
+from raftstorm.harness.options.experiment import changed_options, run_command
+from raftstorm.harness.options.plan import create_plan
+from raftstorm.harness.progress import Display, Progress, quiet_display
+from raftstorm.harness.run.in_memory_check import verdict_in_memory
+from raftstorm.harness.run.planning import plan_with
+from raftstorm.harness.run.record import RunRecord
+from raftstorm.harness.trials.trial import store_simulation
+from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome
+from raftstorm.results.storage.comments import remove_unless_commented
+from raftstorm.results.storage.errors import StoreError
+from raftstorm.results.storage.store import RunFolder, make_folder
+
+
+def execute_real_run(run: PlannedRun, display: Display) -> RunResult:
+    started_s = time.monotonic()
+    try:
+        result = execute_search(run, run.search, display) if run.search else _execute_stored(run, display)
+    except OutOfCapacity:
+        raise  # the pool tries again with fewer clusters
+    except Exception as error:
+        result = RunResult(_unexpected_error_entry(run, error))
+    return _finish(run, result, started_s)
+
+
+def simulate_run(run: PlannedRun) -> RunResult:
+    """A simulation is stored only if it shows a failure that has no stored run yet, or is part of a list that does."""
+    started_s = time.monotonic()
+    try:
+        if run.experiment.scenario:
+            return _finish(run, _execute_stored(run, quiet_display(Progress())), started_s)
+        entry = _simulate(run)
+    except Exception as error:
+        entry = _unexpected_error_entry(run, error)
+    return RunResult(msgspec.structs.replace(entry, seconds=round(time.monotonic() - started_s, 3)))
+
+
+def _unexpected_error_entry(run: PlannedRun, error: Exception) -> JournalEntry:
+    if isinstance(error, RaftstormError):
+        return error_entry(run, str(error))
+    if plugins.raised_by_plugin(error):
+        return error_entry(run, f"a plug-in raised {plugins.describe(error)}")
+    return error_entry(run, f"internal error: {traceback.format_exc(limit=-3).strip()}")
+
+
+def _finish(run: PlannedRun, result: RunResult, started_s: float) -> RunResult:
+    """Removes the run's directory unless it is to be kept, and adds that and the duration to its entry."""
+    is_kept = run.keep_valid if result.entry.outcome is Outcome.VALID else run.keep_failing
+    if run.is_simulated:
+        is_kept = _is_worth_storing(run, result.entry)
+    if result.was_interrupted and not result.entry.failures:
+        is_kept = False
+    if not is_kept and not result.further:
+        remove_unless_commented(run.folder)
+    stored = run.relative_folder if run.folder.exists() else None
+    entry = msgspec.structs.replace(result.entry, run=stored, seconds=round(time.monotonic() - started_s, 3))
+    return result._replace(entry=entry)
+
+
+def _execute_stored(run: PlannedRun, display: Display) -> RunResult:
+    """Executes what `raftstorm run` would. The night itself decides how many clusters run at once."""
+    planner = partial(plan_with, changed_options(run.experiment))
+    runs = None
+    with watch_load() as was_overloaded:
+        try:
+            plan = replace(planner({})[0], command=run_command(run.experiment))
+            runs = ExperimentRuns(plan, planner, {}, jobs=1, create_display=lambda _: nullcontext(display))
+            runs.execute()
+        except OutOfCapacity:
+            raise
+        except RaftstormError as error:
+            has_failure = runs is not None and any(record.verdict is Verdict.INVALID for record in runs.records)
+            if not has_failure:  # otherwise it is only a run of the remaining scenarios that went wrong
+                return RunResult(entry_without_verdict(run, error, was_overloaded=was_overloaded()))
+    assert runs is not None
+    first, *further = runs.records
+    entries = [_further_entry(run, position, record) for position, record in enumerate(further, start=1)]
+    if not run.keep_failing or run.schedule:
+        entries = []
+    entry = stored_entry(run, first.content)
+    return RunResult(entry, further=tuple(entries), was_interrupted=runs.was_interrupted)
+
+
+def _further_entry(run: PlannedRun, position: int, record: RunRecord) -> JournalEntry:
+    """Moves a further run into the first one's directory, where those of a search are too."""
+    assert record.folder is not None
+    make_folder(run.folder / FURTHER_RUNS)
+    folder = RunFolder(record.folder.path.rename(run.folder / FURTHER_RUNS / str(position)))
+    own = {"seed": record.content["seed"], "scenario": tuple(play.name for play in record.details.scenarios)}
+    as_played = replace(run, experiment=msgspec.structs.replace(run.experiment, **own))
+    return stored_entry(as_played, record.content, folder.path)
+
+
+def _is_worth_storing(run: PlannedRun, entry: JournalEntry) -> bool:
+    has_new_failure = any(group.primary.group_key not in run.stored_failures for group in entry.groups)
+    return run.keep_failing and (has_new_failure or bool(entry.expected))
+
+
+def _simulate(run: PlannedRun) -> JournalEntry:
+    from raftstorm.harness.simulation.simulate import simulate  # must be imported after the node source is loaded
+
+    entry = verdict_entry(run, verdict_in_memory(simulate(create_plan(run.experiment, run.script))))
+    if not _is_worth_storing(run, entry):
+        return entry
+    try:
+        store_simulation(create_plan(run.experiment, run.script), run.folder)
+    except StoreError as error:
+        return msgspec.structs.replace(entry, reason=f"not stored: {error}")
+    return msgspec.structs.replace(entry, run=run.relative_folder)

@@ -1,0 +1,33 @@
+"""The record of an executed run."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from raftstorm.checkers.verdict import Verdict
+from raftstorm.results.storage.store import RunFolder
+from raftstorm.results.storage.stored_verdict import StoredVerdict, decode_verdict
+
+
+@dataclass(frozen=True)
+class RunRecord:
+    content: dict[str, Any]
+    """The content of verdict.json, which `--json` prints."""
+    was_interrupted: bool = False
+    """True if a signal arrived during the run, even one too late to shorten it."""
+    warnings: tuple[str, ...] = ()
+
+    @property
+    def verdict(self) -> Verdict:
+        return Verdict(self.content["verdict"])
+
+    @property
+    def details(self) -> StoredVerdict:
+        return decode_verdict(self.content)
+
+    @property
+    def folder(self) -> RunFolder | None:
+        """It is None for a simulation that could not be stored."""
+        return RunFolder(Path(self.content["run"])) if self.content["run"] else None
