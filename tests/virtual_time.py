@@ -35,7 +35,7 @@ from raftstorm.harness.plugins.node.capabilities import Capabilities
 from raftstorm.harness.shell.process_faults import ShellProcesses
 from raftstorm.harness.shell.server import EXITS_FILE, LOG
 from raftstorm.harness.shell.user_defined_faults import ShellCommands
-from raftstorm.harness.systems.custom.client_thread import ClientThread, Job, Outcome
+from raftstorm.harness.systems.custom.client_thread import CallResult, ClientThread, Job
 from raftstorm.harness.world import Unreachable, load_meter
 from raftstorm.harness.world.real import RealWorld
 
@@ -179,9 +179,9 @@ def _replace_client_threads(patch):
     def execute(function):
         sleeps_s.clear()
         try:
-            return Outcome(function())
+            return CallResult(function())
         except Exception as error:
-            return Outcome(error=error)
+            return CallResult(error=error)
 
     async def respond(function, deadline):
         async with asyncio.timeout_at(deadline if deadline < inf else None):

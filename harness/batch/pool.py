@@ -19,8 +19,6 @@ MARGIN_S: Final = 900.0
 REAL_FACTOR: Final = 2
 SIMULATED_FACTOR: Final = 20
 """A virtual second under heavy load can take many real ones."""
-SCENARIO_S: Final = 120.0
-"""Each scenario may wait in vain for a recovery, and leave the next one to a fresh cluster."""
 
 
 def time_limit_s(task: Task) -> float:
@@ -28,7 +26,7 @@ def time_limit_s(task: Task) -> float:
     experiment = task.experiment
     main_phase_s = experiment.time_limit * (SIMULATED_FACTOR if experiment.simulated else REAL_FACTOR)
     extra_s: float = getattr(task, "extra_s", 0.0)
-    return MARGIN_S + main_phase_s + SCENARIO_S * len(experiment.scenario) + extra_s
+    return MARGIN_S + main_phase_s + experiment.untimed_s + extra_s
 
 
 @dataclass(eq=False)

@@ -33,69 +33,83 @@ MUST_SUCCEED: Final = "this call must succeed on a healthy cluster"
 READS: Final = ("read", "set_read", "set_contains", "counter_read", "published", "read_together", "owners")
 
 
-class Step(NamedTuple):
+class ExpectedCall(NamedTuple):
     method: str
     arguments: tuple[Any, ...]
     expected: Any = ANY
 
 
-SCRIPTS: Final[Mapping[type, list[Step]]] = {
+SCRIPTS: Final[Mapping[type, list[ExpectedCall]]] = {
     Registers: [
-        Step("read", ("r0",), None),
-        Step("write", ("r0", 1)),
-        Step("write", ("r0", 2)),
-        Step("read", ("r0",), 2),
-        Step("cas", ("r1", 1, 2), REFUSED),
-        Step("cas", ("r0", 1, 3), REFUSED),
-        Step("cas", ("r0", 2, 4)),
-        Step("read", ("r0",), 4),
+        ExpectedCall("read", ("r0",), None),
+        ExpectedCall("write", ("r0", 1)),
+        ExpectedCall("write", ("r0", 2)),
+        ExpectedCall("read", ("r0",), 2),
+        ExpectedCall("cas", ("r1", 1, 2), REFUSED),
+        ExpectedCall("cas", ("r0", 1, 3), REFUSED),
+        ExpectedCall("cas", ("r0", 2, 4)),
+        ExpectedCall("read", ("r0",), 4),
     ],
     session.Sets: [
-        Step("set_read", ("set0",), []),
-        Step("set_add", ("set0", 1)),
-        Step("set_read", ("set0",), [1]),
-        Step("set_remove", ("set0", 1)),
-        Step("set_read", ("set0",), []),
-        Step("set_contains", ("set0", 1), False),
+        ExpectedCall("set_read", ("set0",), []),
+        ExpectedCall("set_add", ("set0", 1)),
+        ExpectedCall("set_read", ("set0",), [1]),
+        ExpectedCall("set_remove", ("set0", 1)),
+        ExpectedCall("set_read", ("set0",), []),
+        ExpectedCall("set_contains", ("set0", 1), False),
     ],
     session.Counters: [
-        Step("counter_read", ("counter0",), 0),
-        Step("counter_add", ("counter0", -2)),
-        Step("counter_read", ("counter0",), -2),
+        ExpectedCall("counter_read", ("counter0",), 0),
+        ExpectedCall("counter_add", ("counter0", -2)),
+        ExpectedCall("counter_read", ("counter0",), -2),
     ],
     session.Queues: [
-        Step("dequeue", ("queue0",), None),
-        Step("enqueue", ("queue0", 1)),
-        Step("dequeue", ("queue0",), 1),
-        Step("enqueue", ("queue0", 2)),
-        Step("drain", ("queue0",), [2]),
+        ExpectedCall("dequeue", ("queue0",), None),
+        ExpectedCall("enqueue", ("queue0", 1)),
+        ExpectedCall("dequeue", ("queue0",), 1),
+        ExpectedCall("enqueue", ("queue0", 2)),
+        ExpectedCall("drain", ("queue0",), [2]),
     ],
-    session.Streams: [Step("publish", ("stream0", 1)), Step("published", ("stream0",), [1])],
+    session.Streams: [ExpectedCall("publish", ("stream0", 1)), ExpectedCall("published", ("stream0",), [1])],
     session.CommittedOffsets: [
-        Step("committed_offset", ("stream0",), None),
-        Step("commit_offset", ("stream0", 1)),
-        Step("committed_offset", ("stream0",), 1),
+        ExpectedCall("committed_offset", ("stream0",), None),
+        ExpectedCall("commit_offset", ("stream0", 1)),
+        ExpectedCall("committed_offset", ("stream0",), 1),
     ],
-    session.Locks: [Step("acquire", ("lock0",), TOKEN), Step("release", ("lock0", TOKEN))],
-    session.Leases: [Step("acquire_for", ("lease0", 10), TOKEN), Step("release", ("lease0", TOKEN))],
-    session.RenewableLeases: [Step("acquire_for", ("lease1", 10), TOKEN), Step("renew_for", ("lease1", TOKEN, 10))],
-    session.KeptLocks: [Step("acquire_kept", ("mutex0", 10), TOKEN), Step("release", ("mutex0", TOKEN))],
-    session.Ids: [Step("generate", ())],
+    session.Locks: [ExpectedCall("acquire", ("lock0",), TOKEN), ExpectedCall("release", ("lock0", TOKEN))],
+    session.Leases: [ExpectedCall("acquire_for", ("lease0", 10), TOKEN), ExpectedCall("release", ("lease0", TOKEN))],
+    session.RenewableLeases: [
+        ExpectedCall("acquire_for", ("lease1", 10), TOKEN),
+        ExpectedCall("renew_for", ("lease1", TOKEN, 10)),
+    ],
+    session.KeptLocks: [
+        ExpectedCall("acquire_kept", ("mutex0", 10), TOKEN),
+        ExpectedCall("release", ("mutex0", TOKEN)),
+    ],
+    session.Ids: [ExpectedCall("generate", ())],
     session.Transactions: [
-        Step("transact", ([["w", "t0", 1], ["r", "t0", None]],), [["w", "t0", 1], ["r", "t0", 1]]),
-        Step("read_together", (["t0"],), [1]),
+        ExpectedCall("transact", ([["w", "t0", 1], ["r", "t0", None]],), [["w", "t0", 1], ["r", "t0", 1]]),
+        ExpectedCall("read_together", (["t0"],), [1]),
     ],
-    session.Claims: [Step("claim", ("c0", 1)), Step("claim", ("c0", 2), REFUSED), Step("owners", ("c0",), [1])],
-    session.Watches: [Step("write", ("watch0", 1)), Step("watch", ("watch",)), Step("watch_to_newest", ("watch",))],
+    session.Claims: [
+        ExpectedCall("claim", ("c0", 1)),
+        ExpectedCall("claim", ("c0", 2), REFUSED),
+        ExpectedCall("owners", ("c0",), [1]),
+    ],
+    session.Watches: [
+        ExpectedCall("write", ("watch0", 1)),
+        ExpectedCall("watch", ("watch",)),
+        ExpectedCall("watch_to_newest", ("watch",)),
+    ],
 }
 """Each script stops at its first failure or omitted operation, because later steps depend on earlier ones."""
 APPEND_SCRIPT: Final = [
-    Step("transact", ([["append", "t0", 1], ["r", "t0", None]],), [["append", "t0", 1], ["r", "t0", [1]]]),
-    Step("read_together", (["t0"],), [[1]]),
+    ExpectedCall("transact", ([["append", "t0", 1], ["r", "t0", None]],), [["append", "t0", 1], ["r", "t0", [1]]]),
+    ExpectedCall("read_together", (["t0"],), [[1]]),
 ]
 
 
-def _scripts(system: System) -> Mapping[type, list[Step]]:
+def _scripts(system: System) -> Mapping[type, list[ExpectedCall]]:
     """Returns the script for each protocol, adapted to what the system declares."""
     workloads = traits(system).workloads
     scripts = {**SCRIPTS, Registers: [*_optional_register_steps(system), *SCRIPTS[Registers]]}
@@ -104,13 +118,17 @@ def _scripts(system: System) -> Mapping[type, list[Step]]:
     return scripts
 
 
-def _optional_register_steps(system: System) -> list[Step]:
+def _optional_register_steps(system: System) -> list[ExpectedCall]:
     steps = []
     if size := traits(system).max_value_bytes:
-        steps += [Step("write", ("rc0", "x" * size)), Step("read", ("rc0",), "x" * size)]
+        steps += [ExpectedCall("write", ("rc0", "x" * size)), ExpectedCall("read", ("rc0",), "x" * size)]
     if traits(system).deletes_keys:
-        steps += [Step("write", ("rc1", 1)), Step("delete", ("rc1",)), Step("read", ("rc1",), None)]
-        steps.append(Step("delete", ("rc1",)))  # the key may be missing
+        steps += [
+            ExpectedCall("write", ("rc1", 1)),
+            ExpectedCall("delete", ("rc1",)),
+            ExpectedCall("read", ("rc1",), None),
+        ]
+        steps.append(ExpectedCall("delete", ("rc1",)))  # the key may be missing
     return steps
 
 
@@ -194,7 +212,7 @@ def _check_samples(events: list[Event], system: System, workload: Any) -> Iterat
             yield Check(result.checker, True, "accepts these results")
 
 
-async def _run_script(world: World, system: System, client: Any, script: list[Step]) -> AsyncIterator[Check]:
+async def _run_script(world: World, system: System, client: Any, script: list[ExpectedCall]) -> AsyncIterator[Check]:
     last_result = None
     for step in script:
         if step.method in traits(system).omitted_operations:
@@ -226,7 +244,7 @@ async def _run_script(world: World, system: System, client: Any, script: list[St
                 return
 
 
-async def _call(client: Any, step: Step, arguments: list[Any], keywords: Mapping[str, Any]) -> Any:
+async def _call(client: Any, step: ExpectedCall, arguments: list[Any], keywords: Mapping[str, Any]) -> Any:
     """Returns the result, or REFUSED. Where a rejection is expected, any definite failure counts as a rejection."""
     rejection = Definite if step.expected == REFUSED else Refused
     try:

@@ -31,7 +31,7 @@ from raftstorm.results.storage.untrusted_values import mapping
 
 INTERVAL_S = 0.5
 FAST_INTERVAL_S = 0.05
-SCENARIO_INTERVAL_S = 0.03
+OBSERVED_INTERVAL_S = 0.03
 ELECTION_S = 0.2
 """Raft's nodes are polled faster for this long after a change of role."""
 RESTART_NS = 10_000_000_000
@@ -105,9 +105,9 @@ class Monitor:
         if isinstance(self._system, LocatesKeys):
             self._tasks.append(self._world.spawn(self._locate_keys(), name="monitor-keys"))
 
-    def watch_raft(self, *, for_scenarios: bool = False) -> None:
+    def watch_raft(self, *, even_if_undeclared: bool = False) -> None:
         """Call it once the cluster has formed. Until then, each server may lead a cluster of its own."""
-        if self.raft is None and (for_scenarios or traits(self._system).implements_raft):
+        if self.raft is None and (even_if_undeclared or traits(self._system).implements_raft):
             self.raft = RaftPoller(self._world, self._system)
 
     def stop(self) -> None:
@@ -232,7 +232,7 @@ class Monitor:
         while True:
             await self._poll(node)
             if self.raft is not None and self.raft.observer and node.name not in self._supporting:
-                await self._world.sleep(SCENARIO_INTERVAL_S)
+                await self._world.sleep(OBSERVED_INTERVAL_S)
                 continue
             is_starting = self._world.now() < self._restarting_until and node.name not in self._supporting
             is_starting = is_starting and not (
@@ -253,7 +253,7 @@ class Monitor:
 
     async def _poll(self, node: Node) -> None:
         sent = self._world.now()
-        # A simulated node that is down uses up the timeout, and a scenario would miss its first moments.
+        # A simulated node that is down uses up the timeout, and an observer would miss its first moments.
         timeout_s = FAST_INTERVAL_S if self._is_simulated and self.raft is not None else TIMEOUT_S
         try:
             status = await node_status(self._world, self._system, node, timeout_s=timeout_s)

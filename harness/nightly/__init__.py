@@ -3,7 +3,8 @@
 config.py, matrix.py, plan.py      from the configuration file to a list of seeded runs
 session.py                         the phases of one invocation; start reading here
 scheduler.py, runners.py           which run starts next, and where
-real_run.py      execute one run; journal_entries.py creates its journal entry
+cell_run.py, search_run.py         execute one run or search in a worker process
+run_entries.py, journal_entries.py turn its result into journal entries
 search_record.py                   what a search cell carries from night to night
 shrinking.py, bisection.py         investigate failures; git_history.py lists commits, git_checkout.py builds them
 confirm_performance_regression.py  confirm suspected performance regressions

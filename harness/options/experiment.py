@@ -31,6 +31,8 @@ MAX_PROCESSES: Final = 1000
 DEFAULT_CONCURRENCY: Final = "2n"
 DRIFT_BOUND: Final = 10.0
 """The clock drift, in percent, that nodes tolerate by default."""
+MAX_SCENARIO_S: Final = 120.0
+"""Each scenario may wait in vain for a recovery, and leave the next one to a fresh cluster."""
 SCENARIO_SETTINGS: Final = {
     "snapshot_every_entries": 25, "trailing_entries": 5, "max_entries_per_message": 20, "max_inflight": 2
 }  # fmt: skip
@@ -280,6 +282,11 @@ class Experiment(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_field
     def fault_kinds(self) -> tuple[str, ...]:
         """The entries of `nemesis` without their roles."""
         return kind_names(self.nemesis)
+
+    @property
+    def untimed_s(self) -> float:
+        """An upper bound for the part of the main phase to which the time limit does not apply."""
+        return MAX_SCENARIO_S * len(self.scenario)
 
     @property
     def required_faults(self) -> tuple[str, ...]:

@@ -89,7 +89,7 @@ class ScenarioPlayer:
         self, parts: Parts, kinds: Mapping[str, FaultKind], recovery_s: float, is_stopped: Callable[[], bool]
     ) -> None:
         plan, world, system = parts.plan, parts.world, parts.system
-        parts.monitor.watch_raft(for_scenarios=True)
+        parts.monitor.watch_raft(even_if_undeclared=True)
         assert parts.monitor.raft is not None
         self._parts, self._world, self._poller, self._is_stopped = parts, world, parts.monitor.raft, is_stopped
         self._nodes = {node.name: node for node in parts.client_nodes}

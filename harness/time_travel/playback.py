@@ -27,7 +27,7 @@ def play_back(plan: Plan, folder: RunFolder, tick: Tick) -> None:
     outcome = playback.simulation.run()
     command_line = shlex.join(["raftstorm", *sys.argv[1:]])
     keep(plan, folder, outcome, playback.messages, command_line, msgspec.to_builtins(playback.executed))
-    if playback.errors:  # a replay that left out part of the scenario must not pass
+    if playback.errors:  # a replay that left out some commands must not pass
         folder.save_run(folder.run() | {"trouble": " ".join(playback.errors)})
 
 

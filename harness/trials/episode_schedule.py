@@ -49,8 +49,8 @@ class Heal(NamedTuple):
     fault: Fault
 
 
-Step = Fault | Heal | Load | Condition | float
-Steps = Sequence[Step]
+EpisodeStep = Fault | Heal | Load | Condition | float
+Steps = Sequence[EpisodeStep]
 
 
 class Episode(NamedTuple):
@@ -116,7 +116,7 @@ class _Timeline:
         times_s = [fault.until_s for fault in self.faults] + [load.at_s for load in self.loads]
         return max(times_s) <= limit_s
 
-    def _add(self, step: Step) -> None:
+    def _add(self, step: EpisodeStep) -> None:
         is_load_paused = bool(self.loads) and self.loads[-1].command == Load(0)
         if self._condition and is_load_paused:
             self._condition = replace(self._condition, writes=0)

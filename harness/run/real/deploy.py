@@ -279,7 +279,7 @@ async def _install_and_start(plan: Plan, system: System, nodes: Sequence[Node]) 
 def _without_clock_faults(plan: Plan, reason: str) -> Plan:
     """Raises BadInput if the user has asked for them."""
     kinds = {name: kind for name, kind in plan.kinds.items() if kind.needs != "clocks"}
-    if len(kinds) < len(plan.kinds) and fault_keyword(plan) is None and not plan.experiment.scenario:
+    if len(kinds) < len(plan.kinds) and fault_keyword(plan) is None and plan.experiment.required_faults:
         raise FixedClock(f"Clock faults cannot work here, because {reason}: choose other faults with --nemesis.")
     nemesis = tuple(name for name in plan.experiment.nemesis if name in kinds or name not in plan.kinds)
     limitations = {**plan.limitations, "clocks": Limitation("This system", reason, here=True)}
@@ -309,7 +309,7 @@ def _cluster_spec(deployment: Deployment, first_start: FirstStart) -> ClusterSpe
     prerequisites = system.prerequisites() if isinstance(system, ListsPrerequisites) else {}
     faults = {name: kind.needs for name, kind in plan.kinds.items()}
     optional = optional_capabilities(experiment, plan.backend, plan.limitations)
-    if experiment.scenario and CLOCK.name in faults:  # the few scenarios that need it are skipped if it cannot work
+    if CLOCK.name in faults and not experiment.required_faults:  # the run does without it if it cannot work
         optional.add(faults.pop(CLOCK.name))
     return ClusterSpec(
         name=deployment.name,

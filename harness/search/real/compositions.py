@@ -47,7 +47,7 @@ from raftstorm.harness.search.real.states import (
     role_states,
 )
 from raftstorm.harness.trials.avoidance import DISK_ERRORS
-from raftstorm.harness.trials.episode_schedule import Episode, Fault, Heal, Step, Steps
+from raftstorm.harness.trials.episode_schedule import Episode, EpisodeStep, Fault, Heal, Steps
 from raftstorm.harness.trials.log_events import LOG, POINT
 from raftstorm.harness.trials.situations import CATCH_UP, OUTAGE, STEADY
 
@@ -266,7 +266,7 @@ class TriggeredStrike(NamedTuple):
         steps = self._steps(context)
         return Episode(self.family, self.name, steps, self.choices, strike_labels=(this_strike, any_strike))
 
-    def _steps(self, context: RunContext) -> list[Step]:
+    def _steps(self, context: RunContext) -> list[EpisodeStep]:
         """Strikes once, or several times where the effect is a matter of chance."""
         if self.moment is ANY_WRITE:
             return self._strike_requests(context)
@@ -274,11 +274,11 @@ class TriggeredStrike(NamedTuple):
         if self.moment.replaces_a_file:
             return once * REPLACEMENT_STRIKES
         if self._is_between_service_calls:
-            with_recovery: list[Step] = [*once, context.timing.served, SETTLE_S]
+            with_recovery: list[EpisodeStep] = [*once, context.timing.served, SETTLE_S]
             return with_recovery * (REQUEST_STRIKES - 1) + once
         return once
 
-    def _strike_requests(self, context: RunContext) -> list[Step]:
+    def _strike_requests(self, context: RunContext) -> list[EpisodeStep]:
         """Strikes several requests under a very low load, so that no other request or compaction hides the damage."""
         usual_rate = context.background.rate
         must_lower_load = usual_rate > TRICKLE_RATE
@@ -289,7 +289,7 @@ class TriggeredStrike(NamedTuple):
             steps += [context.timing.ready, *self._strike_once(context)]
         return [Load(TRICKLE_RATE), *steps, Load(usual_rate)] if must_lower_load else steps
 
-    def _strike_once(self, context: RunContext) -> list[Step]:
+    def _strike_once(self, context: RunContext) -> list[EpisodeStep]:
         situations = set(self.state.situations)
         # If the state has no election, start-up or catch-up, it takes requests to bring the moment about.
         needs_requests = situations <= {STEADY, OUTAGE}
@@ -299,7 +299,7 @@ class TriggeredStrike(NamedTuple):
 
         before, after = self.state.setup(context)
         fault = self._trigger(context)
-        steps: list[Step] = [fault]
+        steps: list[EpisodeStep] = [fault]
         if after:
             steps += [ARMING_S, *after]
         steps += [Condition(fired=True, timeout_s=timeout_s), Heal(fault)]

@@ -40,7 +40,7 @@ from raftstorm.harness.search.real.run_context import (
     trigger,
 )
 from raftstorm.harness.search.real.timing import CALIBRATION_S, MAX_WRITING_S
-from raftstorm.harness.trials.episode_schedule import Episode, Fault, Heal, Step, Steps
+from raftstorm.harness.trials.episode_schedule import Episode, EpisodeStep, Fault, Heal, Steps
 from raftstorm.harness.trials.reach import SLOW_FAILOVER, Cell
 from raftstorm.harness.trials.space import NO_ROLE, effects_of_kind, role_of_variant
 
@@ -173,7 +173,7 @@ def _crashes_under_load(context: RunContext) -> Steps:
 
     Which write a crash interrupts is a matter of chance, and under a light load it seldom interrupts any."""
     crash, background = context.variant("kill", ALL), context.background
-    steps: list[Step] = [MAX_WRITING_S, crash, Heal(crash)]
+    steps: list[EpisodeStep] = [MAX_WRITING_S, crash, Heal(crash)]
     for _ in range(CLUSTER_CRASHES - 1):
         steps += [context.timing.ready, crash, Heal(crash)]
     return [Load(background.full_rate), *steps, Load(background.rate)] if background.is_limited else steps

@@ -21,7 +21,7 @@ from raftstorm.results.storage.untrusted_values import mapping
 
 TRIES: Final = 8
 """The number of times that the new trigger fires."""
-Step = Mapping[str, Any]
+StoredStep = Mapping[str, Any]
 
 
 class _Hit(NamedTuple):
@@ -30,8 +30,8 @@ class _Hit(NamedTuple):
 
 
 def pinned_steps(
-    trigger: str, steps: Sequence[Step], blamed: frozenset[str], history: History, points: Sequence[Occurrences]
-) -> list[Step]:
+    trigger: str, steps: Sequence[StoredStep], blamed: frozenset[str], history: History, points: Sequence[Occurrences]
+) -> list[StoredStep]:
     """Returns the new steps for the trigger with this id, or none unless a `blamed` step hit a crash point.
 
     `points` has the run's crash points. In the history, step 2 of the trigger f7 is the fault f7-2."""

@@ -20,7 +20,7 @@ from raftstorm.harness.schedules import Script, ScriptedFault
 MIN_DURATION_S: Final = 1.0
 
 
-class ScenarioSize(NamedTuple):
+class RunSize(NamedTuple):
     faults: int
     operations: int
     nodes: int
@@ -32,81 +32,81 @@ class ScenarioSize(NamedTuple):
 
 
 @dataclass(frozen=True)
-class Scenario:
+class ScriptedRun:
     """A candidate for shrinking: a script of faults and operations, with the experiment that runs it."""
 
     experiment: Experiment
     script: Script
 
     @property
-    def size(self) -> ScenarioSize:
+    def size(self) -> RunSize:
         script, experiment = self.script, self.experiment
-        return ScenarioSize(len(script.faults), len(script.operations), experiment.nodes, experiment.time_limit)
+        return RunSize(len(script.faults), len(script.operations), experiment.nodes, experiment.time_limit)
 
-    def with_faults(self, faults: Iterable[ScriptedFault]) -> Scenario:
+    def with_faults(self, faults: Iterable[ScriptedFault]) -> ScriptedRun:
         return replace(self, script=replace(self.script, faults=tuple(faults)))
 
-    def with_operations(self, operations: Iterable[Invocation]) -> Scenario:
+    def with_operations(self, operations: Iterable[Invocation]) -> ScriptedRun:
         return replace(self, script=replace(self.script, operations=tuple(operations)))
 
-    def with_settings(self, settings: Iterable[str]) -> Scenario:
+    def with_settings(self, settings: Iterable[str]) -> ScriptedRun:
         return replace(self, experiment=msgspec.structs.replace(self.experiment, node_settings=tuple(settings)))
 
-    def without_final_checks(self) -> Scenario:
+    def without_final_checks(self) -> ScriptedRun:
         return replace(self, experiment=msgspec.structs.replace(self.experiment, final_restart=False))
 
-    def with_fork(self, fork: str) -> Scenario:
+    def with_fork(self, fork: str) -> ScriptedRun:
         experiment = msgspec.structs.replace(self.experiment, fork=(*self.experiment.fork, fork))
         return replace(self, experiment=experiment)
 
 
-def truncate(scenario: Scenario, limit_s: float) -> Scenario:
-    """Cuts a scenario off at `limit_s`. It is returned unchanged if no operation would remain."""
+def truncate(scripted: ScriptedRun, limit_s: float) -> ScriptedRun:
+    """Cuts a scripted run off at `limit_s`. It is returned unchanged if no operation would remain."""
     limit_s = max(MIN_DURATION_S, round(limit_s, 3))
     faults = tuple(
-        replace(fault, until_s=min(fault.until_s, limit_s)) for fault in scenario.script.faults if fault.at_s < limit_s
+        replace(fault, until_s=min(fault.until_s, limit_s)) for fault in scripted.script.faults if fault.at_s < limit_s
     )
-    operations = tuple(operation for operation in scenario.script.operations if operation.time < limit_s * NS)
-    if limit_s >= scenario.experiment.time_limit or not operations:
-        return scenario
-    return Scenario(msgspec.structs.replace(scenario.experiment, time_limit=limit_s), Script(faults, operations))
+    operations = tuple(operation for operation in scripted.script.operations if operation.time < limit_s * NS)
+    if limit_s >= scripted.experiment.time_limit or not operations:
+        return scripted
+    return ScriptedRun(msgspec.structs.replace(scripted.experiment, time_limit=limit_s), Script(faults, operations))
 
 
-def skip_start(scenario: Scenario, seconds: float) -> Scenario:
+def skip_start(scripted: ScriptedRun, seconds: float) -> ScriptedRun:
     """Removes the first `seconds` and moves the rest forward. Faults that are active by then begin at once."""
     faults = tuple(
         replace(fault, at_s=round(max(fault.at_s - seconds, 0.0), 9), until_s=round(fault.until_s - seconds, 9))
-        for fault in scenario.script.faults
+        for fault in scripted.script.faults
         if fault.until_s > seconds + 1e-6
     )
     operations = tuple(
         msgspec.structs.replace(operation, time=time)
-        for operation in scenario.script.operations
+        for operation in scripted.script.operations
         if (time := operation.time - round(seconds * NS)) >= 0
     )
-    limit_s = round(scenario.experiment.time_limit - seconds, 9)
-    return Scenario(msgspec.structs.replace(scenario.experiment, time_limit=limit_s), Script(faults, operations))
+    limit_s = round(scripted.experiment.time_limit - seconds, 9)
+    return ScriptedRun(msgspec.structs.replace(scripted.experiment, time_limit=limit_s), Script(faults, operations))
 
 
-def restrict_to_nodes(scenario: Scenario, kept: Sequence[str]) -> Scenario:
+def restrict_to_nodes(scripted: ScriptedRun, kept: Sequence[str]) -> ScriptedRun:
     """Removes all nodes except `kept`, which are renumbered from n1.
 
     Faults keep their remaining targets. Clients of removed nodes move to the first node.
     """
-    experiment = scenario.experiment
+    experiment = scripted.experiment
     new_names = {name: f"n{number}" for number, name in enumerate(kept, start=1)}
     faults = [
         replace(fault, exact=exact)
-        for fault in scenario.script.faults
+        for fault in scripted.script.faults
         if (exact := _restrict_targets(fault.exact or {}, new_names)) is not None
     ]
     fewer = msgspec.structs.replace(experiment, nodes=len(kept))
     processes = _ProcessMap(experiment, fewer, [node_names(experiment).index(name) for name in kept])
     operations = [
         msgspec.structs.replace(operation, process=processes.renumber(int(operation.process)))
-        for operation in scenario.script.operations
+        for operation in scripted.script.operations
     ]
-    return Scenario(fewer, Script(tuple(faults), tuple(operations)))
+    return ScriptedRun(fewer, Script(tuple(faults), tuple(operations)))
 
 
 @dataclass(frozen=True)

@@ -38,7 +38,7 @@ from raftstorm.harness.schedules import Script
 from raftstorm.harness.schedules.from_history import exact_script
 from raftstorm.harness.shrink.first_failure import SIMULATION
 from raftstorm.harness.shrink.simulated.candidate import Candidate, CandidateOutcome, Goal, worthwhile_prefix
-from raftstorm.harness.shrink.simulated.scripted_run import Scenario, restrict_to_nodes, skip_start, truncate
+from raftstorm.harness.shrink.simulated.scripted_run import ScriptedRun, restrict_to_nodes, skip_start, truncate
 from raftstorm.harness.trials.totals import SearchTotals
 from raftstorm.harness.trials.trial import (
     FINAL_READS,
@@ -80,7 +80,7 @@ TIMING_STREAMS: Final = ("network", "machine")
 class FailingRun:
     """A failing run converted to a script."""
 
-    scenario: Scenario
+    scripted: ScriptedRun
     failures: frozenset[Failure]
     main_start_s: float
     failed_after_s: float | None
@@ -111,7 +111,7 @@ def capture_failing_run(plan: Plan) -> FailingRun | None:
     rules = {failure.rule for failure in failures}
     violations_ns = [finding.time for finding in simulated.findings if finding.rule in rules]
     return FailingRun(
-        scenario=to_scenario(simulated, history),
+        scripted=to_scripted_run(simulated, history),
         failures=frozenset(failures),
         main_start_s=begins_ns / NS,
         failed_after_s=(min(violations_ns) - begins_ns) / NS if violations_ns else None,
@@ -135,13 +135,13 @@ def _cheapest_goal(simulated: Simulated, failures: Set[Failure]) -> Goal:
     return Goal()  # check everything: the violations may only follow from another failure, such as a crash
 
 
-def to_scenario(simulated: Simulated, history: History) -> Scenario:
-    """Returns the scenario that repeats a simulated run."""
+def to_scripted_run(simulated: Simulated, history: History) -> ScriptedRun:
+    """Returns the scripted run that repeats a simulated run."""
     experiment = simulated.experiment
     begins_ns = _main_start(simulated)
     script = exact_script(history, begins_ns=begins_ns, ends_ns=begins_ns + round(experiment.time_limit * NS))
     scripted = msgspec.structs.replace(experiment, schedule=None, nemesis=script.kinds, swarm=False, focus=())
-    return Scenario(scripted, script)
+    return ScriptedRun(scripted, script)
 
 
 def _main_start(simulated: Simulated) -> int:
@@ -151,7 +151,7 @@ def _main_start(simulated: Simulated) -> int:
 
 @dataclass
 class Shrinker:
-    """Searches for smaller scenarios that still show at least one of `failures`."""
+    """Searches for smaller scripted runs that still show at least one of `failures`."""
 
     runner: Pool[Candidate, Outcome]
     failures: frozenset[Failure]
@@ -162,7 +162,7 @@ class Shrinker:
     _passed: set[bytes] = field(default_factory=set, init=False)
     """The fingerprints of the candidates that did not fail. Later rounds propose many of them again."""
     _failed_after_s: float | None = field(default=None, init=False)
-    """When the smallest scenario so far violates an invariant, if that is known."""
+    """When the smallest scripted run so far violates an invariant, if that is known."""
     _needs_nodes: bool = field(default=False, init=False)
     """True once removing nodes has failed. That takes many runs, so later rounds do not try again."""
 
@@ -173,36 +173,36 @@ class Shrinker:
             return self.totals.inconclusive_reason
         return "the search was interrupted or reached its time limit" if self._cut_short else None
 
-    def reproduce(self, run: FailingRun) -> Scenario | None:
-        """Returns a variant of the scenario that reproduces the failure, adjusting timings if necessary, or None if
+    def reproduce(self, run: FailingRun) -> ScriptedRun | None:
+        """Returns a variant of the scripted run that reproduces the failure, adjusting timings if necessary, or None if
         no variant fails."""
-        self._show_progress("reproducing", run.scenario)
-        candidates = [run.scenario, *_timing_variants(run.scenario, TIMING_ATTEMPTS, at_s=(0.0, run.main_start_s))]
+        self._show_progress("reproducing", run.scripted)
+        candidates = [run.scripted, *_timing_variants(run.scripted, TIMING_ATTEMPTS, at_s=(0.0, run.main_start_s))]
         failing = self._first_failing(candidates)
         return None if failing is None else candidates[failing]
 
-    def shrink(self, scenario: Scenario, failed_after_s: float | None = None) -> Scenario:
-        """Minimizes a failing scenario. If the search is stopped, the smallest one so far is returned."""
-        short = scenario if failed_after_s is None else truncate(scenario, failed_after_s + MARGIN_S)
+    def shrink(self, scripted: ScriptedRun, failed_after_s: float | None = None) -> ScriptedRun:
+        """Minimizes a failing scripted run. If the search is stopped, the smallest one so far is returned."""
+        short = scripted if failed_after_s is None else truncate(scripted, failed_after_s + MARGIN_S)
         # The final checks send their own requests, which could expose the bug in place of the script's.
         candidates = [short.without_final_checks()]
-        if short is not scenario:
+        if short is not scripted:
             candidates.append(short)
-        scenario = self._try_candidates("reducing time", scenario, candidates)
+        scripted = self._try_candidates("reducing time", scripted, candidates)
         for _ in range(ROUNDS):
-            before = scenario.size
-            scenario = self._shrink_once(scenario)
-            if scenario.size == before or self._cut_short:
+            before = scripted.size
+            scripted = self._shrink_once(scripted)
+            if scripted.size == before or self._cut_short:
                 break
-        return scenario
+        return scripted
 
-    def _try_candidates(self, phase: str, current: Scenario, candidates: Sequence[Scenario]) -> Scenario:
+    def _try_candidates(self, phase: str, current: ScriptedRun, candidates: Sequence[ScriptedRun]) -> ScriptedRun:
         """Returns the first candidate that fails, or else `current` itself."""
         self._show_progress(phase, current)
         index = self._first_failing(candidates)
         return current if index is None else candidates[index]
 
-    def _shrink_once(self, scenario: Scenario) -> Scenario:
+    def _shrink_once(self, scripted: ScriptedRun) -> ScriptedRun:
         steps = (
             self._skip_start,
             self._thin_operations,
@@ -216,74 +216,76 @@ class Shrinker:
             self._remove_operations,
         )
         for step in steps:
-            scenario = step(scenario)
+            scripted = step(scripted)
         if not self._needs_nodes:
-            fewer = self._try_candidates("reducing nodes", scenario, list(_fewer_nodes(scenario)))
-            self._needs_nodes = fewer is scenario
-            scenario = fewer
-        return self._shorten(scenario)
+            fewer = self._try_candidates("reducing nodes", scripted, list(_fewer_nodes(scripted)))
+            self._needs_nodes = fewer is scripted
+            scripted = fewer
+        return self._shorten(scripted)
 
-    def _skip_start(self, scenario: Scenario) -> Scenario:
+    def _skip_start(self, scripted: ScriptedRun) -> ScriptedRun:
         """Keeps only the last seconds, which makes every later candidate cheap."""
-        return self._try_candidates("reducing time", scenario, [*_endings(scenario)])
+        return self._try_candidates("reducing time", scripted, [*_endings(scripted)])
 
-    def _thin_operations(self, scenario: Scenario) -> Scenario:
+    def _thin_operations(self, scripted: ScriptedRun) -> ScriptedRun:
         """Cuts the load, which takes most of the time to simulate. Many failures need no specific operations."""
         failing_workloads = {failure.workload for failure in self.goal.failures if failure.workload}
-        scenario = self._try_candidates("reducing operations", scenario, [*_operations_of(failing_workloads, scenario)])
-        return self._try_candidates("reducing operations", scenario, [*_thinned(scenario)])
+        scripted = self._try_candidates("reducing operations", scripted, [*_operations_of(failing_workloads, scripted)])
+        return self._try_candidates("reducing operations", scripted, [*_thinned(scripted)])
 
-    def _remove_faults(self, scenario: Scenario) -> Scenario:
-        self._show_progress("reducing faults", scenario)
-        return self._minimize(scenario.script.faults, scenario.with_faults)
+    def _remove_faults(self, scripted: ScriptedRun) -> ScriptedRun:
+        self._show_progress("reducing faults", scripted)
+        return self._minimize(scripted.script.faults, scripted.with_faults)
 
-    def _simplify_triggers(self, scenario: Scenario) -> Scenario:
-        for position in range(len(scenario.script.faults)):
-            while candidates := list(_simpler_triggers(scenario, position)):
-                simpler = self._try_candidates("reducing trigger steps", scenario, candidates)
-                if simpler is scenario:  # no candidate failed
+    def _simplify_triggers(self, scripted: ScriptedRun) -> ScriptedRun:
+        for position in range(len(scripted.script.faults)):
+            while candidates := list(_simpler_triggers(scripted, position)):
+                simpler = self._try_candidates("reducing trigger steps", scripted, candidates)
+                if simpler is scripted:  # no candidate failed
                     break
-                scenario = simpler
-        return scenario
+                scripted = simpler
+        return scripted
 
-    def _remove_settings(self, scenario: Scenario) -> Scenario:
-        if not scenario.experiment.node_settings:
-            return scenario
-        self._show_progress("reducing node settings", scenario)
-        return self._minimize(scenario.experiment.node_settings, scenario.with_settings)
+    def _remove_settings(self, scripted: ScriptedRun) -> ScriptedRun:
+        if not scripted.experiment.node_settings:
+            return scripted
+        self._show_progress("reducing node settings", scripted)
+        return self._minimize(scripted.experiment.node_settings, scripted.with_settings)
 
-    def _remove_operations(self, scenario: Scenario) -> Scenario:
+    def _remove_operations(self, scripted: ScriptedRun) -> ScriptedRun:
         """Removes as many client operations as possible.
 
         At least one is kept, because workloads generate their own operations for an empty script."""
-        self._show_progress("reducing operations", scenario)
-        return self._minimize(scenario.script.operations, scenario.with_operations, empty=False)
+        self._show_progress("reducing operations", scripted)
+        return self._minimize(scripted.script.operations, scripted.with_operations, empty=False)
 
-    def _shorten(self, scenario: Scenario) -> Scenario:
+    def _shorten(self, scripted: ScriptedRun) -> ScriptedRun:
         while True:
-            shorter = self._try_candidates("reducing time", scenario, [*_truncations(scenario, self._failed_after_s)])
-            if shorter is scenario:
-                return scenario
-            scenario = shorter
+            shorter = self._try_candidates("reducing time", scripted, [*_truncations(scripted, self._failed_after_s)])
+            if shorter is scripted:
+                return scripted
+            scripted = shorter
 
-    def _minimize(self, items: Sequence[T], make: Callable[[Sequence[T]], Scenario], *, empty: bool = True) -> Scenario:
-        """Returns the scenario that `make` builds from the fewest `items` that fail. With `empty`, that may be none."""
+    def _minimize(
+        self, items: Sequence[T], make: Callable[[Sequence[T]], ScriptedRun], *, empty: bool = True
+    ) -> ScriptedRun:
+        """Returns the run that `make` builds from the fewest `items` that fail. With `empty`, that may be none."""
 
         def first_failing(smallest: list[T], candidates: Iterable[list[T]]) -> int | None:
             return self._first_failing(map(make, candidates), make(smallest))
 
         return make(minimize(items, first_failing, empty=empty))
 
-    def _show_progress(self, phase: str, scenario: Scenario) -> None:
+    def _show_progress(self, phase: str, scripted: ScriptedRun) -> None:
         self.progress.begin(phase)
-        self.progress.status = lambda: [f"{plural(self.totals.runs, 'run')}, smallest so far: {scenario.size}"]
+        self.progress.status = lambda: [f"{plural(self.totals.runs, 'run')}, smallest so far: {scripted.size}"]
 
-    def _first_failing(self, scenarios: Iterable[Scenario], base: Scenario | None = None) -> int | None:
-        """Simulates scenarios in parallel, and returns the index of the first that fails.
+    def _first_failing(self, scripted_runs: Iterable[ScriptedRun], base: ScriptedRun | None = None) -> int | None:
+        """Simulates scripted runs in parallel, and returns the index of the first that fails.
 
         After a failure, it starts no more but waits for the running ones, so the result does not depend on --jobs."""
         failing: dict[int, tuple[Candidate, Outcome]] = {}
-        until_failure = takewhile(lambda _: not failing, scenarios)
+        until_failure = takewhile(lambda _: not failing, scripted_runs)
         for candidate, outcome in self.runner.run(self._untried(until_failure, base), self.progress.refresh):
             self.totals.add(outcome)
             if any(self.is_original(finding) for finding in outcome.findings):
@@ -295,21 +297,21 @@ class Shrinker:
         candidate, outcome = failing[min(failing)]
         assert candidate.script is not None
         self._failed_after_s = outcome.failed_after_s if isinstance(outcome, CandidateOutcome) else None
-        self._show_progress(self.progress.phase, Scenario(candidate.experiment, candidate.script))
+        self._show_progress(self.progress.phase, ScriptedRun(candidate.experiment, candidate.script))
         return candidate.number
 
-    def _untried(self, scenarios: Iterable[Scenario], base: Scenario | None) -> Iterator[Candidate]:
-        """Yields a candidate for each scenario that has not passed before. Its number is the scenario's index."""
-        for index, scenario in enumerate(scenarios):
-            if _fingerprint(scenario.experiment, scenario.script) in self._passed:
+    def _untried(self, scripted_runs: Iterable[ScriptedRun], base: ScriptedRun | None) -> Iterator[Candidate]:
+        """Yields a candidate for each scripted run that has not passed before. Its number is that run's index."""
+        for index, scripted in enumerate(scripted_runs):
+            if _fingerprint(scripted.experiment, scripted.script) in self._passed:
                 continue
             if self.progress.should_stop():
                 self._cut_short = True
                 return
             prefix = None  # the start that it has in common with `base` need not be simulated again
-            if base is not None and base.experiment == scenario.experiment:
-                prefix = worthwhile_prefix(base.script, scenario.script)
-            yield Candidate(scenario.experiment, index, scenario.script, goal=self.goal, shared=prefix)
+            if base is not None and base.experiment == scripted.experiment:
+                prefix = worthwhile_prefix(base.script, scripted.script)
+            yield Candidate(scripted.experiment, index, scripted.script, goal=self.goal, shared=prefix)
 
     def is_original(self, finding: Finding) -> bool:
         """Returns True if a finding is one of the symptoms of the original run.
@@ -322,71 +324,71 @@ def _fingerprint(experiment: Experiment, script: Script | None) -> bytes:
     return blake2b(repr((experiment, script)).encode(), digest_size=16).digest()
 
 
-def _timing_variants(scenario: Scenario, count: int, at_s: Sequence[float]) -> Iterator[Scenario]:
+def _timing_variants(scripted: ScriptedRun, count: int, at_s: Sequence[float]) -> Iterator[ScriptedRun]:
     """Yields `count` copies whose network and disk timings are reseeded (--fork), at each of these times in turn."""
     for salt in range(1, count + 1):
         at = f"{at_s[salt % len(at_s)]:.6f}".rstrip("0").rstrip(".")
-        yield scenario.with_fork(f"{at}:{salt}:{'+'.join(TIMING_STREAMS)}")
+        yield scripted.with_fork(f"{at}:{salt}:{'+'.join(TIMING_STREAMS)}")
 
 
-def _simpler_triggers(scenario: Scenario, position: int) -> Iterator[Scenario]:
-    faults = scenario.script.faults
+def _simpler_triggers(scripted: ScriptedRun, position: int) -> Iterator[ScriptedRun]:
+    faults = scripted.script.faults
     fault = faults[position]
     if fault.exact is not None and is_triggered(plugins.load("fault", fault.kind)):
         for steps in simpler_steps(fault.exact[STEPS]):
             simpler = replace(fault, exact={STEPS: steps})
-            yield scenario.with_faults((*faults[:position], simpler, *faults[position + 1 :]))
+            yield scripted.with_faults((*faults[:position], simpler, *faults[position + 1 :]))
 
 
-def _endings(scenario: Scenario) -> Iterator[Scenario]:
-    """Yields ever longer ends of a scenario. Each gets several timings, since another node may be elected in it."""
-    limit_s = scenario.experiment.time_limit
+def _endings(scripted: ScriptedRun) -> Iterator[ScriptedRun]:
+    """Yields ever longer ends of a scripted run. Each gets several timings, since another node may be elected in it."""
+    limit_s = scripted.experiment.time_limit
     for kept_s in takewhile(lambda kept_s: kept_s <= 0.75 * limit_s, KEPT_ENDS_S):
-        ending = skip_start(scenario, round(limit_s - kept_s, 3))
+        ending = skip_start(scripted, round(limit_s - kept_s, 3))
         if ending.script.operations:
             yield from (ending, *_timing_variants(ending, ATTEMPTS_PER_START - 1, at_s=(0.0,)))
 
 
-def _operations_of(workloads: Set[str], scenario: Scenario) -> Iterator[Scenario]:
-    """Yields the scenario with only the operations of each of these workloads."""
-    loaded = [plugins.load("workload", name) for name in scenario.experiment.workload]
+def _operations_of(workloads: Set[str], scripted: ScriptedRun) -> Iterator[ScriptedRun]:
+    """Yields the scripted run with only the operations of each of these workloads."""
+    loaded = [plugins.load("workload", name) for name in scripted.experiment.workload]
     for number, workload in enumerate(loaded):
         if workload.name in workloads:
-            own = [operation for operation in scenario.script.operations if owner(loaded, operation) == number]
-            if 0 < len(own) < len(scenario.script.operations):
-                yield scenario.with_operations(own)
+            own = [operation for operation in scripted.script.operations if owner(loaded, operation) == number]
+            if 0 < len(own) < len(scripted.script.operations):
+                yield scripted.with_operations(own)
 
 
-def _thinned(scenario: Scenario) -> Iterator[Scenario]:
-    operations = scenario.script.operations
+def _thinned(scripted: ScriptedRun) -> Iterator[ScriptedRun]:
+    operations = scripted.script.operations
     for stride in STRIDES:
         if len(operations) >= MIN_THINNED * stride:
-            yield scenario.with_operations(operations[::stride])
+            yield scripted.with_operations(operations[::stride])
 
 
-def _truncations(scenario: Scenario, failed_after_s: float | None) -> Iterator[Scenario]:
-    """Yields the scenario with earlier ends, the shortest first. Each saves at least 5 % of its length."""
-    limit_s = scenario.experiment.time_limit
-    ends_s = [fault.until_s for fault in scenario.script.faults]
-    ends_s += [operation.time / NS for operation in scenario.script.operations]
+def _truncations(scripted: ScriptedRun, failed_after_s: float | None) -> Iterator[ScriptedRun]:
+    """Yields the scripted run with earlier ends, the shortest first. Each saves at least 5 % of its length."""
+    limit_s = scripted.experiment.time_limit
+    ends_s = [fault.until_s for fault in scripted.script.faults]
+    ends_s += [operation.time / NS for operation in scripted.script.operations]
     limits_s = [share * limit_s for share in TRUNCATION_FRACTIONS] + [max(ends_s, default=0.0) + MARGIN_S]
     if failed_after_s is not None:
         limits_s.append(failed_after_s + MARGIN_S)
     for shorter_s in sorted(limits_s):
-        candidate = truncate(scenario, shorter_s)
+        candidate = truncate(scripted, shorter_s)
         if candidate.experiment.time_limit <= 0.95 * limit_s:
             yield candidate
 
 
-def _fewer_nodes(scenario: Scenario) -> Iterator[Scenario]:
-    """Yields the scenario on each subset of three nodes, starting with the nodes that the most faults target."""
-    names = node_names(scenario.experiment)
+def _fewer_nodes(scripted: ScriptedRun) -> Iterator[ScriptedRun]:
+    """Yields the scripted run on each subset of three nodes, starting with the nodes that the most faults target."""
+    names = node_names(scripted.experiment)
     if len(names) <= MIN_NODES:
         return
     # Each kind of fault lists its targets under other keys, so look for the quoted name in the text of its details.
-    faults_on = {name: sum(repr(name) in repr(fault.exact) for fault in scenario.script.faults) for name in names}
+    faults_on = {name: sum(repr(name) in repr(fault.exact) for fault in scripted.script.faults) for name in names}
     for subset in sorted(combinations(names, MIN_NODES), key=lambda subset: -sum(faults_on[name] for name in subset)):
-        fewer = restrict_to_nodes(scenario, subset)
+        fewer = restrict_to_nodes(scripted, subset)
         yield from (fewer, *_timing_variants(fewer, ATTEMPTS_PER_SUBSET - 1, at_s=(0.0,)))
 
 

@@ -19,7 +19,7 @@ from raftstorm.harness.options.loading import read_schedule
 from raftstorm.harness.options.plan import Plan, create_plan
 from raftstorm.harness.schedules import write_script
 from raftstorm.harness.shrink.result import NotReproduced, create_result
-from raftstorm.harness.shrink.simulated.scripted_run import Scenario, ScenarioSize
+from raftstorm.harness.shrink.simulated.scripted_run import RunSize, ScriptedRun
 from raftstorm.harness.shrink.simulated.search import Shrinker, candidate_runner, capture_failing_run
 from raftstorm.harness.trials.trial import Finding, findings_in
 from raftstorm.results.nightly.artifacts import portable_path
@@ -32,8 +32,8 @@ class ShrunkSimulation:
     verdict: dict[str, Any]
     finding: Finding
     """The failure that was kept."""
-    before: ScenarioSize
-    after: ScenarioSize
+    before: RunSize
+    after: RunSize
     runs: int
     caveat: str | None
     """Why it may not be minimal."""
@@ -50,44 +50,44 @@ def shrink_simulation(
         original = capture_failing_run(plan)
         if original is None:
             raise BadInput(f"{source.name} does not fail when repeated, so there is nothing to shrink.")
-        if not original.scenario.script.operations:
+        if not original.scripted.script.operations:
             raise CannotRun(f"{source.name} fails before the first client operation, so there is nothing to remove.")
         with local_executor(jobs) as executor, candidate_runner(executor) as runner:
             shrinker = Shrinker(runner, original.failures, progress, original.goal)
-            scenario = shrinker.reproduce(original)
-            if scenario is not None:
-                scenario = shrinker.shrink(scenario, original.failed_after_s)
+            scripted = shrinker.reproduce(original)
+            if scripted is not None:
+                scripted = shrinker.shrink(scripted, original.failed_after_s)
         if not shrinker.totals.runs:
             why = "the search stopped before its first replay. Allow more --minutes"
             raise NotReproduced(source, why, None)
-        if scenario is None:
+        if scripted is None:
             attempts = plural(shrinker.totals.runs, "attempt")
             why = f"replaying it from a schedule did not reproduce the failure in {attempts}"
             raise NotReproduced(source, why, shrinker.caveat)
         folder = create_result(source, results, name)
-        verdict = _store(scenario, source, folder)
+        verdict = _store(scripted, source, folder)
     finding = next(filter(shrinker.is_original, findings_in(verdict)), None)
     if finding is None:
         raise CannotRun(f"The shrunk run in {folder.path} no longer shows the failure, although it did in memory.")
     return ShrunkSimulation(
-        folder, verdict, finding, original.scenario.size, scenario.size, shrinker.totals.runs, shrinker.caveat
+        folder, verdict, finding, original.scripted.size, scripted.size, shrinker.totals.runs, shrinker.caveat
     )
 
 
-def _store(scenario: Scenario, source: RunFolder, folder: RunFolder) -> dict[str, Any]:
-    """Runs the shrunk scenario from a schedule file in `folder`, and returns its verdict."""
+def _store(scripted: ScriptedRun, source: RunFolder, folder: RunFolder) -> dict[str, Any]:
+    """Repeats the shrunk run from a schedule file in `folder`, and returns its verdict."""
     from raftstorm.harness.simulation.record import record
 
     experiment = msgspec.structs.replace(
-        scenario.experiment, schedule=str(portable_path(folder.path / "schedule.toml"))
+        scripted.experiment, schedule=str(portable_path(folder.path / "schedule.toml"))
     )
     command = run_command(experiment, ("nemesis", "nemesis-interval", "swarm"))  # the schedule replaces these
     head = [
-        f"Run {source.name}, shrunk to {scenario.size}. To reproduce it, pass this directory to `raftstorm replay`.",
+        f"Run {source.name}, shrunk to {scripted.size}. To reproduce it, pass this directory to `raftstorm replay`.",
         "To run an edited copy, give its path in:",
         command,
     ]
-    text = write_script(scenario.script, head=head)
+    text = write_script(scripted.script, head=head)
     folder.save_schedule(text)
     record(create_plan(experiment, read_schedule(experiment)), folder, command=command)
     folder.save_schedule(text)  # recording has rewritten it without the comment

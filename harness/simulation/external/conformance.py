@@ -25,7 +25,7 @@ from raftstorm.harness.simulation.simulate import Simulation
 
 Transcript = list[tuple[bytes, bytes]]
 SEEDS: Final = range(1, 9)
-"""A scenario tries further seeds until the feature has really been exercised."""
+"""A case tries further seeds until the feature has really been exercised."""
 
 
 class Check(NamedTuple):
@@ -40,7 +40,7 @@ class _Trial(NamedTuple):
     counts: dict[str, int]
 
 
-_SCENARIOS: Final = (  # the event to count, the feature that it needs, and the faults that provoke it
+_CASES: Final = (  # the event to count, the feature that it needs, and the faults that provoke it
     ("commits", "", ()),
     ("reads", "", ()),
     ("restarts", "", ("kill", "power")),
@@ -61,7 +61,7 @@ def check_adapter(command: str) -> Iterator[Check]:
     applicable = len(INVARIANTS) - len(not_applicable(hello.features))
     yield Check("handshake", True, f"{excerpt(hello.name)}; {applicable} of {len(INVARIANTS)} invariants apply")
     run = cache(partial(_run, command))
-    for event, feature, faults in _SCENARIOS:
+    for event, feature, faults in _CASES:
         if feature and feature not in hello.features:
             continue
         trials = (run(faults, seed) for seed in SEEDS)
@@ -70,7 +70,7 @@ def check_adapter(command: str) -> Iterator[Check]:
             yield Check(event, False, f"none in {len(SEEDS)} runs")
         elif trial.problem:
             yield Check(event, False, trial.problem)
-            break  # later scenarios would repeat the same problem
+            break  # later cases would repeat the same problem
         else:
             yield Check(event, True, f"{trial.counts[event]} observed, no violation")
     yield compare(run(("kill", "power"), 1).transcript, _run(command, ("kill", "power"), 1).transcript)

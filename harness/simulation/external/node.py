@@ -393,7 +393,7 @@ class ExternalNode:
 # Breaks a membership change into the steps that an external library supports.
 
 
-class Step(NamedTuple):
+class MembershipChange(NamedTuple):
     """The (type, node) pairs of one `change_membership` request. An empty step leaves the joint configuration."""
 
     changes: list[tuple[str, str]]
@@ -402,20 +402,20 @@ class Step(NamedTuple):
 
 def next_step(
     current: Configuration, target: Set[str], caught_up: Set[str], leader: str, features: Set[str]
-) -> Step | None:
+) -> MembershipChange | None:
     """Returns the next step towards the `target` voters, or None if they are reached or learners still lag."""
     if current.outgoing:
-        return Step([])
+        return MembershipChange([])
     if unwanted := current.learners - target:
-        return Step([("remove", min(unwanted))])
+        return MembershipChange([("remove", min(unwanted))])
     joining = target - current.voters
     if "learners" in features:
         if absent := joining - current.learners:
-            return Step([("add_learner", min(absent))])
+            return MembershipChange([("add_learner", min(absent))])
         if not joining <= caught_up:
             return None
     leaving = sorted(current.voters - target, key=lambda name: (name == leader, name))
     changes = [("add_voter", name) for name in sorted(joining)] + [("remove", name) for name in leaving]
     if len(changes) > 1 and "joint_consensus" in features:
-        return Step(changes, joint=True)
-    return Step(changes[:1]) if changes else None
+        return MembershipChange(changes, joint=True)
+    return MembershipChange(changes[:1]) if changes else None

@@ -27,7 +27,7 @@ _PLAIN: Final = frozenset({type(None), bool, int, str, list})
 """Asking whether a value is awaitable is slow, and these are not."""
 
 
-class Outcome(NamedTuple):
+class CallResult(NamedTuple):
     """The result of a call. Errors travel as values, since asyncio treats several exception types specially."""
 
     value: Any = None
@@ -39,7 +39,7 @@ class Job:
 
     __slots__ = ("deadline", "function", "is_running", "outcome")
 
-    def __init__(self, function: Callable[[], Any], outcome: asyncio.Future[Outcome], deadline: float) -> None:
+    def __init__(self, function: Callable[[], Any], outcome: asyncio.Future[CallResult], deadline: float) -> None:
         self.function, self.outcome, self.deadline = function, outcome, deadline
         self.is_running = False
 
@@ -48,10 +48,10 @@ class _Mailbox:
     """Carries outcomes to one event loop. Waking it takes three system calls, so those that wait share one wake-up."""
 
     def __init__(self) -> None:
-        self._outcomes: deque[tuple[Job, Outcome]] = deque()
+        self._outcomes: deque[tuple[Job, CallResult]] = deque()
         self._is_announced = False
 
-    def post(self, job: Job, outcome: Outcome) -> None:
+    def post(self, job: Job, outcome: CallResult) -> None:
         self._outcomes.append((job, outcome))
         if not self._is_announced:
             self._is_announced = True
@@ -84,9 +84,9 @@ class ClientThread:
         self._thread = Thread(target=self._serve, name="raftstorm-client", daemon=True)
         self._thread.start()
 
-    def submit(self, function: Callable[[], Any]) -> Future[Outcome]:
+    def submit(self, function: Callable[[], Any]) -> Future[CallResult]:
         """Executes a function whose result no event loop needs to wait for."""
-        future: Future[Outcome] = Future()
+        future: Future[CallResult] = Future()
 
         def run(runner: asyncio.Runner) -> None:
             if future.set_running_or_notify_cancel():
@@ -116,7 +116,7 @@ class ClientThread:
 
     def _run(self, job: Job, mailbox: _Mailbox, runner: asyncio.Runner) -> None:
         job.is_running = True  # first, so that whoever gives up on the call either sees this, or prevents the call
-        outcome = Outcome() if job.outcome.done() else self._execute(job.function, runner)
+        outcome = CallResult() if job.outcome.done() else self._execute(job.function, runner)
         job.is_running = False
         mailbox.post(job, outcome)
 
@@ -150,7 +150,7 @@ class ClientThread:
                 self._wake.clear()
         runner.close()
 
-    def _execute(self, function: Callable[[], Any], runner: asyncio.Runner) -> Outcome:
+    def _execute(self, function: Callable[[], Any], runner: asyncio.Runner) -> CallResult:
         try:
             value = function()
             if type(value) not in _PLAIN and isawaitable(value):
@@ -158,8 +158,8 @@ class ClientThread:
                 self._task = asyncio.ensure_future(value, loop=self._loop)
                 value = self._loop.run_until_complete(self._task)
         except BaseException as error:
-            return Outcome(error=error)
-        return Outcome(value)
+            return CallResult(error=error)
+        return CallResult(value)
 
 
 # Finds out whether a client uses a library with native code.

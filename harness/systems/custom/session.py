@@ -24,7 +24,7 @@ from raftstorm.harness.plugins.session import Transactions
 from raftstorm.harness.plugins.system import Definite, Indefinite, NotLeader, Response
 from raftstorm.harness.systems.custom import operations
 from raftstorm.harness.systems.custom.broker_operations import derived_operations
-from raftstorm.harness.systems.custom.client_thread import ClientThread, Job, Outcome, uses_native_code
+from raftstorm.harness.systems.custom.client_thread import CallResult, ClientThread, Job, uses_native_code
 from raftstorm.harness.systems.custom.repeated_errors import RepeatedErrors
 from raftstorm.harness.systems.request_guard import NO_HELLO, TIMEOUT
 from raftstorm.results.storage.masking import mask
@@ -70,7 +70,7 @@ class ClientErrors:
 
     client: type[Any]
     logged: set[tuple[str, type]] = field(default_factory=set)
-    closing: set[Future[Outcome]] = field(default_factory=set)
+    closing: set[Future[CallResult]] = field(default_factory=set)
     close_bug: BaseException | None = None
     """A programming error in `close`. That method runs in the background, so this is raised when the run ends."""
     nodes: Mapping[str, Node] = field(default_factory=dict)
@@ -251,7 +251,7 @@ class ClientSession:
             self._errors.closing.add(closing)
             closing.add_done_callback(self._closed)
 
-    def _closed(self, closing: Future[Outcome]) -> None:
+    def _closed(self, closing: Future[CallResult]) -> None:
         if (error := closing.result().error) is not None:
             self._errors.log_once("close", error)
             if self._errors.is_bug(error):
@@ -259,12 +259,12 @@ class ClientSession:
         self._errors.closing.discard(closing)
 
 
-async def _outcome_of(function: Callable[[], Any]) -> Outcome:
+async def _outcome_of(function: Callable[[], Any]) -> CallResult:
     try:
         result = function()
-        return Outcome(await result if asyncio.iscoroutine(result) else result)
+        return CallResult(await result if asyncio.iscoroutine(result) else result)
     except Exception as error:
-        return Outcome(error=error)
+        return CallResult(error=error)
 
 
 def session_class(client: type[Any]) -> type[ClientSession]:

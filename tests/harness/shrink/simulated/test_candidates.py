@@ -14,7 +14,7 @@ from raftstorm.harness.options.plan import create_plan
 from raftstorm.harness.schedules import ScriptedFault
 from raftstorm.harness.shrink.simulated import checkpoint
 from raftstorm.harness.shrink.simulated.candidate import Candidate, Goal, common_prefix
-from raftstorm.harness.shrink.simulated.search import capture_failing_run, run_candidate, to_scenario
+from raftstorm.harness.shrink.simulated.search import capture_failing_run, run_candidate, to_scripted_run
 from raftstorm.harness.simulation.simulate import simulate
 from raftstorm.harness.trials.trial import Trial, run_trial
 from raftstorm.results.analysis.failure_signature import Failure
@@ -31,10 +31,10 @@ def no_checkpoint_is_left():
     checkpoint.discard()
 
 
-def scenario(**options):
+def scripted(**options):
     simulated = simulate(create_plan(experiment(nemesis="none", **SMALL, **options)))
     kills = [ScriptedFault(at_s, at_s + 0.2, "kill", exact={"nodes": [f"n{n}"]}) for n, at_s in ((1, 0.3), (2, 1.2))]
-    return to_scenario(simulated, decode(b"".join(simulated.history))).with_faults(kills)
+    return to_scripted_run(simulated, decode(b"".join(simulated.history))).with_faults(kills)
 
 
 def candidate(variant, base=None):
@@ -45,7 +45,7 @@ def candidate(variant, base=None):
 @pytest.mark.processes
 @pytest.mark.parametrize("options", [{}, {"node_command": adapter()}], ids=["bundled", "external"])
 def test_a_resumed_candidate_equals_one_that_runs_from_the_start(options):
-    base = scenario(**options)
+    base = scripted(**options)
     operations = base.script.operations
     variants = [base.with_operations(operations[:start] + operations[start + 5 :]) for start in (8, 16)]
     variants.append(base.with_faults(base.script.faults[:1]))  # differs earlier, so it needs a new checkpoint
@@ -61,7 +61,7 @@ def test_a_resumed_candidate_equals_one_that_runs_from_the_start(options):
 
 @pytest.mark.processes
 def test_a_checkpoint_that_dies_is_replaced():
-    base = scenario()
+    base = scripted()
     shorter = candidate(base.with_operations(base.script.operations[:-3]), base)
     digest = run_candidate(shorter).digest
     os.kill(checkpoint._current[0]._pid, 9)
@@ -72,7 +72,7 @@ def test_a_checkpoint_that_dies_is_replaced():
 
 @pytest.mark.heavy
 def test_a_candidate_ends_after_the_final_reads_if_it_has_missed_its_goal():
-    base = scenario()
+    base = scripted()
     missed, complete = run_candidate(candidate(base)), run_trial(Trial(base.experiment, script=base.script))
     assert not missed.findings
     assert 2 < missed.virtual_s < complete.virtual_s - 2
@@ -80,7 +80,7 @@ def test_a_candidate_ends_after_the_final_reads_if_it_has_missed_its_goal():
 
 def test_a_candidate_ends_at_a_violation_that_would_not_end_the_run():
     run = capture_failing_run(create_plan(experiment(bug="answer-on-append", nemesis="none", **SMALL)))
-    found = run_candidate(Candidate(run.scenario.experiment, 0, run.scenario.script, goal=run.goal))
+    found = run_candidate(Candidate(run.scripted.experiment, 0, run.scripted.script, goal=run.goal))
     assert found.findings
     assert {finding.failure for finding in found.findings} <= run.failures
     assert found.failed_after_s == run.failed_after_s

@@ -19,12 +19,12 @@ from raftstorm.harness.batch.pool import Pool
 from raftstorm.harness.options.plan import create_plan
 from raftstorm.harness.plugins.client import Invocation
 from raftstorm.harness.schedules import Script, ScriptedFault
-from raftstorm.harness.shrink.simulated.scripted_run import Scenario, restrict_to_nodes, truncate
+from raftstorm.harness.shrink.simulated.scripted_run import ScriptedRun, restrict_to_nodes, truncate
 from raftstorm.harness.shrink.simulated.search import (
     FailingRun,
     Shrinker,
     capture_failing_run,
-    to_scenario,
+    to_scripted_run,
 )
 from raftstorm.harness.shrink.stored_plan import load_simulation_plan
 from raftstorm.harness.simulation.simulate import Simulated, simulate
@@ -43,9 +43,9 @@ def fault(at_s: float, kind: str = "kill", **exact: Any) -> ScriptedFault:
     return ScriptedFault(at_s, at_s + 2, kind, exact=exact)
 
 
-def scenario(*, faults: int = 6, operations: int = 40, **options: Any) -> Scenario:
+def scripted(*, faults: int = 6, operations: int = 40, **options: Any) -> ScriptedRun:
     """Fault number i and four operations are at i + 1 seconds."""
-    return Scenario(
+    return ScriptedRun(
         experiment(nemesis="none", **options),
         Script(
             tuple(fault(number + 1, nodes=[f"n{number % 5 + 1}"]) for number in range(faults)),
@@ -74,7 +74,7 @@ def test_only_needed_faults_and_operations_remain() -> None:
     def fails(trial: Trial, script: Script) -> bool:
         return {"k3", "k10"} <= keys(script) and any(fault.at_s == 2 for fault in script.faults)
 
-    small = shrinker(fails).shrink(scenario())
+    small = shrinker(fails).shrink(scripted())
     assert [fault.at_s for fault in small.script.faults] == [2] or small.experiment.nodes == 3
     assert keys(small.script) == {"k3", "k10"}
     assert small.experiment.nodes == 3
@@ -82,7 +82,7 @@ def test_only_needed_faults_and_operations_remain() -> None:
 
 
 def test_needed_nodes_remain() -> None:
-    small = shrinker(lambda trial, script: trial.experiment.nodes == 5).shrink(scenario())
+    small = shrinker(lambda trial, script: trial.experiment.nodes == 5).shrink(scripted())
     assert small.experiment.nodes == 5
     assert (len(small.script.faults), len(small.script.operations)) == (0, 1)
 
@@ -94,7 +94,7 @@ def test_time_after_the_failure_is_removed_first() -> None:
         tried.append(trial.experiment.time_limit)
         return trial.experiment.time_limit >= 4
 
-    small = shrinker(fails).shrink(scenario(), failed_after_s=4.0)
+    small = shrinker(fails).shrink(scripted(), failed_after_s=4.0)
     assert tried[0] == 4.5
     assert small.experiment.time_limit <= 4.5
 
@@ -106,7 +106,7 @@ def test_time_before_the_needed_fault_is_removed() -> None:
             op.key == "k36" and op.time == (fault.at_s + 1) * SECOND for op in script.operations for fault in faults
         )
 
-    small = shrinker(fails).shrink(scenario(faults=9), failed_after_s=10.0)
+    small = shrinker(fails).shrink(scripted(faults=9), failed_after_s=10.0)
     assert keys(small.script) == {"k36"}
     assert small.experiment.time_limit <= 2
 
@@ -115,11 +115,11 @@ def test_final_checks_do_not_stand_in_for_the_operations() -> None:
     def fails(trial: Trial, script: Script) -> bool:
         return trial.experiment.final_restart is not False or {"k3", "k10"} <= keys(script)
 
-    assert keys(shrinker(fails).shrink(scenario()).script) == {"k3", "k10"}
+    assert keys(shrinker(fails).shrink(scripted()).script) == {"k3", "k10"}
 
 
 def test_final_checks_remain_if_only_they_fail() -> None:
-    small = shrinker(lambda trial, script: trial.experiment.final_restart is not False).shrink(scenario())
+    small = shrinker(lambda trial, script: trial.experiment.final_restart is not False).shrink(scripted())
     assert small.experiment.final_restart is None
 
 
@@ -137,7 +137,7 @@ def test_script_repeats_a_random_run(seed: int) -> None:
         ]
 
     original = simulate(create_plan(experiment(seed=seed, time_limit=8.0, rate=20.0, final_restart=False)))
-    scripted = to_scenario(original, decode(b"".join(original.history)))
+    scripted = to_scripted_run(original, decode(b"".join(original.history)))
     assert scripted.script.faults
     assert outcomes(simulate(create_plan(scripted.experiment, scripted.script))) == outcomes(original)
 
@@ -149,28 +149,28 @@ def test_different_failure_does_not_count() -> None:
 
 
 def test_other_timings_are_tried() -> None:
-    failure = FailingRun(scenario(), FAILURES, main_start_s=0.6, failed_after_s=None)
+    failure = FailingRun(scripted(), FAILURES, main_start_s=0.6, failed_after_s=None)
     found = shrinker(lambda trial, script: "0:2:network+machine" in trial.experiment.fork).reproduce(failure)
-    assert found == scenario().with_fork("0:2:network+machine")
+    assert found == scripted().with_fork("0:2:network+machine")
     assert shrinker(lambda trial, script: False).reproduce(failure) is None
-    assert shrinker(lambda trial, script: True).reproduce(failure) == scenario()
+    assert shrinker(lambda trial, script: True).reproduce(failure) == scripted()
 
 
 def test_interruption_keeps_the_smallest_so_far() -> None:
     search = shrinker(lambda trial, script: True)
     search.progress.interrupted = lambda: search.totals.runs >= 2
-    small = search.shrink(scenario())
+    small = search.shrink(scripted())
     assert search.totals.runs == 2
     assert "interrupted" in search.caveat
     assert len(small.script.operations) < 40
 
 
 def test_truncation_clips_faults() -> None:
-    short = truncate(scenario(), 3.5)
+    short = truncate(scripted(), 3.5)
     assert short.experiment.time_limit == 3.5
     assert [(fault.at_s, fault.until_s) for fault in short.script.faults] == [(1, 3), (2, 3.5), (3, 3.5)]
     assert len(short.script.operations) == 12
-    assert truncate(scenario(), 0.5) == scenario()  # no operation would be left
+    assert truncate(scripted(), 0.5) == scripted()  # no operation would be left
 
 
 def test_restriction_to_fewer_nodes() -> None:
@@ -182,7 +182,7 @@ def test_restriction_to_fewer_nodes() -> None:
         fault(5, "packets", links=[["n2", "n4"], ["n1", "n2"]], loss=0.5),
         fault(6, "packets", links=[["n1", "n2"]], loss=0.5),
     )
-    whole = scenario().with_faults(faults)
+    whole = scripted().with_faults(faults)
     few = restrict_to_nodes(whole, ["n2", "n4", "n5"])
     assert few.experiment.nodes == 3
     assert [(fault.at_s, fault.exact) for fault in few.script.faults] == [
@@ -211,7 +211,7 @@ def fails_when_scripted(seed: int) -> bool:
     failure = capture_failing_run(create_plan(experiment(seed=seed, **BUGGY)))
     if failure is None:
         return False
-    again = run_trial(Trial(failure.scenario.experiment, script=failure.scenario.script))
+    again = run_trial(Trial(failure.scripted.experiment, script=failure.scripted.script))
     return not failure.failures.isdisjoint(each.failure for each in again.findings)
 
 
@@ -257,7 +257,7 @@ def test_runs_that_cannot_be_shrunk(capsys: pytest.CaptureFixture[str], monkeypa
     assert command("shrink", "other", "--jobs", "1") == 3
     assert "does not fail" in capsys.readouterr().err
     monkeypatch.setattr(
-        "raftstorm.harness.cli.shrink.capture_failing_run", lambda plan: FailingRun(scenario(), FAILURES, 0.5, None)
+        "raftstorm.harness.cli.shrink.capture_failing_run", lambda plan: FailingRun(scripted(), FAILURES, 0.5, None)
     )
     monkeypatch.setattr("raftstorm.harness.shrink.simulated.search.TIMING_ATTEMPTS", 1)
     assert command("shrink", "other", "--jobs", "1") == 2
@@ -269,7 +269,7 @@ def test_runs_that_cannot_be_shrunk(capsys: pytest.CaptureFixture[str], monkeypa
 def test_harness_errors_are_not_taken_as_proof_of_minimality() -> None:
     crashed = Outcome(seed=1, verdict=Verdict.UNKNOWN, error="MemoryError")
     search = Shrinker(Pool(InlineExecutor(), lambda trial: crashed), FAILURES)
-    assert search.shrink(scenario()) == scenario()
+    assert search.shrink(scripted()) == scripted()
     assert "harness error (seed 1: MemoryError)" in search.caveat
 
 

@@ -7,7 +7,7 @@ from contextlib import closing
 import pytest
 
 from raftstorm.harness.simulation.external.implementation import ExternalImplementation
-from raftstorm.harness.simulation.external.node import Step, next_step
+from raftstorm.harness.simulation.external.node import MembershipChange, next_step
 from raftstorm.harness.simulation.external.process import AdapterProcess
 from raftstorm.harness.simulation.external.session import Configuration
 from tests.harness.simulation.clusters import follower, lead, pass_time, started
@@ -19,17 +19,19 @@ from tests.harness.simulation.test_progress_check import ask
     ("current", "target", "caught_up", "feature", "step"),
     [
         (["abc"], "abc", "", "", None),
-        (["abc"], "c", "", "", Step([("remove", "b")])),
-        (["abc"], "c", "", "joint_consensus", Step([("remove", "b"), ("remove", "a")], joint=True)),
-        (["c", "abc"], "c", "", "joint_consensus", Step([])),
-        (["ab"], "ac", "", "", Step([("add_voter", "c")])),
-        (["ab"], "abc", "", "learners", Step([("add_learner", "c")])),
+        (["abc"], "c", "", "", MembershipChange([("remove", "b")])),
+        (["abc"], "c", "", "joint_consensus", MembershipChange([("remove", "b"), ("remove", "a")], joint=True)),
+        (["c", "abc"], "c", "", "joint_consensus", MembershipChange([])),
+        (["ab"], "ac", "", "", MembershipChange([("add_voter", "c")])),
+        (["ab"], "abc", "", "learners", MembershipChange([("add_learner", "c")])),
         (["ab", "", "c"], "abc", "b", "learners", None),
-        (["ab", "", "c"], "abc", "c", "learners", Step([("add_voter", "c")])),
-        (["ab", "", "c"], "ab", "", "learners", Step([("remove", "c")])),
+        (["ab", "", "c"], "abc", "c", "learners", MembershipChange([("add_voter", "c")])),
+        (["ab", "", "c"], "ab", "", "learners", MembershipChange([("remove", "c")])),
     ],
 )
-def test_next_step(current: list[str], target: str, caught_up: str, feature: str, step: Step | None) -> None:
+def test_next_step(
+    current: list[str], target: str, caught_up: str, feature: str, step: MembershipChange | None
+) -> None:
     assert next_step(Configuration(*map(frozenset, current)), set(target), set(caught_up), "a", {feature}) == step
 
 
