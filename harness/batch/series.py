@@ -17,6 +17,7 @@ import msgspec
 from raftstorm.harness.batch.cluster_pool import ClusterPool
 from raftstorm.harness.batch.executors import InlineExecutor, ProcessExecutor
 from raftstorm.harness.batch.machine_load import CLUSTERS_PER_CPU, ClusterLimit
+from raftstorm.harness.batch.mailbox import Order
 from raftstorm.harness.batch.progress import show_progress
 from raftstorm.harness.checking.time_budgets import available_cpus
 from raftstorm.harness.errors import RaftstormError
@@ -100,16 +101,26 @@ class Series:
         return ClusterLimit(self.jobs or most, is_fixed=self.jobs is not None, searching=searching)
 
     def run(self, count: int = 1) -> Iterator[RunRecord]:
-        """Executes this many runs, unless it is interrupted, and yields their records as they end."""
+        """Executes this many runs, unless it is interrupted, and yields their records as they end.
+
+        An error stops the other runs, and is raised after their records."""
+        errors: list[RaftstormError] = []
 
         def create_runs() -> Iterator[SeriesRun]:
-            while not self.is_interrupted:
+            while not (self.is_interrupted or errors):
                 yield self.create(self.plan)
 
-        with self.open_pool(self.limit, min(count, self.limit.most)) as (pool, tick):
+        def on_error(run: SeriesRun, error: RaftstormError) -> None:
+            errors.append(error)
+            pool.give(Order.STOP)
+
+        with self.open_pool(self.limit, min(count, self.limit.most), on_error) as (pool, tick):
             for _, record in pool.run(islice(create_runs(), count), tick):
-                self.is_interrupted |= record.was_interrupted
-                yield record
+                if record is not None:  # otherwise it had an error
+                    self.is_interrupted |= record.was_interrupted
+                    yield record
+        if errors:
+            raise errors[0]
 
     def create(self, plan: Plan) -> SeriesRun:
         if self.fresh_seeds and self.started and not plan.clock_rates:  # the seed chooses those rates

@@ -78,9 +78,13 @@ def test_the_cluster_of_a_killed_worker_is_removed(tmp_path, command):
     path, worker = next(iter(clusters.items()))
     os.kill(worker, signal.SIGKILL)
     wait(lambda: not path.exists(), "the cluster is removed")
-    process.terminate()
+    if command == "night":
+        wait(lambda: len(histories(tmp_path)) > 1, "the night goes on", process)
+    if command != "series":  # that ends by itself
+        process.terminate()
     code, out, err = finish(process)
-    assert "A worker process died" in out + err
+    assert command == "night" or "A worker process died" in err
+    assert command != "series" or "run 1: unknown, interrupted" in err
     assert code != 0
     assert not any(path.exists() for path in clusters)
 
