@@ -82,7 +82,7 @@ def test_the_cluster_of_a_killed_worker_is_removed(tmp_path, command):
         wait(lambda: len(histories(tmp_path)) > 1, "the night goes on", process)
     if command != "series":  # that ends by itself
         process.terminate()
-    code, out, err = finish(process)
+    code, _, err = finish(process)
     assert command == "night" or "A worker process died" in err
     assert command != "series" or "run 1: unknown, interrupted" in err
     assert code != 0
