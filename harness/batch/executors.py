@@ -25,6 +25,8 @@ from raftstorm.harness.runtime_tuning import tune_process
 from raftstorm.python_child import process_pool
 
 TICK_S: Final = 0.25
+STDOUT: Final = 1
+STDERR: Final = 2
 IS_CANCELLED: Final[ContextVar[Callable[[], bool]]] = ContextVar("is_cancelled", default=lambda: False)
 """In the thread that waits for a task, this function tells whether the task has been abandoned."""
 PRELOADED: Final = (
@@ -194,6 +196,7 @@ def _create_worker() -> ProcessPoolExecutor:
 def _initialize_worker() -> None:
     tune_process()
     os.setpgid(0, 0)  # a signal to the terminal's processes goes to the parent alone, which decides when workers stop
+    os.dup2(STDERR, STDOUT)  # what a client prints must not mix with the command's JSON
     threading.Thread(target=_exit_with_parent, daemon=True).start()
 
 
