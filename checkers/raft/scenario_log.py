@@ -115,7 +115,7 @@ class Play(msgspec.Struct, omit_defaults=True):
     """It is from the user's files, so nothing has checked that its rules could have failed."""
     needs_five_nodes: bool = False
     member_needs: list[str] = []
-    """What the client lacks for changes of the members. All such scenarios share one line, `member_advice`."""
+    """What the client lacks for changes of the members."""
     is_unsupported: bool = False
     """It was not reached because the set-up lacks something that it needs, so playing it again would not help."""
     family: str = ""
@@ -126,6 +126,11 @@ class Play(msgspec.Struct, omit_defaults=True):
     """If it was not reached, what the user can change, or that nothing is needed. It has the remedies of `lacks`."""
     has_error: bool = False
     """It was given up because of a mistake in its own code."""
+
+    @property
+    def is_skipped(self) -> bool:
+        """True if the set-up lacks something for it, or if it was not even begun. Many share such a reason."""
+        return self.outcome is Ending.NOT_REACHED and bool(self.lacks or self.member_needs or not self.end)
 
     @property
     def brief(self) -> Play:
@@ -263,31 +268,18 @@ def up_to_violation(plays: Sequence[Play]) -> list[Play]:
     return [play for play in plays[:end] if play.steps or play.outcome is Ending.VIOLATED]
 
 
-def five_node_advice(plays: Sequence[Play]) -> str:
-    """With three nodes, a leader and one follower are a majority, which hides a miscounted copy."""
-    rules = dict.fromkeys(rule for play in plays if play.needs_five_nodes for rule in play.rules)
-    how = "add two nodes to your compose file or inventory, or without one use --nodes 5"
-    return f"Only five nodes can test {quote_rules(rules)}: {how}." if rules else ""
-
-
-def member_advice(plays: Sequence[Play]) -> str:
-    lacking = [play for play in plays if play.member_needs]
-    needs = "; ".join(dict.fromkeys(need for play in lacking for need in play.member_needs))
-    count = f"{len(lacking)} more scenario{'s' * (len(lacking) > 1)}"
-    return f"{count} would test changes of the members, if the client had: {needs}." if lacking else ""
-
-
 def quote_rules(rules: Iterable[str]) -> str:
     return " and ".join(f'"{invariant_title(rule)}"' for rule in rules)
 
 
 def tally(plays: Sequence[Play]) -> str:
-    """Returns a text such as "19 passed; 1 violated (figure-8)"."""
-    plays = [play for play in plays if not play.member_needs] or plays
-    names = {outcome: [play.name for play in plays if play.outcome is outcome] for outcome in Ending}
-    listed = (Ending.VIOLATED, Ending.SUSPECTED, Ending.NOT_REACHED)
-    return "; ".join(
-        f"{len(own)} {outcome}" + (f" ({', '.join(dict.fromkeys(own))})" if outcome in listed else "")
-        for outcome, own in names.items()
-        if own
-    )
+    """Returns a text such as "19 passed; 1 violated (figure-8); 7 skipped"."""
+    texts = []
+    for outcome in Ending:
+        names = [play.name for play in plays if play.outcome is outcome and not play.is_skipped]
+        is_named = outcome in (Ending.VIOLATED, Ending.SUSPECTED, Ending.NOT_REACHED)
+        if names:
+            texts.append(f"{len(names)} {outcome}" + (f" ({', '.join(dict.fromkeys(names))})" if is_named else ""))
+    if skipped := sum(play.is_skipped for play in plays):
+        texts.append(f"{skipped} skipped")
+    return "; ".join(texts)

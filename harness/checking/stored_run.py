@@ -11,6 +11,7 @@ import json
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass, replace
+from functools import partial
 from math import inf
 from typing import Any
 
@@ -43,7 +44,7 @@ from raftstorm.checkers.liveness.final_recovery import (
 )
 from raftstorm.checkers.promises import CONVERGENCE, DURABILITY, NO_CRASHES, RAFT_INVARIANTS, is_promised, own_promise
 from raftstorm.checkers.raft.polled_invariants import PolledInvariants
-from raftstorm.checkers.raft.scenario_log import ScenarioLog, check_plays, judged
+from raftstorm.checkers.raft.scenario_log import Ending, Play, ScenarioLog, check_plays, judged
 from raftstorm.checkers.replica_agreement import ReplicaAgreement, check_replica_reads
 from raftstorm.checkers.servers.assertions import check_assertions
 from raftstorm.checkers.servers.server_exits import NAME as EXITS
@@ -54,6 +55,7 @@ from raftstorm.harness.checking.missing_files import HISTORY, check_completeness
 from raftstorm.harness.checking.outline import outline_of
 from raftstorm.harness.checking.progress import ProgressCheck
 from raftstorm.harness.checking.recorded_system import NOT_IMPORTED, RecordedSystem, with_recorded_system
+from raftstorm.harness.checking.stored_list import check_list
 from raftstorm.harness.checking.time_budgets import Budgets, budgets
 from raftstorm.harness.checking.verdict_json import verdict_object
 from raftstorm.harness.driver.recovery.replica_comparison import compare_states
@@ -131,6 +133,9 @@ def check_run(
     The user's own files are imported only if `system` and `plugin` name them. Otherwise their checks are left out, and
     an earlier verdict is kept. Raises StoreError or BadInput if `folder` is not a run.
     """
+    if folder.is_list:
+        check = partial(check_run, time_limit_s=time_limit_s, jobs=jobs, checkers=checkers, guarantee=guarantee)
+        return check_list(folder, partial(check, system=system, plugin=plugin))
     began = time.monotonic()
     metadata = require_intact(folder.info() if run is None else decode_run(run))
     experiment = stored_experiment(metadata, system, plugin, checkers)
@@ -221,6 +226,12 @@ def _check_polls(stored: _StoredRun, trusted: Recording) -> Iterator[Result]:
 def _scenarios_of(stored: _StoredRun) -> ScenarioLog | None:
     log, terms = stored.metadata.scenarios, stored.metadata.recovery
     return log and log.without_excused_stalls(stored.metadata.scheduling_delay, terms.limit_s if terms else inf)
+
+
+def _plays(stored: _StoredRun, log: ScenarioLog, results: Sequence[Result]) -> list[Play]:
+    """What one cluster of a list has not played is left to the others."""
+    is_part = stored.folder.whole != stored.folder
+    return [play for play in judged(log.plays, results) if not (is_part and play.outcome is Ending.NOT_PLAYED)]
 
 
 def _check_scenarios(stored: _StoredRun, results: Sequence[Result]) -> list[Result]:
@@ -352,7 +363,7 @@ def _build_verdict(
     return verdict_object(results, stored.recording.history, experiment.required_faults, findings, promises) | {
         "run": encodable(str(stored.folder.path)),
         "seed": metadata.seed,
-        **({"scenarios": msgspec.to_builtins(judged(log.plays, results))} if (log := _scenarios_of(stored)) else {}),
+        **({"scenarios": msgspec.to_builtins(_plays(stored, log, results))} if (log := _scenarios_of(stored)) else {}),
         "phases": metadata.records("phases"),
         "interrupted": msgspec.to_builtins(metadata.interrupted),
         "seconds": round((metadata.run_seconds or 0.0) + time.monotonic() - began, 3),

@@ -28,7 +28,7 @@ KEEPALIVE_S: Final = 10.0
 
 def live_or_finished_run(request: Request) -> Response:
     run = requested_run(request)
-    if run.name != request.path_params["run"] or not is_running(run):
+    if run.name != request.path_params["run"] or run.is_list or not is_running(run):
         return finished_run(request)
     return render(request, "live.html.j2", run=read_entry(run).entry, has_socket=(run.path / SOCKET_NAME).exists())
 

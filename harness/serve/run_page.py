@@ -37,6 +37,8 @@ def requested_run(request: Request) -> RunFolder:
     name, nightly = request.path_params["run"], request.path_params.get("night")
     if "search" in request.path_params:
         return store.search_run(request.path_params["search"], name)
+    if "list" in request.path_params:
+        return store.part(request.path_params["list"], name)
     return store.run(name) if nightly is None else store.nightly_run(nightly, request.path_params["directory"], name)
 
 
@@ -92,11 +94,10 @@ def log(request: Request) -> Response:
 
 
 def _render_report(run: RunFolder) -> bytes:
-    from raftstorm.results.model.run_data import load_run
-    from raftstorm.results.views.report.page import page  # slow to import, and rarely needed
+    from raftstorm.results.views.report.page import page_of  # slow to import, and rarely needed
 
     try:
-        return page(load_run(run.path, is_running=is_running(run))).encode("utf-8", "replace")
+        return page_of(run, is_running=is_running(run)).encode("utf-8", "replace")
     except OSError as error:  # the run is being copied or removed
         raise StoreError(f"The run {run.name} cannot be read: {error.strerror}.") from error
 

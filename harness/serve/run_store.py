@@ -13,7 +13,7 @@ from raftstorm.results.index import Index
 from raftstorm.results.index.update import NIGHTLY_RUN_DIRECTORIES
 from raftstorm.results.nightly.reader import JOURNAL, PAIRS, SHRUNK, NightlyResult, read_result
 from raftstorm.results.storage.errors import StoreError
-from raftstorm.results.storage.store import LATEST, RunFolder, is_run, list_runs
+from raftstorm.results.storage.store import LATEST, PARTS, RunFolder, is_run, list_runs
 from raftstorm.socket_address import SOCKET_NAME
 
 WRITE_TIMEOUT_S: Final = 15.0
@@ -66,9 +66,16 @@ class RunStore:
             return runs[-1]
         return _run(self.runs, name)
 
+    def part(self, whole: str, name: str) -> RunFolder:
+        if (parts := _subdirectory(self.run(whole).path, PARTS)) is None:
+            raise NotFound(f"The run {whole} has no parts.")
+        return _run(parts, name)
+
     def locate(self, location: str) -> RunFolder:
         """Finds a run by NAME, RESULT/SUBDIRECTORY/NAME in a night, or /SEARCH/NAME. Raises NotFound."""
         nightly, _, rest = location.partition("/")
+        if rest.startswith(f"{PARTS}/"):
+            return self.part(nightly, rest.removeprefix(f"{PARTS}/"))
         if not nightly and "/" in rest:
             return self.search_run(*rest.split("/", 1))
         return self.nightly_run(nightly, *rest.split("/", 1)) if "/" in rest else self.run(location)

@@ -111,6 +111,7 @@ def application(
             Route("/nights/{night}/{page}.html", search_pages.nightly_search_page),
             Route("/searches/", search_pages.search_list),
             Route("/searches/{search}/", search_pages.search_page),
+            *_run_routes("/runs/{list}/parts/{run}"),
             *_run_routes("/searches/{search}/runs/{run}"),
             *_run_routes("/nights/{night}/{directory}/{run}"),
             Mount("/static/shared", StaticFiles(directory=SHARED)),

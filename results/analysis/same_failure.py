@@ -90,6 +90,7 @@ class _Anomaly(NamedTuple):
     operations: list[int]
     circumstance: str
     position: int
+    part: str
 
 
 def _anomalies(run: RunInfo, verdict: StoredVerdict) -> Iterator[_Anomaly]:
@@ -110,7 +111,7 @@ def _anomalies(run: RunInfo, verdict: StoredVerdict) -> Iterator[_Anomaly]:
         if NEVER_RETURNED in anomaly.details and not signature.rule:
             signature = replace(signature, lost=True)
         observed = _with_texts(signature, position, verdict, cause)
-        yield _Anomaly(observed, anomaly.operations, cause.circumstance, position)
+        yield _Anomaly(observed, anomaly.operations, cause.circumstance, position, anomaly.part)
 
 
 def _with_texts(signature: Failure, position: int, verdict: StoredVerdict, cause: Cause) -> ObservedFailure:
@@ -186,7 +187,7 @@ def observed_failures(verdict: StoredVerdict) -> dict[int, ObservedFailure]:
     """Maps the position of each anomaly to its record, which names no system."""
     return {
         position: replace(observed, failure=replace(observed.failure, system=""))
-        for observed, _, _, position in _anomalies(RunInfo(), verdict)
+        for observed, _, _, position, _ in _anomalies(RunInfo(), verdict)
     }
 
 
@@ -255,7 +256,7 @@ def examples_of(wanted: Failure, verdict: StoredVerdict) -> dict[int, ObservedFa
     text."""
     clearest = {position for cause in verdict.causes for position in cause.anomalies[:1]}
     examples, of_class = {}, {}
-    for observed, _, _, position in _anomalies(RunInfo(), verdict):
+    for observed, _, _, position, _ in _anomalies(RunInfo(), verdict):
         anomaly = verdict.anomalies[position]
         is_deleted_value = wanted.kind == DELETED_VALUE and anomaly.details.get(MISSED_DELETE)
         if is_deleted_value or observed.failure.symptom == wanted.symptom:
@@ -296,7 +297,9 @@ def failure_groups(run: RunInfo, verdict: StoredVerdict) -> list[FailureGroup]:
     result = []
     for anomalies in by_pattern.values():
         groups = [FailureGroup((anomaly.observed,)) for anomaly in anomalies if anomaly.observed.failure.rule]
-        groups += _group_related([anomaly for anomaly in anomalies if not anomaly.observed.failure.rule])
+        others = [anomaly for anomaly in anomalies if not anomaly.observed.failure.rule]
+        for part in dict.fromkeys(anomaly.part for anomaly in others):  # nothing relates those of two clusters
+            groups += _group_related([anomaly for anomaly in others if anomaly.part == part])
         result += sorted(_fold_consequences(merge_groups(groups)), key=lambda group: bool(group.evidence[0].limit))
     return result
 

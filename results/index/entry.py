@@ -264,5 +264,5 @@ def _convert(name: str, content: dict[str, Any], schema: type[FILE]) -> FILE:
 
 def _missing_verdict_reason(folder: RunFolder) -> str:
     """Returns the reason why a run has no verdict."""
-    can_be_checked = folder.history_path.exists() or folder.is_unfinished_simulation()
+    can_be_checked = folder.history_path.exists() or folder.is_list or folder.is_unfinished_simulation()
     return "not checked (raftstorm check)" if can_be_checked else "never started: nothing was recorded"

@@ -9,6 +9,11 @@
     verdict.json   the checkers' results: the object that --json prints
     report.html    the report; junit.xml is for CI systems, and harness.log lists harness errors
 
+A list of scenarios that took several clusters is one result too. It has no history or nodes of its own, but:
+
+    parts/N/       the run of each cluster
+    reproducers/   a run with a reproducer for each of its failures
+
 A directory is readable at any moment: the history is appended line by line, and all other files are replaced
 atomically. A killed run therefore only lacks verdict.json, and can still be checked. A simulation writes its history
 at the end, and until then saves its position in run.json, from which it can be repeated.
@@ -52,6 +57,8 @@ SOURCES: Final = "sources.json"
 PRIVATE_PART: Final = "<!-- The rest quotes your files. Look for passwords in it before you send this report. -->"
 STACKS: Final = "stacks.log"
 DATA: Final = "data"
+PARTS: Final = "parts"
+REPRODUCERS: Final = "reproducers"
 
 
 @dataclass(frozen=True)
@@ -87,6 +94,21 @@ class RunFolder:
     @property
     def log_path(self) -> Path:
         return self.path / "harness.log"
+
+    @property
+    def is_list(self) -> bool:
+        return (self.path / PARTS).is_dir()
+
+    @property
+    def whole(self) -> RunFolder:
+        """The list of which this run is a part, or else this run."""
+        is_part = self.path.parent.name == PARTS and is_run(self.path.parent.parent)
+        return RunFolder(self.path.parent.parent) if is_part else self
+
+    def parts(self) -> list[RunFolder]:
+        """Returns the runs of a list's clusters, in the order in which they began."""
+        paths = [path for path in self.path.glob(f"{PARTS}/*") if not path.is_symlink() and is_run(path)]
+        return [RunFolder(path) for path in sorted(paths, key=lambda path: (len(path.name), path.name))]
 
     def node_folder(self, node: str) -> Path:
         return self.path / "nodes" / node
@@ -148,6 +170,8 @@ class RunFolder:
         from raftstorm.checkers.history import read_whole  # most commands need neither
         from raftstorm.results.storage.migration.events import migrate_history
 
+        if parts := self.parts():
+            raise StoreError(f"{self.name} has a history for each of its clusters: name one, such as {parts[0].path}.")
         try:
             with self.history_path.open("rb") as file:
                 return migrate_history(read_whole(file), self._writer())

@@ -39,6 +39,17 @@ class StoredAnomaly(Struct):
     expected: str = ""
     """The `--expected` pattern that covers the anomaly."""
     promise: str = ""
+    part: str = ""
+    """In the verdict of a list, the cluster to whose history its operations refer."""
+
+
+class PartResult(Struct):
+    """What one cluster of a list has done."""
+
+    name: str = ""
+    verdict: str | None = None
+    scenarios: list[str] = []
+    """Those whose outcome in the list is from this cluster."""
 
 
 class CheckerResult(Struct):
@@ -184,6 +195,7 @@ class StoredVerdict(Struct, dict=True):
     checkers: list[CheckerResult] = []
     promises: list[PromiseRecord] = []
     scenarios: list[Play] = []
+    parts: list[PartResult] = []
     tested: list[str] = []
     gaps: list[Gap] = []
     operations: OperationCounts | None = None

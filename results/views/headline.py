@@ -59,6 +59,8 @@ class Headline:
     requests: Sequence[str] = ()
     limit: str = ""
     """The limit of the servers' settings that explains it."""
+    part: str = ""
+    """In a list, the cluster that has shown it."""
 
     @property
     def sentence(self) -> str:
@@ -104,6 +106,7 @@ def headline(verdict: StoredVerdict, position: int, causes: Sequence[Cause]) -> 
         title + expected,
         text,
         proof=plain(anomaly.text, 1200) if SEEN in anomaly.details else "",
+        part=anomaly.part,
         amount=amount_of(anomaly, verdict, cause),
         forms=forms_of(anomaly),
         requests=request_lines(anomaly),

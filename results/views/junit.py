@@ -1,4 +1,4 @@
-"""Writes junit.xml, with one test case for each checker.
+"""Writes junit.xml, with one test case for each checker, and for each Raft scenario.
 
 CI systems identify a test by its name and class name, to detect new, fixed and flaky tests. Both therefore stay the
 same between runs, and whatever varies goes into the properties.
@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Any, Final
 from xml.etree import ElementTree
 
+from raftstorm.checkers.raft.scenario_log import Ending, Play
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.results.analysis.same_failure import limit_of, titles
 from raftstorm.results.storage.errors import StoreError
@@ -59,21 +60,16 @@ def suite_name(folder: RunFolder) -> str:
 def junit(name: str, verdict: StoredVerdict) -> bytes:
     """Returns the XML document for a suite called `name`."""
     results = verdict.checkers
-    verdicts = [result.verdict for result in results]
-    suite = ElementTree.Element(
-        "testsuite",
-        name=clean(f"raftstorm {name}"),
-        tests=str(len(results)),
-        failures=str(verdicts.count(Verdict.INVALID)),
-        errors=str(sum(word not in (Verdict.INVALID, Verdict.VALID) for word in verdicts)),
-        skipped=str(sum(result.outcome == NOT_APPLICABLE for result in results)),
-        time=str(verdict.seconds),
-    )
+    suite = ElementTree.Element("testsuite", name=clean(f"raftstorm {name}"), time=str(verdict.seconds))
     _properties(suite, verdict)
     causes = _causes_by_checker(verdict)
     named = {verdict.anomalies[position].checker: title for position, title in sorted(titles(verdict).items())[::-1]}
     for result in results:
         _case(suite, name, result, causes, named.get(result.checker))
+    for play in verdict.scenarios:
+        _scenario_case(suite, name, play)
+    counted = {"tests": "testcase", "failures": "*/failure", "errors": "*/error", "skipped": "*/skipped"}
+    suite.attrib.update({attribute: str(len(suite.findall(path))) for attribute, path in counted.items()})
     if lines := [*verdict.tested, *(f"Warning: {gap.text}" for gap in verdict.warnings)]:
         ElementTree.SubElement(suite, "system-out").text = clean("\n".join(lines))
     suites = ElementTree.Element("testsuites")
@@ -138,6 +134,17 @@ def _case(
         ElementTree.SubElement(case, "error", type="unknown", message=reason).text = reason
     elif result.outcome == NOT_APPLICABLE:
         ElementTree.SubElement(case, "skipped", message="not applicable: there was nothing to check")
+
+
+def _scenario_case(suite: ElementTree.Element, name: str, play: Play) -> None:
+    """A scenario that was not reached does not make a run inconclusive, so it counts as skipped."""
+    family, seconds = play.family or "scenarios", round((play.end - play.begin) / 1e9, 3)
+    attributes = {"classname": f"raftstorm.{name}.{family}", "name": play.name, "time": seconds}
+    case = ElementTree.SubElement(suite, "testcase", {key: clean(value) for key, value in attributes.items()})
+    tags = {Ending.VIOLATED: "failure", Ending.SUSPECTED: "error"}
+    if play.outcome is not Ending.PASSED:
+        tag = "error" if play.has_error else tags.get(play.outcome, "skipped")
+        ElementTree.SubElement(case, tag, message=clean(play.line()))
 
 
 def _anomaly(anomaly: StoredAnomaly) -> str:

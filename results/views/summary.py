@@ -20,10 +20,9 @@ from raftstorm.checkers.promises import FAILOVER, REPLICATION, Outcome, PromiseR
 from raftstorm.checkers.raft.scenario_log import (
     SUSPICION,
     describe_suspicion,
-    five_node_advice,
-    member_advice,
     suspected_in,
     tally,
+    violated_in,
 )
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.results.analysis.read_consistency import Mode, modes
@@ -43,7 +42,7 @@ from raftstorm.results.storage.stored_verdict import (
     StoredVerdict,
 )
 from raftstorm.results.storage.untrusted_values import mapping, plain
-from raftstorm.results.views import availability_text
+from raftstorm.results.views import availability_text, checklist
 from raftstorm.results.views.formatting import SYMBOLS
 from raftstorm.results.views.guarantee_text import guarantees
 from raftstorm.results.views.headline import headlines
@@ -55,6 +54,7 @@ MIN_COLUMNS: Final = 60
 MAX_FAILURES: Final = 3
 MAX_WARNINGS: Final = 3
 LABEL_WIDTH: Final = 14
+OUTSIDE_SCENARIOS: Final = "The failure showed outside the scenarios, so none of them is known to cause it."
 TRUNCATED: Final = "The last line of the history is incomplete and was ignored."
 UNTIMED: Final = "The file has no timestamps, so each event counts as one millisecond."
 _LISTED_FIRST: Final = ("run", "evidence")
@@ -99,6 +99,8 @@ def summary(
     findings = _leading_fields(verdict, run, verbose=verbose)
     if verbose:
         body = ["\n".join(_wrap([*findings, *_promises(verdict)], columns)), *tables(verdict, columns)]
+    elif len(verdict.scenarios) > 1:  # a list ends with what needs attention, and need not fit on a screen
+        body = ["\n".join(_wrap(fields, columns)) for fields in ([*_promises(verdict)], findings)]
     else:
         # Paths and commands are never wrapped or shortened, so that they can be copied.
         lines_left = MAX_LINES - sum(ceil(len(line) / columns) for line in (status, *footer))
@@ -106,6 +108,7 @@ def summary(
             lines_left -= 1  # the blank line before it
         statistics = [field for field in _statistics(verdict) if field.text]
         body = _fit([findings, statistics], lines_left, columns)
+    body.insert(0, "\n".join(_wrap(_checklist(verdict), columns)))
     return "\n\n".join(part for part in (status, *body, "\n".join(footer)) if part)
 
 
@@ -115,12 +118,21 @@ def summary_fields(verdict: StoredVerdict, run: RunInfo) -> list[Field]:
     return [status, *_leading_fields(verdict, run, verbose=False), *_statistics(verdict)]
 
 
+def _checklist(verdict: StoredVerdict) -> list[Field]:
+    plays = verdict.scenarios
+    families = checklist.families(plays) if len(plays) > 1 else []
+    width = max((len(family.marks) for family in families), default=0)
+    fields = [Field(family.name, f"{family.marks:{width}}  {family.tally}") for family in families]
+    return fields + _list("Skipped", [*map(str, checklist.skipped(plays))])
+
+
 def _leading_fields(verdict: StoredVerdict, run: RunInfo, *, verbose: bool) -> list[Field]:
     fields = [Field(label, text) for label, text in guarantees(verdict).items()]
     if verdict.scenarios:
-        advice = f"{five_node_advice(verdict.scenarios)} {member_advice(verdict.scenarios)}".strip()
-        texts = tally(verdict.scenarios), advice
-        fields.append(Field("Scenarios", plain(". ".join(filter(None, texts)), 2000)))
+        clusters = f", on {plural(len(verdict.parts), 'cluster')}" if verdict.parts else ""
+        fields.append(Field("Scenarios", plain(tally(verdict.scenarios), 2000) + clusters))
+    if verdict.scenarios and verdict.anomalies and not violated_in(verdict.scenarios):
+        fields.append(Field("Note", OUTSIDE_SCENARIOS))
     fields += _findings(verdict, verbose=verbose)
     for play in suspected_in(verdict.scenarios):
         fields.append(Field("Suspicion", plain(f"{describe_suspicion(play)}.", 2000)))
@@ -154,7 +166,8 @@ def _findings(verdict: StoredVerdict, *, verbose: bool = False) -> Iterator[Fiel
     failures = headlines(verdict)
     if not failures:
         yield from _checker_problems(verdict)
-    for rank, failure in enumerate(failures[:MAX_FAILURES]):
+    most = len(failures) if verdict.parts else MAX_FAILURES  # each cluster of a list has ended at its own
+    for rank, failure in enumerate(failures[:most]):
         is_first = rank == 0
         yield Field("Anomaly", failure.sentence, _Priority.ESSENTIAL if is_first else _Priority.VERY_HIGH)
         if failure.proof and (verbose or (is_first and not verdict.source)):  # a file's anomalies are explained below
@@ -174,9 +187,9 @@ def _findings(verdict: StoredVerdict, *, verbose: bool = False) -> Iterator[Fiel
         if verbose:
             yield from _list("Requests", failure.requests)
             yield from _list("Details", [*filter(None, (failure.details_text, *failure.limitations, *failure.frames))])
-    if len(failures) > MAX_FAILURES:
-        yield Field("", f"and {plural(len(failures) - MAX_FAILURES, 'more failure')}")
-    shown = {name for failure in failures[:MAX_FAILURES] for name in failure.forms}
+    if len(failures) > most:
+        yield Field("", f"and {plural(len(failures) - most, 'more failure')}")
+    shown = {name for failure in failures[:most] for name in failure.forms}
     if others := forms_by_use(forms for forms in map(forms_of, verdict.anomalies) if shown.isdisjoint(forms)):
         yield Field("Other forms", f"further anomalies used {list_names(others)}", _Priority.VERY_HIGH)
 

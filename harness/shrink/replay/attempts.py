@@ -39,7 +39,7 @@ def journal_name(baselines: Sequence[Baseline]) -> str:
 
 
 def journal_of(folder: RunFolder) -> str:
-    return journal_name(baselines_of(folder))
+    return journal_name(baselines_of(folder.whole))
 
 
 def append_attempts(name: str, attempts: Sequence[Attempt], results: Path) -> list[Attempt]:

@@ -31,6 +31,7 @@ from raftstorm.results.analysis.likeness import (
     Repeats,
     is_same,
 )
+from raftstorm.results.analysis.list_verdict import failing_parts
 from raftstorm.results.analysis.rates import ENOUGH_FAILURES, Rate
 from raftstorm.results.analysis.same_failure import sightings_by_failure, sightings_in
 from raftstorm.results.storage.format_versions import unsupported_format
@@ -150,9 +151,19 @@ def stored_baseline(content: Mapping[str, Any], name: str) -> Baseline | None:
 
 def baselines_of(folder: RunFolder) -> list[Baseline]:
     """Returns the failure for which a run was shrunk, or else each of its failures with each class of trigger."""
+    if folder.is_list:
+        return _baselines_of_list(folder)
     if stored := stored_baseline(run := folder.run(), "run.json"):
         return [replace(stored, build=run)]
     return [baseline_of(each, folder) for each in distinct_failures([folder.stored_verdict()])]
+
+
+def _baselines_of_list(folder: RunFolder) -> list[Baseline]:
+    baselines: list[Baseline] = []
+    for part in failing_parts(folder):
+        new = distinct_failures([part.stored_verdict()], [each.sighting for each in baselines])
+        baselines += [baseline_of(each, part) for each in new]
+    return baselines
 
 
 def baseline_of(sighting: ObservedFailure, folder: RunFolder) -> Baseline:

@@ -26,6 +26,7 @@
 
   function follow(hash) {
     const target = /^#[\w-]+$/.test(hash) ? document.getElementById(hash.slice(1)) : null;
+    if (target?.matches("details")) target.open = true;
     if (target) Raftstorm.reveal(target);
     if (target?.matches(".panel")) requestAnimationFrame(Workspace.scrollToSelected);
   }

@@ -32,7 +32,7 @@ from raftstorm.results.model.fault_intervals import kind_colours, note_text
 from raftstorm.results.model.run_data import RunData, from_history, load_run
 from raftstorm.results.storage.claims import Cause, Claim
 from raftstorm.results.storage.recorded_cluster import recorded_backend, system_name, tested_build
-from raftstorm.results.storage.store import write_atomically
+from raftstorm.results.storage.store import RunFolder, write_atomically
 from raftstorm.results.storage.stored_verdict import Availability
 from raftstorm.results.storage.untrusted_values import (
     inline,
@@ -43,7 +43,7 @@ from raftstorm.results.storage.untrusted_values import (
     pretty,
     show,
 )
-from raftstorm.results.views import availability_text, formatting
+from raftstorm.results.views import availability_text, checklist, formatting
 from raftstorm.results.views.event_lanes import event_lanes
 from raftstorm.results.views.guarantee_text import guarantees
 from raftstorm.results.views.headline import anomaly_title, headline
@@ -60,6 +60,7 @@ from raftstorm.results.views.report.anomalies import (
 from raftstorm.results.views.report.anomaly_diagram import MAX_OPERATIONS, DiagramContext, response_ns, window
 from raftstorm.results.views.report.excerpt import Excerpt, excerpt_of
 from raftstorm.results.views.report.history_columns import OUTCOME_NAMES, columns, fault_rows
+from raftstorm.results.views.report.list_page import list_variables
 from raftstorm.results.views.report.log_panel import log_panel
 from raftstorm.results.views.report.messages import MessageDiagram, fault_bars, message_columns, read_messages
 from raftstorm.results.views.report.order_view import order_view
@@ -92,11 +93,17 @@ _PUNCTUATION: Final = re.compile(r"^([\s,;:.]*)(.*?)([\s,;:]*)$", re.DOTALL)
 
 def render(run_folder: Path, recording: Recording | None = None, *, is_running: bool = False) -> Path:
     """Writes report.html into the run directory and returns its path. Raises StoreError if it cannot be written."""
-    path = Path(run_folder)
-    html = page(load_run(path, recording, is_running=is_running))
-    report = path / "report.html"
+    folder = RunFolder(Path(run_folder))
+    html = page_of(folder, recording, is_running=is_running)
+    report = folder.report_path
     write_atomically(report, html.encode("utf-8", "replace"))
     return report
+
+
+def page_of(folder: RunFolder, recording: Recording | None = None, *, is_running: bool = False) -> str:
+    if folder.is_list:
+        return _environment().get_template("list.html.j2").render(style=_assets()["style"], **list_variables(folder))
+    return page(load_run(folder.path, recording, is_running=is_running), is_part=folder.whole != folder)
 
 
 def render_history(path: Path, verdict: Mapping[str, Any], history: History) -> Path:
@@ -105,8 +112,8 @@ def render_history(path: Path, verdict: Mapping[str, Any], history: History) -> 
     return path
 
 
-def page(data: RunData) -> str:
-    return _environment().get_template("page.html.j2").render(**_template_variables(data))
+def page(data: RunData, *, is_part: bool = False) -> str:
+    return _environment().get_template("page.html.j2").render(is_part=is_part, **_template_variables(data))
 
 
 @cache
@@ -135,6 +142,8 @@ def _environment() -> Environment:
         "event_lanes": event_lanes,
         "plural": plural,
         "tally": tally,
+        "families": checklist.families,
+        "skipped": checklist.skipped,
     }
     return environment
 

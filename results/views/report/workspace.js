@@ -16,7 +16,7 @@ const Workspace = (() => {
     for (const step of document.querySelectorAll("[data-until]")) {
       const isCurrent = time !== null && parseFloat(step.dataset.span) <= time && time < +step.dataset.until;
       step.classList.toggle("selected", isCurrent);
-      if (isCurrent) step.closest("details").open = true;
+      if (isCurrent) step.closest("details").open = step.closest(".family").open = true;
     }
   }
 

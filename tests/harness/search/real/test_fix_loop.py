@@ -43,13 +43,15 @@ def test_only_the_fix_of_its_own_bug_passes_a_reproducer(case):
 
 def test_a_fix_that_a_reproducer_has_confirmed_is_confirmed_for_a_replay_and_a_search():
     bug = PLANTED[0]
-    for entry in search(bug, "--minutes=2", "--seed=0", "--workload=set"):
+    for entry in search(bug, "--minutes=3", "--keep-going", "--seed=0", "--workload=set", "--nemesis=kill"):
         assert is_gone(entry, "fixed")
     [found_in, *_] = sorted(Path("results/explore").glob("*/runs/*"))
     replay = ("replay", str(found_in), "--system", planted_bugs.__file__, "--param=bugs=fixed", "--runs=1")
     out = command_output(*replay)[1]
     assert "An earlier command has confirmed that" in out, out
-    again = command_output("explore", *OPTIONS[:-1], "--param=bugs=fixed", "--minutes=1", "--workload=set")[1]
+    again = command_output(
+        "explore", *OPTIONS[:-1], "--param=bugs=fixed", "--minutes=1", "--workload=set", "--nemesis=kill"
+    )[1]
     assert "gone: its reproducer failed in" in " ".join(again.split())
 
 

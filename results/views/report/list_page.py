@@ -1,0 +1,60 @@
+"""Prepares the report of a list of scenarios that several clusters have played. Each has a report of its own too."""
+
+from __future__ import annotations
+
+from typing import Any, NamedTuple
+from urllib.parse import quote
+
+from raftstorm.checkers.raft.scenario_log import Ending, Play
+from raftstorm.results.analysis.list_verdict import list_verdict
+from raftstorm.results.storage.recorded_cluster import system_name, tested_build
+from raftstorm.results.storage.replay_command import replay_command
+from raftstorm.results.storage.store import PARTS, RunFolder
+from raftstorm.results.storage.stored_verdict import StoredVerdict, decode_verdict
+from raftstorm.results.storage.untrusted_values import plain
+from raftstorm.results.views.formatting import SYMBOLS
+from raftstorm.results.views.headline import Headline, headlines
+
+
+class ListedFailure(NamedTuple):
+    headline: Headline
+    scenario: str
+    """Empty if it showed outside the scenarios."""
+    report: str
+    command: str
+
+
+def list_variables(folder: RunFolder) -> dict[str, Any]:
+    """A list that is running or was killed shows what its clusters have decided so far. Raises StoreError."""
+    run, stored = folder.info(), folder.verdict()
+    verdict = decode_verdict(stored or list_verdict(folder))
+    owners = {name: part.name for part in verdict.parts for name in part.scenarios}
+
+    def report_of(play: Play) -> str:
+        return _part_report(owners[play.name]) if play.name in owners else ""
+
+    return {
+        "name": folder.name,
+        "run": run,
+        "system": system_name(run),
+        "build": tested_build(run),
+        "verdict": verdict,
+        "word": plain(verdict.verdict, 20).capitalize(),
+        "symbols": SYMBOLS,
+        "parts": verdict.parts,
+        "failures": [_describe(each, verdict, folder) for each in headlines(verdict)],
+        "replay": replay_command(folder.path),
+        "report_of": report_of,
+        "part_report": _part_report,
+    }
+
+
+def _part_report(name: str) -> str:
+    return f"{PARTS}/{quote(name, safe='')}/report.html"
+
+
+def _describe(headline: Headline, verdict: StoredVerdict, folder: RunFolder) -> ListedFailure:
+    own = [name for part in verdict.parts if part.name == headline.part for name in part.scenarios]
+    violated = (play.name for play in verdict.scenarios if play.name in own and play.outcome is Ending.VIOLATED)
+    command = replay_command(folder.path / PARTS / headline.part)
+    return ListedFailure(headline, plain(next(violated, ""), 80), _part_report(headline.part), command)
