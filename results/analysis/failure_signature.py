@@ -4,7 +4,8 @@ An `ObservedFailure` is one symptom in one run. It has a signature, `Failure`, w
 can be compared across runs. One bug usually trips several checkers, and a `FailureGroup` lists their records.
 
 Runs, searches, nights, replays and the shrinker all work with that record. same_failure.py reads it from a verdict.
-Reproducers and their journals keep only its `sighting`.
+Two stored forms are more compact: a search's journal has `Finding`s (trials/trial.py), and reproducers and their
+journals have only the record's `sighting`.
 """
 
 from __future__ import annotations

@@ -104,7 +104,8 @@ def _findings(parts: Sequence[Part]) -> dict[str, Any]:
     causes: list[Json] = []
     for part in parts:
         for cause in filter(None, (part.verdict.get("cause"), *part.verdict.get("other_causes", ()))):
-            causes.append(cause | {"anomalies": [len(anomalies) + each for each in cause.get("anomalies", ())]})
+            positions = [len(anomalies) + each for each in cause.get("anomalies", ())]
+            causes.append(cause | {"anomalies": positions})
         anomalies += [anomaly | {"part": part.folder.name} for anomaly in part.verdict["anomalies"]]
     return {"cause": next(iter(causes), None), "other_causes": causes[1:], "anomalies": anomalies}
 
