@@ -1,7 +1,7 @@
 """The runs of one experiment, as `run`, `replay`, `raftstorm.run()` and a night execute them, and their one result.
 
-An experiment may take several runs for three reasons: `--runs`, a list of scenarios that needs several clusters, and a
-reproducer, which runs until there is an answer.
+An experiment may take several runs for two reasons: `--runs`, and a reproducer, which runs until there is an answer. A
+list of scenarios counts as one run, however many clusters it takes.
 """
 
 from __future__ import annotations
@@ -13,10 +13,9 @@ from typing import Any, Final
 
 import msgspec
 
-from raftstorm.checkers.raft.scenario_log import NAME as REACH_CHECKER
-from raftstorm.checkers.raft.scenario_log import Ending, Play, best_known, reached_in, violated_in
+from raftstorm.checkers.raft.scenario_log import Play
 from raftstorm.checkers.verdict import Verdict, merge
-from raftstorm.harness.batch.scenario_clusters import ScenarioClusters
+from raftstorm.harness.batch.scenario_clusters import ScenarioClusters, play_as_one_result
 from raftstorm.harness.batch.series import Series, why_one_cluster
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.options.plan import Plan
@@ -28,6 +27,7 @@ from raftstorm.harness.shrink.replay.confirmation import (
     verdict_with,
 )
 from raftstorm.harness.shrink.replay.recorded_build import Confirmation
+from raftstorm.results.analysis.list_verdict import lacks_only_scenarios
 
 _WORST_FIRST: Final = (Verdict.INVALID, Verdict.UNKNOWN, Verdict.VALID)
 
@@ -47,14 +47,17 @@ class ExperimentRuns:
         jobs: int | None = None,
         echo: Callable[[str], object] = bool,
         verbose: bool = False,
+        combines_clusters: bool = True,
         create_display: Callable[[Progress], AbstractContextManager[Display]] = display,
     ) -> None:
-        """Raises BadInput if there is no room for that many `jobs`."""
+        """Raises BadInput if there is no room for that many `jobs`.
+
+        A night keeps an entry for each cluster of a list. Without `combines_clusters`, each has its own record."""
         self.plan = plan
         self.until_answered = bool(baselines) and not ("runs" in given or plan.experiment.keep)
         self.is_series = self.until_answered or plan.experiment.runs > 1
         self.requested = plan.experiment.runs
-        """How many runs a complete result has. A list adds one for each further cluster."""
+        """How many runs a complete result has."""
         self.records: list[RunRecord] = []
         self.was_aborted = False
         if jobs and jobs > 1 and (limit := why_one_cluster(plan)):
@@ -72,8 +75,7 @@ class ExperimentRuns:
             create_display=create_display,
         )
         self.confirmation = Confirmation(self._series, baselines, planner, given, echo) if baselines else None
-        self._lists: list[list[RunRecord]] = []
-        """The runs of each repetition of the scenarios."""
+        self._is_one_list = combines_clusters and len(plan.experiment.scenario) > 1
 
     @property
     def was_interrupted(self) -> bool:
@@ -104,44 +106,17 @@ class ExperimentRuns:
             yield from self._series.run(self.plan.experiment.runs)
 
     def _play_list(self) -> Iterator[RunRecord]:
-        runs: list[RunRecord] = []
-        self._lists.append(runs)
-        for record in ScenarioClusters(self._series).play():
-            self.requested += bool(runs)
-            runs.append(record)
-            yield record
+        return play_as_one_result(self._series) if self._is_one_list else ScenarioClusters(self._series).play()
 
     # The result
 
     def played(self) -> list[Play]:
-        """Returns each scenario once for each repetition, in the order of the list."""
-        if not self._lists:
-            return _plays_of(self.records)
-        unplayed = [Play(name, Ending.NOT_PLAYED) for name in self.plan.experiment.scenario]
-        return [play for runs in self._lists if runs for play in best_known([*unplayed, *_plays_of(runs)])]
-
-    def in_list_order(self) -> list[RunRecord]:
-        """Clusters end in any order, but a failure belongs to the first scenario that shows it."""
-        names = [*dict.fromkeys(violated_in(self.played()))]
-
-        def position(record: RunRecord) -> int:
-            violated = violated_in(record.details.scenarios)
-            return min((names.index(name) for name in violated if name in names), default=len(names))
-
-        return sorted(self.records, key=position)
-
-    def _decisive(self) -> list[RunRecord]:
-        """Leaves out a run that is unknown only because it reached no scenario, if another with its list did.
-
-        A run of scenarios that was interrupted comes first, so that the result says so."""
-        shared = (runs for runs in self._lists if reached_in(_plays_of(runs)))
-        excused = [record for runs in shared for record in runs if _lacks_only_scenarios(record)]
-        decisive = [record for record in self.records if record not in excused]
-        return sorted(decisive, key=lambda record: not (self._lists and record.content.get("interrupted")))
+        """Returns each scenario once for each run."""
+        return [play for record in self.records for play in record.details.scenarios]
 
     def worst(self) -> RunRecord:
         """Returns the first run with the worst verdict."""
-        return min(self._decisive(), key=lambda record: _WORST_FIRST.index(record.verdict))
+        return min(self.records, key=lambda record: _WORST_FIRST.index(record.verdict))
 
     def verdict(self) -> Verdict:
         """A valid verdict becomes unknown if the runs are incomplete, or have not shown that a failure is gone."""
@@ -151,7 +126,7 @@ class ExperimentRuns:
         if self.confirmation is None:
             return verdict
         answers = self.confirmation.answers()
-        others = {record.verdict for record in self.records if not _lacks_only_scenarios(record)}
+        others = {record.verdict for record in self.records if not lacks_only_scenarios(record.content)}
         is_gone = {answer.conclusion for answer in answers} == {Conclusion.GONE}
         if is_gone and others <= {Verdict.VALID}:  # that may not need a scenario to pass
             verdict = Verdict.VALID
@@ -168,12 +143,3 @@ class ExperimentRuns:
         if plays := self.played():
             content["scenarios"] = msgspec.to_builtins(plays)
         return content
-
-
-def _plays_of(records: Sequence[RunRecord]) -> list[Play]:
-    return [play for record in records for play in record.details.scenarios]
-
-
-def _lacks_only_scenarios(record: RunRecord) -> bool:
-    checkers = record.content["checkers"]
-    return [each["checker"] for each in checkers if each["verdict"] != Verdict.VALID] == [REACH_CHECKER]

@@ -6,22 +6,25 @@ save time as long as there is CPU for them. Those start once the first cluster h
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
 from tempfile import NamedTemporaryFile
 from typing import Final
 
 from raftstorm.checkers.raft.scenario_log import Ending, Play
+from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.batch.cluster_pool import ClusterPool
 from raftstorm.harness.batch.machine_load import ClusterLimit
 from raftstorm.harness.batch.series import Series, SeriesRun
+from raftstorm.harness.checking.stored_list import begin_list, save_list, unwrap_only_part
 from raftstorm.harness.checking.time_budgets import available_cpus
 from raftstorm.harness.errors import RaftstormError, warning
 from raftstorm.harness.options.plan import Share
 from raftstorm.harness.progress import CHECKING, MAIN
 from raftstorm.harness.run.record import RunRecord
 from raftstorm.harness.scenarios.shared_list import ListState, SharedList
+from raftstorm.results.storage.errors import StoreError
 
 CLUSTERS_PER_CPU: Final = 2
 """The first scenarios are the lightest. With more clusters, later ones miss their situations and repeat them."""
@@ -29,9 +32,46 @@ MIN_SHARE: Final = 3
 """Without --jobs, a cluster is added only if this many scenarios are left for each. Fewer would end before it is up."""
 
 
+def play_as_one_result(series: Series) -> Iterator[RunRecord]:
+    """Yields the one record of a list. An error or an abort is raised only after that, if any cluster had a verdict."""
+    whole = series.create(series.plan)
+    begin_list(whole.folder, whole.experiment)
+    records: list[RunRecord] = []
+    error: BaseException | None = None
+    try:
+        with whole.folder.mark_in_progress():
+            for record in ScenarioClusters(series, whole).play():
+                records.append(record)  # noqa: PERF402 (an error must not lose the earlier ones)
+    except (RaftstormError, KeyboardInterrupt) as raised:
+        error = raised
+    if records:
+        yield _combine(whole, records)
+    elif not whole.folder.parts():
+        whole.folder.discard()
+    if error is not None:
+        raise error
+
+
+def _combine(whole: SeriesRun, records: Sequence[RunRecord]) -> RunRecord:
+    reason = next(filter(None, (record.content.get("not_kept") for record in records)), None)
+    try:
+        if reason is not None:
+            raise StoreError(reason)
+        is_single = len(whole.folder.parts()) == 1 and not whole.experiment.keep  # kept servers still use their files
+        content = unwrap_only_part(whole.folder) if is_single else save_list(whole.folder)
+    except StoreError as error:  # a full disk must not cost a violation
+        invalid = (record.content for record in records if record.verdict is Verdict.INVALID)
+        content = next(invalid, records[0].content | {"verdict": Verdict.UNKNOWN.value}) | {"not_kept": str(error)}
+    warnings = dict.fromkeys(message for record in records for message in record.warnings)
+    return RunRecord(content, any(record.was_interrupted for record in records), tuple(warnings))
+
+
 class ScenarioClusters:
-    def __init__(self, series: Series) -> None:
+    """The runs are the parts of `whole`. Without one, each is a run of the series."""
+
+    def __init__(self, series: Series, whole: SeriesRun | None = None) -> None:
         self._series = series
+        self._whole = whole
         self._names = series.plan.experiment.scenario
         self._limit = series.create_limit(CLUSTERS_PER_CPU * available_cpus(), searching=True)
         self._min_share = MIN_SHARE if series.jobs is None else 0
@@ -79,7 +119,10 @@ class ScenarioClusters:
             names = () if self._is_over else tuple(name for name in self._names if name not in state.owners)
             if not names or (self._pool.jobs and not self._is_worth_adding(state, len(names))):
                 return None
-            run = self._series.create(self._series.plan.with_scenarios(names))
+            if self._whole is None:
+                run = self._series.create(self._series.plan.with_scenarios(names))
+            else:
+                run = self._series.create_part(self._whole, names, len(self._records))
             state.owners[names[0]] = run.folder.name
         self._records[run.folder.name] = None
         if self._pool.jobs:
@@ -108,7 +151,7 @@ class ScenarioClusters:
         if record.was_interrupted:
             self._series.is_interrupted = self._is_over = True
         elif not played and run in self._further:
-            self._stop_adding(f"The run {run} played no scenario.")
+            self._stop_adding(f"Cluster {run} played no scenario.")
         elif not played:  # another run would get no further
             self._is_over = True
 

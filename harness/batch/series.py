@@ -5,7 +5,7 @@ A run that is alone executes in this process, where it has the whole display. Se
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass, field, replace
 from itertools import islice
@@ -29,7 +29,7 @@ from raftstorm.harness.run import execute
 from raftstorm.harness.run.naming import create_run
 from raftstorm.harness.run.record import RunRecord
 from raftstorm.harness.schedules import Script
-from raftstorm.results.storage.store import RunFolder, make_folder
+from raftstorm.results.storage.store import PARTS, RunFolder, create, make_folder
 
 Planner = Callable[[], tuple[Plan, str]]
 """A plan cannot be sent to a worker, and making one configures the system's class. So it may have to be made again."""
@@ -128,6 +128,16 @@ class Series:
         self.started += 1
         plan, folder = create_run(plan, self.started - 1)
         return SeriesRun(plan.experiment, folder, self.planner, plan.script, plan.cluster_name)
+
+    def create_part(self, whole: SeriesRun, scenarios: Sequence[str], number: int) -> SeriesRun:
+        """Creates the run of a list's cluster. `number` counts from 0."""
+        assert whole.experiment.seed is not None
+        plan = replace(self.plan, experiment=whole.experiment).with_scenarios(tuple(scenarios))
+        seed = whole.experiment.seed + (0 if plan.same_seed else number)
+        folder = create(whole.folder.path / PARTS, str(number + 1))
+        cluster_name = (whole.cluster_name or whole.folder.name) + (f"-{folder.name}" if number else "")
+        experiment = msgspec.structs.replace(plan.experiment, seed=seed)
+        return SeriesRun(experiment, folder, self.planner, plan.script, cluster_name)
 
     @contextmanager
     def open_pool(

@@ -4,14 +4,26 @@ from __future__ import annotations
 
 import shutil
 from collections.abc import Callable
-from typing import Any
+from datetime import UTC, datetime
+from typing import Any, Final
 
+from raftstorm.harness.options.experiment import Experiment
 from raftstorm.results.analysis.list_verdict import list_verdict, read_part
 from raftstorm.results.storage.errors import StoreError
-from raftstorm.results.storage.replay_command import replay_command
-from raftstorm.results.storage.store import PARTS, RunFolder
+from raftstorm.results.storage.store import PARTS, RunFolder, make_folder
 from raftstorm.results.views.junit import write_junit
 from raftstorm.results.views.report import render
+
+_OWN_OPTIONS: Final = ("scenario", "seed")
+
+
+def begin_list(folder: RunFolder, experiment: Experiment) -> None:
+    """Makes a new run directory that of a list. Raises StoreError."""
+    make_folder(folder.path / PARTS)
+    created = f"{datetime.now(UTC):%Y-%m-%dT%H:%M:%SZ}"
+    options = experiment.stored_options()
+    own = {name: options[name] for name in (*_OWN_OPTIONS, "system", "cluster", "workload")}
+    folder.save_run({"name": folder.name, "created": created, "seed": experiment.seed, "options": own})
 
 
 def check_list(folder: RunFolder, check: Callable[[RunFolder], dict[str, Any]]) -> dict[str, Any]:
@@ -35,15 +47,18 @@ def save_list(folder: RunFolder) -> dict[str, Any]:
 def _description(folder: RunFolder, first: RunFolder) -> dict[str, Any]:
     """Only a cluster that has started knows what was tested. The list keeps its own name and scenarios."""
     run, own = first.run(), folder.run()
-    options = run["options"] | {name: own["options"][name] for name in ("scenario", "name", "results")}
-    return run | own | {"options": options, "command": replay_command(folder.path)}
+    if "options" not in run:  # it was killed before it had described itself
+        return own
+    options = run["options"] | {name: own["options"][name] for name in _OWN_OPTIONS}
+    return run | {"name": folder.name, "seed": own["seed"], "options": options}
 
 
 def unwrap_only_part(folder: RunFolder) -> dict[str, Any]:
     """Turns a list that one cluster has played into an ordinary run, and returns its verdict. Raises StoreError."""
     [part] = folder.parts()
-    run, verdict = _description(folder, part), dict(read_part(part).verdict)
-    scenarios = list_verdict(folder)["scenarios"]  # with those that it did not get to
+    # A part leaves out the scenarios that it has not played.
+    verdict = {**read_part(part).verdict, "run": str(folder.path), "scenarios": list_verdict(folder)["scenarios"]}
+    run = part.run() | {"name": folder.name}
     try:
         for path in part.path.iterdir():
             path.replace(folder.path / path.name)
@@ -51,7 +66,7 @@ def unwrap_only_part(folder: RunFolder) -> dict[str, Any]:
     except OSError as error:
         raise StoreError(f"{part.path} cannot be moved: {error.strerror}.") from error
     folder.save_run(run)
-    return _save(folder, verdict | {"run": str(folder.path), "scenarios": scenarios})
+    return _save(folder, verdict)
 
 
 def _save(folder: RunFolder, verdict: dict[str, Any]) -> dict[str, Any]:

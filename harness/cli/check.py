@@ -247,7 +247,11 @@ def _read(path: str, results: Path, more: Sequence[Path] = ()) -> Source:
             return read_source(Path(path), more)
         if path == STANDARD_INPUT:
             return Source("standard input", sys.stdin.buffer.read(MAX_BYTES + 1))
-        return read_source(Path(path) if _is_history(path) else find(results, path).history_path)
+        if _is_history(path):
+            return read_source(Path(path))
+        folder = find(results, path)
+        folder.require_one_history()
+        return read_source(folder.history_path)
     except OSError as error:
         raise BadInput(f"{error.filename or path} cannot be read: {error.strerror}.") from error
 

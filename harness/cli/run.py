@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -13,8 +14,7 @@ import click
 import msgspec
 
 from raftstorm.checkers.formatting.plural import plural
-from raftstorm.checkers.raft.polled_invariants import NAME as RAFT_POLLS
-from raftstorm.checkers.raft.scenario_log import Ending, tally
+from raftstorm.checkers.raft.scenario_log import Ending, Play, tally
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.cli.app import EXIT_INTERRUPTED
 from raftstorm.harness.cli.batch_options import require_positive
@@ -38,10 +38,13 @@ from raftstorm.harness.shrink.replay.confirmation import (
 from raftstorm.harness.shrink.replay.recorded_build import MAX_MINUTES
 from raftstorm.harness.shrink.result import NotReproduced
 from raftstorm.results.analysis.failure_signature import ObservedFailure
+from raftstorm.results.analysis.list_verdict import failing_parts
 from raftstorm.results.storage.errors import StoreError
+from raftstorm.results.storage.replay_command import command_for, replay_command
 from raftstorm.results.storage.run_info import RunInfo
-from raftstorm.results.storage.store import RunFolder
+from raftstorm.results.storage.store import REPRODUCERS, RunFolder
 from raftstorm.results.storage.stored_verdict import decode_verdict
+from raftstorm.results.storage.untrusted_values import plain
 
 USUAL_OPTIONS: Final = (
     *("compose", "system", "param", "workload", "nemesis", "schedule", "scenario"),
@@ -141,7 +144,7 @@ class RunSession:
         runs, verdict = self._runs, record.content
         if runs.plan.backend.simulated and runs.plan.experiment.scenario and (self._verbose or not runs.is_series):
             for play in record.details.scenarios:  # a simulation has not shown them as they ended
-                if play.begin and not play.member_needs:
+                if play.begin and not play.is_skipped:
                     echo(play.line(), err=True)
         if runs.is_series:
             outcome = ", ".join(filter(None, [verdict["verdict"], interrupted_text(verdict.get("interrupted"))]))
@@ -152,60 +155,81 @@ class RunSession:
 
     def _first_of_each_failure(self) -> Iterator[RunRecord]:
         known: list[ObservedFailure] = []
-        for record in self._runs.in_list_order():
-            if new := _new_failures(record.content, known):
+        for record in self._runs.records:
+            if new := distinct_failures([record.details], known):
                 known += new
                 yield record
 
     def write_reproducers(self) -> None:
         """Measures violated scenarios until each failure has a reliable one. No error may replace the verdict."""
+        [record] = self._runs.records
+        if record.folder is None or record.content.get("not_kept"):
+            return
+        reliable: list[ObservedFailure] = []
+        commands = {}
+        for source in failing_parts(record.folder):
+            verdict = source.stored_verdict()
+            play = next((each for each in verdict.scenarios if each.outcome is Ending.VIOLATED), None)
+            if play is None or self._runs.was_interrupted:
+                continue
+            new = [each for each in distinct_failures([verdict], reliable) if each.failure.rule not in play.tolerated]
+            if new:
+                result = self._write_reproducer(source, play, new[0] if play.tolerated else None)
+                file = result and Path(result["experiment"])
+                commands[play.name] = command_for("run", file) if file else replay_command(source.path)
+                reliable += new if result and 2 * result["rate"]["failed"] > result["rate"]["runs"] else ()
+        if commands and len(record.details.scenarios) > 1:
+            self._finish_list(record, commands)
+
+    def _write_reproducer(
+        self, source: RunFolder, play: Play, failure: ObservedFailure | None
+    ) -> dict[str, Any] | None:
         from raftstorm.harness.cli.shrink import make_reproducer
         from raftstorm.harness.shrink.real.search import INTERRUPTED
 
         runs = self._runs
-        reliable: list[ObservedFailure] = []
-        for record in runs.in_list_order():
-            play = next((each for each in record.details.scenarios if each.outcome is Ending.VIOLATED), None)
-            source = record.folder
-            if play is None or source is None or runs.was_interrupted:
-                continue
-            new = [each for each in _new_failures(record.content, reliable) if each.failure.rule not in play.tolerated]
-            if not new:
-                continue
-            expected = (*runs.plan.experiment.expected, *play.tolerated)  # or else they would end the scenario first
-            experiment = msgspec.structs.replace(
-                runs.plan.experiment, seed=record.content["seed"], expected=tuple(dict.fromkeys(expected))
-            )
-            plan = replace(runs.plan, experiment=experiment)
-            failure = new[0] if play.tolerated else None
-            self._echo("")
-            try:
-                result = make_reproducer(
-                    source, plan, source.path.parent, None, MEASURING_MINUTES, self._as_json, None, failure
-                )
-                self._reproducers.append(result["experiment"])
-                reliable += new if 2 * result["rate"]["failed"] > result["rate"]["runs"] else ()
-                runs.was_aborted = result["incomplete"] == INTERRUPTED
-            except NotReproduced as error:
-                self._echo(f"{source.name} has no measured rate: {error.details}.")
-                runs.was_aborted = error.caveat == INTERRUPTED
-            except (RaftstormError, StoreError) as error:
-                self._echo(f"{source.name} has no reproducer: {error}")
+        expected = (*runs.plan.experiment.expected, *play.tolerated)  # or else they would end the scenario first
+        experiment = msgspec.structs.replace(
+            runs.plan.experiment, seed=source.info().seed, expected=tuple(dict.fromkeys(expected))
+        )
+        plan = replace(runs.plan, experiment=experiment)
+        is_list = len(experiment.scenario) > 1
+        results, name = (source.whole.path / REPRODUCERS, play.name) if is_list else (source.path.parent, None)
+        self._echo("")
+        try:
+            result = make_reproducer(source, plan, results, name, MEASURING_MINUTES, self._as_json, None, failure)
+        except NotReproduced as error:
+            self._echo(f"{play.name} has no measured rate: {error.details}.")
+            runs.was_aborted = error.caveat == INTERRUPTED
+        except (RaftstormError, StoreError) as error:
+            self._echo(f"{play.name} has no reproducer: {error}")
+        else:
+            self._reproducers.append(result["experiment"])
+            runs.was_aborted = result["incomplete"] == INTERRUPTED
+            return result
+        return None
+
+    def _finish_list(self, record: RunRecord, commands: Mapping[str, str]) -> None:
+        """The measurements have pushed the summary off the screen, so this ends with what needs attention."""
+        from raftstorm.results.views.report import render
+
+        assert record.folder is not None
+        with suppress(StoreError):
+            render(record.folder.path)  # it now has the reproducers
+        lines = [f"\nScenarios: {tally(record.details.scenarios)}"]
+        for play in record.details.scenarios:
+            if play.outcome in (Ending.VIOLATED, Ending.SUSPECTED):
+                lines.append(plain(play.line(), 1000))
+            if play.name in commands:
+                lines.append(f"  after a fix: {commands[play.name]}")
+        self._echo("\n".join([*lines, f"Report: {record.folder.report_path}"]))
 
     def _print_results(self) -> None:
         runs = self._runs
-        records, plays = runs.records, runs.played()
-        is_shared = len(records) > 1 and not (runs.is_series or runs.confirmation or self._verbose)
-        if is_shared and all(record.verdict is not Verdict.INVALID for record in records):
-            worst = runs.worst()
-            self._print_summary(worst.content | {"scenarios": msgspec.to_builtins(plays)})
-            self._echo(f"\n{len(records)} runs shared the scenarios. The rest of the summary is about one.")
-            self._echo("\n".join(f"Further run: {each.content['run']}" for each in records if each is not worst))
-            return
         if not self._summarizes_each_run:
             self._print_distinct_results()
-        if len(records) > 1 and not runs.confirmation and plays:
-            self._echo(f"\nScenarios of all {len(records)} runs: {tally(plays)}")
+        if len(runs.records) > 1 and not runs.confirmation and (plays := runs.played()):
+            self._echo(f"\nScenarios of all {len(runs.records)} runs: {tally(plays)}")
 
     def _print_distinct_results(self) -> None:
         """Summarizes the first run with each failure, or else the worst run. Passes need nothing but their answer."""
@@ -213,9 +237,6 @@ class RunSession:
         failing = [*self._first_of_each_failure()]
         for record in failing:
             self._print_summary(record.content)
-        for record in () if runs.is_series else runs.records:  # a series has a line for each run
-            if record.verdict is Verdict.INVALID and record not in failing:
-                self._echo(f"Also invalid, with one of those failures: {record.content['run']}")
         worst = runs.worst()
         if not failing and not (runs.confirmation and worst.verdict is Verdict.VALID):
             self._print_summary(worst.content)
@@ -246,9 +267,3 @@ class RunSession:
         raise click.exceptions.Exit(
             EXIT_INTERRUPTED if is_cut_short and verdict is not Verdict.INVALID else EXIT_CODES[verdict]
         )
-
-
-def _new_failures(verdict: Mapping[str, Any], known: Sequence[ObservedFailure]) -> list[ObservedFailure]:
-    """Each scenario has faults of its own, so there the trigger does not tell two violations of a rule apart."""
-    rules = {each.failure.rule for each in known if each.failure.checker == RAFT_POLLS and "scenarios" in verdict}
-    return [each for each in distinct_failures([decode_verdict(verdict)], known) if each.failure.rule not in rules]

@@ -38,6 +38,7 @@ from raftstorm.results.analysis.failure_signature import ObservedFailure, failur
 from raftstorm.results.analysis.likeness import (
     may_be_same,
 )
+from raftstorm.results.analysis.list_verdict import failing_parts
 from raftstorm.results.analysis.same_failure import sightings_in
 from raftstorm.results.analysis.sent_requests import describe_forms
 from raftstorm.results.analysis.transcript import PROGRAM
@@ -96,6 +97,7 @@ def shrink(
     require_positive(minutes=minutes, jobs=jobs)
     failure = _failure_of(Path(run)) if Path(run).suffix == ".toml" and Path(run).is_file() else None
     source = RunFolder(Path(run).absolute().parent) if failure else find(results, run)
+    source = next(iter(failing_parts(source)), source) if source.is_list else source
     stored = source.info()
     is_real_run = stored.options and stored.simulation is None
     if is_real_run:

@@ -88,7 +88,9 @@ def _execute_stored(run: PlannedRun, display: Display) -> RunResult:
     with watch_load() as was_overloaded:
         try:
             plan = replace(planner({})[0], command=run_command(run.experiment))
-            runs = ExperimentRuns(plan, planner, {}, jobs=1, create_display=lambda _: nullcontext(display))
+            runs = ExperimentRuns(
+                plan, planner, {}, jobs=1, combines_clusters=False, create_display=lambda _: nullcontext(display)
+            )
             runs.execute()
         except OutOfCapacity:
             raise

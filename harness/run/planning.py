@@ -90,7 +90,11 @@ def prepare_plan(options: Mapping[str, Any]) -> tuple[Plan, str]:
 
 
 def plan_with(options: Mapping[str, Any], overrides: Mapping[str, Any]) -> tuple[Plan, str]:
-    return prepare_plan(override(options, overrides))
+    """`--bug none` removes the bug that a file names, as it does in a replay."""
+    merged = override(options, overrides)
+    if overrides.get("bug") == NONE:
+        del merged["bug"]
+    return prepare_plan(merged)
 
 
 def own_node(options: Mapping[str, Any], folder: Path) -> dict[str, Any]:

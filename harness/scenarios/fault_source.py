@@ -70,5 +70,5 @@ class ScenarioList(FaultSource):
 
     def _show_outcome(self, play: Play) -> None:
         self._environment.show_activity("")
-        if not play.member_needs:
+        if not play.is_skipped:  # the checklist has one line for all that share a reason
             self._environment.echo(plain(play.line(), 1000))

@@ -19,7 +19,7 @@ from raftstorm.checkers.verdict import Result, Verdict, merge
 from raftstorm.results.analysis.cause.verdict_json import with_failures
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.store import RunFolder
-from raftstorm.results.storage.stored_verdict import decode_verdict
+from raftstorm.results.storage.stored_verdict import AVAILABILITY, decode_verdict
 
 Json = Mapping[str, Any]
 _WORST_FIRST: Final = (Verdict.INVALID, Verdict.UNKNOWN, Verdict.VALID)
@@ -121,11 +121,12 @@ def _checkers(verdicts: Sequence[Json], plays: Sequence[Play]) -> list[Json]:
         worst = min(results, key=lambda result: _WORST_FIRST.index(result["verdict"]))
         anomalies = [anomaly for result in results for anomaly in result.get("anomalies", ())]
         merged.append({**worst, "anomalies": anomalies, "operations": sum(each["operations"] for each in results)})
-    return merged
+    # The measurements of one cluster are not those of the list.
+    return [{**each, "details": {}} if each["checker"] == AVAILABILITY else each for each in merged]
 
 
 def _incompleteness(parts: Sequence[Part], plays: Sequence[Play]) -> list[Json]:
-    unchecked = sum(not part.verdict for part in parts)
+    unchecked = sum(not part.verdict and any(play.end for play in part.plays) for part in parts)
     unplayed = sum(play.outcome is Ending.NOT_PLAYED for play in plays)
     reasons = [f"{plural(unchecked, 'cluster')} ended without being checked"] if unchecked else []
     if unplayed:

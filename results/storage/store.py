@@ -110,6 +110,10 @@ class RunFolder:
         paths = [path for path in self.path.glob(f"{PARTS}/*") if not path.is_symlink() and is_run(path)]
         return [RunFolder(path) for path in sorted(paths, key=lambda path: (len(path.name), path.name))]
 
+    def require_one_history(self) -> None:
+        if parts := self.parts():
+            raise StoreError(f"{self.name} has a history for each of its clusters: name one, such as {parts[0].path}.")
+
     def node_folder(self, node: str) -> Path:
         return self.path / "nodes" / node
 
@@ -170,8 +174,7 @@ class RunFolder:
         from raftstorm.checkers.history import read_whole  # most commands need neither
         from raftstorm.results.storage.migration.events import migrate_history
 
-        if parts := self.parts():
-            raise StoreError(f"{self.name} has a history for each of its clusters: name one, such as {parts[0].path}.")
+        self.require_one_history()
         try:
             with self.history_path.open("rb") as file:
                 return migrate_history(read_whole(file), self._writer())

@@ -120,7 +120,9 @@ def summary_fields(verdict: StoredVerdict, run: RunInfo) -> list[Field]:
 
 def _checklist(verdict: StoredVerdict) -> list[Field]:
     plays = verdict.scenarios
-    families = checklist.families(plays) if len(plays) > 1 else []
+    families = checklist.families(plays)
+    if len(families) == 1:  # the tally says the same
+        families = []
     width = max((len(family.marks) for family in families), default=0)
     fields = [Field(family.name, f"{family.marks:{width}}  {family.tally}") for family in families]
     return fields + _list("Skipped", [*map(str, checklist.skipped(plays))])

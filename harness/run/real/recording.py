@@ -16,7 +16,7 @@ from typing import Any, Final
 import msgspec
 
 from raftstorm.checkers.coverage.fault_coverage import coverage, impossible_faults
-from raftstorm.checkers.events import Event
+from raftstorm.checkers.events import LOAD, NOTE, Event
 from raftstorm.checkers.faults.outcomes import Obstacle
 from raftstorm.checkers.raft.catalog import invariant_title
 from raftstorm.checkers.raft.polled_invariants import PROGRESS_RULES, PolledInvariants
@@ -150,12 +150,18 @@ class HistoryRecording:
         self._run.file.save(recovery=msgspec.to_builtins(coordinator.recovery_terms))
         assert isinstance(coordinator.backend_steps, RealSteps)
         coordinator.backend_steps.on_probed = servers.on_probed
+        recorder.subscribe(partial(self._save_scenarios, coordinator))
         self._run.steering = steer(coordinator.main)
         self._run.steering.listen(self._run.control.publish)
         self._run.steering.read_log = servers.read_log
         if self._is_stopped:
             coordinator.main.stop()
         return coordinator
+
+    def _save_scenarios(self, coordinator: Coordinator, event: Event) -> None:
+        """A note begins each scenario, and a change of the load follows the last. A killed run keeps what has ended."""
+        if event.f in (NOTE, LOAD) and (log := coordinator.main.source.log) is not None:
+            self._run.file.save(scenarios=msgspec.to_builtins(log))
 
     async def _run_watching_exits(self, coordinator: Coordinator, servers: Servers) -> None:
         def end_main_phase() -> None:

@@ -203,7 +203,9 @@ class Schedule:
             parts = [f"a script of {plural(len(self.script.operations), 'operation')}"]
             parts += [f"then a {fault.kind} fault" for fault in self.script.faults]
         if self.scenarios:
-            parts = [f"the scenario {', then '.join(self.scenarios)}"]
+            # Only a failure after the scenarios keeps the final restart, and no trial does without them.
+            doubt = ", which passes and may not be needed" if self.final_restart else ""
+            parts = [f"the scenario {', then '.join(self.scenarios)}{doubt}"]
         if self.final_restart:
             parts.append(f"a {'power loss' if self.final_power_loss else 'restart'} of all nodes at the end")
         return "; ".join(parts) or "no fault"

@@ -8,6 +8,7 @@ from typing import Final
 
 import msgspec
 
+from raftstorm.checkers.counterexample import join_and
 from raftstorm.checkers.raft.records import ORDER, POLLS
 from raftstorm.results.analysis.cause.consequences import HAZARDS, may_lead_to
 from raftstorm.results.analysis.cause.evidence import Evidence
@@ -104,10 +105,10 @@ def _describe(poll: Poll, violation: StoredAnomaly) -> str:
         commit.append(f"a snapshot up to index {poll.snapshot_index}")
     if entry := poll.entry(index):
         content = f" (content {plain(entry[1], 40)})" if entry[1] else ""
-        return f"{text}, with {' and '.join([*commit, f'entry {index} of term {entry[0]}{content}'])}"
+        return f"{text}, with {join_and([*commit, f'entry {index} of term {entry[0]}{content}'])}"
     end = [] if poll.last_index is None else [f"a log up to index {poll.last_index}"]
     if (index is not None or violation.kind == "leader-cut-its-log") and (commit or end):
-        return f"{text}, with {' and '.join([*commit, *end])}"
+        return f"{text}, with {join_and([*commit, *end])}"
     if violation.kind in ("lost-vote", "voted-twice"):
         return f"{text}, and had {'no vote' if poll.vote is None else f'voted for {plain(poll.vote, 60)}'}"
     return text

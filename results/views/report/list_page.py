@@ -8,8 +8,8 @@ from urllib.parse import quote
 from raftstorm.checkers.raft.scenario_log import Ending, Play
 from raftstorm.results.analysis.list_verdict import list_verdict
 from raftstorm.results.storage.recorded_cluster import system_name, tested_build
-from raftstorm.results.storage.replay_command import replay_command
-from raftstorm.results.storage.store import PARTS, RunFolder
+from raftstorm.results.storage.replay_command import command_for, replay_command
+from raftstorm.results.storage.store import PARTS, REPRODUCERS, RunFolder
 from raftstorm.results.storage.stored_verdict import StoredVerdict, decode_verdict
 from raftstorm.results.storage.untrusted_values import plain
 from raftstorm.results.views.formatting import SYMBOLS
@@ -56,5 +56,8 @@ def _part_report(name: str) -> str:
 def _describe(headline: Headline, verdict: StoredVerdict, folder: RunFolder) -> ListedFailure:
     own = [name for part in verdict.parts if part.name == headline.part for name in part.scenarios]
     violated = (play.name for play in verdict.scenarios if play.name in own and play.outcome is Ending.VIOLATED)
-    command = replay_command(folder.path / PARTS / headline.part)
-    return ListedFailure(headline, plain(next(violated, ""), 80), _part_report(headline.part), command)
+    scenario = plain(next(violated, ""), 80)
+    reproducer = folder.path / REPRODUCERS / scenario / "reproducer.toml"
+    has_reproducer = scenario and reproducer.exists()
+    command = command_for("run", reproducer) if has_reproducer else replay_command(folder.path / PARTS / headline.part)
+    return ListedFailure(headline, scenario, _part_report(headline.part), command)
