@@ -61,7 +61,7 @@ def list_verdict(folder: RunFolder, unsaved: Mapping[RunFolder, Json] | None = N
             "checkers": checkers,
             "promises": _promises(verdicts),
             "scenarios": msgspec.to_builtins(plays),
-            "parts": [_describe(part, plays) for part in parts],
+            "runs": [_describe(part, plays) for part in parts],
             "tested": _tested_by_all(verdicts),
             "gaps": [*{gap["kind"]: gap for each in reversed(verdicts) for gap in each.get("gaps", ())}.values()],
             "operations": _sum((each["operations"] for each in verdicts), ("total", "ok", "fail", "info")),
@@ -166,6 +166,6 @@ def _describe(part: Part, plays: Sequence[Play]) -> Json:
     return {
         "name": part.folder.name,
         "run": str(part.folder.path),
-        "verdict": part.verdict.get("verdict"),
+        **{field: part.verdict.get(field) for field in ("seed", "verdict", "seconds", "interrupted")},
         "scenarios": [play.name for play in plays if (play.name, play.begin, play.end) in own],
     }

@@ -195,7 +195,8 @@ class StoredVerdict(Struct, dict=True):
     checkers: list[CheckerResult] = []
     promises: list[PromiseRecord] = []
     scenarios: list[Play] = []
-    parts: list[PartResult] = []
+    runs: list[PartResult] = []
+    """The parts of a list of scenarios."""
     tested: list[str] = []
     gaps: list[Gap] = []
     operations: OperationCounts | None = None

@@ -131,7 +131,7 @@ def _checklist(verdict: StoredVerdict) -> list[Field]:
 def _leading_fields(verdict: StoredVerdict, run: RunInfo, *, verbose: bool) -> list[Field]:
     fields = [Field(label, text) for label, text in guarantees(verdict).items()]
     if verdict.scenarios:
-        clusters = f", on {plural(len(verdict.parts), 'cluster')}" if verdict.parts else ""
+        clusters = f", on {plural(len(verdict.runs), 'cluster')}" if verdict.runs else ""
         fields.append(Field("Scenarios", plain(tally(verdict.scenarios), 2000) + clusters))
     if verdict.scenarios and verdict.anomalies and not violated_in(verdict.scenarios):
         fields.append(Field("Note", OUTSIDE_SCENARIOS))
@@ -168,7 +168,7 @@ def _findings(verdict: StoredVerdict, *, verbose: bool = False) -> Iterator[Fiel
     failures = headlines(verdict)
     if not failures:
         yield from _checker_problems(verdict)
-    most = len(failures) if verdict.parts else MAX_FAILURES  # each cluster of a list has ended at its own
+    most = len(failures) if verdict.runs else MAX_FAILURES  # each cluster of a list has ended at its own
     for rank, failure in enumerate(failures[:most]):
         is_first = rank == 0
         yield Field("Anomaly", failure.sentence, _Priority.ESSENTIAL if is_first else _Priority.VERY_HIGH)

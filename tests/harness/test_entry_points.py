@@ -9,6 +9,7 @@ from typing import NamedTuple
 import pytest
 
 import raftstorm
+from raftstorm.checkers.raft.scenario_log import best_known
 from raftstorm.harness.batch.executors import InlineExecutor, ProcessExecutor
 from raftstorm.harness.driver.coordinator import Coordinator
 from raftstorm.harness.nightly import session
@@ -50,7 +51,7 @@ CASES = {
         | {"scenario": "healthy-cluster-commits,short-log-campaigns,two-candidates"}
         | {"bug": "vote-without-log-check"},
         "invalid",
-        {"healthy-cluster-commits": "passed", "short-log-campaigns": "violated", "two-candidates": "violated"},
+        {"healthy-cluster-commits": "passed", "short-log-campaigns": "violated", "two-candidates": "not reached"},
     ),
     "fake nodes, valid": Case(FAKE_NODE | {"nemesis": "none", "final-restart": False}, "valid"),
     "fake nodes, with a lost write": Case(FAKE_NODE | {"schedule": "kill.toml"}, "invalid"),
@@ -129,8 +130,9 @@ def through_night(options):
     _, _, err = command_output("nightly", "night.toml")
     entries = read_entries(Path("results/nights/latest/journal.jsonl"), ENTRY_LINES)
     failures = {group.primary.id for entry in entries for group in entry.groups}
+    plays = [play for entry in entries for play in entry.scenarios]
     verdict = "invalid" if failures else entries[0].outcome.value
-    return verdict, failures, played(play for entry in entries for play in entry.scenarios), warnings_in(err)
+    return verdict, failures, played(best_known(plays)), warnings_in(err)
 
 
 @pytest.mark.parametrize("case", CASES.values(), ids=CASES)

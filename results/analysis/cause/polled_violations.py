@@ -96,7 +96,8 @@ def _describe(poll: Poll, violation: StoredAnomaly) -> str:
     text = f"was {plain(poll.role, 40)} in term {poll.term}" if poll.role else f"was in term {poll.term}"
     index = whole(violation.details.get("index"))
     if violation.kind == "different-states":
-        return f"{text}, and had the state {plain(poll.hash, 40)} at index {poll.applied}"
+        snapshot = f", with a snapshot up to index {poll.snapshot_index}" if poll.snapshot_index else ""
+        return f"{text}, and had the state {plain(poll.hash, 40)} at index {poll.applied}{snapshot}"
     if violation.kind == "log-behind-snapshot":
         snapshot = f"a snapshot up to index {poll.snapshot_index}" if poll.snapshot_index else "a snapshot"
         return f"{text}, with {snapshot} and a log up to entry {poll.last_index} of term {poll.last_term}"

@@ -28,7 +28,7 @@ def list_variables(folder: RunFolder) -> dict[str, Any]:
     """A list that is running or was killed shows what its clusters have decided so far. Raises StoreError."""
     run, stored = folder.info(), folder.verdict()
     verdict = decode_verdict(stored or list_verdict(folder))
-    owners = {name: part.name for part in verdict.parts for name in part.scenarios}
+    owners = {name: part.name for part in verdict.runs for name in part.scenarios}
 
     def report_of(play: Play) -> str:
         return _part_report(owners[play.name]) if play.name in owners else ""
@@ -41,7 +41,7 @@ def list_variables(folder: RunFolder) -> dict[str, Any]:
         "verdict": verdict,
         "word": plain(verdict.verdict, 20).capitalize(),
         "symbols": SYMBOLS,
-        "parts": verdict.parts,
+        "parts": verdict.runs,
         "failures": [_describe(each, verdict, folder) for each in headlines(verdict)],
         "replay": replay_command(folder.path),
         "report_of": report_of,
@@ -54,7 +54,7 @@ def _part_report(name: str) -> str:
 
 
 def _describe(headline: Headline, verdict: StoredVerdict, folder: RunFolder) -> ListedFailure:
-    own = [name for part in verdict.parts if part.name == headline.part for name in part.scenarios]
+    own = [name for part in verdict.runs if part.name == headline.part for name in part.scenarios]
     violated = (play.name for play in verdict.scenarios if play.name in own and play.outcome is Ending.VIOLATED)
     scenario = plain(next(violated, ""), 80)
     reproducer = folder.path / REPRODUCERS / scenario / "reproducer.toml"

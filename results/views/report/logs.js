@@ -157,7 +157,8 @@ function LogPanel(data, axis, tones) {
   }
 
   // The logs of the harness and the clients are off at first, unless there are no others.
-  const boxes = data.sources.map(({ server }) => element("input", { type: "checkbox", checked: server || !data.sources[0].server, onchange: filter }));
+  const hasServerLines = data.source.some((source) => data.sources[source].server);
+  const boxes = data.sources.map(({ server }) => element("input", { type: "checkbox", checked: server || !hasServerLines, onchange: filter }));
   $("log-sources").append(...data.sources.map(({ name, file }, k) => element("label", { title: file }, boxes[k], name)));
   list.style.setProperty("--name-width", `${Math.min(12, Math.max(2, ...data.sources.map(({ name }) => name.length))) + 0.2}ch`);
   $("timeline").append(cursor);

@@ -297,7 +297,7 @@ def test_figure_8_is_reached_on_a_server_that_cannot_copy_a_long_log_in_time(mon
     assert outcomes(run("figure-8", "--seed=1")) == {"figure-8": "passed"}
 
 
-def test_a_run_that_shares_the_summary_of_another_is_named():
+def test_a_failure_of_two_clusters_is_described_once():
     arguments = "--scenario=short-log-campaigns,old-log-campaigns", "--param=mistake=no-back-up", "--runs=1"
     out = command_output("run", *CLUSTER, *arguments)[1]
-    assert (out.count("INVALID"), out.count("Also invalid, with one of those failures: results/runs/")) == (1, 1)
+    assert (out.count("INVALID"), out.count("\nAnomaly ")) == (1, 1)

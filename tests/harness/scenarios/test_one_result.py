@@ -49,7 +49,7 @@ def test_it_has_one_name_one_verdict_and_one_row(played, stored):
         ("list", "invalid")
     ]
     assert Path("results/runs/latest").resolve() == LIST.resolve()
-    assert [part["scenarios"] for part in stored.verdict()["parts"]] == [NAMES[:2], NAMES[2:]]
+    assert [part["scenarios"] for part in stored.verdict()["runs"]] == [NAMES[:2], NAMES[2:]]
     assert "not played" not in stored.parts()[0].report_path.read_text()
 
 

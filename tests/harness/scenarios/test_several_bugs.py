@@ -46,7 +46,7 @@ def test_a_bug_that_shows_everywhere_is_listed_once_and_hides_no_other():
     verdict, summary = run("figure-8,deposed-leader-is-asked,short-stale-log", "local-reads", "--runs=1")
     assert outcomes(verdict) == ["violated", "violated", "passed"]
     assert [each.get("broken", "") for each in verdict["scenarios"]] == ["terms-only-grow", "", ""]
-    assert summary.count("✗ INVALID") == 2
+    assert (summary.count("✗ INVALID"), summary.count("\nAnomaly ")) == (1, 2)
 
 
 @pytest.mark.usefixtures("falling_term")

@@ -76,8 +76,7 @@ def test_a_scenario_is_taken_once_and_a_dismissed_run_keeps_only_its_own(tmp_pat
 @pytest.mark.heavy
 def test_the_result_is_one_checklist_and_one_summary(workers):
     code, out, err = run(FOUR, "--jobs=2")
-    assert (code, out.count("VALID"), "Scenarios     4 passed\n" in out) == (0, 1, True), out
-    assert "2 runs shared the scenarios" in out
+    assert (code, out.count("VALID"), "Scenarios     4 passed, on 2 clusters\n" in out) == (0, 1, True), out
     assert [err.count(f"✓ {name} passed") for name in FOUR] == [1, 1, 1, 1]
 
 
@@ -101,7 +100,7 @@ def test_each_run_records_its_share_and_only_the_first_times_a_failover(workers,
 def test_a_violation_on_a_further_cluster_is_the_verdict(workers):
     names = ["two-candidates", "figure-8", "short-stale-log"]
     code, out, _ = run(names, "--jobs=2", "--param=mistake=commit-old-terms")
-    assert (code, "Scenarios of all 2 runs: 2 passed; 1 violated (figure-8)" in out) == (1, True), out
+    assert (code, "2 passed; 1 violated (figure-8), on 2 clusters" in out) == (1, True), out
 
 
 @pytest.mark.heavy
