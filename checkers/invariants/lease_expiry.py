@@ -13,6 +13,7 @@ from __future__ import annotations
 from bisect import bisect_right
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from itertools import pairwise
 from operator import attrgetter
 from typing import Final, NamedTuple
 
@@ -78,12 +79,25 @@ class LeaseExpiry:
 
         result = findings.result(self.name, GUARANTEE, operations=streak_count, limit_s=self.limit_s)
         is_long_enough = any(period.end_ns - period.begin_ns > self.limit_s * 1e9 for period in periods)
-        if not is_long_enough and _disturbances(recording):
+        if not is_long_enough and _disturbances(recording) and not self._has_seen_expiry(recording):
             result.details["warnings"] = [
-                f"Lease expiry was not checked, because no leader went {self.limit_s:.1f} s without a fault. "
+                f"Lease expiry was not checked: no lease was seen to expire, and no leader went {self.limit_s:.1f} s "
+                "without a fault. "
                 "To check it, run with --workload leases --nemesis none."
             ]
         return result
+
+    def _has_seen_expiry(self, recording: Recording) -> bool:
+        """Returns True if a lock was granted again within the limit, although its holder had tried no release.
+
+        A server whose leases last too long shows no such grant, however short the calm periods are."""
+        for operations in by_key(recording.history.operations).values():
+            released = [op.invoke.value for op in operations if op.f == "release"]
+            grants = [op for op in operations if op.f == "acquire" and op.outcome is EventType.OK]
+            for earlier, later in pairwise(sorted(grants, key=attrgetter("done_ns"))):
+                if earlier.value not in released and later.done_ns - earlier.invoke.time <= self.limit_s * 1e9:
+                    return True
+        return False
 
     def _overdue_streaks(self, streaks: Sequence[_Streak], requests: Sequence[Operation]) -> Iterator[_Streak]:
         indeterminate_ns = sorted(op.invoke.time for op in requests if op.outcome is EventType.INFO)

@@ -109,3 +109,9 @@ def test_only_a_late_server_is_blamed(seed: int) -> None:
 @pytest.mark.parametrize(("fault", "until_s", "is_warned"), [("kill", 40, True), ("kill", 60, False), (None, 9, False)])
 def test_the_result_says_if_faults_left_no_time_to_check(fault: str | None, until_s: int, is_warned: bool) -> None:
     assert ("warnings" in check(STUCK, leads(0, until_s), fault).details) == is_warned
+
+
+@pytest.mark.parametrize(("lasts_s", "is_warned"), [(CHECKER.ttl_s, False), (CHECKER.limit_s + 5, True)])
+def test_leases_that_were_seen_to_expire_in_time_need_no_calm_period(lasts_s: float, is_warned: bool) -> None:
+    result = check(serve(Random(1), lasts_s, lost=0), leads(0, 1), "kill")
+    assert ("warnings" in result.details) == is_warned
