@@ -84,16 +84,21 @@ class RaftPoller:
 
     async def read_logs(self, node: Node, status: Status) -> dict[str, LogRange]:
         """Raises UnusableResult if the system returns something other than entries."""
-        self.polled_ns[node.name], logs = self._world.now(), {}
+        self.polled_ns[node.name] = self._world.now()
+        logs = {}
         for group, own in by_group(status).items() if isinstance(self._system, ReportsLog) else ():
+            end = _log_end(own)
             committed = self._committed.get((node.name, group), own.commit or own.applied)
-            end = committed if own.last_index is None else min(committed or own.last_index, own.last_index)
-            logs[group] = await self._read_log(node, group, max(1, end - OVERLAP), own.applied)
+            first = max(1, min(committed or end, end) - OVERLAP)
+            logs[group] = await self._read_log(node, group, first, end, own.applied)
         return logs
 
-    async def _read_log(self, node: Node, group: str, first: int, applied: int) -> LogRange:
+    async def _read_log(self, node: Node, group: str, first: int, end: int, applied: int) -> LogRange:
+        """Asks for nothing beyond `end`, since the calls of many libraries abort there."""
         assert isinstance(self._system, ReportsLog)
-        last = first + MAX_ENTRIES - 1
+        last = min(first + MAX_ENTRIES - 1, end)
+        if last < first:
+            return LogRange()
         try:
             rows = await self._system.log_entries(self._world, node, first, last, group=group, timeout_s=TIMEOUT_S)
             self.log_error = "" if rows is not None else self.log_error
@@ -109,12 +114,15 @@ class RaftPoller:
         group, poll = next((group, poll) for (name, group), poll in self._latest.items() if name == node.name)
         if (poll.snapshot_index or 0) > above or not isinstance(self._system, ReportsLog):
             return poll.snapshot_index or 0
-        return (await self._read_log(node, group, above + 1, poll.applied or poll.commit or 0)).covered or 0
+        log = await self._read_log(node, group, above + 1, _log_end(poll), poll.applied or poll.commit or 0)
+        return log.covered or 0
 
     async def keeps_entry(self, node: Node, index: int) -> bool:
         """Returns True if a node shows that its log still has this entry."""
-        group = next(group for name, group in self._latest if name == node.name)
-        log = await self._read_log(node, group, index, index) if isinstance(self._system, ReportsLog) else LogRange()
+        if not isinstance(self._system, ReportsLog):
+            return False
+        group, poll = next((group, poll) for (name, group), poll in self._latest.items() if name == node.name)
+        log = await self._read_log(node, group, index, _log_end(poll), index)
         return any(entry.position == index for entry in log.entries)
 
     def confirm(
@@ -149,6 +157,13 @@ class RaftPoller:
             if was_found and violations:
                 return violations[0]
             cost_s = (self._world.now() - began_ns) / 1e9
+
+
+def _log_end(status: Status | RaftPoll) -> int:
+    """Returns the last index that a node has reported to be in its log, or in its snapshot."""
+    if status.last_index is not None:
+        return status.last_index
+    return max(status.commit or 0, status.applied or 0)
 
 
 def by_group(status: Status) -> dict[str, Status]:

@@ -10,7 +10,7 @@ from raftstorm.checkers.history import History
 from raftstorm.checkers.raft.catalog import INVARIANTS
 from raftstorm.checkers.raft.polled_invariants import CATCH_UP, RULES, PolledInvariants
 from raftstorm.checkers.raft.scenario_log import Ending, Play, ScenarioLog, Stall
-from raftstorm.harness.driver.raft_polls import MAX_ENTRIES
+from raftstorm.harness.driver.raft_polls import MAX_ENTRIES, OVERLAP
 from raftstorm.harness.driver.status_monitor import Monitor
 from raftstorm.harness.errors import PluginError
 from raftstorm.harness.plugins.system import Status
@@ -411,12 +411,21 @@ def test_the_start_up_waits_for_one_cluster_and_for_no_field_that_is_left_out(le
 
 def test_the_cost_of_a_poll_does_not_grow_with_the_log():
     system = Growing(lambda first, last: [(index, 1, b"\xff" * 1000) for index in range(1, last + 99)])
-    assert [len(entries) for entries in watch(system)] == system.ranges == [MAX_ENTRIES] * 5
+    lengths = [len(entries) for entries in watch(system) if entries]
+    assert lengths == system.ranges == [OVERLAP + 1, MAX_ENTRIES, MAX_ENTRIES, MAX_ENTRIES]
+
+
+@pytest.mark.parametrize(("last_index", "end"), [(12, 12), (8, 8), (None, 10)])
+def test_nothing_is_asked_for_beyond_what_the_status_shows(last_index, end):
+    """A commit index may be ahead of the log."""
+    asked = set()
+    watch(Growing(lambda first, last: asked.add(last) or [], commit=10, applied=7, last_index=last_index))
+    assert asked == {end}
 
 
 def test_entries_before_a_gap_are_left_out():
     system = Growing(lambda first, last: [(index, 1, "") for index in (first, last - 1, last)])
-    assert {len(entries) for entries in watch(system)} == {2}
+    assert {len(entries) for entries in watch(system) if entries} == {2}
 
 
 @pytest.mark.parametrize("entries", [[(1, 1)], [("1", 1, "")], {"entries": []}, [(1, 1, object())]])
