@@ -87,6 +87,7 @@ nav:
       - reference/invariants.md
       - reference/scenarios.md
       - reference/member-scenarios.md
+      - reference/scenario-verbs.md
       - reference/assertions.md
       - reference/causes.md
       - reference/sql.md

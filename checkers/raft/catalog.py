@@ -167,6 +167,12 @@ INVARIANTS: Final[Mapping[str, Invariant]] = {
     "committed-by-a-quorum": _invariant(
         "Commit quorum", "an entry is committed once a majority has stored it", "Raft paper, 5.3"
     ),
+    "half-cannot-commit": _invariant(
+        "Commit quorum of an even number",
+        "half of an even number of voters cannot commit an entry",
+        "Raft paper, 5.3",
+        POLLS,
+    ),
     "only-voters-count": _invariant(
         "Quorum of voters only",
         "learners and removed nodes do not count towards a majority",

@@ -31,7 +31,7 @@ AT_ONCE_NS: Final = 2_000_000_000
 """Polls do not show which of two violations came first if they are this close. The order of `RULES` then decides."""
 SHOWN_ENTRIES: Final = 4
 """An anomaly keeps this many entries on either side of the one in question."""
-TOLD_NS: Final = 1_000_000_000
+TERM_LEARNT_NS: Final = 1_000_000_000
 """A leader that is polled this soon after a restart may have told the node its term."""
 LOG: Final = "log_entries()"
 _SHOWN_FIELDS: Final = (
@@ -64,7 +64,7 @@ def _restarts(traces: Polls) -> int:
 
     def was_told(poll: Poll) -> bool:
         others = (trace for node, trace in traces.items() if node != poll.node)
-        soon = (each for trace in others for each in trace if 0 <= each.polled - poll.sent <= TOLD_NS)
+        soon = (each for trace in others for each in trace if 0 <= each.polled - poll.sent <= TERM_LEARNT_NS)
         return any((each.role, each.term) == ("leader", poll.term) for each in soon)
 
     pairs = ((old, new) for _, old, new in elections.restarts(traces) if new.restarted and old.term)
@@ -170,6 +170,8 @@ MEMBER_RULES: Final[Mapping[str, Rule]] = {
 }
 """A run lists these only if it has requested a change of the members."""
 # fmt: on
+EVEN_COMMITS: Final = "half-cannot-commit"
+"""It only narrows the rules that count copies. Withdrawing it is safe if an election still needs more than half."""
 RECOVERS: Final = "everything-heals"
 CATCH_UP: Final = "everybody-catches-up"
 SERVES: Final = "requests-are-served"
@@ -242,7 +244,12 @@ class PolledInvariants:
 
     def _groups(self, recording: Recording) -> tuple[Mapping[str, Polls], Downtime | None]:
         loss = first_loss(recording, is_durable=DURABILITY not in self.withdrawn)
-        return poll_traces(recording, inf if loss is None else loss.begin, self.scenarios, self.stalls), loss
+        groups = poll_traces(recording, inf if loss is None else loss.begin, self.scenarios, self.stalls)
+        if not self.promises(EVEN_COMMITS):
+            for traces in groups.values():
+                for _, poll in records(traces):
+                    poll.half_can_commit = True
+        return groups, loss
 
     @property
     def _plays(self) -> Sequence[Play]:

@@ -74,10 +74,14 @@ def _ruled_out(polls: Polls, since_ns: int, is_out: Callable[[Poll], bool], aske
     return sorted(filter(None, found), key=lambda poll: poll.polled)
 
 
-def _too_many(polls: Polls, out: Sequence[Poll], claim: Poll) -> Sequence[Poll]:
+def _too_many(polls: Polls, out: Sequence[Poll], claim: Poll, *, for_commit: bool = False) -> Sequence[Poll]:
     """Returns as many of these polls as it takes to leave no majority, or none."""
-    for voters, quorum in _electorates(polls, claim):
-        own, enough = [poll for poll in out if poll.node in voters], len(voters) - quorum + 1
+    for voters, majority in _electorates(polls, claim):
+        quorum = majority
+        if for_commit and claim.half_can_commit:
+            quorum = min(majority, (len(voters) + 1) // 2)
+        own = [poll for poll in out if poll.node in voters]
+        enough = len(voters) - quorum + 1
         if len(own) >= enough:
             return own[:enough]
     return ()
@@ -227,7 +231,8 @@ def commits_without_quorum(polls: Polls) -> Iterator[Anomaly]:
     for claim in commit_claims(polls):
         behind = {node: trace[: bisect_left(floors[node], claim.reached)] for node, trace in polls.items()}
         lacks = partial(_lacks, claim.reached, _term_of(claim.reached, claim))
-        if proof := _too_many(polls, _ruled_out(behind, claim.polled + LAG_NS, lacks), claim):
+        lacking = _ruled_out(behind, claim.polled + LAG_NS, lacks)
+        if proof := _too_many(polls, lacking, claim, for_commit=True):
             yield _missing_copies(polls, claim, proof)
             return
 
@@ -271,10 +276,12 @@ def commits_of_old_terms(polls: Polls) -> Iterator[Anomaly]:
         claims = {poll.commit: poll for poll in leading[::-1] if poll.commit and inherited < poll.commit <= old_end}
         for index, claim in sorted(claims.items()):
             lacks = partial(_lacks, index, 0)
-            was_uncommitted = _too_many(polls, _ruled_out(_since_election(polls, first), 0, lacks), claim)
+            lacking = _ruled_out(_since_election(polls, first), 0, lacks)
+            was_uncommitted = _too_many(polls, lacking, claim, for_commit=True)
             # With LAG_NS, a leader's first entry would arrive before any poll counts.
             later = _ruled_out(polls, claim.polled, partial(_ends_before, claim))
-            if was_uncommitted and _ruled_out(polls, claim.polled, lacks) and (proof := _too_many(polls, later, claim)):
+            proof = _too_many(polls, later, claim, for_commit=True)
+            if was_uncommitted and proof and _ruled_out(polls, claim.polled, lacks):
                 yield Anomaly(
                     kind="committed-old-term",
                     text=f"{claim.node}, leading term {claim.term}, committed entry {index} of an older term, while "

@@ -111,6 +111,8 @@ class Poll(RaftPoll, kw_only=True):
     """Its term and its vote must be on its disk."""
     quorum: int = 0
     """How many nodes a majority has at least, or 0 if it is unknown who stood behind what this poll newly shows."""
+    half_can_commit: bool = False
+    """The system states that half of an even number of voters are enough for a commit."""
     inherited: int = 0
     """Entries up to here may have been committed by other voters than those of this poll."""
     joined: int = 0
@@ -121,6 +123,30 @@ class Poll(RaftPoll, kw_only=True):
     """What the requested changes can have made of the nodes (member_changes.py)."""
     paused: int = 0
     """When a pause began that has only just ended, or 0. The node may have published this status before it."""
+
+    @property
+    def is_leader(self) -> bool:
+        return self.role == "leader"
+
+    @property
+    def campaigns(self) -> bool:
+        """A node that asks for pre-votes counts too."""
+        return "candidate" in self.role
+
+    def standing_of(self, node: str) -> Standing | None:
+        """Returns None if the configuration is unknown or joint."""
+        if self.members is None or self.members.outgoing:
+            return None
+        return self.members.standing(node)
+
+    def has_voter(self, node: str) -> bool:
+        return self.standing_of(node) is Standing.VOTER
+
+    def has_learner(self, node: str) -> bool:
+        return self.standing_of(node) is Standing.LEARNER
+
+    def has_removed(self, node: str) -> bool:
+        return self.standing_of(node) is Standing.OUT
 
     @property
     def end(self) -> int:

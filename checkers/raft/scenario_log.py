@@ -16,7 +16,9 @@ from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 NAME: Final = "scenarios"
 SUSPICION: Final = "suspicion"
 OVERLOAD: Final = "overload"
-"""The names of the three results of `check_plays`."""
+MISTAKE: Final = "scenario-code"
+"""The names of the results of `check_plays`."""
+FIX_FIRST: Final = "Fix that first."
 NO_PROGRESS: Final = "no-progress"
 """The kind of anomaly for a `Stall`."""
 
@@ -113,9 +115,8 @@ class Play(msgspec.Struct, omit_defaults=True):
     """Its last attempt played all steps, whether or not they tested its rules."""
     is_users: bool = False
     """It is from the user's files, so nothing has checked that its rules could have failed."""
-    needs_five_nodes: bool = False
     member_needs: list[str] = []
-    """What the client lacks for changes of the members."""
+    """What the client lacked for changes of the members, in the runs of releases without `lacks`."""
     is_unsupported: bool = False
     """It was not reached because the set-up lacks something that it needs, so playing it again would not help."""
     family: str = ""
@@ -190,7 +191,8 @@ def listed_once(plays: Iterable[Play]) -> list[Play]:
         is_foreign = play.outcome is Ending.VIOLATED and play.broken and play.broken not in play.rules
         name = first.setdefault(play.broken, play.name) if play.outcome is Ending.VIOLATED else play.name
         if is_foreign and name != play.name:
-            listed.append(msgspec.structs.replace(play, outcome=Ending.NOT_REACHED, text=ended_by(play.broken, name)))
+            text = ended_by(play.broken, name)
+            listed.append(msgspec.structs.replace(play, outcome=Ending.NOT_REACHED, text=text, advice=FIX_FIRST))
         else:
             listed.append(play)
     return listed
@@ -230,15 +232,19 @@ def check_plays(plays: Sequence[Play]) -> Iterator[Result]:
     """A run has not tested what it was asked to if a scenario has left a doubt, or if none was reached."""
     suspected = suspected_in(plays)
     overloaded = [play for play in plays if play.is_overloaded]
+    mistaken = [play for play in plays if play.has_error]
     if suspected:
         reason = describe_suspicion(suspected[0])
         yield Result(checker=SUSPICION, verdict=Verdict.UNKNOWN, reason=reason, promises=(RAFT_INVARIANTS,))
     if overloaded:
         reason, details = f"{overloaded[0].name}: {overloaded[0].text}", {OVERLOADED: True}
         yield Result(checker=OVERLOAD, verdict=Verdict.UNKNOWN, reason=reason, details=details, promises=())
+    if mistaken:
+        reason = f"the scenario {mistaken[0].name} was given up, because {mistaken[0].text}"
+        yield Result(checker=MISTAKE, verdict=Verdict.UNKNOWN, reason=reason, promises=())
     if reached := len(reached_in(plays)):
         yield Result(checker=NAME, verdict=Verdict.VALID, operations=reached, details={"unit": "scenario"}, promises=())
-    elif not (suspected or overloaded):
+    elif not (suspected or overloaded or mistaken):
         reason = next((f" ({play.name}: {play.text})" for play in plays if play.text), "")
         yield Result(checker=NAME, verdict=Verdict.UNKNOWN, reason=f"no scenario was reached{reason}", promises=())
 

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from raftstorm.checkers.overload import Overload
-from raftstorm.harness.scenarios.observer import LostRace, NotReached, Suspicious, TimedOut
+from raftstorm.harness.scenarios.not_reached import LostRace, NotReached, Suspicious, TimedOut
 from raftstorm.harness.scenarios.scenario import Witness
 
 ATTEMPTS: Final = 3
@@ -42,7 +42,8 @@ class Attempts:
         elif witness.may_be_luck and not self.was_lucky:
             self.was_lucky = True
         else:
-            self.witness, self.is_over = witness, True
+            self.witness = witness
+            self.is_over = True
 
     def add_miss(self, reason: NotReached) -> None:
         if isinstance(reason, Suspicious):
@@ -58,4 +59,5 @@ class Attempts:
     def add_spoilt(self, overload: Overload) -> None:
         self._repetitions += 1
         if self._repetitions > REPETITIONS:
-            self.overload, self.is_over = overload, True
+            self.overload = overload
+            self.is_over = True

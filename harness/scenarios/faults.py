@@ -5,8 +5,10 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import count
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
+from raftstorm.checkers.cluster.fault_intervals import evidence_with
+from raftstorm.checkers.coverage.fault_coverage import affected_traffic
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.faults.outcomes import deviation_of
 from raftstorm.harness.nemesis.commands import Begin
@@ -14,11 +16,19 @@ from raftstorm.harness.nemesis.disk import FAILURES, DiskFault
 from raftstorm.harness.nemesis.fault_lifecycle import FaultLifecycle
 from raftstorm.harness.nemesis.nemesis import Nemesis
 from raftstorm.harness.plugins.fault import FaultKind
-from raftstorm.harness.scenarios.observer import NotReached, Observer, Unsupported
+from raftstorm.harness.scenarios.not_reached import NotReached
+from raftstorm.harness.scenarios.observer import Observer
 from raftstorm.harness.world import Task
 
-KINDS: Final = ("partition", "packets", "pause", "kill", "power", "disk", "membership", "clock")
-PARTITION, PACKETS, PAUSE, KILL, POWER, DISK, MEMBERSHIP, CLOCK = KINDS
+PARTITION: Final = "partition"
+PACKETS: Final = "packets"
+PAUSE: Final = "pause"
+KILL: Final = "kill"
+POWER: Final = "power"
+DISK: Final = "disk"
+MEMBERSHIP: Final = "membership"
+CLOCK: Final = "clock"
+KINDS: Final = (PARTITION, PACKETS, PAUSE, KILL, POWER, DISK, MEMBERSHIP, CLOCK)
 UNVERIFIED: Final = "a fault was not verified"
 
 
@@ -30,16 +40,10 @@ class NotRestarted(NotHealed):
     """A server cannot start again."""
 
 
-class Crash(NamedTuple):
-    nodes: Sequence[str]
-    time: int
-    """When it was verified."""
-    is_in_sync: bool
-
-
 @dataclass(eq=False)
 class Fault:
     kind: str
+    nemesis: Nemesis
     lifecycle: FaultLifecycle
     task: Task[None]
     stops: Sequence[str]
@@ -47,20 +51,54 @@ class Fault:
     is_torn: bool
     places: Sequence[Sequence[str]]
     """Each node or link on which it acts, unless it is a partition."""
+    pending_step: str = ""
+    """What is narrated once a partition that has only begun is in place."""
     result: Event | None = None
     """The completion of its injection."""
     ending: Event | None = None
     """That of its healing."""
 
+    @property
+    def is_verified(self) -> bool:
+        """True once its injection has ended. `Stage.confirm` raises if that was without effect."""
+        return self.result is not None
+
+    @property
+    def verified_at(self) -> int:
+        """A time at which it was in effect."""
+        assert self.result is not None, "the fault has not been verified yet"
+        return self.result.time
+
+    def is_in_place(self) -> bool:
+        """Returns True once all rules of a partition are in place, which is before it is verified."""
+        return self.is_verified or self.nemesis.has_applied_cut(self.lifecycle.fault)
+
+    @property
+    def was_in_sync(self) -> bool:
+        """True if the power failed during a sync, as was asked."""
+        return self.is_torn and self.result is not None and not deviation_of(self.result)
+
+    @property
+    def was_at_disk_call(self) -> bool:
+        """True if the power failed at the chosen disk call, and not because the wait for it was over."""
+        reports = evidence_with(self.result, "at_work").values() if self.result else ()
+        return any(report["at_work"] for report in reports)
+
+    @property
+    def affected_traffic(self) -> int | None:
+        """How much a delay or a hold has caught, once it has been undone."""
+        return affected_traffic(self.ending.evidence if self.ending else None)
+
 
 class Faults:
     def __init__(self, nemesis: Nemesis, kinds: Mapping[str, FaultKind], observer: Observer, limit_s: float) -> None:
-        self._nemesis, self._observer, self._limit_s = nemesis, observer, limit_s
+        self._nemesis = nemesis
+        self._observer = observer
+        self._limit_s = limit_s
         self.kinds = dict(kinds)
         if DISK in self.kinds:  # a disk that is only slow need not keep other faults from its node
             self.kinds[DISK] = replace(DiskFault(), exclusive=False)
         self.active: list[Fault] = []
-        self.crashes: list[Crash] = []
         self._numbers = count(1)
 
     def observe(self, event: Event) -> None:
@@ -72,19 +110,17 @@ class Faults:
             else:
                 fault.result = event
                 self._observer.stopped.update(fault.stops)
-                if event.f in (KILL, POWER) and event.type is EventType.OK:
-                    self.crashes.append(Crash(fault.stops, event.time, fault.is_torn and not deviation_of(event)))
 
     def begin(self, kind: str, **details: Any) -> Fault:
         """Starts to inject a fault, with the details that a schedule would give."""
-        if kind not in self.kinds:
-            raise Unsupported(f"needs {kind} faults")
         command = Begin(f"s{next(self._numbers)}", kind, exact=details, once=True)
         lifecycle = self._nemesis.create(self.kinds[kind], command)
         stops = details["nodes"] if kind in (PAUSE, KILL, POWER) or details.get("shape") in FAILURES else ()
         places = details.get("links") or [[node] for node in details.get("nodes", ())]
-        self.active.append(Fault(kind, lifecycle, self._nemesis.start(lifecycle), stops, "torn" in details, places))
-        return self.active[-1]
+        task = self._nemesis.start(lifecycle)
+        fault = Fault(kind, self._nemesis, lifecycle, task, stops, "torn" in details, places)
+        self.active.append(fault)
+        return fault
 
     async def confirm(self, fault: Fault) -> Fault:
         """Waits until the fault is verified."""
@@ -108,14 +144,10 @@ class Faults:
                 return True
         return False
 
-    def is_applied(self, cut: Fault) -> bool:
-        """Returns True once all rules of a cut are in place, which is before it is verified."""
-        return cut.result is not None or self._nemesis.has_applied_cut(cut.lifecycle.fault)
-
     async def replace_cut(self, old: Fault | None, new: Fault | None) -> None:
         """Ends the old cut once the new one is in place, so that no message passes in between. Both are verified."""
         if old and new:
-            await self._observer.wait(lambda: self.is_applied(new), UNVERIFIED, self._limit_s)
+            await self._observer.wait(new.is_in_place, UNVERIFIED, self._limit_s)
             if new.result is None:
                 old.lifecycle.give_up()
         if new:

@@ -8,56 +8,15 @@ from typing import Final, TypeVar
 
 from raftstorm.checkers.counterexample import join_and
 from raftstorm.checkers.raft.records import Poll
+from raftstorm.harness.scenarios.not_reached import TimedOut
 from raftstorm.harness.world import World
 
 T = TypeVar("T")
 WAIT_INTERVAL_S: Final = 0.01
-FOLLOWERS_LOG: Final = "needs last_index from followers too"
-
-
-class NotReached(Exception):
-    """The situation did not come about. The message says what was missing."""
-
-    def __init__(self, text: str, *, is_final: bool = False) -> None:
-        super().__init__(text)
-        self.is_final = is_final
-        """True if the polls show that it cannot arise on this server, so that another attempt would not help."""
-
-
-class Unsupported(NotReached):
-    """The set-up lacks something that the scenario needs."""
-
-    def __init__(self, text: str, missing: Sequence[str] = ()) -> None:
-        super().__init__(text, is_final=True)
-        self.missing = missing
-
-
-class Suspicious(NotReached):
-    """A node seems to have broken a rule, but the records cannot prove it. That makes the command unknown, so it is
-    only for what no correct library does."""
-
-    def __init__(self, what: str, rule: str = "", *, is_final: bool = False) -> None:
-        super().__init__(what, is_final=is_final)
-        self.rule = rule
-        """The id of the invariant, unless that is the scenario's first."""
-
-
-class LostRace(NotReached):
-    """A cut came too early or too late for a message, as is common on a busy machine. It earns a further attempt."""
 
 
 class Stopped(Exception):
     """The main phase has ended."""
-
-
-class TimedOut(NotReached):
-    def __init__(self, text: str, seconds: float) -> None:
-        super().__init__(f"{text} within {seconds:.3g} s")
-
-
-def campaigns(poll: Poll) -> bool:
-    """A node that asks for pre-votes counts too."""
-    return "candidate" in poll.role
 
 
 @dataclass
@@ -100,6 +59,9 @@ class Observer:
             await self.world.sleep(WAIT_INTERVAL_S)
         return result or None
 
+    async def sleep(self, seconds: float) -> None:
+        await self.within(seconds, lambda: False)
+
     async def wait(self, condition: Callable[[], T | None], otherwise: str, seconds: float | None = None) -> T:
         if (result := await self.within(seconds or self.limit_s, condition)) is None:
             raise TimedOut(otherwise, seconds or self.limit_s)
@@ -110,7 +72,8 @@ class Observer:
 
     async def refresh(self, *nodes: str, seconds: float | None = None) -> None:
         """Waits for a poll that begins after now, of these nodes or else of all that run."""
-        began_ns, awaited = self.world.now(), [node for node in nodes or self.members if node not in self.stopped]
+        began_ns = self.world.now()
+        awaited = [node for node in nodes or self.members if node not in self.stopped]
 
         def is_fresh() -> bool:
             awaited[:] = [node for node in awaited if node not in self.latest or self.latest[node].sent < began_ns]

@@ -22,7 +22,7 @@ from raftstorm.harness.plugins.fault import FaultKind, kind_names
 from raftstorm.harness.plugins.system import ReportsLog, System, traits
 from raftstorm.harness.plugins.system_loader import is_location, module_name
 from raftstorm.harness.plugins.workload import Workload
-from raftstorm.harness.scenarios import SCENARIOS
+from raftstorm.harness.scenarios.catalog import SCENARIOS
 from raftstorm.harness.scenarios.faults import DISK, KILL, KINDS, PARTITION, POWER
 from raftstorm.harness.scenarios.requests import EXPIRING
 from raftstorm.harness.scenarios.scenario import Scenario
@@ -39,12 +39,16 @@ def scenarios_of(system: System, location: str) -> Mapping[str, Scenario]:
     return {name: each for name, each in SCENARIOS.items() if each.is_basic} | own | {**SCENARIOS, **own}
 
 
-def resolve_scenarios(requested: Sequence[str], known: Collection[str] = SCENARIOS) -> tuple[str, ...]:
-    """Returns names in the order in which they are played. Raises BadInput."""
+def resolve_scenarios(requested: Sequence[str], known: Mapping[str, Scenario] = SCENARIOS) -> tuple[str, ...]:
+    """Takes names of scenarios and of families. Returns scenarios in the order of play. Raises BadInput.
+
+    The name of a scenario wins over that of a family, so that a new family of ours changes no user's command."""
+    families = list(dict.fromkeys(scenario.family for scenario in known.values()))
     for name in requested:
-        if name not in (ALL, NONE, *known):
-            raise plugins.unknown("scenario", name, [ALL, *known])
-    return tuple(name for name in known if name in requested or ALL in requested)
+        if name not in (ALL, NONE, *known, *families):
+            raise plugins.unknown("scenario", name, [ALL, *families, *known])
+    chosen_families = families if ALL in requested else [name for name in requested if name not in known]
+    return tuple(name for name, scenario in known.items() if name in requested or scenario.family in chosen_families)
 
 
 def safe_settings(system: System) -> list[str]:

@@ -13,13 +13,24 @@ from typing import Any, Final, NoReturn
 
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.events import NEMESIS, NOTE, Event, EventType
+from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.history import History
 from raftstorm.checkers.overload import MAX_DELAY_S, Overload
-from raftstorm.checkers.promises import DURABILITY, FAILOVER, own_promise
+from raftstorm.checkers.promises import DURABILITY, FAILOVER, RAFT_INVARIANTS, own_promise
+from raftstorm.checkers.raft.catalog import invariant_id
 from raftstorm.checkers.raft.polled_invariants import PolledInvariants, reported_fields
 from raftstorm.checkers.raft.polls import LEARNERS, RAFT, first_loss
 from raftstorm.checkers.raft.records import Poll
-from raftstorm.checkers.raft.scenario_log import Ending, Play, ScenarioLog, Step, describe, ended_by, quote_rules
+from raftstorm.checkers.raft.scenario_log import (
+    FIX_FIRST,
+    Ending,
+    Play,
+    ScenarioLog,
+    Step,
+    describe,
+    ended_by,
+    quote_rules,
+)
 from raftstorm.checkers.runner import run_checkers
 from raftstorm.checkers.verdict import Anomaly
 from raftstorm.harness import plugins
@@ -33,29 +44,21 @@ from raftstorm.harness.plugins.fault import FaultKind
 from raftstorm.harness.plugins.node.capabilities import RequestsChanges, SeesRetransmissions
 from raftstorm.harness.plugins.system import Definite, Indefinite, ReportsLog, TransfersLeadership, traits
 from raftstorm.harness.plugins.workload import Workload, WorkloadOptions
+from raftstorm.harness.scenarios import needs
 from raftstorm.harness.scenarios.attempts import ATTEMPTS, Attempts
+from raftstorm.harness.scenarios.cluster import MIN_STALL_S, Attempt, Cluster, ScenarioError
 from raftstorm.harness.scenarios.faults import CLOCK, Faults, NotHealed, NotRestarted
 from raftstorm.harness.scenarios.member_requests import MemberRequests
-from raftstorm.harness.scenarios.observer import (
-    NotReached,
-    Observer,
-    Stopped,
-    Suspicious,
-    Unsupported,
-    campaigns,
-)
-from raftstorm.harness.scenarios.occasions import require_occasion
-from raftstorm.harness.scenarios.options import (
-    scenario_workload,
-    scenario_workloads,
-    scenarios_of,
-    slow_clocks,
-)
-from raftstorm.harness.scenarios.progress import Stalled, read_back, require_majority, serve, settle
+from raftstorm.harness.scenarios.mistakes import run_steps
+from raftstorm.harness.scenarios.not_reached import NotReached, Suspicious, Unsupported
+from raftstorm.harness.scenarios.observer import Observer, Stopped
+from raftstorm.harness.scenarios.options import scenario_workload, scenario_workloads, scenarios_of, slow_clocks
+from raftstorm.harness.scenarios.progress import Stalled, read_back
 from raftstorm.harness.scenarios.requests import EXPIRING, FIRST_KEY, FIRST_KEY_BESIDE_LOAD, ExpiringWorkload, Requests
-from raftstorm.harness.scenarios.scenario import Records, Witness
+from raftstorm.harness.scenarios.scenario import Scenario, Witness
 from raftstorm.harness.scenarios.shared_list import Learnt, ListState, SharedList
-from raftstorm.harness.scenarios.stage import FIVE_NODES, MEMBER_NEEDS, MIN_STALL_S, SNAPSHOTS, Stage
+from raftstorm.harness.scenarios.stage import Stage, names
+from raftstorm.harness.scenarios.sweep import MAX_STEPS, Sweep
 from raftstorm.harness.scenarios.violations import Finding, is_expected, judge
 from raftstorm.results.storage.masking import mask
 
@@ -64,6 +67,7 @@ HISTORY_CHECK_S: Final = 5.0
 MIN_STEP_S: Final = 6.0
 """After a partition, TCP and a server's own back-off can each take seconds to try again."""
 ELECTIONS_PER_STEP: Final = 10
+IDLE_MACHINE: Final = "Play it on a less busy machine, or with --jobs 1."
 
 
 class ScenarioViolated(ViolationFound):
@@ -81,20 +85,41 @@ class Mistimed(NotReached):
 
 def _has_left(poll: Poll, term: int) -> bool:
     """Returns True if a follower has given up on the leader of this term."""
-    return campaigns(poll) or poll.term > term
+    return poll.campaigns or poll.term > term
+
+
+def _has_finding(play: Play) -> bool:
+    return play.outcome in (Ending.VIOLATED, Ending.SUSPECTED) or bool(play.broken or play.tolerated)
+
+
+def _side_effects(attempt: Attempt) -> str:
+    """Some verbs kill nodes or repeat requests on their own, which a scenario's line must not hide."""
+    done = []
+    if attempt.killed:
+        kills = f" ({len(attempt.killed)} kills)" if len(attempt.killed) > len(set(attempt.killed)) else ""
+        done.append(f"killed {names(set(attempt.killed))}{kills}")
+    failed = sum(bool(error) for error in attempt.transfer_errors)
+    if failed or len(attempt.transfer_errors) > 1:
+        requests = plural(len(attempt.transfer_errors), "request")
+        done.append(f"sent {requests} for a transfer, of which {failed or 'none'} returned an error")
+    return f". Its steps {' and '.join(done)}" if done else ""
 
 
 class ScenarioPlayer:
     def __init__(
         self, parts: Parts, kinds: Mapping[str, FaultKind], recovery_s: float, is_stopped: Callable[[], bool]
     ) -> None:
-        plan, world, system = parts.plan, parts.world, parts.system
+        plan = parts.plan
         parts.monitor.watch_raft(even_if_undeclared=True)
         assert parts.monitor.raft is not None
-        self._parts, self._world, self._poller, self._is_stopped = parts, world, parts.monitor.raft, is_stopped
+        self._parts = parts
+        self._world = parts.world
+        self._poller = parts.monitor.raft
+        self._is_stopped = is_stopped
         self._nodes = {node.name: node for node in parts.client_nodes}
-        self._withdrawn, self._scenarios = withdrawals(plan), scenarios_of(plan.system, plan.experiment.system)
-        self.log = ScenarioLog([Play(name, Ending.NOT_PLAYED) for name in plan.experiment.scenario])
+        self._withdrawn = withdrawals(plan)
+        self._scenarios = scenarios_of(plan.system, plan.experiment.system)
+        self.log = ScenarioLog([self._new_play(name) for name in plan.experiment.scenario])
         self.on_step: Callable[[Play, Step], object] = lambda play, step: None
         self.on_end: Callable[[Play], object] = lambda play: None
         self.exits: Callable[[], Sequence[Mapping[str, Any]]] = tuple
@@ -105,45 +130,58 @@ class ScenarioPlayer:
         self._unshared = ListState()
         self._listed: Mapping[str, str] = {}
         self._tolerated: list[Finding] = []
-        self._next_check_ns, self._first_step = 0, 0
+        self._next_check_ns = 0
+        self._first_step = 0
 
-        workload, options = scenario_workload(plan), plan.experiment.workload_options(traits(system))
+        options = plan.experiment.workload_options(traits(parts.system))
         promised = [each for each in scenario_workloads(plan) if own_promise(each.name) not in self._withdrawn]
         self._checkers = {each.name: (each.owns, each.checkers(options)) for each in promised}
-        requests = self._create_requests(workload, promised, options)
-        has_strong_reads = workload in promised and (options.read_mode or READ_MODES[0]) in STRONG_MODES
-        if parts.capabilities.clocks is None:  # that may have turned out only when the nodes were set up
-            kinds = {name: kind for name, kind in kinds.items() if name != CLOCK}
-        self._observer = Observer(world, [*self._nodes], self._poller.hasten, self._on_wait, recovery_s)
-        has_snapshots = any(each and each.snapshot_index is not None for each in parts.monitor.view().values())
-        network = parts.capabilities.network
-        self._stage = Stage(
-            self._observer,
-            Faults(parts.nemesis, kinds, self._observer, recovery_s),
-            requests,
-            self._narrate,
-            recovery_s,
-            self._snapshot_index if has_snapshots or isinstance(system, ReportsLog) else None,
-            lambda node, index: self._poller.keeps_entry(self._nodes[node], index),
-            lambda: self._poller.log_error,
-            self._transfer if isinstance(system, TransfersLeadership) else None,
-            has_strong_reads,
-            world.random("scenarios"),
-            parts.monitor.unawaited,
-            network.is_backing_off if isinstance(network, SeesRetransmissions) else None,
-            not plan.backend.simulated,
-            None if FAILOVER in self._withdrawn else recovery_terms(plan, recovery_s).failover_s,
-            plan.experiment.seed if len(plan.experiment.scenario) > 1 else None,
-            parts.meter,
-            PolledInvariants(self._withdrawn).promises,
-            self.log.voters,
-            require_majority,
-            slow_clocks(plan),
-        )
-        stage, membership, processes = self._stage, parts.capabilities.membership, parts.capabilities.processes
-        if isinstance(membership, RequestsChanges) and processes is not None:
-            stage.member_requests = MemberRequests(membership, processes, stage.faults, stage.requests, parts.recorder)
+        self._observer = Observer(self._world, [*self._nodes], self._poller.hasten, self._on_wait, recovery_s)
+        self._cluster = self._create_cluster(kinds, promised, options, recovery_s)
+        self._stage = Stage(self._cluster)
         parts.recorder.subscribe(self._observe)
+
+    def _new_play(self, name: str) -> Play:
+        return Play(name, Ending.NOT_PLAYED, family=self._scenarios[name].family)
+
+    def _create_cluster(
+        self, kinds: Mapping[str, FaultKind], promised: Sequence[Workload], options: WorkloadOptions, recovery_s: float
+    ) -> Cluster:
+        parts = self._parts
+        plan = parts.plan
+        capabilities = parts.capabilities
+        if capabilities.clocks is None:  # that may have turned out only when the nodes were set up
+            kinds = {name: kind for name, kind in kinds.items() if name != CLOCK}
+        workload = scenario_workload(plan)
+        has_snapshots = any(each and each.snapshot_index is not None for each in parts.monitor.view().values())
+        network = capabilities.network
+        cluster = Cluster(
+            observer=self._observer,
+            faults=Faults(parts.nemesis, kinds, self._observer, recovery_s),
+            requests=self._create_requests(workload, promised, options),
+            meter=parts.meter,
+            rng=self._world.random("scenarios"),
+            narrate=self._narrate,
+            edit_sweep=self._edit_sweep,
+            snapshot_index=self._snapshot_index if has_snapshots or isinstance(parts.system, ReportsLog) else None,
+            keeps_entry=lambda node, index: self._poller.keeps_entry(self._nodes[node], index),
+            log_error=lambda: self._poller.log_error,
+            transfer=self._transfer if isinstance(parts.system, TransfersLeadership) else None,
+            is_backing_off=network.is_backing_off if isinstance(network, SeesRetransmissions) else None,
+            is_real=not plan.backend.simulated,
+            slow_clocks=slow_clocks(plan),
+            promises=PolledInvariants(self._withdrawn).promises,
+            checks_reads=workload in promised and (options.read_mode or READ_MODES[0]) in STRONG_MODES,
+            recovery_s=recovery_s,
+            failover_s=None if FAILOVER in self._withdrawn else recovery_terms(plan, recovery_s).failover_s,
+            unawaited=parts.monitor.unawaited,
+            voters=self.log.voters,
+        )
+        if isinstance(capabilities.membership, RequestsChanges) and capabilities.processes is not None:
+            cluster.member_requests = MemberRequests(
+                capabilities.membership, capabilities.processes, cluster.faults, cluster.requests, parts.recorder
+            )
+        return cluster
 
     def _create_requests(self, workload: Workload, promised: Sequence[Workload], options: WorkloadOptions) -> Requests:
         parts = self._parts
@@ -186,17 +224,21 @@ class ScenarioPlayer:
 
     async def play(self, plays: Sequence[Play]) -> bool:
         """Fills in these entries of `log`. Returns False if the main phase cannot go on. Raises ScenarioViolated."""
-        self._poller.observer, shared = self._add_poll, self._shared
+        self._poller.observer = self._add_poll
+        taken_elsewhere: list[str] = []
         try:
             self._tolerated = []
             for play in [*plays]:
-                if shared is not None and not shared.take(play.name):
+                if self._shared is not None and not self._shared.take(play.name):
                     self.log.plays.remove(play)
+                    taken_elsewhere.append(play.name)
                 elif self._tolerated:
                     raise ScenarioViolated(self._play.name, self._tolerated[0].anomaly)
                 else:
                     await self._play_one(play)
-            while self._stage.requests.pending:
+                    await self._help_with_sweeps(taken_elsewhere)
+            await self._help_with_sweeps(taken_elsewhere)
+            while self._cluster.requests.pending:
                 await self._world.sleep(0.05)
         except (Stopped, NotHealed, Stalled):
             return False
@@ -205,119 +247,197 @@ class ScenarioPlayer:
             raise
         finally:
             self._poller.observer = None
-            await self._stage.requests.close()
+            await self._cluster.requests.close()
         return True
+
+    async def _help_with_sweeps(self, taken_elsewhere: list[str]) -> None:
+        """Plays steps of the scenarios that other clusters are sweeping, at most once each.
+
+        Their own clusters report them, so such a play is kept only if it has found something."""
+        for name in list(taken_elsewhere):
+            if self._tolerated or not self._needs_help(name):
+                continue
+            taken_elsewhere.remove(name)
+            play = self._new_play(name)
+            played = sum(each.outcome is not Ending.NOT_PLAYED for each in self.log.plays)
+            self.log.plays.insert(played, play)
+            self._cluster.is_helping = True
+            try:
+                await self._play_one(play)
+            finally:
+                self._cluster.is_helping = False
+                if not _has_finding(play):
+                    self.log.plays.remove(play)
+
+    def _needs_help(self, name: str) -> bool:
+        assert self._shared is not None
+        with self._shared.edit() as state:
+            sweep = state.learnt.sweeps.get(name)
+            return bool(sweep and sweep.played and sweep.has_new_steps) and self._shared.run not in state.dismissed
 
     def _skip_dependents(self, plays: Sequence[Play]) -> None:
         """Each would take minutes on a fresh cluster, and not be reached."""
-        basic, shared = self._play, self._shared
-        if self._scenarios[basic.name].is_basic and basic.broken in basic.rules:
-            for play in (each for each in plays if each.outcome is Ending.NOT_PLAYED):
-                if shared is None or shared.take(play.name):
-                    play.outcome, play.text = Ending.NOT_REACHED, f"it was skipped, because {basic.name} did not pass"
-                    self.on_end(play)
+        basic = self._play
+        if not self._scenarios[basic.name].is_basic or basic.broken not in basic.rules:
+            return
+        for play in plays:
+            if play.outcome is Ending.NOT_PLAYED and (self._shared is None or self._shared.take(play.name)):
+                play.outcome = Ending.NOT_REACHED
+                play.text = f"it was skipped, because {basic.name} did not pass"
+                play.advice = FIX_FIRST
+                self.on_end(play)
 
     async def _play_one(self, play: Play) -> None:
-        stage, self._play, play.begin = self._stage, play, self._world.now()
+        cluster = self._cluster
+        scenario = self._scenarios[play.name]
+        self._play = play
+        play.begin = self._world.now()
+        play.rules = [rule for rule in scenario.rules if cluster.promises(rule)]
+        play.is_users = scenario.is_users
+        play.family = scenario.family
         # Several scenarios write the large values, so a read may return one of an earlier scenario.
-        self._events = [event for event in self._events if event.key in stage.requests.large_keys]
-        for records in (self._observer.polls, stage.requests.keys, stage.progress):
-            records.clear()
-        stage.rng = self._world.random(f"scenario-{play.name}")
-        play.rules = [*filter(stage.promises, self._scenarios[play.name].rules)]
-        play.is_users = self._scenarios[play.name].is_users
+        self._events = [event for event in self._events if event.key in cluster.requests.large_keys]
+        self._observer.polls.clear()
+        cluster.requests.keys.clear()
+        cluster.progress.clear()
+        cluster.rng = self._world.random(f"scenario-{play.name}")
         self._note(f"scenario {play.name}")
         self._exchange_lessons()
         try:
             await self._attempt_until_reached(play)
         except NotHealed as error:
-            play.outcome, play.text = (
-                Ending.VIOLATED if isinstance(error, NotRestarted) else Ending.NOT_REACHED,
-                str(error),
-            )
+            play.outcome = Ending.VIOLATED if isinstance(error, NotRestarted) else Ending.NOT_REACHED
+            play.text = str(error)
+            play.advice = "The servers' logs may say why."
             raise
         except Stopped:
-            play.outcome, play.text = (
-                (Ending.VIOLATED, "a server crashed") if self.has_crashed() else (play.outcome, "")
-            )
+            play.text = ""
+            if self.has_crashed():
+                play.outcome = Ending.VIOLATED
+                play.text = "a server crashed"
             raise
         finally:
-            play.end, play.progress, play.text = (
-                self._world.now(),
-                sorted(stage.progress),
-                mask(play.text, foreign=True),
-            )
-            play.fields = sorted(reported_fields({"": {"": self._observer.polls}}))
-            self._exchange_lessons()
+            self._finish(play)
+        await cluster.requests.disconnect(*self._nodes)
+
+    def _finish(self, play: Play) -> None:
+        play.end = self._world.now()
+        play.progress = sorted(self._cluster.progress)
+        play.text = mask(play.text, foreign=True)
+        play.fields = sorted(reported_fields({"": {"": self._observer.polls}}))
+        if play.outcome is not Ending.NOT_REACHED:
+            play.advice = ""
+        if not play.is_unsupported:
+            play.lacks = []
+        self._exchange_lessons()
+        if not self._cluster.is_helping:
+            with self._learnt() as learnt:
+                learnt.sweeps.pop(play.name, None)
+        if not self._cluster.is_helping or _has_finding(play):
             self.on_end(play)
-        await stage.requests.disconnect(*self._nodes)
 
     async def _attempt_until_reached(self, play: Play) -> None:
         try:
             attempts = await self._make_attempts(play)
         except Stalled as stalled:
-            play.stall, play.text = stalled.stall, str(stalled)
-            excused = play.unless_overloaded(self._parts.meter.delay, self._stage.recovery_s)
-            play.stall, play.text, play.is_overloaded = excused.stall, excused.text, excused.is_overloaded
+            play.stall = stalled.stall
+            play.text = str(stalled)
+            excused = play.unless_overloaded(self._parts.meter.delay, self._cluster.recovery_s)
+            play.stall = excused.stall
+            play.text = excused.text
+            play.is_overloaded = excused.is_overloaded
             self._check(with_history=True)
-            play.outcome = Ending.NOT_REACHED  # that progress is not promised, or the machine was overloaded
+            play.outcome = Ending.NOT_REACHED
+            play.advice = IDLE_MACHINE if play.is_overloaded else "Nothing needs to change: that is not promised."
             raise
         self._check(with_history=True)
         witness = attempts.witness
         if not (self._tolerated or attempts.suspicion):
             play.steps = play.steps[self._first_step :]
-        if self._tolerated and not witness and not play.is_unsupported:  # the violation may be why
+        if self._tolerated and not (witness or play.is_unsupported or play.has_error):  # the violation may be why
             self._end_at(self._tolerated[0])
         if witness:
-            play.outcome = Ending.PASSED
-            play.rules = [rule for rule in play.rules if rule in (witness.rules or play.rules)]
-            play.text = f"{quote_rules(play.rules)}: {witness.text}" if play.rules else witness.text
-            play.witness = [(poll.node, poll.polled) for poll in witness.polls]
+            self._report_pass(play, witness)
         else:
             self._explain_miss(play, attempts)
+
+    def _report_pass(self, play: Play, witness: Witness) -> None:
+        play.outcome = Ending.PASSED
+        if witness.rules:
+            tested = [invariant_id(rule) for rule in witness.rules]
+            play.rules = [rule for rule in play.rules if rule in tested]
+        play.text = f"{quote_rules(play.rules)}: {witness.text}" if play.rules else witness.text
+        play.witness = [(poll.node, poll.polled) for poll in witness.polls]
 
     def _explain_miss(self, play: Play, attempts: Attempts) -> None:
         """`play.text` has the reason of the last attempt."""
         play.outcome = Ending.NOT_REACHED
+        if play.has_error:
+            return
         if attempts.suspicion:
             self._report_suspicion(play, attempts.suspicion)
         elif attempts.overload:
-            play.text, play.is_overloaded, play.is_unsupported = attempts.overload.excuse(play.text), True, False
+            play.text = attempts.overload.excuse(play.text)
+            play.advice = IDLE_MACHINE
+            play.is_overloaded = True
+            play.is_unsupported = False
         elif attempts.was_lucky:
             play.text = f"it was reached only once, which may have been luck: later, {play.text}"
 
     def _report_suspicion(self, play: Play, suspicion: Suspicious) -> None:
-        rule = suspicion.rule or play.rules[0]
-        play.text, play.is_unsupported = f"{quote_rules([rule])}: {suspicion}", False
-        if not self._stage.promises(rule):
+        rule = suspicion.rule or next(iter(play.rules), RAFT_INVARIANTS)
+        play.text = f"{quote_rules([rule])}: {suspicion}"
+        play.advice = "Nothing needs to change."
+        play.is_unsupported = False
+        if not self._cluster.promises(rule):
             play.text += ", but that rule is not promised"
         elif is_expected(rule, self._parts.plan.experiment.expected):
             play.text += ", as is expected"
         else:
-            play.outcome, play.suspected = Ending.SUSPECTED, rule
+            play.outcome = Ending.SUSPECTED
+            play.suspected = rule
 
     async def _make_attempts(self, play: Play) -> Attempts:
-        stage, attempts = self._stage, Attempts()
+        cluster = self._cluster
+        attempts = Attempts()
         while not attempts.is_over:
-            stage.attempt, self._first_step, play.is_complete = attempts.number, len(play.steps), False
-            began_ns, lessons = stage.now(), (stage.has_step_down, stage.starts_alone, stage.no_snapshots)
+            began_ns = self._world.now()
+            cluster.attempt = Attempt(attempts.number, began_ns)
+            self._first_step = len(play.steps)
+            play.is_complete = False
+            lessons = cluster.has_step_down, cluster.starts_alone, cluster.no_snapshots
             try:
                 attempts.add_witness(await self._attempt(play, is_patient=attempts.is_patient))
                 again = "play it again, since a race may have hidden a mistake"
+            except ScenarioError as error:
+                play.text = str(error)
+                play.advice = "Correct the scenario."
+                play.has_error = True
+                await self._clean_up()
+                break
             except NotReached as reason:
-                play.text, play.is_unsupported = str(reason), isinstance(reason, Unsupported)
-                play.member_needs = [each for each in getattr(reason, "missing", ()) if each in MEMBER_NEEDS]
+                self._note_miss(play, reason)
+                cluster.snapshot_span = 0  # a wrong prediction may have been the reason
                 if overload := self._overload_behind(reason, began_ns):
-                    stage.has_step_down, stage.starts_alone, stage.no_snapshots = lessons
+                    cluster.has_step_down, cluster.starts_alone, cluster.no_snapshots = lessons
                     attempts.add_spoilt(overload)
                     again = f"repeat the attempt, because {overload.excuse(play.text)}"
                 else:
                     attempts.add_miss(reason)
                     again = f"try again, because {reason}"
                 await self._clean_up()
+            if cluster.is_helping:
+                break
             if not attempts.is_over:
-                stage.say(again)
+                cluster.say(again)
         return attempts
+
+    def _note_miss(self, play: Play, reason: NotReached) -> None:
+        """We cannot know what would help a user's scenario."""
+        play.text = str(reason)
+        play.advice = reason.advice or ("" if play.is_users else reason.usual_advice)
+        play.is_unsupported = isinstance(reason, Unsupported)
+        play.lacks = reason.lacks if isinstance(reason, Unsupported) else []
 
     def _overload_behind(self, reason: NotReached, began_ns: int) -> Overload | None:
         if isinstance(reason, Mistimed):
@@ -325,36 +445,25 @@ class ScenarioPlayer:
         has_played = bool(self._play.steps[self._first_step :])
         if isinstance(reason, Unsupported) and not has_played:
             return None
-        return self._stage.overload_since(began_ns)
+        return self._cluster.overload_since(began_ns)
 
     async def _attempt(self, play: Play, *, is_patient: bool) -> Witness:
-        stage, scenario = self._stage, self._scenarios[play.name]
-        await self._require_one_group()
-        if scenario.rules and not play.rules:
-            raise Unsupported(f"needs the promise of {quote_rules(scenario.rules)}")
-        play.needs_five_nodes = FIVE_NODES in scenario.needs and len(stage.nodes) < 5
-        stage.needs(*scenario.needs)
-        if not (stage.election_s or scenario.is_basic):
-            stage.say("before the scenario, time an election and see which nodes campaign")
-            await self._measure_elections()
-            del play.steps[self._first_step :]
-        step_s = max(MIN_STEP_S, ELECTIONS_PER_STEP * stage.election_s)
-        self._observer.limit_s = max(step_s, stage.recovery_s) if is_patient else step_s
-        if SNAPSHOTS in scenario.needs:
-            await stage.await_snapshots()
-        first_poll, first_crash = len(self._observer.polls), len(stage.faults.crashes)
-        began_ns = stage.now()
-        witness = await scenario.steps(stage)
+        stage = self._stage
+        scenario = self._scenarios[play.name]
+        await self._prepare(play, scenario, is_patient=is_patient)
+        began_ns = self._world.now()
+        attempt = self._cluster.attempt = Attempt(stage.attempt, began_ns)
+        witness = await self._play_steps(scenario)
         overload = self._parts.meter.overload_since(began_ns, stall_s=max(MAX_DELAY_S, stage.election_s))
+
+        # This may show harm even if a requirement was not met. Some state is used only by a leader.
         stage.say(f"the situation is over: all nodes must now catch up, and {witness.node} must lead and serve")
-        polls, crashes = self._observer.polls[first_poll:], stage.faults.crashes[first_crash:]
-        records = Records(witness, polls, crashes, stage.quorum, stage.starts_alone)
-        for remaining in reversed(range(ATTEMPTS)):  # this may show harm even if the witness is not enough to pass
+        for remaining in reversed(range(ATTEMPTS)):
             try:
-                await settle(stage)
+                await stage.settle()
                 await stage.lead(witness.node)
-                await serve(stage, witness.node)
-                await read_back(stage, witness.node)
+                await stage.serve(witness.node)
+                await read_back(self._cluster, witness.node)
                 break
             except NotReached:
                 if not remaining:
@@ -362,28 +471,82 @@ class ScenarioPlayer:
         if overload:  # the witness proves the situation, but not each race in which a mistake would have shown
             raise Mistimed("its steps showed no mistake", overload)
         play.is_complete = True
-        for rule in () if scenario.checks_witness else play.rules:
-            require_occasion(rule, records)
-        await settle(stage)
+        if attempt.unmet:
+            raise attempt.unmet
+        await stage.settle()
         return witness
+
+    async def _prepare(self, play: Play, scenario: Scenario, *, is_patient: bool) -> None:
+        """Raises Unsupported unless the set-up has what the scenario needs."""
+        stage = self._stage
+        await self._require_one_group()
+        if scenario.rules and not play.rules:
+            remedy = "Nothing needs to change if your system departs from that by design."
+            raise Unsupported(f"the promise of {quote_rules(scenario.rules)}", remedy)
+        stage.needs(*scenario.needs)
+        if not (stage.election_s or scenario.is_basic):
+            stage.say("before the scenario, time an election and see which nodes campaign")
+            await self._measure_elections()
+            del play.steps[self._first_step :]
+        step_s = max(MIN_STEP_S, ELECTIONS_PER_STEP * stage.election_s)
+        self._observer.limit_s = max(step_s, stage.recovery_s) if is_patient else step_s
+
+        if needs.SNAPSHOTS in scenario.needs:  # find out before a node is left hundreds of entries behind
+            leader = await stage.elect()
+            if not await stage.has_compacted(leader, 1):
+                await stage.compact(stage.nodes, 0)
+        if needs.MEMBER_CHANGES in needs.with_implied(scenario.needs):
+            await stage.elect()
+            if not await stage.within(stage.election_s, stage.all_vote):
+                raise Unsupported("voters that lists the names of all nodes", "Report the nodes' names in status().")
+
+    async def _play_steps(self, scenario: Scenario) -> Witness:
+        """Makes all nodes voters again afterwards, if the steps may have changed the members."""
+        stage = self._stage
+        members = self._cluster.member_requests
+        try:
+            witness = await run_steps(scenario, stage, self._cluster)
+            if not scenario.is_users:
+                witness = witness._replace(text=witness.text + _side_effects(self._cluster.attempt))
+            await stage.finish(witness.requests, stage.election_s)
+            if members and members.removable:
+                await self._prove_changes_work(members, witness.node)
+        except (NotReached, ScenarioError):
+            self._cluster.attempt.forget_verb()
+            if members and members.removable:
+                with suppress(NotReached):
+                    await stage.look()
+                await stage.restore_members()
+            raise
+        if members and members.removable:
+            await stage.restore_members()
+            await stage.agree()
+        return witness
+
+    async def _prove_changes_work(self, members: MemberRequests, spared: str) -> None:
+        """That a change did no harm shows nothing if the client's requests have no effect at all."""
+        configurations = {poll.members for poll in self._observer.polls if poll.members}
+        if not members.has_worked and len(configurations) == 1:
+            leader = await self._stage.find_members()
+            await self._stage.remove(self._stage.others(leader, spared)[0])
 
     async def _clean_up(self) -> None:
         """An attempt that has missed its situation may still have shown a bug."""
-        if self._play.steps[self._first_step :] or self._stage.faults.active:
+        if self._play.steps[self._first_step :] or self._cluster.faults.active:
             with suppress(NotReached):
                 await self._stage.look()
             with suppress(NotReached):
-                await settle(self._stage)
-                await read_back(self._stage, await self._stage.elect())
+                await self._stage.settle()
+                await read_back(self._cluster, await self._stage.elect())
             self._check(with_history=True)
 
     async def _require_one_group(self) -> None:
         statuses = [each for name, each in self._parts.monitor.view().items() if each and name in self._nodes]
         if any(len(each.groups or ()) > 1 or each.role in LEARNERS for each in statuses):
-            raise Unsupported("needs one Raft group, in which every node is a voter")
+            raise Unsupported("one Raft group, in which every node is a voter", "Start the cluster like that.")
         own = [each for status in statuses for each in (status.groups or {"": status}).values()]
         if any("term" in each.omitted or each.position is None for each in own):
-            raise Unsupported("needs term, and commit or applied, from every node")
+            raise Unsupported("term, and commit or applied, from every node", "Report these in status().")
         await self._observer.refresh()
 
     async def _measure_elections(self) -> None:
@@ -395,15 +558,14 @@ class ScenarioPlayer:
             election_s = learnt.election_s
         first_ns = stage.now()
         leader = await stage.commit()
-        rest, began_ns = stage.others(leader), stage.now()
+        voters = stage.others(leader)
         if not election_s:
-            term = max(stage[node].term for node in rest)
-            await stage.connect(rest)
-            first = await stage.see(rest, lambda poll: poll.term > term, "no node began an election", began_ns)
-            election_s = (first.polled - began_ns) / 1e9
+            election_s = await self._time_failover(voters)
             self._require_calm(first_ns, election_s)
-            leader = await stage.elect(*rest)
-        term, followers = stage[leader].term, [node for node in rest if node != leader]
+            leader = await stage.elect(*voters)
+
+        term = stage[leader].term
+        followers = [node for node in voters if node != leader]
         await stage.connect()
         cut_ns = stage.now()
         if not await stage.within(3 * election_s, lambda: all(_has_left(stage[node], term) for node in followers)):
@@ -411,9 +573,24 @@ class ScenarioPlayer:
         await stage.look()
         with self._learnt() as learnt:
             if not learnt.election_s:
-                learnt.election_s, learnt.has_pre_vote = election_s, all(stage[n].term <= term for n in followers)
-        stage.election_s, stage.has_pre_vote = learnt.election_s, learnt.has_pre_vote
-        await settle(stage)
+                learnt.election_s = election_s
+                learnt.has_pre_vote = all(stage[node].term <= term for node in followers)
+        self._cluster.election_s = learnt.election_s
+        self._cluster.has_pre_vote = learnt.has_pre_vote
+        await stage.settle()
+
+    async def _time_failover(self, followers: Sequence[str]) -> float:
+        """Cuts the leader off, and returns the time until a follower is in a new term."""
+        stage = self._stage
+        began_ns = stage.now()
+        term = max(stage[node].term for node in followers)
+        await stage.connect(followers)
+
+        def first_in_new_term() -> Poll | None:
+            return next((poll for poll in stage.since(began_ns, *followers) if poll.term > term), None)
+
+        first = await stage.wait(first_in_new_term, "no node began an election")
+        return (first.polled - began_ns) / 1e9
 
     def _require_calm(self, since_ns: int, election_s: float) -> None:
         """All later steps are timed by this measurement."""
@@ -423,16 +600,24 @@ class ScenarioPlayer:
     @contextmanager
     def _learnt(self) -> Iterator[Learnt]:
         """Yields what the command's clusters know, and hands any change to the others. It locks: await nothing."""
-        shared = self._shared
-        with shared.edit() if shared else nullcontext(self._unshared) as state:
+        with self._shared.edit() if self._shared else nullcontext(self._unshared) as state:
             yield state.learnt
 
-    def _exchange_lessons(self) -> None:
-        stage, play = self._stage, self._play
+    @contextmanager
+    def _edit_sweep(self) -> Iterator[Sweep]:
         with self._learnt() as learnt:
-            stage.has_step_down = learnt.has_step_down = stage.has_step_down and learnt.has_step_down
-            stage.starts_alone = learnt.starts_alone = stage.starts_alone and learnt.starts_alone
-            stage.no_snapshots = learnt.no_snapshots = stage.no_snapshots or learnt.no_snapshots
+            if self._cluster.is_helping and self._play.name not in learnt.sweeps:
+                yield Sweep(begun=MAX_STEPS)  # its own cluster has ended it
+            else:
+                yield learnt.sweeps.setdefault(self._play.name, Sweep())
+
+    def _exchange_lessons(self) -> None:
+        cluster = self._cluster
+        play = self._play
+        with self._learnt() as learnt:
+            cluster.has_step_down = learnt.has_step_down = cluster.has_step_down and learnt.has_step_down
+            cluster.starts_alone = learnt.starts_alone = cluster.starts_alone and learnt.starts_alone
+            cluster.no_snapshots = learnt.no_snapshots = cluster.no_snapshots or learnt.no_snapshots
             if play.outcome is Ending.VIOLATED and play.broken:
                 learnt.listed.setdefault(play.broken, play.name)
             self._listed = learnt.listed
@@ -441,8 +626,8 @@ class ScenarioPlayer:
 
     def _on_wait(self) -> None:
         self._parts.monitor.raise_error()
-        if self._stage.requests.error is not None:
-            raise self._stage.requests.error
+        if self._cluster.requests.error is not None:
+            raise self._cluster.requests.error
         if self._is_stopped():
             raise Stopped
         if self._world.now() >= self._next_check_ns:
@@ -472,10 +657,15 @@ class ScenarioPlayer:
         self._next_check_ns = self._world.now() + CHECK_INTERVAL_NS
 
     def _end_at(self, finding: Finding) -> NoReturn:
-        play, anomaly = self._play, finding.anomaly
-        play.outcome, play.text, play.broken = Ending.VIOLATED, describe(anomaly), finding.failure.rule
+        play = self._play
+        anomaly = finding.anomaly
+        play.outcome = Ending.VIOLATED
+        play.text = describe(anomaly)
+        play.broken = finding.failure.rule
         if finding in self._tolerated:
-            play.outcome, play.text = Ending.NOT_REACHED, ended_by(play.broken, self._listed.get(play.broken, ""))
+            play.outcome = Ending.NOT_REACHED
+            play.text = ended_by(play.broken, self._listed.get(play.broken, ""))
+            play.advice = FIX_FIRST
         self._mark_violation(anomaly)
         raise ScenarioViolated(play.name, anomaly)
 
@@ -490,20 +680,20 @@ class ScenarioPlayer:
                 f"{response.node} responds to a {response.f} of {response.key}: {text}",
                 response.time,
             )
-        step = Step(time_ns, mask(text, foreign=True), self._stage.states_at(time_ns), is_violation=True)
+        step = Step(time_ns, mask(text, foreign=True), self._cluster.states_at(time_ns), is_violation=True)
         insort(self._play.steps, step, key=lambda each: each.time)
 
     # What the stage needs of the run
 
     def _add_poll(self, poll: Poll) -> None:
         self._observer.add(poll)
-        if poll.role == "leader" or campaigns(poll):
+        if poll.is_leader or poll.campaigns:
             self.log.voters.setdefault(poll.node, poll.polled)
 
     def _observe(self, event: Event) -> None:
         if event.process == NEMESIS:
-            self._stage.faults.observe(event)
-        requests = self._stage.requests
+            self._cluster.faults.observe(event)
+        requests = self._cluster.requests
         own_keys = (requests.keys, requests.large_keys, requests.expiring_keys)
         if event.process == NEMESIS or any(event.key in keys for keys in own_keys):
             self._events.append(event)
@@ -538,5 +728,5 @@ class ScenarioPlayer:
         except (Definite, Indefinite) as error:  # most transfers are meant to fail
             return " ".join(str(error).split()) or type(error).__name__
         except Exception as error:
-            self._stage.requests.error = PluginError(f"transfer_leadership() raised {plugins.describe(error)}.")
+            self._cluster.requests.error = PluginError(f"transfer_leadership() raised {plugins.describe(error)}.")
         return ""

@@ -23,7 +23,8 @@ from raftstorm.harness.world.sync import cancel_all
 FIRST_KEY: Final = 1000
 FIRST_KEY_BESIDE_LOAD: Final = 500_000
 """Both are far above the keys that the load uses: after a list of scenarios, and throughout a live run."""
-LARGE_VALUES, LARGE_BYTES = 4, 100_000
+LARGE_VALUES: Final = 4
+LARGE_BYTES: Final = 100_000
 LEASES: Final = "leases"
 SESSIONS: Final = "sessions"
 EXPIRING: Final = (LEASES, SESSIONS)
@@ -44,12 +45,49 @@ class Request:
     def key(self) -> str:
         return str(self.invocation.key)
 
+    @property
+    def node(self) -> str:
+        return str(self.invocation.node)
+
+    @property
+    def sent(self) -> int:
+        return self.invocation.time or 0
+
+    @property
+    def mode(self) -> str:
+        """The read mode, if it is a read."""
+        return self.invocation.read or ""
+
     def done(self) -> bool:
         return self.completion is not None
 
     @property
     def is_ok(self) -> bool:
         return self.completion is not None and self.completion.type is EventType.OK
+
+    @property
+    def is_refused(self) -> bool:
+        """True if it certainly had no effect."""
+        return self.completion is not None and self.completion.type is EventType.FAIL
+
+    @property
+    def error(self) -> str:
+        return (self.completion.error or "") if self.completion else ""
+
+    @property
+    def was_redirected(self) -> bool:
+        """True if the client has sent it on to another node."""
+        return self.completion is not None and bool(self.completion.served_by)
+
+    @property
+    def overwrites(self) -> bool:
+        """True if it replaces its key's value. On a system without registers, a write adds to a set instead."""
+        return self.invocation.f == "write"
+
+    def shows(self, write: Request) -> bool:
+        """Returns True if this read has returned the value of that write."""
+        value = self.completion.value if self.completion and self.is_ok else None
+        return write.invocation.value in (value if isinstance(value, list) else [value])
 
 
 @dataclass
@@ -83,7 +121,8 @@ class Requests:
     writes_sent: int = 0
 
     def __post_init__(self) -> None:
-        self._keys, self._values = count(self.first_key), count(1)
+        self._keys = count(self.first_key)
+        self._values = count(1)
         self._idle: dict[str, list[tuple[int, Client]]] = {node: [] for node in self.nodes}
         self._idle_expiring: dict[tuple[str, str], list[tuple[int, Client]]] = defaultdict(list)
         """By node and workload."""
@@ -135,18 +174,21 @@ class Requests:
 
     def read(self, node: str, key: str, *, after: Request | None = None) -> Request:
         """With `after`, that request's client sends the read, with the log index that it has seen."""
-        for idle in self._idle.values() if after else ():
-            for each in [each for each in idle if after and each[0] == after.invocation.process]:
-                idle.remove(each)
-                self._idle[node].append(each)
+        if after is not None:
+            self._move_client(after.invocation.process, node)
         return self._send(node, f="read", key=key, read=self.fresh_modes.get(key.rstrip(digits), self.read_mode))
 
     def read_in_mode(self, node: str, key: str, mode: str) -> Request:
         return self._send(node, f="read", key=key, read=mode)
 
-    def read_strongly(self, node: str, key: str) -> list[Request]:
-        """Sends a read in each strong mode. Many servers use a lease for their ordinary reads, without saying so."""
-        return [self.read_in_mode(node, key, mode) for mode in self.strong_modes]
+    def _move_client(self, process: object, node: str) -> None:
+        """Lets this client send the next request to a node, if it is idle."""
+        for idle in self._idle.values():
+            for client in idle:
+                if client[0] == process:
+                    idle.remove(client)
+                    self._idle[node].append(client)
+                    return
 
     def _idle_clients(self, node: str, key: str) -> list[tuple[int, Client]]:
         workload = self.expiring_keys.get(key)

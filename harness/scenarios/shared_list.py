@@ -14,6 +14,8 @@ from typing import NamedTuple
 
 import msgspec
 
+from raftstorm.harness.scenarios.sweep import Sweep
+
 
 class Learnt(msgspec.Struct):
     """What the clusters of a command have found out about their set-up, so that a later one need not do so again."""
@@ -27,6 +29,8 @@ class Learnt(msgspec.Struct):
     """What the set-up lacks for snapshots."""
     listed: dict[str, str] = {}
     """By the id of each violated invariant, the first scenario that showed it."""
+    sweeps: dict[str, Sweep] = {}
+    """The scenarios that are being played, and whose steps other clusters may take."""
 
 
 class ListState(msgspec.Struct):

@@ -4,14 +4,15 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Sequence
+from itertools import takewhile
 from math import inf
 from typing import Any, Final
 
 import msgspec
 
 from raftstorm.checkers.raft.scenario_log import Ending, Play, best_known, violated_in
-from raftstorm.harness.scenarios import SCENARIOS
-from raftstorm.harness.scenarios.options import SIZES, scenario_faults, scenario_workloads
+from raftstorm.harness.scenarios.catalog import SCENARIOS, SWEEPS
+from raftstorm.harness.scenarios.options import SIZES, needed_workloads, scenario_faults, scenario_workloads
 from raftstorm.harness.schedules import Script
 from raftstorm.harness.trials.real_trial import RealTrial
 from raftstorm.harness.trials.space import SearchSpace
@@ -70,6 +71,12 @@ def is_in_first_pass(
     return has_time and bool(names) and turn == 0
 
 
+def _next_batch(names: Sequence[str]) -> list[str]:
+    """A scenario that crashes a node at each step takes as long as several others, so it gets a run of its own."""
+    short = list(takewhile(lambda name: name not in SCENARIOS or SCENARIOS[name].family != SWEEPS, names))
+    return short[:PER_RUN] or [names[0]]
+
+
 def plan_scenario_run(
     space: SearchSpace,
     number: int,
@@ -87,14 +94,15 @@ def plan_scenario_run(
         return None
 
     plan = space.plan
-    if turn:  # alone, such a scenario plays the steps that the first pass has left out
-        long = [each.name for each in SCENARIOS.values() if each.has_steps]
-        names = names[:1] if names[0] in long else [name for name in names if name not in long]
+    names = _next_batch(names)
+    needed = needed_workloads(plan.with_scenarios(tuple(names)).experiment, plan.system)
+    workloads = [each.name for each in scenario_workloads(plan)]
+    workloads += [name for name in space.workloads if name in needed and name not in workloads]
     choices: dict[str, Any] = {"final-restart": False, **({"nodes": SIZES[turn % 2]} if space.resizable else {})}
     choices = {name: value for name, value in choices.items() if name not in space.options} | {
-        "scenario": names[:PER_RUN],
+        "scenario": names,
         "nemesis": [*scenario_faults(plan.experiment, plan.backend, plan.limitations)],
-        "workload": [each.name for each in scenario_workloads(plan)],
+        "workload": workloads,
         "param": [values[0] for values in space.settings.values()],
     }
     experiment = msgspec.structs.replace(plan.experiment, seed=seed)

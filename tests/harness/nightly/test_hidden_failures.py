@@ -8,8 +8,8 @@ import pytest
 
 from benchmarks.raft_invariants.textbook import Raft
 from raftstorm.harness.nightly.scheduler import Scheduler
-from raftstorm.harness.scenarios import SCENARIOS
-from raftstorm.harness.scenarios.observer import NotReached
+from raftstorm.harness.scenarios.catalog import SCENARIOS
+from raftstorm.harness.scenarios.not_reached import NotReached
 from tests.command import command_output
 from tests.harness.scenarios import virtual_textbook
 

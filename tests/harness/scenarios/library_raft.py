@@ -34,6 +34,10 @@ MISTAKES = {
     "unfinished-install": "A node cannot start after a crash between two steps of an installation (RATIS-2430)",
     "unfinished-compaction": "The same for its own snapshot",
     "unfinished-truncation": "The same for a truncation (as in RATIS-2507)",
+    "unfinished-vote": "The same for a term and a vote",
+    "term-before-vote": "A new term is stored beside the old vote at first (hashicorp/raft 661)",
+    "previous-only-in-log": "After a restart, the snapshot's last entry is not found before other ones (MicroRaft 54)",
+    "one-pre-vote-a-term": "A follower that has asked for pre-votes in vain does not ask again in that term",
     "resume-mid-snapshot": "A restarted receiver accepts the next chunk, without the earlier ones",
     "wait-for-old-sender": "A receiver ignores a new leader's snapshot while it has another's chunks (NuRaft 647)",
     "leader-ignores-disk-error": "A leader counts a copy that it could not store (canonical/raft 23ed201)",
@@ -56,6 +60,7 @@ class LibraryRaft(VariedRaft):
         super().__init__(config, [record[:5] for record in records], self._write, self._send, now, rng)
         self.leader, self.is_stuck, self.has_restarted = None, False, bool(records)
         self.forwarded, self.sent_on, self.applying, self.sender, self.busy_s = {}, 0, [], None, 0
+        self.pre_voted_term, self.restored_base = None, self.base
         if "lead-without-quorum" in self.bug:
             self.has = self.has - {"step-down"}
 
@@ -69,6 +74,8 @@ class LibraryRaft(VariedRaft):
     def _write(self, record, sync):
         if "candidate-stores-nothing" in self.bug and self.vote == self.name:
             record = [*self._stored, *record[2:]]
+        if "term-before-vote" in self.bug and record[0] > self._stored[0]:
+            self._disk([record[0], self._stored[1], self.last + 1, [], None], True)
         self._stored = record[:2]
         try:
             self._disk([*record[:5], "gap"] if self.is_failing else record, sync or self.is_failing)
@@ -91,6 +98,8 @@ class LibraryRaft(VariedRaft):
     def store(self, first=None, entries=()):
         if first is not None and first <= self.last:
             self._begin("truncation")
+        if self.vote not in (None, self._stored[1]):
+            self._begin("vote")
         super().store(first, entries)
 
     def compact(self, index, snapshot, log, save=True):
@@ -108,6 +117,10 @@ class LibraryRaft(VariedRaft):
             self._serve_forwarded()
 
     def tick(self):
+        if self.role == "pre-candidate":
+            self.pre_voted_term = self.term
+        if "one-pre-vote-a-term" in self.bug and (self.role, self.term) == ("follower", self.pre_voted_term):
+            self.reset_timer()
         if not self.is_stuck:
             super().tick()
             if "slow-apply" in self.has:
@@ -168,6 +181,9 @@ class LibraryRaft(VariedRaft):
             self.store(index + 1, entries)
         if is_current and entries and "append-below-snapshot" in self.bug and index < self.base:
             self.store(index + 1, entries)
+        is_at_snapshot = self.base and index <= self.base == self.restored_base < self.last
+        if is_at_snapshot and "previous-only-in-log" in self.bug:
+            message = message | {"previous": [self.base, -1]}  # which matches no entry
         super().on_append(peer, is_current, message)
 
     def on_appended(self, peer, is_current, message):

@@ -15,7 +15,7 @@ from unittest import mock
 import pytest
 
 from raftstorm.checkers.raft.scenario_log import Ending
-from raftstorm.harness.scenarios import SCENARIOS
+from raftstorm.harness.scenarios.catalog import SCENARIOS
 from raftstorm.harness.scenarios.player import ScenarioPlayer, ScenarioViolated
 from tests.command import command_output
 from tests.harness.scenarios import lease_raft, lease_textbook, member_textbook, varied_textbook
@@ -48,6 +48,7 @@ CLAIMS = {
     "two-candidates": ["vote-twice"],
     "candidate-after-append": ["append-clears-vote"],
     "late-vote": ["count-old-votes"],
+    "leader-dies-after-pre-votes": ["one-pre-vote-a-term"],
     "figure-8": ["commit-old-terms"],
     "follower-commit-bound": ["commit-past-match", "commit-without-bound"],
     "new-leader-reads": ["read-before-own-commit"],
@@ -59,6 +60,7 @@ CLAIMS = {
     "long-stale-log": ["no-previous-check", "apply-before-commit"],
     "short-stale-log-gets-snapshot": ["merge-snapshot"],
     "long-stale-log-gets-snapshot": ["keep-log-after-snapshot"],
+    "stale-log-follows-snapshot": ["previous-only-in-log"],
     "crash-after-vote": ["forget-term", "forget-vote"],
     "crash-after-election": ["candidate-stores-nothing"],
     "crash-during-vote": ["rewrite-term"],
@@ -88,6 +90,7 @@ CLAIMS = {
     "crash-at-each-install-step": ["unfinished-install"],
     "crash-at-each-compaction-step": ["unfinished-compaction"],
     "crash-at-each-truncation-step": ["unfinished-truncation"],
+    "crash-at-each-vote-step": ["unfinished-vote"],
     "leader-cannot-store": ["leader-ignores-disk-error"],
     "follower-cannot-store": ["follower-ignores-disk-error", "stuck-after-disk-error", "gap-after-disk-error"],
     "voter-cannot-store": ["ignore-failed-vote"],
@@ -105,7 +108,8 @@ REQUIRED = {
     "forwarded-write-loses-leader": ["forwards"],
     "install-old-snapshot": ["whole-snapshot"],
     "lead-without-quorum": ["pre-vote", "sticky", "step-down", "promises-failover"],
-    **{f"crash-at-each-{name}-step": ["several-files"] for name in ("install", "compaction", "truncation")},
+    **{f"crash-at-each-{name}-step": ["several-files"] for name in ("install", "compaction", "truncation", "vote")},
+    "leader-dies-after-pre-votes": ["pre-vote"],
     **{f"{role}-cannot-store": ["disks"] for role in ("leader", "follower", "voter")},
     **{mistake: ["leases"] for mistake in lease_raft.MISTAKES if not mistake.startswith("lock")},
     "slow-clock-leads": ["drift"],
@@ -137,7 +141,7 @@ def sample(scenario, seed):
     variations = [name for name, share in CHOICES.items() if rng.random() < share] + [*map(rng.choice, ALTERNATIVES)]
     left_out = [name for name in (*OPTIONAL, rng.choice(("commit", "applied"))) if rng.random() < 0.25]
     variations += ["retransmits"] * (seed % 2)
-    nodes = 5 if scenario in ("late-acknowledgement", "change-before-first-commit") or rng.random() < 0.3 else 3
+    nodes = 5 if "five nodes" in SCENARIOS[scenario].needs or rng.random() < 0.3 else 3
     variations += [name for name in ("forwards", "one-connection") if rng.random() < 0.25]
     variations += member_variations(rng) if scenario in MEMBER_CLAIMS else []
     if scenario in WITH_CLOCKS and rng.random() < 0.6:
@@ -159,6 +163,7 @@ def options(nodes, variations, left_out, mistake):
     }
     settings = [f"--param={name}={value}" for name, value in parameters.items()]
     settings += ["--failover-timeout=5"] * ("promises-failover" in variations)
+    settings += ["--not-promised=half-cannot-commit"] * ("states-half-commits" in variations)
     return ["--system", system.__file__, "--cluster=local", f"--nodes={nodes}", *settings, *member_settings]
 
 
@@ -199,6 +204,7 @@ def main():
                 with tempfile.TemporaryDirectory() as folder, contextlib.chdir(folder):
                     result = play(scenario, seed, mistake)
                 outcome = "unsupported" if result.is_unsupported else result.outcome.value
+                assert not result.has_error, result.line()
                 counts["correct" if mistake == "none" else "mistake", outcome] += 1
                 expected = Ending.PASSED if mistake == "none" else Ending.VIOLATED
                 if given.verbose and outcome not in (expected, "unsupported"):

@@ -4,6 +4,8 @@ from tests.harness.scenarios.member_raft import WAYS
 
 MEMBER_CLAIMS = {
     "change-is-overwritten": ["truncation-keeps-members"],
+    "snapshot-during-change": ["snapshot-has-newest-members"],
+    "snapshot-replaces-change": ["install-keeps-later-members"],
     "change-survives-restart": ["restart-forgets-members"],
     "change-survives-compaction": ["restore-forgets-members"],
     "change-arrives-in-snapshot": ["install-keeps-members"],
@@ -12,6 +14,8 @@ MEMBER_CLAIMS = {
     "learner-gets-entry": ["count-learner-copies"],
     "learner-is-asked-to-vote": ["count-learner-votes"],
     "removed-node-keeps-running": ["count-removed-votes", "count-removed-copies"],
+    "learner-confirms-read": ["learners-confirm-reads"],
+    "removed-node-confirms-read": ["removed-nodes-confirm-reads"],
     "leader-stores-own-removal": ["count-removed-leader"],
     "leader-removes-itself": ["removed-leader-stays"],
     "promoted-node-votes": ["learner-abstains"],
@@ -24,6 +28,8 @@ MEMBER_REQUIRED = {
     **dict.fromkeys(
         ("truncation-keeps-members", "overlapping-changes", "early-change", "count-removed-leader"), ("on-append",)
     ),
+    **dict.fromkeys(("snapshot-has-newest-members", "install-keeps-later-members"), ("on-append",)),
+    **dict.fromkeys(("learners-confirm-reads", "removed-nodes-confirm-reads"), ("heartbeat-reads",)),
     **dict.fromkeys(("keep-removed-match", "joiner-gives-up", "skip-silent-members"), ("rejoins-empty",)),
 }
 """The variations without which a mistake cannot be made, or does no harm."""

@@ -5,6 +5,8 @@ when it is applied. With `joint`, voters change through a joint configuration, w
 new leader leaves only if it is asked again.
 """
 
+import json
+
 from tests.harness.scenarios.library_raft import LibraryRaft
 
 KEY = "members"
@@ -14,6 +16,10 @@ MISTAKES = {
     "restart-forgets-members": "A restarted node uses the first configuration until it is sent another",
     "restore-forgets-members": "A node that restarts from a snapshot uses the first configuration",
     "install-keeps-members": "An installed snapshot does not replace the configuration",
+    "snapshot-has-newest-members": "A snapshot has the latest configuration, committed or not (canonical/raft 250)",
+    "install-keeps-later-members": "A configuration beyond an installed snapshot stays in force (openraft 1808)",
+    "learners-confirm-reads": "A learner's response confirms a read",
+    "removed-nodes-confirm-reads": "A leader goes on sending heartbeats to a removed node, which confirms reads",
     "overlapping-changes": "A change is accepted before the last one is committed",
     "early-change": "A change is accepted before the leader has committed an entry of its term",
     "count-learner-copies": "A learner's acknowledgement counts",
@@ -77,8 +83,16 @@ class MemberRaft(LibraryRaft):
 
     def install(self, index, term, snapshot):
         before = self.members
+        keeps = "install-keeps-members" in self.bug and before["voters"]
+        if "install-keeps-later-members" in self.bug:
+            keeps = any(position > index for position, _ in self._changes(self.base))
         super().install(index, term, snapshot)
-        self.pinned = before if "install-keeps-members" in self.bug and before["voters"] else None
+        self.pinned = before if keeps else None
+
+    def compact(self, index, snapshot, log, save=True):
+        if "snapshot-has-newest-members" in self.bug and index <= self.applied and self._changes(index):
+            snapshot = json.dumps(json.loads(snapshot) | {KEY: self.members}, sort_keys=True)
+        super().compact(index, snapshot, log, save)
 
     # Elections
 
@@ -136,8 +150,13 @@ class MemberRaft(LibraryRaft):
         if is_silent and "skip-silent-members" in self.bug and self.elected_s:
             return
         is_leaving = self._changes(self.applied) and peer in self.data.get(KEY, self.first)["voters"]
-        if self._is(peer) or is_leaving or "count-removed-copies" in self.bug:
+        if self._is(peer) or is_leaving or self.bug & {"count-removed-copies", "removed-nodes-confirm-reads"}:
             super().replicate(peer)
+
+    def _is_confirmed(self, heartbeat):
+        responded = [self.name, *(peer for peer in self.peers if self.confirmed[peer] >= heartbeat)]
+        extra = self.members["learners"] if "learners-confirm-reads" in self.bug else ()
+        return self._is_majority(responded, self._removed() if "removed-nodes-confirm-reads" in self.bug else extra)
 
     def advance_commit(self):
         extra = self.members["learners"] if "count-learner-copies" in self.bug else []
@@ -146,9 +165,14 @@ class MemberRaft(LibraryRaft):
         copies = {**self.match, self.name: self.last}
         for index in range(self.last, self.commit, -1):
             holders = [node for node, match in copies.items() if match >= index]
-            if self.term_at(index) == self.term and self._is_majority(holders, extra):
+            is_enough = self._is_majority(holders, extra) or self._is_enough_half(holders, extra)
+            if self.term_at(index) == self.term and is_enough:
                 self.commit = index
                 return
+
+    def _is_enough_half(self, holders, extra):
+        voters = {*self.members["voters"], *extra}
+        return "half-commits" in self.has and 2 * len(voters.intersection(holders)) >= len(self.members["voters"])
 
     # Changes
 

@@ -9,9 +9,8 @@ import pytest
 from benchmarks.raft_invariants.textbook import Raft
 from raftstorm.harness.driver import raft_polls
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.scenarios import SCENARIOS
-from raftstorm.harness.scenarios.occasions import OCCASIONS
-from raftstorm.harness.scenarios.scenario import Scenario, Witness
+from raftstorm.harness.scenarios.catalog import SCENARIOS
+from raftstorm.harness.scenarios.scenario import Witness
 from raftstorm.harness.steering.controller import Controller
 from tests import virtual_time
 from tests.command import command_output
@@ -34,14 +33,8 @@ def outcomes(verdict):
 
 
 def replace_figure_8(monkeypatch, steps):
-    """For tests of what follows the steps. Any witness passes."""
-
-    async def with_polls(stage):
-        witness = await steps(stage)
-        return witness._replace(polls=stage.since(0, witness.node))
-
-    monkeypatch.setitem(SCENARIOS, "figure-8", Scenario("figure-8", ("own-term-is-counted",), (), with_polls))
-    monkeypatch.setitem(OCCASIONS, "own-term-is-counted", bool)
+    """For tests of what follows the steps."""
+    monkeypatch.setitem(SCENARIOS, "figure-8", SCENARIOS["figure-8"]._replace(needs=(), steps=steps))
 
 
 @pytest.mark.parametrize(
@@ -95,9 +88,8 @@ def test_a_server_that_locks_each_key_gets_a_long_stale_log(monkeypatch):
 def test_a_server_with_slow_reads_is_not_accused_of_failing_to_read_many_keys(monkeypatch):
     async def write_many_keys(stage):
         for _ in range(120):
-            await stage.responses(
-                leader := await stage.elect(), [stage.requests.write(leader, stage.requests.new_key())]
-            )
+            leader = await stage.elect()
+            await stage.responses(leader, [stage.write(leader)])
         return Witness(leader, "", [])
 
     def request(raft, message, respond, serve=Raft.request):
@@ -172,6 +164,17 @@ def test_a_run_that_reaches_nothing_is_unknown_and_says_what_was_missing(scenari
 def test_a_node_that_leaves_out_its_position_is_not_behind():
     verdict = run("short-stale-log", left_out="commit+applied", reports_all="n1")
     assert verdict["scenarios"][0]["text"] == "needs term, and commit or applied, from every node"
+
+
+def test_the_name_of_a_family_stands_for_its_scenarios():
+    verdict = run("stale-logs,figure-8", "--jobs=1")
+    families = {each["name"]: each["family"] for each in verdict["scenarios"]}
+    assert families == {
+        "figure-8": "commitment",
+        "deposed-leader-appends": "stale-logs",
+        "short-stale-log": "stale-logs",
+        "long-stale-log": "stale-logs",
+    }
 
 
 def test_a_rule_can_be_withdrawn():

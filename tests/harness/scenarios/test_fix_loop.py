@@ -16,12 +16,13 @@ from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.nightly.bisection import _probe
 from raftstorm.harness.nightly.plan import PlannedRun
 from raftstorm.harness.options.experiment import Experiment
-from raftstorm.harness.scenarios import SCENARIOS
+from raftstorm.harness.scenarios.catalog import SCENARIOS, SWEEPS
 from raftstorm.harness.search.real import reduction
 from raftstorm.harness.search.real.scenario_runs import PER_RUN, SHARE, plan_scenario_run
 from raftstorm.harness.trials.space import read_space
 from raftstorm.harness.trials.trial import Outcome
 from tests.command import command_output
+from tests.harness.scenarios import lease_textbook
 from tests.harness.scenarios.test_command import CLUSTER, SYSTEM, outcomes
 from tests.sampling import slow_after
 
@@ -73,8 +74,11 @@ def test_a_run_writes_a_reproducer_whose_passes_count_only_with_the_witness():
 
 def test_a_search_plays_every_scenario_first_and_then_gives_them_their_share():
     space, _ = read_space({"system": SYSTEM[1], "cluster": "local"})
-    finished, first_pass = [], ceil(len(SCENARIOS) / PER_RUN)
-    runs = round(2.5 * first_pass / SHARE)  # enough for a second pass, in which some scenarios are played alone
+    families = [each.family for each in SCENARIOS.values()]
+    before, sweeps = families.index(SWEEPS), families.count(SWEEPS)  # each of those has a run of its own
+    first_pass = ceil(before / PER_RUN) + sweeps + ceil((len(families) - before - sweeps) / PER_RUN)
+    finished = []
+    runs = round(2.5 * first_pass / SHARE)  # enough for a second pass
     for number in range(runs):
         trial = plan_scenario_run(space, number, number, finished, [])
         names = trial.choices["scenario"] if trial else ()
@@ -86,6 +90,13 @@ def test_a_search_plays_every_scenario_first_and_then_gives_them_their_share():
     assert {play.name for run in finished[first_pass:] for play in run.scenarios} == {*SCENARIOS} - {"figure-8"}
     assert sum(bool(run.scenarios) for run in finished) == pytest.approx(runs * SHARE, abs=1)
     assert {run.choices["nodes"] for run in finished if run.scenarios} == {3, 5}
+
+
+def test_a_search_gives_the_scenarios_about_locks_their_workload():
+    with lease_textbook.with_clocks():
+        options = {"system": lease_textbook.__file__, "cluster": "local", "scenario": ["expiry"]}
+        trial = plan_scenario_run(read_space(options)[0], 0, 0, [], [])
+    assert "leases" in trial.choices["workload"]
 
 
 @pytest.mark.parametrize(("run_s", "runs"), [(30, 5), (50, 3), (75, 2)])

@@ -3,11 +3,14 @@
 import json
 import re
 from math import inf
+from types import SimpleNamespace
 
 import pytest
 
 from raftstorm.checkers.raft.scenario_log import Ending
-from raftstorm.harness.scenarios import SCENARIOS, crash_steps, followers
+from raftstorm.harness.scenarios.catalog import SCENARIOS
+from raftstorm.harness.scenarios.families import followers
+from raftstorm.harness.scenarios.faults import Fault
 from raftstorm.harness.scenarios.requests import Requests
 from raftstorm.harness.scenarios.stage import Stage
 from tests.command import command_output
@@ -61,17 +64,35 @@ def test_a_stall_during_a_partial_partition_is_a_violation_only_if_failover_is_p
     assert all("could only send to" in each.text for each in (note, promised))
 
 
-def test_a_list_plays_a_few_steps_that_the_seed_chooses_and_a_scenario_alone_plays_all():
-    def played(scenarios, seed):
-        each = run(scenarios, "none", ["several-files", "step-down", "pre-vote"], f"--seed={seed}")["scenarios"][-1]
-        calls = {int(call) for step in each["steps"] for call in re.findall(r"at disk call (\d+)", step["text"])}
-        return calls, *map(int, re.search(r"at (\d+) of the (\d+) disk calls", each["text"]).groups())
+def played_steps(play):
+    return [int(call) for step in play["steps"] for call in re.findall(r"at its disk call (\d+)", step["text"])]
 
-    name = "crash-at-each-truncation-step"
-    calls, count, total = played(name, 1)
-    assert (calls, count, total > 3) == ({*range(1, total + 2)}, total, True)  # one more shows the end
-    first, second = (played(f"healthy-cluster-commits,{name}", seed) for seed in (1, 2))
-    assert (first[1:], second[1:], first[0] != second[0]) == ((3, total), (3, total), True)
+
+def test_a_list_plays_every_step():
+    scenarios = "healthy-cluster-commits,crash-at-each-truncation-step"
+    played = run(scenarios, "none", ["several-files", "step-down", "pre-vote"], "--jobs=1")["scenarios"][-1]
+    total = int(re.search(r"at each of the (\d+) disk calls", played["text"])[1])
+    assert total > 3
+    assert played_steps(played) == [*range(1, total + 3)]  # two more show the end
+
+
+def test_a_vote_that_is_stored_after_its_term_is_suspected():
+    played = play("crash-at-each-vote-step", 1, "term-before-vote", (3, [], []))
+    assert played.outcome in (Ending.SUSPECTED, Ending.VIOLATED), played.text
+    assert "Vote persistence" in played.text or "One vote per term" in played.text
+
+
+@pytest.mark.parametrize("scenario", ["snapshot-receiver-restarts", "snapshot-sender-is-lost"])
+def test_a_large_snapshot_of_small_chunks_is_waited_for(scenario, monkeypatch):
+    """A hundred round trips with the longest delay would take longer than any wait."""
+
+    def write_large_values(requests, node):
+        return [SimpleNamespace(invocation=SimpleNamespace(value=400_000), done=lambda: True, is_ok=True)]
+
+    monkeypatch.setattr(Requests, "write_large_values", write_large_values)
+    monkeypatch.setattr("benchmarks.raft_invariants.textbook.CHUNKS", 100)
+    played = play(scenario, 1, "none", (3, ["eager"], []))
+    assert played.outcome is Ending.PASSED, played.text
 
 
 def test_a_follower_that_only_refuses_forwarded_writes_is_no_witness():
@@ -165,10 +186,11 @@ def test_a_forwarded_write_that_never_outlasts_the_long_isolation_says_so(monkey
     assert "but only briefly" in play("forwarded-write-loses-leader", 1, "none", (3, ["first-entry"], [])).text
 
 
-def test_the_steps_go_on_if_the_counted_round_was_a_short_one(monkeypatch):
-    async def undercount(stage, play_round, calls, play_step=crash_steps._play):
-        poll, counted = await play_step(stage, play_round, calls)
-        return poll, 1 if calls == crash_steps.NEVER else counted
+def test_the_steps_go_on_after_a_round_that_was_a_short_one(monkeypatch):
+    def was_at_disk_call(fault, original=Fault.was_at_disk_call.fget):
+        first_faults.append(fault)
+        return fault is not first_faults[0] and original(fault)
 
-    monkeypatch.setattr(crash_steps, "_play", undercount)
-    assert play("crash-at-each-compaction-step", 102, "unfinished-compaction").outcome is Ending.VIOLATED
+    first_faults = []
+    monkeypatch.setattr(Fault, "was_at_disk_call", property(was_at_disk_call))
+    assert play("crash-at-each-truncation-step", 102, "unfinished-truncation").outcome is Ending.VIOLATED

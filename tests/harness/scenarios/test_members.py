@@ -7,13 +7,11 @@ from math import inf
 
 import pytest
 
-from raftstorm.checkers.raft.member_changes import ChangeKind
 from raftstorm.checkers.raft.scenario_log import Ending
 from raftstorm.client import Indefinite, NotLeader
-from raftstorm.harness.scenarios import member_steps
-from raftstorm.harness.scenarios.member_occasions import MEMBER_OCCASIONS, ONLY_VOTERS
-from raftstorm.harness.scenarios.observer import LostRace
-from raftstorm.harness.scenarios.occasions import OCCASIONS
+from raftstorm.harness.scenarios.catalog import SCENARIOS
+from raftstorm.harness.scenarios.families import non_voters
+from raftstorm.harness.scenarios.not_reached import LostRace
 from raftstorm.harness.scenarios.player import ScenarioPlayer
 from raftstorm.harness.scenarios.requests import Requests
 from raftstorm.harness.scenarios.stage import Stage
@@ -34,7 +32,7 @@ NOT_REACHED = {("leader-stores-own-removal", "on-apply")}
 
 @pytest.mark.parametrize("scenario", slow_after(2, [*MEMBER_CLAIMS]))
 def test_a_scenario_exposes_its_mistake(scenario):
-    nodes = 5 if scenario == "change-before-first-commit" else 3
+    nodes = 5 if "five nodes" in SCENARIOS[scenario].needs else 3
     played = play(scenario, 1, MEMBER_CLAIMS[scenario][0], (nodes, ["on-append", "eager"], []))
     assert played.outcome is Ending.VIOLATED, played.text
 
@@ -102,7 +100,7 @@ def test_a_client_without_the_methods_gets_one_line():
     names = ",".join(["healthy-cluster-commits", *MEMBER_CLAIMS])
     _, output, errors = command_output("run", *options(3, [], [], "none"), f"--scenario={names}", "--no-final-restart")
     text = " ".join((output + errors).split())
-    assert "16 more scenarios would test changes of the members, if the client had: voters; add_member()" in text
+    assert "20 more scenarios would test changes of the members, if the client had: voters; add_member()" in text
     assert [name for name in MEMBER_CLAIMS if name in text] == []
 
 
@@ -126,7 +124,7 @@ def test_a_candidate_that_cannot_win_may_stay_ahead_of_one_that_can(monkeypatch)
             raft.deadline -= 0.1
         tick(raft)
 
-    monkeypatch.setattr("raftstorm.harness.scenarios.member_steps.MAX_LIMITS", 1.5)
+    monkeypatch.setattr("raftstorm.harness.scenarios.progress.MAX_LIMITS", 1.5)
     monkeypatch.setattr(VariedRaft, "receive", receive)
     monkeypatch.setattr(VariedRaft, "tick", tick)
     played = play("promoted-node-campaigns", 1, "none", (3, ["on-append"], []))
@@ -134,19 +132,19 @@ def test_a_candidate_that_cannot_win_may_stay_ahead_of_one_that_can(monkeypatch)
 
 
 @pytest.mark.heavy
-@pytest.mark.parametrize(("commits", "reason"), [(0, "still led when entry"), (1, "without a majority")])
+@pytest.mark.parametrize(("commits", "reason"), [(0, "no longer led when entry"), (1, "without a majority")])
 def test_a_copy_that_a_leader_had_no_time_to_count_proves_nothing(commits, reason, monkeypatch):
     """The polls show a leader that has committed too little, and a learner with more than that."""
 
-    def ignored_copy(records, ignored_copy=MEMBER_OCCASIONS[ONLY_VOTERS]):
-        first, last = records.own[0], records.own[-1]
-        for poll in records.after(first):
+    def require_ignored_copy(stage, first, require=non_voters._require_ignored_copy):
+        last = stage[first.node]
+        for poll in stage.after(first):
             poll.role = "follower"
-        last.commit = last.applied = min(poll.end for poll in records.others) + commits
+        last.commit = last.applied = min(stage[node].end for node in stage.nodes) + commits
         assert last.commit < last.end
-        ignored_copy(records)
+        require(stage, first)
 
-    monkeypatch.setitem(OCCASIONS, ONLY_VOTERS, ignored_copy)
+    monkeypatch.setattr(non_voters, "_require_ignored_copy", require_ignored_copy)
     played = play("learner-gets-entry", 1, "none", (3, ["on-append", "eager"], []))
     outcome = Ending.SUSPECTED if commits else Ending.NOT_REACHED
     assert (played.outcome, reason in played.text) == (outcome, True), played.text
@@ -212,7 +210,7 @@ def test_the_events_of_a_violation_have_the_requested_changes():
 
 @pytest.mark.heavy
 def test_a_write_that_is_slow_before_a_cut_acts_does_not_release_the_changes(monkeypatch):
-    def begin_cut(stage, groups, one_way=(), begin_cut=Stage.begin_cut):
+    def begin_cut(stage, groups, one_way, begin_cut=Stage._begin_cut):
         busy_until_ns[0] = stage.now() + 100_000_000
         return begin_cut(stage, groups, one_way)
 
@@ -222,7 +220,7 @@ def test_a_write_that_is_slow_before_a_cut_acts_does_not_release_the_changes(mon
 
     busy_until_ns = [0]
     monkeypatch.setattr("tests.harness.scenarios.virtual_textbook.FAULT_S", 0.4)
-    monkeypatch.setattr(Stage, "begin_cut", begin_cut)
+    monkeypatch.setattr(Stage, "_begin_cut", begin_cut)
     monkeypatch.setattr(Requests, "_call", call)
     played = play("two-changes-at-once", 1, "none", (3, ["on-append", "eager"], []))
     assert played.outcome is Ending.PASSED, played.text
@@ -236,7 +234,8 @@ def test_a_change_that_arrives_as_an_entry_does_not_test_the_snapshot(monkeypatc
         return beyond
 
     async def installed(stage, node, index):
-        await stage.see([node], lambda poll: poll.reached >= index, "")
+        await stage.commit()
+        await stage.see(node, lambda poll: poll.reached >= index, "")
         await stage.commit(count=40)
 
     monkeypatch.setattr(Stage, "compact", compacted)
@@ -281,12 +280,12 @@ def test_a_leader_that_steps_down_before_a_delayed_response_does_not_pass(
 
 @pytest.mark.heavy
 def test_the_former_voters_may_have_committed_an_entry_that_the_remaining_ones_lack(monkeypatch):
-    def ignored_copy(records, ignored_copy=MEMBER_OCCASIONS[ONLY_VOTERS]):
-        behind = min(records.others, key=lambda poll: poll.end)
-        behind.commit = behind.applied = behind.last_index = records.own[0].reached - 1
-        ignored_copy(records)
+    def require_ignored_copy(stage, first, require=non_voters._require_ignored_copy):
+        behind = min((stage[node] for node in stage.members), key=lambda poll: poll.end)
+        behind.commit = behind.applied = behind.last_index = first.reached - 1
+        require(stage, first)
 
-    monkeypatch.setitem(OCCASIONS, ONLY_VOTERS, ignored_copy)
+    monkeypatch.setattr(non_voters, "_require_ignored_copy", require_ignored_copy)
     played = play("leader-stores-own-removal", 1, "none", (3, ["on-append", "eager"], []))
     assert played.outcome is Ending.PASSED, played.text
 
@@ -294,12 +293,12 @@ def test_the_former_voters_may_have_committed_an_entry_that_the_remaining_ones_l
 @pytest.mark.heavy
 @pytest.mark.parametrize(("lost", "outcome"), [(4, Ending.VIOLATED), (6, Ending.NOT_REACHED)])
 def test_a_lost_race_earns_a_further_attempt(lost, outcome, monkeypatch):
-    async def cut_and_send(stage, *arguments, cut_and_send=member_steps.cut_and_send):
+    async def change_while_cut(stage, *arguments, change_while_cut=Stage.change_while_cut, **named):
         if stage.attempt < lost:
             raise LostRace("too late")
-        return await cut_and_send(stage, *arguments)
+        return await change_while_cut(stage, *arguments, **named)
 
-    monkeypatch.setattr(member_steps, "cut_and_send", cut_and_send)
+    monkeypatch.setattr(Stage, "change_while_cut", change_while_cut)
     assert play("two-changes-at-once", 1, "overlapping-changes", (3, ["on-append"], [])).outcome is outcome
 
 
@@ -323,14 +322,15 @@ def test_a_change_that_arrives_after_the_step_down_does_not_pass(scenario, monke
 
 @pytest.mark.heavy
 def test_a_refused_change_is_not_among_the_events(monkeypatch):
-    async def remove(stage, node, remove=member_steps.remove):
+    async def remove(stage, node, remove=Stage.remove):
         follower = stage.others(await stage.elect(), node)[0]
-        await stage.member_requests.allow_removal(node)
-        await member_steps.outcomes(stage, refused := member_steps.send(stage, follower, ChangeKind.REMOVE, node))
+        await stage.allow_removal(node)
+        refused = stage.ask_to_remove(follower, node)
+        await stage.outcomes(refused)
         assert refused.is_refused
         await remove(stage, node)
 
-    monkeypatch.setattr(member_steps, "remove", remove)
+    monkeypatch.setattr(Stage, "remove", remove)
     _, output, _ = run("--scenario=learner-gets-entry", mistake="count-learner-copies", variations=("on-append",))
     assert " ".join(output.partition("\nEvents ")[2].split()).count("a request to remove") == 1, output
 
@@ -339,3 +339,17 @@ def test_a_refused_change_is_not_among_the_events(monkeypatch):
 @pytest.mark.parametrize("seed", [700, 706])
 def test_the_next_snapshot_does_not_always_hide_a_truncation(seed):
     assert play("change-is-overwritten", seed, "truncation-keeps-members").outcome is Ending.VIOLATED
+
+
+@pytest.mark.heavy
+@pytest.mark.parametrize(
+    ("variations", "mistake", "outcome"),
+    [
+        (["half-commits"], "none", Ending.VIOLATED),
+        (["half-commits", "states-half-commits"], "none", Ending.PASSED),
+        (["half-commits", "states-half-commits"], "count-learner-copies", Ending.VIOLATED),
+    ],
+)
+def test_half_of_four_voters_may_commit_only_if_the_client_states_that(variations, mistake, outcome):
+    played = play("learner-gets-entry", 1, mistake, (5, ["on-append", "eager", *variations], []))
+    assert played.outcome is outcome, played.text

@@ -6,10 +6,9 @@ from pathlib import Path
 import pytest
 
 from raftstorm.checkers.raft.scenario_log import Ending
-from raftstorm.harness.scenarios import SCENARIOS
+from raftstorm.harness.scenarios.catalog import SCENARIOS
 from raftstorm.harness.scenarios.links import Links
-from raftstorm.harness.scenarios.user_scenarios import user_scenario
-from raftstorm.scenarios import Witness
+from raftstorm.scenarios import Witness, scenario
 from tests.command import command_output
 from tests.harness.scenarios import varied_textbook
 from tests.harness.scenarios.library_raft import LibraryRaft
@@ -76,7 +75,7 @@ async def leader_dies_unwatched(stage):
 
 @pytest.fixture(params=[leader_dies, leader_dies_unwatched])
 def own_scenario(request, monkeypatch):
-    monkeypatch.setitem(SCENARIOS, "figure-8", user_scenario()(request.param)._replace(name="figure-8"))
+    monkeypatch.setitem(SCENARIOS, "figure-8", scenario()(request.param)._replace(name="figure-8"))
     return "figure-8"
 
 
@@ -119,7 +118,7 @@ def test_a_server_that_elects_only_on_demand_passes(own_scenario, monkeypatch):
         await stage.connect(stage.others(leader))
         return Witness(await stage.commit(leader), "it committed alone")
 
-    monkeypatch.setitem(SCENARIOS, own_scenario, user_scenario()(old_leader_is_asked)._replace(name=own_scenario))
+    monkeypatch.setitem(SCENARIOS, own_scenario, scenario()(old_leader_is_asked)._replace(name=own_scenario))
     assert play(own_scenario, 1, "none", (3, [], [])).outcome is Ending.NOT_REACHED
 
 

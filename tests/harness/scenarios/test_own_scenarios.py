@@ -1,15 +1,19 @@
 """A scenario in a client file, on the textbook server in virtual time."""
 
+import ast
+import inspect
 import json
+import os
 import re
 import sys
 from pathlib import Path
 
 import pytest
 
+from raftstorm import scenarios
 from raftstorm.harness.nightly.config import read_config
 from raftstorm.harness.run.planning import read_plan
-from raftstorm.harness.scenarios import SCENARIOS
+from raftstorm.harness.scenarios.catalog import SCENARIOS
 from raftstorm.harness.trials.space import read_space
 from tests.command import command_output
 from tests.paths import manual_page
@@ -80,7 +84,7 @@ def test_opening_its_run_executes_none_of_its_code():
 @pytest.mark.parametrize(
     ("line", "text"),
     [
-        ("stage.diverge(1, 1)", "has no attribute 'diverge'"),
+        ("stage.divert(1, 1)", "has no attribute 'divert'"),
         ('await stage.kill("n9")', "'n9' is not one of the nodes n1, n2, n3"),
         ("await stage.connect(leader)", "expected a list of nodes"),
         ("stage.connect([leader])", "lacks `await` before stage.connect()"),
@@ -97,7 +101,7 @@ def test_opening_its_run_executes_none_of_its_code():
     ],
 )
 def test_a_mistake_is_reported_with_its_line_and_is_no_finding(line, text, monkeypatch):
-    monkeypatch.setattr("raftstorm.harness.scenarios.user_scenarios.LIMIT_S", 20)
+    monkeypatch.setattr("raftstorm.harness.scenarios.mistakes.LIMIT_S", 20)
     write(line, 'return Witness(leader, "text")')
     code, out, error = command_output("run", *CLUSTER, "--scenario=my-case")
     printed = " ".join((out + error).split())
@@ -136,3 +140,57 @@ def test_its_pass_holds_no_rule():
     [promise] = [each for each in verdict["promises"] if each["name"] == "raft-invariants"]
     assert (verdict["scenarios"][0]["outcome"], promise["outcome"]) == ("passed", "held")
     assert "own-term-is-counted" not in promise["witness"]["invariants"]
+
+
+@pytest.mark.heavy
+@pytest.mark.parametrize(
+    ("line", "text"),
+    [
+        ("print(leadr)", "NameError"),
+        ("await stage.kill(*stage.nodes); stage.heal()", "lacks `await`"),
+        ("while True: pass", "without `await`"),
+        ('__import__("threading").Event().wait()', "without `await`"),
+    ],
+)
+def test_a_mistake_costs_only_its_own_scenario(line, text, monkeypatch):
+    monkeypatch.setattr("raftstorm.harness.scenarios.mistakes.BLOCKING_LIMIT_S", 0.5)
+    write(line, 'return Witness(leader, "text")')
+    arguments = "--scenario=my-case,figure-8", "--param=mistake=commit-old-terms", "--jobs=1", "--runs=1", "--json"
+    code, out, _ = command_output("run", *CLUSTER, *arguments)
+    mistaken, other = json.loads(out)["scenarios"]
+    assert (mistaken["has_error"], text in mistaken["text"], "system.py:6" in mistaken["text"]) == (True, True, True)
+    assert (code, other["outcome"]) == (1, "violated")
+
+
+@pytest.mark.heavy
+@pytest.mark.parametrize(("mistake", "outcome"), [("none", "passed"), ("commit-alone", "violated")])
+def test_our_scenarios_can_be_copied_into_a_client_file(mistake, outcome):
+    originals = [SCENARIOS[name] for name in ("minority-commits-nothing", "crash-during-vote", "snapshot-loses-leader")]
+    assert len({each.family for each in originals}) == 3
+    copies = [inspect.getsource(each.steps).replace("async def ", "async def my_", 1) for each in originals]
+    Path("system.py").write_text("\n".join([HEAD, "from raftstorm.scenarios import *", *copies]))
+    chosen = "own" if mistake == "none" else "my-minority-commits-nothing"
+    arguments = f"--scenario={chosen}", f"--param=mistake={mistake}", "--jobs=1", "--runs=1", "--json"
+    plays = json.loads(command_output("run", *CLUSTER, *arguments)[1])["scenarios"]
+    assert {each["outcome"] for each in plays} == {outcome}, plays
+    assert len(plays) == (3 if mistake == "none" else 1)
+
+
+@pytest.mark.parametrize(
+    "path", sorted({inspect.getfile(each.steps) for each in SCENARIOS.values()}), ids=os.path.basename
+)
+def test_our_scenarios_use_nothing_private(path):
+    nodes = [*ast.walk(ast.parse(Path(path).read_text()))]
+    assert [node for node in nodes if isinstance(node, ast.Import)] == []
+    for node in nodes:
+        if isinstance(node, ast.ImportFrom) and node.module.split(".")[0] not in sys.stdlib_module_names:
+            assert node.module == "raftstorm.scenarios"
+            assert {alias.name for alias in node.names} <= {*scenarios.__all__}
+    private = {node.attr for node in nodes if isinstance(node, ast.Attribute) and node.attr.startswith("_")}
+    assert private <= {"_replace"}  # of a named tuple
+
+
+def test_the_manual_has_every_verb():
+    manual = manual_page("scenario-verbs.md").read_text()
+    verbs = [name for name in dir(scenarios.Stage) if not name.startswith("_")]
+    assert [verb for verb in verbs if not re.search(rf"[`.]{verb}[`(]", manual)] == []

@@ -1,20 +1,36 @@
 """A scenario passes only if its rule could have failed, and a fix is confirmed only by such evidence."""
 
 import json
+import re
 from random import Random
 
 import pytest
 
 from raftstorm.checkers.raft.scenario_log import Ending
-from raftstorm.harness.scenarios import SCENARIOS
-from raftstorm.harness.scenarios.occasions import OCCASIONS
-from raftstorm.harness.scenarios.scenario import Scenario, Witness
+from raftstorm.harness.scenarios.catalog import SCENARIOS
+from raftstorm.harness.scenarios.player import ScenarioPlayer
 from tests.command import command_output
 from tests.harness.scenarios.matrix import CLAIMS, options, play, sample
 from tests.harness.scenarios.varied_raft import VariedRaft
+from tests.harness.scenarios.virtual_textbook import Links
 from tests.sampling import slow_after
 
 pytestmark = pytest.mark.usefixtures("textbook")
+RESTING_ON_CUTS = [
+    "short-log-campaigns",
+    "minority-commits-nothing",
+    "short-stale-log",
+    "old-log-campaigns",
+    "late-vote",
+    "figure-8",
+    "follower-commit-bound",
+    "late-response-to-read",
+    "long-stale-log",
+    "long-stale-log-gets-snapshot",
+    "crash-after-vote",
+    "crash-during-truncation",
+    "crash-around-snapshot",
+]
 PAIRS = [(scenario, mistake) for scenario, mistakes in CLAIMS.items() for mistake in mistakes]
 CASES = [(*each, seed) for seed in range(100, 104) for each in Random(seed).sample(PAIRS, len(PAIRS))]
 
@@ -51,6 +67,8 @@ def test_a_small_sample_of_the_matrix(scenario):
         ("long-stale-log-gets-snapshot", "keep-log-after-snapshot", "retransmits", ""),
         ("deposed-leader-appends", "accept-old-appends", "batch-of-one eager retransmits", ""),
         ("late-acknowledgement", "keep-match", "eager", ""),
+        ("leader-dies-after-pre-votes", "one-pre-vote-a-term", "step-down", ""),
+        ("stale-log-follows-snapshot", "previous-only-in-log", "eager", ""),
         ("frozen-leader-loses-time", "lease-on-wall-clock", "leases", ""),
         ("cut-off-leader-loses-time", "lease-on-wall-clock", "leases pre-vote step-down", ""),
         ("late-response-to-read", "lease-from-response", "leases", ""),
@@ -86,14 +104,17 @@ def test_a_scenario_says_what_kept_its_rule_from_being_checked(scenario, variati
 
 
 @pytest.mark.heavy
-@pytest.mark.parametrize("rule", slow_after(3, [*OCCASIONS]))
-def test_polls_of_a_quiet_cluster_are_no_witness(rule, monkeypatch):
-    async def do_nothing(stage):
-        await stage.look()
-        return Witness(await stage.elect(), "anything", stage.since(stage.now() - 300_000_000, *stage.nodes))
+@pytest.mark.parametrize("scenario", slow_after(3, RESTING_ON_CUTS))
+def test_a_cut_without_effect_is_no_witness(scenario, monkeypatch):
+    """The fault is reported as verified, so only the scenario's own requirements can notice."""
 
-    monkeypatch.setitem(SCENARIOS, "figure-8", Scenario("figure-8", (rule,), (), do_nothing))
-    assert play("figure-8", 1, "none", (3, ["eager"], [])).text.startswith("the records do not show that")
+    async def prepare(player, *arguments, prepare=ScenarioPlayer._prepare, **named):
+        await prepare(player, *arguments, **named)
+        monkeypatch.setattr(Links, "cut", lambda links, fault, cut: links.impair(fault, []))
+
+    monkeypatch.setattr(ScenarioPlayer, "_prepare", prepare)
+    played = play(scenario, 1, "none", (3, ["eager"], []))
+    assert played.outcome is not Ending.PASSED, played.text
 
 
 @pytest.mark.heavy
@@ -158,3 +179,25 @@ def test_a_system_without_clock_faults_or_locks_is_told_what_it_lacks():
     plays = run("healthy-cluster-commits,frozen-leader-loses-time,lock-expires-without-follower", "none")["scenarios"]
     assert [each["outcome"] for each in plays] == ["passed", "not reached", "not reached"]
     assert [each["text"] for each in plays[1:]] == ["needs clock faults", "needs the workload leases"]
+    assert [each["lacks"][0]["remedy"] for each in plays[1:]] == [each["advice"] for each in plays[1:]]
+
+
+@pytest.mark.heavy
+def test_a_line_has_the_kills_that_the_verbs_have_added():
+    """This leader never steps down, so its term is ended with a restart."""
+    assert "Its steps killed n" in play("figure-8", 1, "none", (3, ["pre-vote"], [])).text
+
+
+@pytest.mark.heavy
+def test_a_line_counts_the_requests_for_a_transfer_that_failed(monkeypatch):
+    def request(raft, sent, respond, request=VariedRaft.request):
+        if sent["op"] == "transfer" and len(refused) < 4:
+            refused.append(sent)
+            return respond({"error": "busy"})
+        return request(raft, sent, respond)
+
+    refused = []
+    monkeypatch.setattr(VariedRaft, "request", request)
+    played = play("transfer-during-writes", 1, "none", (3, [], []))
+    errors = int(re.search(r"requests for a transfer, of which (\d+) returned an error", played.text)[1])
+    assert (played.outcome, errors >= 4) == (Ending.PASSED, True), played.text

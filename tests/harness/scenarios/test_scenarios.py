@@ -5,17 +5,7 @@ import pytest
 from raftstorm.checkers.raft.catalog import INVARIANTS
 from raftstorm.checkers.raft.polled_invariants import MEMBER_RULES, PROGRESS_RULES, SCENARIO_RULES
 from raftstorm.checkers.raft.scenario_log import Ending
-from raftstorm.harness.scenarios import SCENARIOS
-from raftstorm.harness.scenarios.member_steps import COMMON_NEEDS
-from raftstorm.harness.scenarios.stage import (
-    FIVE_NODES,
-    FRESH_READS,
-    LEARNERS,
-    LONE_START,
-    READS,
-    REAL_NODES,
-    SLOW_CLOCK,
-)
+from raftstorm.harness.scenarios.catalog import SCENARIOS
 from tests.harness.scenarios.simulated import play
 from tests.paths import manual_page
 from tests.sampling import sizes
@@ -58,6 +48,8 @@ EXPOSES = {
     "follower-clock-jumps-during-lock": ("expiry-by-wall-clock", "a lease lasts at least"),
     "lock-expires-without-follower": ("expiry-by-clock", "had its release with the token"),
     "retry-after-timeout": ("session-expiry-by-clock", "only once"),
+    "snapshot-during-change": ("snapshot-with-newest-members", "Agreement on the members"),
+    "snapshot-replaces-change": ("keep-members-through-snapshot", "Agreement on the members"),
     "removal-loses-leader": ("deny-what-may-come", "certainly failed"),
 }
 
@@ -87,7 +79,7 @@ NEVER_PASS = {
     "short-stale-log-gets-snapshot": "needs delete()",
     "snapshot-sender-is-lost": "a snapshot took only",
     "node-is-added-while-down": "did not make",
-    **{name: "needs real nodes" for name, each in SCENARIOS.items() if REAL_NODES in each.needs},
+    **{name: "needs real nodes" for name, each in SCENARIOS.items() if "real nodes" in each.needs},
     "slow-clock-leads": "needs --drift",
 }
 """Such a scenario may expose a bug of this node all the same."""
@@ -95,7 +87,7 @@ NEVER_PASS = {
 
 @pytest.mark.parametrize("scenario", [pytest.param(x, marks=[pytest.mark.heavy] * (x not in QUICK)) for x in SCENARIOS])
 def test_it_is_reached_on_the_correct_node_and_exposes_a_bug(scenario):
-    nodes = 5 if FIVE_NODES in SCENARIOS[scenario].needs or scenario == "promoted-node-campaigns" else 3
+    nodes = 5 if "five nodes" in SCENARIOS[scenario].needs or scenario == "promoted-node-campaigns" else 3
     [correct] = play(scenario, nodes=nodes)
     assert NEVER_PASS[scenario] in correct.text if scenario in NEVER_PASS else correct.witness, correct.text
     if scenario in EXPOSES:
@@ -114,21 +106,12 @@ def test_the_correct_node_passes_one_after_another(nodes, seeds):
     assert sum(each.outcome is Ending.PASSED for each in plays) > 0.85 * (len(plays) - seeds * len(NEVER_PASS))
 
 
-SHORT_NAMES = {
-    LONE_START: "lone start",
-    READS: "reads",
-    FRESH_READS: "follower reads",
-    LEARNERS: "learners",
-    SLOW_CLOCK: "`--drift`",
-}
-
-
 def test_the_manual_has_every_scenario_and_rule():
     manual = manual_page("scenarios.md").read_text() + manual_page("member-scenarios.md").read_text()
     for scenario in SCENARIOS.values():
         [row] = [line for line in manual.splitlines() if line.startswith(f"| `{scenario.name}` |")]
         assert f"| {'; '.join(INVARIANTS[rule].title for rule in scenario.rules)} |" in row
-        own_needs = scenario.needs[len(COMMON_NEEDS) :] if "voters" in scenario.needs else scenario.needs
-        assert [need for need in own_needs if SHORT_NAMES.get(need, need) not in row] == [], scenario.name
+        assert [need for need in scenario.needs if need != "member changes" and need not in row] == [], scenario.name
+        assert f"`{scenario.family}`" in manual[: manual.index(row)].rpartition("\n#")[2], scenario.name
     rules = *SCENARIO_RULES, *PROGRESS_RULES, *MEMBER_RULES
     assert all(f"| {INVARIANTS[rule].title} | `{rule}` |" in manual for rule in rules)

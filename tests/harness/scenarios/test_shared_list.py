@@ -19,8 +19,8 @@ from raftstorm.harness.batch.series import SeriesRun, why_one_cluster
 from raftstorm.harness.checking import stored_run
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.options.experiment import Experiment
+from raftstorm.harness.scenarios.player import ScenarioPlayer
 from raftstorm.harness.scenarios.shared_list import SharedList
-from raftstorm.harness.scenarios.stage import Stage
 from raftstorm.python_child import python_argv
 from raftstorm.results.storage.store import RunFolder
 from tests.command import command_output
@@ -82,17 +82,17 @@ def test_the_result_is_one_checklist_and_one_summary(workers):
 
 @pytest.mark.heavy
 def test_each_run_records_its_share_and_only_the_first_times_a_failover(workers, monkeypatch):
-    waits, see = [], Stage.see
+    timings = []
 
-    def note(stage, nodes, shows, otherwise, *rest):
-        waits.append(otherwise)
-        return see(stage, nodes, shows, otherwise, *rest)
+    def time_failover(player, followers, time_failover=ScenarioPlayer._time_failover):
+        timings.append(followers)
+        return time_failover(player, followers)
 
-    monkeypatch.setattr(Stage, "see", note)
+    monkeypatch.setattr(ScenarioPlayer, "_time_failover", time_failover)
     verdict = json.loads(run(FOUR, "--jobs=2", "--json")[1])
     assert shares(verdict) == [[FOUR[0], *FOUR[2:]], [FOUR[1]]]
     assert [*outcomes(verdict).items()] == [(name, "passed") for name in FOUR]
-    assert waits.count("no node began an election") == 1
+    assert len(timings) == 1
     assert [len(RunFolder(Path(each["run"])).run()["scenarios"]["voters"]) for each in verdict["runs"]] == [3, 3]
 
 

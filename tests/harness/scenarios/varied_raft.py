@@ -225,6 +225,9 @@ class VariedRaft(Raft):
                 self.replicate(peer)
         return None
 
+    def _is_confirmed(self, heartbeat):
+        return sorted(self.confirmed.values())[1 - self.majority] >= heartbeat
+
     def _serve_reads(self):
         while self.reads:
             term, needed, request, respond = self.reads[0]
@@ -232,7 +235,7 @@ class VariedRaft(Raft):
                 respond({"error": "not-leader"})
             else:
                 is_ready = self.term_at(self.commit) == term or "read-before-own-commit" in self.bug
-                if not is_ready or sorted(self.confirmed.values())[1 - self.majority] < needed:
+                if not is_ready or not self._is_confirmed(needed):
                     return
                 respond(json.loads(json.dumps(self.execute(**request))))
             del self.reads[0]

@@ -10,7 +10,8 @@ from raftstorm.harness.nemesis.nemesis import Nemesis
 from raftstorm.harness.nemesis.partition import FAULT
 from raftstorm.harness.plugins.node.capabilities import Capabilities
 from raftstorm.harness.scenarios.faults import Faults
-from raftstorm.harness.scenarios.observer import NotReached, Observer
+from raftstorm.harness.scenarios.not_reached import NotReached
+from raftstorm.harness.scenarios.observer import Observer
 from raftstorm.harness.shell.partitions import ShellNetwork
 from tests.harness.shell.fake_nodes import Site
 

@@ -19,7 +19,7 @@ from raftstorm.harness.cli.search_session import RealSession
 from raftstorm.harness.nemesis.commands import Load
 from raftstorm.harness.nightly import search_record
 from raftstorm.harness.options.loading import normalize
-from raftstorm.harness.scenarios import SCENARIOS
+from raftstorm.harness.scenarios.catalog import SCENARIOS
 from raftstorm.harness.schedules import write_script
 from raftstorm.harness.search.real.compositions import COINCIDENCES, TriggeredStrike, compositions
 from raftstorm.harness.search.real.episodes import CRASH, LAG, TABLE
