@@ -32,6 +32,8 @@ RULES = {
         owners=(
             "harness/nemesis/",
             "results/storage/migration/",
+            # A scenario requests each of its faults by name, and later tells them apart:
+            "harness/scenarios/",
             # For histories whose events declare no effects:
             "checkers/faults/effects.py",
         ),

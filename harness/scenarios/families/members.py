@@ -81,9 +81,6 @@ async def snapshot_during_change(stage: Stage) -> Witness:
     target = followers[0]
     await stage.allow_removal(target)
     await stage.connect_clients(old_leader, SNAPSHOT_WRITES)
-    if stage.attempt:  # the successor's next snapshot must not be due as well, and a batch moves it to a later index
-        await stage.approach_snapshot(old_leader, share=0.1)
-        await stage.commit(count=SNAPSHOT_WRITES // 2)
     # A leader may send only a few messages without a response, but few writes need an exact prediction.
     share = 0.4 if stage.attempt % 3 == 2 else 0.08
     entries_left = await stage.approach_snapshot(old_leader, share)
@@ -103,6 +100,9 @@ async def snapshot_during_change(stage: Stage) -> Witness:
         removal = stage.ask_to_remove(old_leader, target)
         with stage.polling_closely(old_leader):
             await stage.finish(writes, 2 * stage.election_s)
+    if stage.attempt % 2:  # the successor's first commit may compact the entry that is to replace the removal
+        await stage.elect(*followers)
+        await stage.connect(stage.nodes)
     await stage.commit(*followers)
     await stage.outcomes(removal)
     has_snapshot = await stage.snapshot_index(old_leader) > earlier_snapshot
@@ -119,7 +119,8 @@ async def snapshot_during_change(stage: Stage) -> Witness:
     down = await stage.kill(old_leader)
     await stage.undo(down)
     agreed = await _agree(stage, stale)
-    stage.require(not is_replaced, LostRace(f"{old_leader} had a later snapshot when it restarted"))
+    advice = "Give the server a `safe` parameter with which a leader keeps a few entries behind its snapshot."
+    stage.require(not is_replaced, LostRace(f"{old_leader} had a later snapshot when it restarted", advice=advice))
     text = f"{old_leader} took a snapshot while its request to remove {target} was uncommitted"
     text += f", lost that entry, restarted, and still had {target} as a voter"
     return Witness(old_leader, text, [before, stale, *agreed])

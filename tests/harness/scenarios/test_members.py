@@ -100,7 +100,7 @@ def test_a_client_without_the_methods_gets_one_line():
     names = ",".join(["healthy-cluster-commits", *MEMBER_CLAIMS])
     _, output, errors = command_output("run", *options(3, [], [], "none"), f"--scenario={names}", "--no-final-restart")
     text = " ".join((output + errors).split())
-    assert "20 more scenarios would test changes of the members, if the client had: voters; add_member()" in text
+    assert text.count("add_member() and remove_member(). Add that to your client") == 1, text
     assert [name for name in MEMBER_CLAIMS if name in text] == []
 
 
@@ -231,10 +231,10 @@ def test_a_change_that_arrives_as_an_entry_does_not_test_the_snapshot(monkeypatc
     """The leader only seems to have compacted its log, and the node later takes a snapshot of its own."""
 
     async def compacted(stage, among, beyond):
+        await stage.commit(*among)  # the followers then know that the change is committed
         return beyond
 
     async def installed(stage, node, index):
-        await stage.commit()
         await stage.see(node, lambda poll: poll.reached >= index, "")
         await stage.commit(count=40)
 

@@ -169,9 +169,9 @@ def test_a_fix_is_confirmed_by_a_scenario_that_cannot_pass_on_this_server():
 
 
 @pytest.mark.heavy
-def test_the_summary_names_the_rules_that_need_five_nodes():
+def test_the_summary_names_the_scenarios_that_need_five_nodes():
     out = command_output("run", *options(3, [], [], "none"), "--scenario=figure-8,late-acknowledgement", "--jobs=1")[1]
-    assert 'Only five nodes can test "Commit quorum": add two nodes' in " ".join(out.split())
+    assert "late-acknowledgement needs five nodes. Add nodes" in " ".join(out.split())
 
 
 @pytest.mark.heavy
