@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import signal
 import threading
 import time
 from abc import ABC, abstractmethod
@@ -13,6 +14,7 @@ from contextlib import ExitStack
 from contextvars import ContextVar
 from math import inf
 from multiprocessing import connection, parent_process
+from multiprocessing.process import BaseProcess
 from pathlib import Path
 from queue import Empty, LifoQueue
 from typing import Any, Final, Protocol, Self, TypeVar
@@ -60,8 +62,7 @@ R = TypeVar("R")
 
 
 class WorkerDied(CannotRun):
-    def __init__(self, message: str = "A worker process died: it may have run out of memory.") -> None:
-        super().__init__(message)
+    """A task has ended without a result, because its process was killed or has exited."""
 
 
 class Executor(ABC):
@@ -153,11 +154,15 @@ class ProcessExecutor(WaitingExecutor):
     def _execute(self, function: Callable[[T], R], task: T) -> R:
         is_reusable = not getattr(task, "needs_new_process", False)
         worker = self._idle_worker() if is_reusable else _create_worker()
+        processes: list[BaseProcess] = []
         try:
-            return _wait_or_kill(worker, worker.submit(_call_with_node_source, function, task))
+            future = worker.submit(_call_with_node_source, function, task)
+            processes += worker._processes.values()  # Python has no public way to kill a worker before 3.14
+            return _wait_or_kill(processes, future)
         except BrokenProcessPool as error:
             is_reusable = False
-            raise WorkerDied from error
+            worker.shutdown()  # this collects the exit code
+            raise WorkerDied(_describe_death(processes[0].exitcode if processes else None)) from error
         finally:
             if is_reusable:
                 self._idle.put(worker)
@@ -176,14 +181,22 @@ class ProcessExecutor(WaitingExecutor):
             self._idle.get().shutdown()
 
 
-def _wait_or_kill(worker: ProcessPoolExecutor, future: Future[R]) -> R:
+def _describe_death(exit_code: int | None) -> str:
+    if exit_code is None or exit_code >= 0:
+        return "A worker process died."
+    number = -exit_code
+    hint = " It may have run out of memory." if number == signal.SIGKILL else ""
+    return f"A worker process died: it was terminated by signal {number} ({signal.strsignal(number)}).{hint}"
+
+
+def _wait_or_kill(processes: list[BaseProcess], future: Future[R]) -> R:
     is_abandoned = IS_CANCELLED.get()
     kill_at_s = inf
     while not wait([future], TICK_S).done:
         if is_abandoned():
             kill_at_s = min(kill_at_s, time.monotonic() + ABORT_GRACE_S)
         if time.monotonic() > kill_at_s:
-            for process in worker._processes.values():  # Python 3.14 has kill_workers()
+            for process in processes:
                 process.kill()
     return future.result()
 

@@ -176,7 +176,7 @@ class DaskCluster:
                     response: Response[R] = future.result()
                     return response
                 except KilledWorker as error:  # the task killed several workers in a row
-                    raise WorkerDied from error
+                    raise WorkerDied("A Dask worker died: it may have run out of memory.") from error
                 except CancelledError:  # the connection to the scheduler broke, and may be back soon
                     time.sleep(POLL_INTERVAL_S)
 
