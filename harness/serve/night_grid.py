@@ -65,6 +65,8 @@ class FailureRow:
     latest: CurrentFailure
     marks: dict[int, Mark] = field(default_factory=dict)
     """By the position of the night."""
+    cells: dict[str, int] = field(default_factory=dict)
+    """Each cell that has shown it, with the position of the first such night."""
 
     @property
     def state(self) -> State:
@@ -79,9 +81,9 @@ class Grid:
     cells: list[CellHistory]
 
     def is_unconfirmed(self, cell: str, position: int) -> bool:
-        """Returns True if a night has neither shown an earlier failure of this cell nor confirmed its fix."""
-        marks = (row.marks.get(position) for row in self.failures if cell in row.latest.cells)
-        return any(mark and mark.state in (State.UNCONFIRMED, State.UNTESTED) for mark in marks)
+        """Returns True if a night has not confirmed the fix of a failure that this cell showed before."""
+        marks = (row.marks.get(position) for row in self.failures if row.cells.get(cell, position) < position)
+        return any(mark and mark.state is not State.GONE for mark in marks)
 
 
 def grids(nights: Sequence[NightlyResult], max_columns: int) -> list[Grid]:
@@ -114,6 +116,7 @@ def _grid(name: str, nights: Sequence[NightlyResult]) -> Grid:
             if row is None:
                 rows.append(row := FailureRow(failure))
             row.latest = failure
+            row.cells = dict.fromkeys(failure.cells, position) | row.cells
             row.marks[position] = Mark(State.FAILS, f"{failure.seen} of {failure.of}")
         for signature, mark in _absences(summary):
             if row := _row_of(signature, rows, position):

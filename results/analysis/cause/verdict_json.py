@@ -15,9 +15,11 @@ from raftstorm.checkers.cluster.silences import NO_RECOVERY, STUCK_NODE
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.operations.canonical_json import canonical
 from raftstorm.checkers.operations.operation import OBSERVING
-from raftstorm.checkers.promises import CONVERGENCE, REPLICATION
+from raftstorm.checkers.promises import CONVERGENCE, RAFT_INVARIANTS, REPLICATION, Outcome
+from raftstorm.checkers.raft.catalog import INVARIANTS
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.results.analysis.cause.analysis import causes
+from raftstorm.results.analysis.cause.direct_violations import CRASH
 from raftstorm.results.analysis.cause.evidence import Evidence, writes
 from raftstorm.results.analysis.cause.formatting import operation_claim
 from raftstorm.results.analysis.cause.hypotheses import VERBS
@@ -54,6 +56,8 @@ def with_causes(verdict: Mapping[str, Any], evidence: Evidence, related: Sequenc
         anomalies = [_with_client_view(anomaly, evidence) for anomaly in anomalies]
         rest["anomalies"] = _with_suspected_writes(anomalies, found, evidence)
         _add_repeated_errors(rest, found)
+        if "promises" in rest and any(each.rule in INVARIANTS and each.rule != CRASH for each in found):
+            rest["promises"] = [_with_violated_invariant(record) for record in rest["promises"]]
     elif verdict.get("verdict") == Verdict.UNKNOWN and "checkers" in rest:
         rest["checkers"] = [_with_logged_error(result, evidence) for result in rest["checkers"]]
     return with_failures(head | rest)
@@ -108,6 +112,12 @@ def _with_fate(anomaly: dict[str, Any], evidence: Evidence) -> dict[str, Any]:
         text = f"{text}. The key had later writes, and a read still returned {show(last.value, 40)} at "
         text += f"{last.done_ns / 1e9:.3f} s"
     return anomaly | {"text": text, "details": details}
+
+
+def _with_violated_invariant(record: dict[str, Any]) -> dict[str, Any]:
+    """The checkers of the invariants cannot see a violation that only the analysis of a cause establishes."""
+    is_refuted = record["name"] == RAFT_INVARIANTS and record["outcome"] == Outcome.HELD
+    return record | {"outcome": Outcome.VIOLATED.value, "witness": None} if is_refuted else record
 
 
 def _with_client_view(anomaly: dict[str, Any], evidence: Evidence) -> dict[str, Any]:

@@ -16,7 +16,7 @@ from raftstorm.harness.nightly.config import read_config
 from raftstorm.harness.options.experiment import OPTIONS, to_flags
 from raftstorm.harness.options.loading import load_file
 from raftstorm.harness.options.option import DURATION
-from raftstorm.harness.run.planning import build_experiment
+from raftstorm.harness.run.planning import build_experiment, plan_with
 from raftstorm.harness.schedules import Bounds, read_script
 from raftstorm.results.storage.migration.options import RENAMED_OPTIONS
 from raftstorm.testing import _flags
@@ -180,3 +180,8 @@ def test_a_schedule_takes_durations(tmp_path):
         (path := tmp_path / "schedule.toml").write_text(template.format(*times))
         scripts.append(read_script(str(path), Bounds(("n1",), 100)))
     assert scripts[0] == scripts[1]
+
+
+def test_none_removes_the_bug_that_a_file_names():
+    options = {"cluster": "sim", "bug": "forget-vote"}
+    assert [plan_with(options, given)[0].experiment.bug for given in ({}, {"bug": "none"})] == ["forget-vote", None]

@@ -107,6 +107,12 @@ def test_a_failure_in_the_final_restart_is_not_put_down_to_the_last_scenario(tex
     assert "which passes and may not be needed" in Path("results/runs/small/reproducer.toml").read_text()
 
 
+def test_a_stall_is_marked_when_its_wait_has_ended(textbook):
+    arguments = "--scenario=short-log-campaigns", "--param=mistake=no-back-up", "--runs=1", "--json"
+    [play] = json.loads(command_output("run", *CLUSTER, *arguments)[1])["scenarios"]
+    assert (play["steps"][-1].get("is_violation"), play["steps"][-1]["time"]) == (True, play["stall"]["until"])
+
+
 def test_a_violation_about_a_snapshot_shows_the_snapshot(textbook):
     command_output(
         "run", *CLUSTER, "--scenario=short-stale-log-gets-snapshot", "--param=mistake=merge-snapshot", "--runs=1"

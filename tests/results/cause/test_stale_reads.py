@@ -9,6 +9,7 @@ import pytest
 
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.stale_reads import deposed_leader, new_leader
+from raftstorm.results.analysis.cause.verdict_json import with_causes
 from tests.results.cause.short_runs import hit
 from tests.results.cause.story import done, isolated, story, was
 
@@ -59,6 +60,14 @@ def test_a_lease_read_names_the_clock_fault_that_overlaps_it(begin: int, end: in
     reported = output(deposed_leader, evidence)
     assert reported is not None
     assert ("clock" in reported[1]) == is_named
+
+
+def test_an_invariant_that_a_cause_names_is_not_said_to_have_held() -> None:
+    evidence = story([WRITE, done(200, 210, "read", 6, index=9, read="lease")], {"n1": OLD, "n2": NEW})
+    anomaly = {"kind": "stale-read", "text": "stale", "operations": [each.invoked for each in evidence.operations]}
+    promises = [{"name": name, "outcome": "held"} for name in ("raft-invariants", "no-crashes")]
+    verdict = with_causes({"verdict": "invalid", "anomalies": [anomaly], "promises": promises}, evidence)
+    assert [each["outcome"] for each in verdict["promises"]] == ["violated", "held"]
 
 
 ELECTED = [was(0, "follower", 4, 9, 12, leader="n2"), was(150, "leader", 5, 9, 12), was(230, "leader", 5, 13)]
