@@ -2,11 +2,14 @@
 
 import json
 import shlex
+import tomllib
 from itertools import combinations, product
 from pathlib import Path
 
 import pytest
 
+from raftstorm.harness.shrink.replay.attempts import journal_of
+from raftstorm.results.storage.store import RunFolder
 from tests.command import command_output
 from tests.harness.search.real import planted_bugs
 from tests.sampling import slow_after
@@ -43,9 +46,10 @@ def test_only_the_fix_of_its_own_bug_passes_a_reproducer(case):
 
 def test_a_fix_that_a_reproducer_has_confirmed_is_confirmed_for_a_replay_and_a_search():
     bug = PLANTED[0]
-    for entry in search(bug, "--minutes=3", "--keep-going", "--seed=0", "--workload=set", "--nemesis=kill"):
-        assert is_gone(entry, "fixed")
-    [found_in, *_] = sorted(Path("results/explore").glob("*/runs/*"))
+    [entry, *_] = search(bug, "--minutes=3", "--keep-going", "--seed=0", "--workload=set", "--nemesis=kill")
+    assert is_gone(entry, "fixed")
+    journal = tomllib.loads(Path(entry["experiment"]).read_text())["reproduces"]["journal"]
+    found_in = next(run for run in Path("results/explore").glob("*/runs/t*") if journal_of(RunFolder(run)) == journal)
     replay = ("replay", str(found_in), "--system", planted_bugs.__file__, "--param=bugs=fixed", "--runs=1")
     out = command_output(*replay)[1]
     assert "An earlier command has confirmed that" in out, out
