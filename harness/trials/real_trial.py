@@ -28,6 +28,7 @@ from raftstorm.harness.options.loading import override
 from raftstorm.harness.options.plan import Plan
 from raftstorm.harness.options.plugin_selection import ALL, NONE
 from raftstorm.harness.progress import MAIN, Display, Progress
+from raftstorm.harness.provenance.fingerprint import fingerprint_of
 from raftstorm.harness.run import execute
 from raftstorm.harness.run.planning import prepare_plan
 from raftstorm.harness.schedules import Script, write_script
@@ -49,7 +50,7 @@ from raftstorm.results.analysis.likeness import (
 )
 from raftstorm.results.analysis.same_failure import sightings_in
 from raftstorm.results.storage.store import RunFolder, create, make_folder, write_atomically
-from raftstorm.results.storage.stored_verdict import decode_verdict
+from raftstorm.results.storage.stored_verdict import StoredVerdict, decode_verdict
 
 _UNAVAILABLE_KINDS: Final = "unavailable kinds of fault"
 """A key in the cache of a search."""
@@ -161,11 +162,7 @@ def _execute(trial: RealTrial, display: Display, cache: dict[str, Any]) -> Trial
         return _execute(_for_services(trial, error.__context__.services), display, cache)
 
     has_ended_early = early_end is not None and early_end.has_happened and not record.was_interrupted
-    if (
-        target
-        and has_ended_early
-        and not any(is_same(target, seen, Repeats.TEST) for seen in sightings_in(record.details))
-    ):
+    if target and has_ended_early and not _shows(target, record.details):
         # Another bug looks alike at first, as when a missing value comes back. So trials now run to their end.
         cache[repr(target)] = "looks like another"
         display.progress.is_out_of_time = False
@@ -275,6 +272,7 @@ def _classify(trial: RealTrial, verdict: Mapping[str, Any], folder: RunFolder) -
         reach=reach,
         scenarios=tuple(play.brief for play in plays),
         witness=witness_of(decoded, folder) if trial.is_for_shrinker else None,
+        fingerprint=fingerprint_of(folder.info()) if trial.is_for_shrinker else None,
     )
 
 
@@ -316,3 +314,7 @@ def _why_unknown(verdict: Mapping[str, Any], results: Sequence[Result]) -> tuple
     cut_off.update(kind for each in results for kind in each.details.get(Obstacle.UNSUPPORTED.value, ()))
     others = [each for each in results if not (missing := shortfalls([each])) or not cut_off.issuperset(missing)]
     return unknown_reasons(others), {name: count for name, count in shortfalls(others).items() if name not in cut_off}
+
+
+def _shows(target: ObservedFailure, verdict: StoredVerdict) -> bool:
+    return any(is_same(target, seen, Repeats.TEST) for seen in sightings_in(verdict))

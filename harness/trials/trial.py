@@ -30,6 +30,7 @@ from raftstorm.harness.checking.verdict_json import serialize_anomalies
 from raftstorm.harness.errors import BadInput, RaftstormError
 from raftstorm.harness.options.experiment import Experiment, run_command
 from raftstorm.harness.options.plan import Plan, create_plan
+from raftstorm.harness.provenance.fingerprint import Fingerprint
 from raftstorm.harness.run.in_memory_check import check_simulated, explained
 from raftstorm.harness.schedules import Script
 from raftstorm.harness.trials.reach import Reach
@@ -216,6 +217,8 @@ class Outcome(msgspec.Struct, frozen=True, kw_only=True):
     """The figures of a run on real nodes."""
     witness: Witness | None = None
     """What a trial of a reduced schedule has done. Its directory is not kept if it passes."""
+    fingerprint: Fingerprint | None = None
+    """The test and the build of such a trial."""
     scenarios: tuple[Play, ...] = ()
 
     @property

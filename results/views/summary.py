@@ -45,7 +45,7 @@ from raftstorm.results.storage.untrusted_values import mapping, plain
 from raftstorm.results.views import availability_text, checklist
 from raftstorm.results.views.formatting import SYMBOLS
 from raftstorm.results.views.guarantee_text import guarantees
-from raftstorm.results.views.headline import headlines
+from raftstorm.results.views.headline import Headline, headlines
 from raftstorm.results.views.isolation_text import isolation_lines
 from raftstorm.results.views.summary_tables import tables
 
@@ -170,30 +170,32 @@ def _findings(verdict: StoredVerdict, *, verbose: bool = False) -> Iterator[Fiel
         yield from _checker_problems(verdict)
     most = len(failures) if verdict.runs else MAX_FAILURES  # each cluster of a list has ended at its own
     for rank, failure in enumerate(failures[:most]):
-        is_first = rank == 0
-        yield Field("Anomaly", failure.sentence, _Priority.ESSENTIAL if is_first else _Priority.VERY_HIGH)
-        if failure.proof and (verbose or (is_first and not verdict.source)):  # a file's anomalies are explained below
-            yield Field("Proof", failure.proof, _Priority.LOW)
-        if failure.limit:
-            yield Field("By design?", failure.limit, _Priority.ESSENTIAL if is_first else _Priority.VERY_HIGH)
-        for label, text in (("Cause", failure.cause_text), ("Context", failure.context_text)):
-            if text and not verdict.source:  # a history file alone never reveals a cause
-                yield Field(label, text, _Priority.ESSENTIAL if is_first else _Priority.LOW)
-        if failure.forms:
-            yield Field(
-                "Forms used", ", ".join(failure.forms), _Priority.ESSENTIAL if is_first else _Priority.VERY_HIGH
-            )
-        if is_first or verbose:
-            yield from (Field("Caveat", f"{caveat}.") for caveat in failure.caveats)
-            yield from _list("Events", [plain(event.as_event(), 4000) for event in failure.events])
-        if verbose:
-            yield from _list("Requests", failure.requests)
-            yield from _list("Details", [*filter(None, (failure.details_text, *failure.limitations, *failure.frames))])
+        yield from _failure_fields(failure, is_first=rank == 0, is_file=bool(verdict.source), verbose=verbose)
     if len(failures) > most:
         yield Field("", f"and {plural(len(failures) - most, 'more failure')}")
     shown = {name for failure in failures[:most] for name in failure.forms}
     if others := forms_by_use(forms for forms in map(forms_of, verdict.anomalies) if shown.isdisjoint(forms)):
         yield Field("Other forms", f"further anomalies used {list_names(others)}", _Priority.VERY_HIGH)
+
+
+def _failure_fields(failure: Headline, *, is_first: bool, is_file: bool, verbose: bool) -> Iterator[Field]:
+    priority = _Priority.ESSENTIAL if is_first else _Priority.VERY_HIGH
+    yield Field("Anomaly", failure.sentence, priority)
+    if failure.proof and (verbose or is_first):
+        yield Field("Proof", failure.proof, _Priority.LOW)
+    if failure.limit:
+        yield Field("By design?", failure.limit, priority)
+    for label, text in (("Cause", failure.cause_text), ("Context", failure.context_text)):
+        if text and not is_file:  # a history file alone never reveals a cause
+            yield Field(label, text, _Priority.ESSENTIAL if is_first else _Priority.LOW)
+    if failure.forms:
+        yield Field("Forms used", ", ".join(failure.forms), priority)
+    if is_first or verbose:
+        yield from (Field("Caveat", f"{caveat}.") for caveat in failure.caveats)
+        yield from _list("Events", [plain(event.as_event(), 4000) for event in failure.events])
+    if verbose:
+        yield from _list("Requests", failure.requests)
+        yield from _list("Details", [*filter(None, (failure.details_text, *failure.limitations, *failure.frames))])
 
 
 def _checker_problems(verdict: StoredVerdict) -> Iterator[Field]:

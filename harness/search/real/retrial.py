@@ -9,7 +9,6 @@ from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from itertools import count
-from pathlib import Path
 from typing import Any, Final
 
 import msgspec
@@ -31,10 +30,10 @@ from raftstorm.harness.shrink.real.settings import settings_of
 from raftstorm.harness.shrink.real.trials import NOT_IN_REPRODUCER, FinishedTrial, Target, copy_as_run, keep_as_test
 from raftstorm.harness.shrink.replay.attempts import journal_name, remember
 from raftstorm.harness.shrink.replay.confirmation import (
+    Attempt,
     Baseline,
     Conclusion,
     answer,
-    attempt_of,
     baseline_of,
     stored_baseline,
 )
@@ -42,6 +41,7 @@ from raftstorm.harness.shrink.replay.planning import stored_schedule
 from raftstorm.harness.trials.real_trial import RealTrial
 from raftstorm.harness.trials.real_trials import RealTrials
 from raftstorm.harness.trials.space import SearchSpace
+from raftstorm.harness.trials.trial import Outcome, groups_of
 from raftstorm.results.analysis.expected_patterns import matching_pattern
 from raftstorm.results.analysis.fix_evidence import Fix, Witness, missing_evidence
 from raftstorm.results.analysis.sent_requests import describe_forms
@@ -154,7 +154,7 @@ class Retrial:
             ):
                 trial = FinishedTrial(number, schedule, path, outcome, target.reproductions(outcome))
                 self.progress.echo(f"the last search's reproducer for {short.sighting.title}: {trial.result}")
-                fix = self._record(baseline, path)
+                fix = self._record(baseline, outcome)
                 if outcome.verdict is Verdict.INVALID:
                     copy_as_run(trial, self.store.run_path(outcome))
                     with self.store.journal as journal:
@@ -173,12 +173,14 @@ class Retrial:
                 break
         return passed, fix
 
-    def _record(self, baseline: Baseline, trial: Path) -> Fix | None:
+    def _record(self, baseline: Baseline, outcome: Outcome) -> Fix | None:
         """Adds a trial to the reproducer's journal. Returns the evidence if its failure is now known to be gone."""
-        verdict = RunFolder(trial).verdict() if trial.exists() else None
-        if verdict is None:
+        if outcome.witness is None or outcome.fingerprint is None:
             return None
-        attempts = [attempt_of(verdict | {"run": str(trial)})]
+        groups = groups_of((*outcome.findings, *outcome.expected))
+        sightings = [each.sighting for group in groups for each in group.evidence]
+        done = msgspec.structs.asdict(outcome.witness)
+        attempts = [Attempt(**done, fingerprint=outcome.fingerprint, sightings=sightings)]
         result = answer(baseline, attempts, remember(attempts, [baseline], self.store.folder.parent))
         return Fix(baseline.sighting, result.before, result.after) if result.conclusion is Conclusion.GONE else None
 

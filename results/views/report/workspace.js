@@ -29,5 +29,9 @@ const Workspace = (() => {
   document.documentElement.classList.add("workspace");
   document.addEventListener("reveal", ({ target }) => { if (target.closest(".panel")) showPanel(target.closest(".panel")); });
   showPanel(panels[0]);
+  // The page itself does not scroll, so its keys go to the panel.
+  document.addEventListener("keydown", ({ key, target }) => {
+    if (key.startsWith("Page") && target === document.body) document.getElementById("panels").focus({ preventScroll: true });
+  });
   return { highlight, scrollToSelected, isTiled };
 })();

@@ -77,10 +77,11 @@ def test_a_late_visitor_sees_the_last_hour(page: Page, tmp_path: Path) -> None:
 
 def test_page_down_scrolls_a_new_page(page: Page, server: Served) -> None:
     page.goto(f"{server.url}runs/stale/")
-    heading = page.frame_locator("#report").locator("h1")
-    expect(heading).to_be_in_viewport()
+    page.set_viewport_size({"width": 1440, "height": 700})
+    panels = page.frame_locator("#report").locator("#panels")
+    expect(panels).to_have_js_property("scrollTop", 0)
     page.keyboard.press("PageDown")
-    expect(heading).not_to_be_in_viewport()
+    expect(panels).not_to_have_js_property("scrollTop", 0)
 
 
 def test_compare_draws_every_overlapping_fault(page: Page, server: Served) -> None:

@@ -56,7 +56,7 @@ def test_a_fix_that_a_reproducer_has_confirmed_is_confirmed_for_a_replay_and_a_s
     again = command_output(
         "explore", *OPTIONS[:-1], "--param=bugs=fixed", "--minutes=1", "--workload=set", "--nemesis=kill"
     )[1]
-    assert "gone: its reproducer failed in" in " ".join(again.split())
+    assert "gone: its reproducer failed in" in " ".join(again.split()), again
 
 
 @pytest.mark.slow
