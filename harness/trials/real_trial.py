@@ -169,8 +169,7 @@ def _execute(trial: RealTrial, display: Display, cache: dict[str, Any]) -> Trial
         return _execute(trial, display, cache)
     outcome = _classify(trial, record.content, folder)
     # A run that has overrun the time limit may have met a slow recovery, so it is kept even without a verdict.
-    is_of_use = outcome.reach is not None and (outcome.verdict is Verdict.VALID or display.progress.is_out_of_time)
-    if record.was_interrupted and outcome.verdict is not Verdict.INVALID and not is_of_use:
+    if record.was_interrupted and not _is_of_use(outcome, is_out_of_time=display.progress.is_out_of_time):
         folder.discard()
         return TrialResult(None)
 
@@ -314,6 +313,12 @@ def _why_unknown(verdict: Mapping[str, Any], results: Sequence[Result]) -> tuple
     cut_off.update(kind for each in results for kind in each.details.get(Obstacle.UNSUPPORTED.value, ()))
     others = [each for each in results if not (missing := shortfalls([each])) or not cut_off.issuperset(missing)]
     return unknown_reasons(others), {name: count for name, count in shortfalls(others).items() if name not in cut_off}
+
+
+def _is_of_use(interrupted: Outcome, *, is_out_of_time: bool) -> bool:
+    if interrupted.verdict is Verdict.INVALID:
+        return True
+    return interrupted.reach is not None and (interrupted.verdict is Verdict.VALID or is_out_of_time)
 
 
 def _shows(target: ObservedFailure, verdict: StoredVerdict) -> bool:
