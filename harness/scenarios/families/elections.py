@@ -72,7 +72,9 @@ async def _ask_for_votes(stage: Stage, candidate: str, leader: str, how_its_log_
 def _require_refusal(stage: Stage, asking: Poll, before: Poll) -> None:
     """A vote request raises the voter's term to the candidate's. A refused pre-vote leaves the candidate's as it is."""
     candidate, voter = asking.node, before.node
-    is_behind = asking.campaigns and asking.reached < before.reached
+    # A restart may have reset the voter's commit index.
+    committed = max(poll.reached for poll in stage.polls if poll.node == voter and poll.polled <= before.polled)
+    is_behind = asking.campaigns and asking.reached < committed
     stage.require(is_behind and stage[voter].term > before.term, f"no candidate with an older log asked {voter}")
 
     later = stage.after(asking)
