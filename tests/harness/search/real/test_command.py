@@ -178,7 +178,7 @@ def test_a_search_runs_beside_another_with_the_same_seed(capsys):
 @pytest.mark.virtual_time
 def test_clusters_with_fixed_addresses_run_one_at_a_time(capsys, monkeypatch):
     jobs = []
-    monkeypatch.setattr(RealSession, "_explore", lambda session, *_: jobs.append(session.jobs))
+    monkeypatch.setattr(RealSession, "_explore", lambda session, *_: jobs.append(session.clusters.limit.jobs))
     for is_fixed in (False, True):
         monkeypatch.setattr(LocalBackend, "has_fixed_addresses", is_fixed)
         invoke(capsys, "explore", "raftstorm.toml", "--jobs=2", f"--name={is_fixed}")
