@@ -95,7 +95,7 @@ def passes_in_next_search(schedule, failing, clean):
     progress = Mock(interrupted=lambda: False, now_s=lambda: 0, budget_s=60)
     retrial = Retrial(space, Mock(folder=clean.path), Mock(run=lambda *_: [(None, outcome)]), progress)
     retrial._template = lambda _: RealTrial(Experiment(), {}, 0, {"time-limit": 1}, Script())
-    return retrial._retry(schedule, failing)
+    return retrial._retry(schedule, failing)[0]
 
 
 def test_a_loss_that_no_operation_shows_needs_every_form_of_its_run(tmp_path):
