@@ -120,6 +120,7 @@ def test_a_loss_that_no_operation_shows_needs_every_form_of_its_run(tmp_path):
         ("lost/power", {"promise": "not checked"}, 'the promise "it" was not checked'),
     ],
 )
+@pytest.mark.usefixtures("in_tmp_path")
 def test_replays_searches_and_nights_agree(failure, change, obstacle, tmp_path):
     failing, clean = stored_run(tmp_path / "failing", failure), stored_run(tmp_path / "clean", **change)
     [sighting] = sightings_in(failing.stored_verdict())
