@@ -639,9 +639,11 @@ class Stage:
         try:
             await self._faults.undo(*faults, seconds=self._restart_s)
         except NotReached:
-            if is_lone_start:
-                self._cluster.starts_alone = False
-            raise
+            if not is_lone_start:
+                raise
+            self._cluster.starts_alone = False  # the next attempt may do without
+            text = f"{names(crashed)} reported no status after a restart without a majority"
+            raise NotReached(text, advice=LACKS[LONE_START].remedy) from None
         for fault in faults:
             self._after_undo(fault)
 

@@ -30,7 +30,8 @@ async def _hand_over(stage: Stage, old_leader: str, target: str, errors: list[st
 def _require_working_method(target: str, errors: list[str]) -> None:
     if errors and all(errors):
         reason = f"a transfer to {target} failed ({errors[-1]})"
-        raise Unsupported("a transfer_leadership() that works", "Correct that method of your client.", because=reason)
+        remedy = "Check that method of your client. After a timeout, play it again on an idle machine."
+        raise Unsupported("a transfer_leadership() that works", remedy, because=reason)
 
 
 @scenario("Definite failures", needs=["transfer", "packets", "reads"])

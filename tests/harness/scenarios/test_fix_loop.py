@@ -129,7 +129,7 @@ def test_a_night_has_a_test_case_for_each_scenario(expected, result):
     """)
     code, out, error = command_output("nightly", "night.toml")
     assert code == (0 if expected else 1), out + error
-    assert "in the cell raft: 1 passed; 1 violated (figure-8); 1 not reached (late-acknowledgement)." in out
+    assert "in the cell raft: 1 passed; 1 violated (figure-8); 1 skipped." in out
     [failure] = json.loads(next(Path().glob("**/night.json")).read_text())["found"]
     assert (failure["seen"], failure["of"]) == (1, 1)  # the run of the other scenarios could not show it
     cases = ElementTree.parse(next(Path().glob("**/junit.xml"))).iter("testcase")
