@@ -141,7 +141,8 @@ def sample(scenario, seed):
     variations = [name for name, share in CHOICES.items() if rng.random() < share] + [*map(rng.choice, ALTERNATIVES)]
     left_out = [name for name in (*OPTIONAL, rng.choice(("commit", "applied"))) if rng.random() < 0.25]
     variations += ["retransmits"] * (seed % 2)
-    nodes = 5 if "five nodes" in SCENARIOS[scenario].needs or rng.random() < 0.3 else 3
+    needs_five = scenario in SCENARIOS and "five nodes" in SCENARIOS[scenario].needs
+    nodes = 5 if needs_five or rng.random() < 0.3 else 3
     variations += [name for name in ("forwards", "one-connection") if rng.random() < 0.25]
     variations += member_variations(rng) if scenario in MEMBER_CLAIMS else []
     if scenario in WITH_CLOCKS and rng.random() < 0.6:

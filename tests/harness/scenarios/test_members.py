@@ -16,7 +16,7 @@ from raftstorm.harness.scenarios.player import ScenarioPlayer
 from raftstorm.harness.scenarios.requests import Requests
 from raftstorm.harness.scenarios.stage import Stage
 from tests.command import command_output
-from tests.harness.scenarios import simulated, varied_raft
+from tests.harness.scenarios import varied_raft
 from tests.harness.scenarios.library_raft import LibraryRaft
 from tests.harness.scenarios.matrix import options, play
 from tests.harness.scenarios.member_matrix import MEMBER_CLAIMS
@@ -49,14 +49,6 @@ def test_each_way_to_change_members_passes(case):
 def test_requests_without_any_effect_do_not_pass(scenario, monkeypatch):
     monkeypatch.setattr(MemberRaft, "_change", lambda *arguments: None)
     assert play(scenario, 1, "none", (3, ["on-append"], [])).outcome is Ending.NOT_REACHED
-
-
-@pytest.mark.heavy
-@pytest.mark.parametrize(
-    ("scenario", "bug"), [("two-changes-at-once",) * 2, ("removed-node-keeps-running", "count-removed")]
-)
-def test_a_scenario_exposes_a_bug_of_the_bundled_node(scenario, bug):
-    assert [each.outcome for each in simulated.play(scenario, bug=bug)] == [Ending.VIOLATED]
 
 
 def run(*arguments, mistake="none", variations=("joint",)):

@@ -98,6 +98,24 @@ def test_it_is_reached_on_the_correct_node_and_exposes_a_bug(scenario):
 
 
 @pytest.mark.heavy
+@pytest.mark.parametrize(
+    ("scenario", "bug"),
+    [
+        ("crash-after-vote", "forget-term"),
+        ("long-stale-log", "no-previous-check"),
+        ("crash-after-commit", "never-sync"),
+        ("two-changes-at-once", "two-changes-at-once"),
+        ("removed-node-keeps-running", "count-removed"),
+        ("learner-gets-entry", "count-learners"),
+        ("change-survives-restart", "restart-with-old-members"),
+        ("promoted-node-votes", "learners-ignore-candidates"),
+    ],
+)
+def test_it_exposes_a_further_bug(scenario, bug):
+    assert [each.outcome for each in play(scenario, bug=bug)] == [Ending.VIOLATED]
+
+
+@pytest.mark.heavy
 @sizes("seeds", 1, slow=15)
 @pytest.mark.parametrize("nodes", [3, 5])
 def test_the_correct_node_passes_one_after_another(nodes, seeds):
