@@ -3,12 +3,14 @@
 import json
 from math import inf
 from pathlib import Path
+from string import ascii_letters
 
 import pytest
 
 from benchmarks.raft_invariants.textbook import Raft
 from raftstorm.client import Definite
 from raftstorm.harness.nemesis.catch_up import Lag, wait_caught_up
+from raftstorm.harness.scenarios.requests import FIRST_KEY
 from raftstorm.harness.systems.custom.program_client import _on_harness_loop
 from raftstorm.harness.world.virtual import VirtualWorld
 from tests.command import command_output
@@ -121,7 +123,7 @@ class TestTextbookServers:
         @_on_harness_loop
         async def write(client, key, value):
             raft = client.node.control.memory["server"].raft
-            if raft.role == "leader" and raft.term > 1 and key.startswith("r500"):
+            if raft.role == "leader" and raft.term > 1 and int(key.lstrip(ascii_letters)) >= FIRST_KEY:
                 raise Definite("transfer in progress")
             await client.call("write", key=key, value=value)
 
