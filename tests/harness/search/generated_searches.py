@@ -153,7 +153,7 @@ def end_search(store, capsys):
     explorer = Explorer(experiment, store, keep_going=True)
     for outcome in store.journal.read():
         explorer.totals.add(outcome)
-    session = RealSession(experiment, store, explorer, SimpleNamespace(scenarios=()), None, None, is_remote=False)
+    session = RealSession(experiment, store, explorer, SimpleNamespace(scenarios=()), None, None)
     session.verbose = True
     with pytest.raises(click.exceptions.Exit) as ended:
         _report(session, as_json=True)

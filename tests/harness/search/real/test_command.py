@@ -131,7 +131,6 @@ def test_a_fault_and_a_workload_from_a_file_reach_the_worker_also_after_resuming
 @pytest.mark.processes
 def test_a_run_does_without_the_clock_faults_that_its_server_cannot_get(monkeypatch):
     monkeypatch.setattr(deploy, "why_clock_is_fixed", AsyncMock(return_value="it was adopted"))
-    monkeypatch.setattr(os, "setpgid", lambda *_: None)
     space, _ = read_space(load_file("raftstorm.toml") | {"nemesis": ["all"], "time-limit": 120})
     if "clock" not in space.kinds:
         pytest.skip("this machine has no clock faults")

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
 import re
 import shlex
 import shutil
@@ -415,8 +414,7 @@ def test_pytest_shows_the_summary_of_a_failing_run_instead_of_its_log():
 
 
 @pytest.mark.processes
-def test_a_long_trial_ends_once_it_has_failed(monkeypatch):
-    monkeypatch.setattr(os, "setpgid", lambda *_: None)
+def test_a_long_trial_ends_once_it_has_failed():
     options = {"system": "system.py", "cluster": "local", "nodes": 1, "param": ["bug=true"], "time-limit": 120}
     experiment = Experiment(system="system.py", schedule="story.toml", seed=1, name=RUN_NAME)
     lost = ObservedFailure(Failure("", "set", "set-full", "lost"))

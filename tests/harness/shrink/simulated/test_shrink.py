@@ -257,7 +257,8 @@ def test_runs_that_cannot_be_shrunk(capsys: pytest.CaptureFixture[str], monkeypa
     assert command("shrink", "other", "--jobs", "1") == 3
     assert "does not fail" in capsys.readouterr().err
     monkeypatch.setattr(
-        "raftstorm.harness.cli.shrink.capture_failing_run", lambda plan: FailingRun(scripted(), FAILURES, 0.5, None)
+        "raftstorm.harness.shrink.simulated.shrunk_run.capture_failing_run",
+        lambda plan: FailingRun(scripted(), FAILURES, 0.5, None),
     )
     monkeypatch.setattr("raftstorm.harness.shrink.simulated.search.TIMING_ATTEMPTS", 1)
     assert command("shrink", "other", "--jobs", "1") == 2

@@ -128,7 +128,7 @@ def test_time_travel_replays_requests_into_a_new_process(tmp_path: Path) -> None
 
 @pytest.mark.parametrize(("mode", "text"), [("minimal", "agree in all"), ("unseeded", "differ at step")])
 def test_doctor_checks_determinism(mode: str, text: str, capsys: pytest.CaptureFixture[str], monkeypatch) -> None:
-    if mode == "unseeded":  # the scenarios would repeat until each feature has been exercised by chance
-        monkeypatch.setattr(conformance, "_SCENARIOS", ())
+    if mode == "unseeded":  # the cases would repeat until each feature has been exercised by chance
+        monkeypatch.setattr(conformance, "_CASES", ())
     assert (command("doctor", "--node-command", adapter(mode)) == 0) == (mode == "minimal")
     assert text in capsys.readouterr().out
