@@ -25,6 +25,7 @@ from raftstorm.harness.batch.machine_load import CpuMeter, CpuUse
 from raftstorm.harness.errors import BadInput, CannotRun, OutOfCapacity, PluginError, RaftstormError
 from raftstorm.harness.progress import Display, Progress, start_stopwatch
 from raftstorm.results.storage.errors import StoreError
+from raftstorm.results.storage.masking import mask
 from raftstorm.results.storage.store import write_atomically
 
 POLL_S: Final = 0.2
@@ -110,7 +111,7 @@ class _RecordingDisplay:
 
     def echo(self, text: str) -> None:
         if self.progress.is_news(text):
-            self.notices.append(str(text))
+            self.notices.append(mask(str(text)))  # the pool may not know this process's secrets
 
     def status(self) -> TaskStatus:
         return TaskStatus(self.progress.phase, [*self.notices], self.progress.is_building, self.progress.detail)

@@ -64,7 +64,9 @@ class SeriesRun:
             plan, experiment=self.experiment, script=self.script, cluster_name=self.cluster_name, share=self.share
         )
         make_folder(self.folder.path / "nodes")  # an attempt for which there was no room has removed it
-        echo_detail(output, f"run {self.folder.name}, seed {self.experiment.seed}, in {self.folder.path}")
+        whole = self.folder.whole  # the only part of a list is moved there
+        cluster = "" if whole == self.folder else f", cluster {self.folder.name}"
+        echo_detail(output, f"run {whole.name}{cluster}, seed {self.experiment.seed}, in {whole.path}")
         try:
             return execute.execute_run(own, self.folder, output, keep_data=True)
         except BaseException:
@@ -74,7 +76,7 @@ class SeriesRun:
 
 def _execute_in_worker(run: SeriesRun, output: Display) -> RunRecord:
     plan, _ = run.planner()
-    return run.execute(plan, output)
+    return run.execute(plan, output).masked()
 
 
 @dataclass

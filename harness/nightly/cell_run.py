@@ -33,6 +33,7 @@ from raftstorm.harness.trials.trial import store_simulation
 from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome
 from raftstorm.results.storage.comments import remove_unless_commented
 from raftstorm.results.storage.errors import StoreError
+from raftstorm.results.storage.masking import mask
 from raftstorm.results.storage.store import RunFolder, make_folder
 
 
@@ -61,10 +62,12 @@ def simulate_run(run: PlannedRun) -> RunResult:
 
 def _unexpected_error_entry(run: PlannedRun, error: Exception) -> JournalEntry:
     if isinstance(error, RaftstormError):
-        return error_entry(run, str(error))
-    if plugins.raised_by_plugin(error):
-        return error_entry(run, f"a plug-in raised {plugins.describe(error)}")
-    return error_entry(run, f"internal error: {traceback.format_exc(limit=-3).strip()}")
+        reason = str(error)
+    elif plugins.raised_by_plugin(error):
+        reason = f"a plug-in raised {plugins.describe(error)}"
+    else:
+        reason = f"internal error: {traceback.format_exc(limit=-3).strip()}"
+    return error_entry(run, mask(reason))
 
 
 def _finish(run: PlannedRun, result: RunResult, started_s: float) -> RunResult:
@@ -92,14 +95,15 @@ def _execute_stored(run: PlannedRun, display: Display) -> RunResult:
                 plan, planner, {}, jobs=1, combines_clusters=False, create_display=lambda _: nullcontext(display)
             )
             runs.execute()
-        except OutOfCapacity:
-            raise
         except RaftstormError as error:
-            has_failure = runs is not None and any(record.verdict is Verdict.INVALID for record in runs.records)
+            finished = runs.records if runs else []
+            if isinstance(error, OutOfCapacity) and not finished:
+                raise
+            has_failure = any(record.verdict is Verdict.INVALID for record in finished)
             if not has_failure:  # otherwise it is only a run of the remaining scenarios that went wrong
                 return RunResult(entry_without_verdict(run, error, was_overloaded=was_overloaded()))
     assert runs is not None
-    first, *further = runs.records
+    first, *further = (record.masked() for record in runs.records)
     entries = [_further_entry(run, position, record) for position, record in enumerate(further, start=1)]
     if not run.keep_failing or run.schedule:
         entries = []

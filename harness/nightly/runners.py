@@ -60,9 +60,11 @@ class Runners:
         for run, result in batch:
             if result.was_interrupted and not (result.entry.failures or result.further):
                 continue
-            yield run, with_local_paths(run, result.entry)
+            further = []
             if result.further and not (run.search and run.search.is_for_bisection):
-                yield from _unpack_further_runs(run, result.further)
+                further = [*_unpack_further_runs(run, result.further)]  # first, since the caller may remove `run`
+            yield run, with_local_paths(run, result.entry)
+            yield from further
 
     def _run_real(self, runs: Iterable[PlannedRun]) -> Iterator[tuple[PlannedRun, RunResult]]:
         for run, result in self._real.run(map(self._on_start, runs), self._tick):

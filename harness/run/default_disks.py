@@ -1,6 +1,6 @@
 """Faulty disks that a run has only by default, and does without if its servers cannot use them.
 
-A plan has names instead of a keyword such as "usual", and so has the command that a night starts for it. Faults
+A plan has names instead of a keyword such as "usual", and so have the options that a night plans from. Faults
 therefore count as the default ones if they are exactly what a keyword stands for.
 """
 

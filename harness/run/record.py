@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
+import msgspec
+
 from raftstorm.checkers.verdict import Verdict
+from raftstorm.results.storage.masking import mask
+from raftstorm.results.storage.sanitize import to_json
 from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.stored_verdict import StoredVerdict, decode_verdict
 
@@ -31,3 +35,8 @@ class RunRecord:
     def folder(self) -> RunFolder | None:
         """It is None for a simulation that could not be stored."""
         return RunFolder(Path(self.content["run"])) if self.content["run"] else None
+
+    def masked(self) -> RunRecord:
+        """Returns the record for another process, which does not know the secrets that this one has come across."""
+        content = msgspec.json.decode(mask(to_json(self.content)))
+        return replace(self, content=content | {"run": self.content["run"]})
