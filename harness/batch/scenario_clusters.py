@@ -17,7 +17,7 @@ from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.batch.cluster_pool import ClusterPool
 from raftstorm.harness.batch.machine_load import ClusterLimit
 from raftstorm.harness.batch.series import Series, SeriesRun
-from raftstorm.harness.checking.stored_list import begin_list, save_list, unwrap_only_part
+from raftstorm.harness.checking.stored_list import begin_list, is_one_run, save_list, unwrap_only_part
 from raftstorm.harness.checking.time_budgets import available_cpus
 from raftstorm.harness.errors import RaftstormError, warning
 from raftstorm.harness.options.plan import Share
@@ -57,8 +57,8 @@ def _combine(whole: SeriesRun, records: Sequence[RunRecord]) -> RunRecord:
     try:
         if reason is not None:
             raise StoreError(reason)
-        is_single = len(whole.folder.parts()) == 1 and not whole.experiment.keep  # kept servers still use their files
-        content = unwrap_only_part(whole.folder) if is_single else save_list(whole.folder)
+        may_move = not whole.experiment.keep  # kept servers still use their files
+        content = unwrap_only_part(whole.folder) if may_move and is_one_run(whole.folder) else save_list(whole.folder)
     except StoreError as error:  # a full disk must not cost a violation
         invalid = (record.content for record in records if record.verdict is Verdict.INVALID)
         content = next(invalid, records[0].content | {"verdict": Verdict.UNKNOWN.value}) | {"not_kept": str(error)}

@@ -53,6 +53,14 @@ def _description(folder: RunFolder, first: RunFolder) -> dict[str, Any]:
     return run | {"name": folder.name, "seed": own["seed"], "options": options}
 
 
+def is_one_run(folder: RunFolder) -> bool:
+    """Returns True if a list has one part, whose verdict holds for all of it. Raises StoreError.
+
+    That part may have left scenarios to a cluster that never started."""
+    parts = folder.parts()
+    return len(parts) == 1 and read_part(parts[0]).verdict.get("verdict") == list_verdict(folder)["verdict"]
+
+
 def unwrap_only_part(folder: RunFolder) -> dict[str, Any]:
     """Turns a list that one cluster has played into an ordinary run, and returns its verdict. Raises StoreError."""
     [part] = folder.parts()

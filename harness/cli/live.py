@@ -138,6 +138,7 @@ def _show_screen(folder: Path, background_run: BackgroundRun | None) -> Mapping[
 def reopen_options(run: str, options: Mapping[str, Any]) -> dict[str, Any]:
     """Returns the options that reopen a stored run. Raises BadInput or StoreError."""
     folder = find(Path(options.get("results", DEFAULT_ROOT)), run)
+    folder.require_one_history()
     if others := sorted(options.keys() - REOPEN_OPTIONS - {"cluster"}):
         raise BadInput(f"{folder.name} is replayed with its recorded options: remove --{others[0]}.")
     # Only the seed of this request is used, so its new directory and its command do not matter.

@@ -13,7 +13,7 @@ import msgspec
 
 from raftstorm.harness.control_socket.protocol import encode_request
 from raftstorm.harness.errors import BadInput, CannotRun
-from raftstorm.results.storage.store import list_runs
+from raftstorm.results.storage.store import RunFolder, list_runs
 from raftstorm.socket_address import SOCKET_NAME, socket_path
 
 RESPONSE_TIMEOUT_S: Final = 60.0
@@ -109,8 +109,13 @@ class ControlClient:
 
 def active_runs(results: Path) -> list[Path]:
     """Returns the directories of runs in progress, oldest first, and removes sockets left by killed runs."""
+    return [path for run in list_runs(results) for path in _active_in(run)]
+
+
+def _active_in(result: RunFolder) -> list[Path]:
+    """Each cluster of a list of scenarios has a socket of its own."""
     found = []
-    for run in list_runs(results):
+    for run in result.parts() or [result]:
         if (run.path / SOCKET_NAME).exists():
             try:
                 ControlClient(run.path).close()
@@ -123,16 +128,17 @@ def active_runs(results: Path) -> list[Path]:
 
 def select_run(results: Path, run: str | None) -> Path:
     """Returns the named run, or else the only run in progress. Raises BadInput."""
-    if run is not None:
+    if run is None:
+        runs = active_runs(results)
+    else:
         folder = next((path for path in (Path(run), results / run) if path.is_dir()), None)
         if folder is None:
             raise BadInput(f"There is no run {run!r} in {results}.")
-        return folder.resolve()
-    runs = active_runs(results)
+        named = RunFolder(folder.resolve())
+        runs = (_active_in(named) if named.is_list else []) or [named.path]
     if not runs:
         raise BadInput(f"No run in {results} is running: start one with `raftstorm live` or `raftstorm run`.")
     if len(runs) > 1:
-        raise BadInput(
-            f"{len(runs)} runs are in progress. Choose one with --run: {', '.join(path.name for path in runs)}."
-        )
+        names = (str(path.relative_to(RunFolder(path).whole.path.parent)) for path in runs)
+        raise BadInput(f"{len(runs)} runs are in progress. Choose one with --run: {', '.join(names)}.")
     return runs[0]

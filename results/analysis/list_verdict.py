@@ -54,9 +54,11 @@ def list_verdict(folder: RunFolder, unsaved: Mapping[RunFolder, Json] | None = N
     checkers = _checkers(verdicts, plays) + _incompleteness(parts, plays)
     decisive = [each for each in verdicts if not lacks_only_scenarios(each)]
     verdict = merge(Verdict(each["verdict"]) for each in (*decisive, *checkers))
+    caveat = next(filter(None, (each.get("caveat") for each in verdicts)), None)
     return with_failures(
         {
             "verdict": verdict.value,
+            **({"caveat": caveat} if caveat and verdict is Verdict.VALID else {}),
             **_findings(checked),
             "checkers": checkers,
             "promises": _promises(verdicts),

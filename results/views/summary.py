@@ -133,7 +133,8 @@ def _leading_fields(verdict: StoredVerdict, run: RunInfo, *, verbose: bool) -> l
     if verdict.scenarios:
         clusters = f", on {plural(len(verdict.runs), 'cluster')}" if verdict.runs else ""
         fields.append(Field("Scenarios", plain(tally(verdict.scenarios), 2000) + clusters))
-    if verdict.scenarios and verdict.anomalies and not violated_in(verdict.scenarios):
+    has_seen_one = violated_in(verdict.scenarios) or any(play.broken or play.tolerated for play in verdict.scenarios)
+    if verdict.scenarios and verdict.anomalies and not has_seen_one:
         fields.append(Field("Note", OUTSIDE_SCENARIOS))
     fields += _findings(verdict, verbose=verbose)
     for play in suspected_in(verdict.scenarios):

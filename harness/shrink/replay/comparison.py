@@ -164,6 +164,8 @@ def _recurrence(group: FailureGroup, replayed: Sequence[Sequence[FailureGroup]],
 
 def _are_identical(recorded: RunFolder, recorded_run: RunInfo, replays: Sequence[RunFolder]) -> bool | None:
     """Compares simulations. Returns None unless all runs are simulations that came to their end."""
+    if any(folder.is_list for folder in (recorded, *replays)):  # its digest is only that of its first cluster
+        return None
     digests = [_digest(run) for run in (recorded_run, *(replay.info() for replay in replays))]
     if not replays or None in digests:
         return None

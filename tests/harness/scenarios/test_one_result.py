@@ -5,13 +5,24 @@ import re
 import shlex
 import shutil
 from pathlib import Path
+from types import SimpleNamespace
 from xml.etree import ElementTree
 
 import pytest
 from playwright.sync_api import expect
 
+from raftstorm.checkers.verdict import NOT_PROVEN
+from raftstorm.harness.batch.scenario_clusters import _combine
+from raftstorm.harness.control_socket.client import select_run
+from raftstorm.harness.control_socket.server import ControlServer
+from raftstorm.harness.errors import BadInput
+from raftstorm.harness.options.experiment import Experiment
+from raftstorm.harness.run.record import RunRecord
 from raftstorm.harness.scenarios.player import ScenarioPlayer
+from raftstorm.results.analysis.list_verdict import list_verdict
 from raftstorm.results.storage.store import RunFolder
+from raftstorm.results.storage.stored_verdict import decode_verdict
+from raftstorm.results.views.summary import summary
 from tests.command import command_output
 from tests.harness.scenarios.test_command import CLUSTER, outcomes
 from tests.harness.scenarios.virtual_textbook import use_textbook_backend
@@ -88,8 +99,9 @@ def test_a_replay_of_the_whole_knows_what_its_reproducer_has_confirmed(stored):
     assert (code, "Gone: " in out) == (0, True), out
 
 
-def test_a_command_that_needs_one_history_names_a_part(stored):
-    code, _, error = command_output("export", "list")
+@pytest.mark.parametrize("command", ["export", "live"])
+def test_a_command_that_needs_one_history_names_a_part(stored, command):
+    code, _, error = command_output(command, "list")
     assert (code, "parts/1" in error) == (3, True), error
 
 
@@ -161,3 +173,32 @@ def test_the_report_leads_from_the_violation_to_its_steps_and_back(played, page)
     expect(page.locator("#scenarios tr.selected")).to_contain_text("violation")
     page.get_by_text("a list").click()
     expect(page.locator("#parts .chip")).to_have_text(["invalid", "valid"])
+
+
+def test_the_only_cluster_that_is_left_does_not_pass_for_what_it_has_not_played(stored):
+    """An interrupt removes a cluster that is still starting, although the others have left a scenario to it."""
+    first, second = stored.parts()
+    first.discard()
+    record = _combine(SimpleNamespace(folder=stored, experiment=Experiment()), [RunRecord(second.verdict())])
+    assert (record.verdict, stored.verdict()["verdict"]) == ("unknown", "unknown")
+
+
+def test_a_valid_list_has_the_caveat_of_a_part(stored):
+    first, second = stored.parts()
+    valid = second.verdict() | {"scenarios": [{"name": name, "outcome": "passed"} for name in NAMES]}
+    verdict = list_verdict(stored, {first: valid, second: valid | {"caveat": NOT_PROVEN}})
+    assert (verdict["verdict"], verdict.get("caveat")) == ("valid", NOT_PROVEN)
+
+
+def test_a_command_reaches_the_running_cluster_of_a_list(stored):
+    first, second = stored.parts()
+    with ControlServer(second.path):
+        assert {select_run(LIST.parent, name).resolve() for name in (None, "list")} == {second.path.resolve()}
+        with ControlServer(first.path), pytest.raises(BadInput, match="--run: list/parts/1, list/parts/2"):
+            select_run(LIST.parent, "list")
+
+
+def test_a_violation_that_a_scenario_has_tolerated_is_not_said_to_be_outside_the_scenarios(stored):
+    play = {"name": "figure-8", "outcome": "passed", "tolerated": [stored.verdict()["cause"]["rule"]]}
+    text = summary(decode_verdict(stored.verdict() | {"scenarios": [play]}), stored.report_path)
+    assert ("Anomaly" in text, "outside the scenarios" in text) == (True, False), text
