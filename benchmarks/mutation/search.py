@@ -21,7 +21,7 @@ from raftstorm.harness.errors import BadInput
 from raftstorm.harness.node_loader import load_node_source
 from raftstorm.harness.options.experiment import Experiment
 from raftstorm.harness.run.planning import build_experiment
-from raftstorm.harness.trials.trial import DEFAULTS, Finding, Outcome, Trial, run_trial
+from raftstorm.harness.trials.trial import DEFAULTS, Finding, Trial, TrialOutcome, run_trial
 
 RUN_CPU_LIMIT_S: Final = 25.0
 """About ten times the cost of an average run."""
@@ -76,7 +76,7 @@ def _search(root: Path, mutant: Mutant, seeds: Sequence[int]) -> MutantResult:
     return MutantResult(mutant, "survived", len(seeds), cpu_s, inconclusive=reasons)
 
 
-def _run_in_child(source: Path, experiments: Sequence[Experiment]) -> Iterator[Outcome]:
+def _run_in_child(source: Path, experiments: Sequence[Experiment]) -> Iterator[TrialOutcome]:
     context = multiprocessing.get_context("fork")
     receiver, sender = context.Pipe(duplex=False)
     child = context.Process(target=_run_until_finding, args=(source, experiments, sender), daemon=True)
@@ -101,7 +101,7 @@ def _run_until_finding(source: Path, experiments: Sequence[Experiment], results:
             outcome = run_trial(Trial(experiment))
         except BadInput as error:  # the mutant refuses valid settings, which also ends `raftstorm explore`
             refusal = Finding("settings", "refused", str(error))
-            outcome = Outcome(seed=experiment.seed or 0, verdict=Verdict.INVALID, findings=(refusal,))
+            outcome = TrialOutcome(seed=experiment.seed or 0, verdict=Verdict.INVALID, findings=(refusal,))
         results.send(outcome)
         if outcome.findings:
             return

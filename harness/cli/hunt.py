@@ -31,7 +31,7 @@ from raftstorm.harness.progress import Progress, display, start_stopwatch
 from raftstorm.harness.run.planning import read_plan
 from raftstorm.harness.search.bug_detection_benchmark import BugResult, Hunt, HuntSettings, HuntStore, result_json
 from raftstorm.harness.search.strategy import SHOWN_DEFAULTS, varied_options, with_choices
-from raftstorm.harness.trials.trial import DEFAULTS, Outcome, Trial, findings_in, trial_runner
+from raftstorm.harness.trials.trial import DEFAULTS, Trial, TrialOutcome, findings_in, trial_runner
 from raftstorm.results.storage.store import create
 
 STORES: Final = Path("results/hunts")
@@ -153,7 +153,7 @@ def _run(hunt: Hunt, bugs: Sequence[str | None], jobs: int | None) -> int:
     return finished
 
 
-def _run_on_docker(trial: Trial) -> Outcome:
+def _run_on_docker(trial: Trial) -> TrialOutcome:
     """Executes a trial as a stored run."""
     from raftstorm.harness.run import execute  # `raftstorm bugs` starts faster without it
 
@@ -170,7 +170,7 @@ def _run_on_docker(trial: Trial) -> Outcome:
             folder.discard_if_empty()
             raise
     unknown = [result for result in verdict["checkers"] if result["verdict"] == Verdict.UNKNOWN]
-    return Outcome(
+    return TrialOutcome(
         number=trial.number,
         seed=seed,
         verdict=Verdict(verdict["verdict"]),

@@ -37,7 +37,7 @@ from raftstorm.harness.search.real.survey_results import survey_table
 from raftstorm.harness.search.search_store import SearchStore
 from raftstorm.harness.search.strategy import with_choices
 from raftstorm.harness.trials.space import SearchSpace
-from raftstorm.harness.trials.trial import Outcome, Trial, store_simulation, trial_runner
+from raftstorm.harness.trials.trial import Trial, TrialOutcome, store_simulation, trial_runner
 from raftstorm.results.analysis.expected_patterns import no_fault_warning
 from raftstorm.results.analysis.triggers import describe
 from raftstorm.results.storage.errors import StoreError
@@ -103,7 +103,7 @@ class Session(ABC):
     def _hints(self) -> Iterator[str]: ...
 
     @abstractmethod
-    def _run_command(self, outcome: Outcome) -> str | None:
+    def _run_command(self, outcome: TrialOutcome) -> str | None:
         """Returns the command that repeats one run."""
 
     def run(self, budget_s: float | None, max_runs: int | None) -> None:
@@ -123,7 +123,7 @@ class Session(ABC):
             kept += items()
         return kept
 
-    def _first_stored_run(self, outcomes: Iterable[Outcome]) -> Path | None:
+    def _first_stored_run(self, outcomes: Iterable[TrialOutcome]) -> Path | None:
         paths = (self.store.kept_run(self.store.run_name(each)) for each in outcomes)
         return next(filter(None, paths), None)
 
@@ -224,7 +224,7 @@ class Session(ABC):
             members = bug.to_json(self.store)
         return members
 
-    def _failure_json(self, outcome: Outcome) -> dict[str, Any]:
+    def _failure_json(self, outcome: TrialOutcome) -> dict[str, Any]:
         path = self._first_stored_run([outcome])
         return {
             "seed": outcome.seed,
@@ -275,7 +275,7 @@ class SimulatedSession(Session):
         # A failing run without faults may have had no operations either, and `shrink` refuses such a run.
         return self._first_stored_run(outcome for outcome in self.explorer.totals.failures if outcome.faults)
 
-    def _store_failure(self, trial: Trial, outcome: Outcome, progress: BatchProgress) -> None:
+    def _store_failure(self, trial: Trial, outcome: TrialOutcome, progress: BatchProgress) -> None:
         progress.echo(f"seed {outcome.seed} failed: {'; '.join(group.title for group in outcome.groups)}")
         try:
             # The trial ran in memory, so storing it means simulating it again.
@@ -304,7 +304,7 @@ class SimulatedSession(Session):
         if is_unknown and not self.experiment.swarm and workloads > 1:
             yield f"hint: {workloads} workloads share each run; select fewer with --workload, or raise --rate"
 
-    def _run_command(self, outcome: Outcome) -> str:
+    def _run_command(self, outcome: TrialOutcome) -> str:
         experiment = with_choices(self.experiment, outcome.seed, outcome.choices)
         return run_command(msgspec.structs.replace(experiment, fork=outcome.fork))
 
@@ -404,7 +404,7 @@ class RealSession(Session):
         if unmatched := [repr(count.pattern) for count in counts if not count.outcomes]:
             yield f"expected {', '.join(unmatched)}: matched nothing"
 
-    def _describe_runs(self, circumstance: str, outcomes: Sequence[Outcome]) -> str:
+    def _describe_runs(self, circumstance: str, outcomes: Sequence[TrialOutcome]) -> str:
         """Returns words such as "after a failover in 3 runs (PATH)"."""
         when = f"{describe(circumstance)} " if circumstance else ""
         path = self._first_stored_run(outcomes)
@@ -426,7 +426,7 @@ class RealSession(Session):
         unreduced.sort(key=lambda bug: bug.sightings[0].obscurity)
         return next(filter(None, (bug.unreduced_file(self.store) for bug in unreduced)), None)
 
-    def _run_command(self, outcome: Outcome) -> str | None:
+    def _run_command(self, outcome: TrialOutcome) -> str | None:
         return replay_command(path) if (path := self._first_stored_run([outcome])) else None
 
     def to_json(self) -> dict[str, Any]:

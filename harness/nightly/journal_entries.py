@@ -45,7 +45,7 @@ START_FAILURES: Final = {"build": "build-fails", "start": "server-does-not-start
 
 class RunResult(NamedTuple):
     entry: JournalEntry
-    outcomes: tuple[trial.Outcome, ...] = ()
+    outcomes: tuple[trial.TrialOutcome, ...] = ()
     """The new runs of a search."""
     search_page: bytes = b""
     further: tuple[JournalEntry, ...] = ()

@@ -30,7 +30,7 @@ from raftstorm.harness.provenance.run_description import repository_root
 from raftstorm.harness.run.planning import own_node, prepare_plan
 from raftstorm.harness.scenarios.options import resolve_scenarios, scenarios_of
 from raftstorm.harness.schedules import Script, write_script
-from raftstorm.harness.trials.trial import DEFAULTS, Outcome
+from raftstorm.harness.trials.trial import DEFAULTS, TrialOutcome
 from raftstorm.results.nightly.journal_entry import ShortSchedule
 from raftstorm.results.nightly.reproductions import Expectation
 from raftstorm.results.nightly.versions import SCHEDULE_CONTENT
@@ -58,7 +58,7 @@ class Search(NamedTuple):
 
     seconds: float
     given: frozenset[str]
-    record: tuple[Outcome, ...] | None = None
+    record: tuple[TrialOutcome, ...] | None = None
     """What earlier nights have learned. With None, the search neither uses nor extends the cell's record."""
     jobs: int | None = None
     known: tuple[ShortSchedule, ...] = ()

@@ -19,7 +19,7 @@ from msgspec.structs import replace
 
 from raftstorm.harness.search.bug_entries import BugEntry, bug_entries
 from raftstorm.harness.search.search_store import SearchStore
-from raftstorm.harness.trials.trial import Outcome
+from raftstorm.harness.trials.trial import TrialOutcome
 from raftstorm.results.analysis.failure_signature import FailureGroup
 from raftstorm.results.analysis.same_failure import flatten_groups
 from raftstorm.results.analysis.triggers import narrowest
@@ -37,7 +37,7 @@ class KeptRun(NamedTuple):
     """Set if it is a run of the reduced schedule."""
 
 
-def kept_runs(store: SearchStore, outcomes: Sequence[Outcome]) -> list[KeptRun]:
+def kept_runs(store: SearchStore, outcomes: Sequence[TrialOutcome]) -> list[KeptRun]:
     """Returns the runs to keep, given tonight's outcomes. Several bugs may have the same run. Raises BadInput."""
     return [*_runs_of_bugs(store, len(outcomes)), *_runs_of_expected_failures(store, outcomes)]
 
@@ -66,7 +66,7 @@ def _runs_of_bugs(store: SearchStore, runs_tonight: int) -> list[KeptRun]:
     return kept
 
 
-def _runs_of_expected_failures(store: SearchStore, outcomes: Sequence[Outcome]) -> list[KeptRun]:
+def _runs_of_expected_failures(store: SearchStore, outcomes: Sequence[TrialOutcome]) -> list[KeptRun]:
     """Returns the first stored run for each pair of an `--expected` pattern and a circumstance."""
     kept = []
     covered: set[tuple[str, str]] = set()

@@ -18,7 +18,7 @@ import msgspec
 
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.nightly.plan import PlannedRun
-from raftstorm.harness.trials.trial import OUTCOME_LINES, Outcome
+from raftstorm.harness.trials.trial import OUTCOME_LINES, TrialOutcome
 from raftstorm.results.nightly.reader import read_entries
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.store import LATEST, write_atomically
@@ -27,7 +27,7 @@ PATTERN: Final = "search-*.jsonl"
 MAX_OUTCOMES: Final = 300
 
 
-def load_record(run: PlannedRun) -> tuple[Outcome, ...]:
+def load_record(run: PlannedRun) -> tuple[TrialOutcome, ...]:
     """Returns what the cell's latest search has learned, or nothing if that cannot be read."""
     for path in reversed(_copies(run.result_folder.parent, _file_name(run))):
         with suppress(StoreError):
@@ -35,7 +35,7 @@ def load_record(run: PlannedRun) -> tuple[Outcome, ...]:
     return ()
 
 
-def save_record(run: PlannedRun, new: tuple[Outcome, ...]) -> None:
+def save_record(run: PlannedRun, new: tuple[TrialOutcome, ...]) -> None:
     """Adds outcomes to the record, without their failures, which would count against every later version."""
     outcomes = []
     for outcome in (*load_record(run), *new):
@@ -56,7 +56,7 @@ def save_record(run: PlannedRun, new: tuple[Outcome, ...]) -> None:
     write_atomically(run.result_folder / _file_name(run), b"".join(map(OUTCOME_LINES.encode, kept)))
 
 
-def _combine(outcomes: list[Outcome]) -> Outcome:
+def _combine(outcomes: list[TrialOutcome]) -> TrialOutcome:
     """Returns the last of these outcomes, with the union of what they have tried."""
     reaches = [outcome.reach for outcome in outcomes if outcome.reach]
     if not reaches:

@@ -96,7 +96,7 @@ def _search(run: PlannedRun, search: Search, store: SearchStore, display: Displa
     return tested or {}, progress.interrupted()
 
 
-def _new_outcomes(search: Search, store: SearchStore) -> tuple[trial.Outcome, ...]:
+def _new_outcomes(search: Search, store: SearchStore) -> tuple[trial.TrialOutcome, ...]:
     with store.journal as journal:
         return tuple(journal.read())[len(search.record or ()) :]  # without those of earlier nights
 
@@ -122,7 +122,7 @@ def _search_page(store: SearchStore) -> bytes:
 
 
 def _entries(
-    run: PlannedRun, search: Search, store: SearchStore, outcomes: Sequence[trial.Outcome]
+    run: PlannedRun, search: Search, store: SearchStore, outcomes: Sequence[trial.TrialOutcome]
 ) -> list[JournalEntry]:
     """The first entry has the survey, and the counts of the search's own runs."""
     first, *further = _search_entries(run, search, store, outcomes)
@@ -145,7 +145,7 @@ def _survey(store: SearchStore) -> SurveyTable | None:
 
 
 def _search_entries(
-    run: PlannedRun, search: Search, store: SearchStore, outcomes: Sequence[trial.Outcome]
+    run: PlannedRun, search: Search, store: SearchStore, outcomes: Sequence[trial.TrialOutcome]
 ) -> list[JournalEntry]:
     """Moves the runs that are worth keeping to `run.folder`. Returns their entries, or else one for the search."""
     promises = checked_in_any([outcome.promises for outcome in outcomes])

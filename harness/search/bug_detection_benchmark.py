@@ -19,7 +19,7 @@ from raftstorm.harness.errors import BadInput, CannotRun
 from raftstorm.harness.options.experiment import Experiment
 from raftstorm.harness.search.strategy import Strategy
 from raftstorm.harness.trials.totals import SearchTotals
-from raftstorm.harness.trials.trial import Finding, Outcome, TrialRunner
+from raftstorm.harness.trials.trial import Finding, TrialOutcome, TrialRunner
 from raftstorm.results.storage.journal_lines import LineFormat
 from raftstorm.results.storage.migration import searches
 
@@ -45,7 +45,7 @@ class HuntEntry(msgspec.Struct, kw_only=True, frozen=True, tag="run"):
     """None for the bug-free control."""
     wall_s: float
     """The total time spent on this bug so far."""
-    outcome: Outcome
+    outcome: TrialOutcome
 
 
 _LINES: Final = LineFormat[HuntSettings | HuntEntry](HuntSettings | HuntEntry, searches.HUNT_STEPS)
@@ -55,14 +55,14 @@ _LINES: Final = LineFormat[HuntSettings | HuntEntry](HuntSettings | HuntEntry, s
 class BugResult(SearchTotals):
     bug: str | None
     wall_s: float = 0.0
-    outcomes: dict[int, Outcome] = field(default_factory=dict)
+    outcomes: dict[int, TrialOutcome] = field(default_factory=dict)
 
     @property
     def name(self) -> str:
         return self.bug or "(no bug)"
 
     @property
-    def found(self) -> Outcome | None:
+    def found(self) -> TrialOutcome | None:
         return self.failures[0] if self.failures else None
 
     @property

@@ -28,7 +28,7 @@ from raftstorm.harness.search.search_store import SearchStore
 from raftstorm.harness.shrink.real.search import STRICT_ONLY
 from raftstorm.harness.shrink.real.trials import UNCONFIRMED, Target, unreduced_name
 from raftstorm.harness.trials.occurrences import Occurrence
-from raftstorm.harness.trials.trial import Outcome
+from raftstorm.harness.trials.trial import TrialOutcome
 from raftstorm.results.analysis import triggers
 from raftstorm.results.analysis.expected_patterns import matching_pattern, narrowest_pattern
 from raftstorm.results.analysis.failure_signature import Failure, FailureGroup, ObservedFailure, failure_title
@@ -315,7 +315,7 @@ _LIST_FORMAT: Final = LineFormat[_StoredList](_StoredList, searches.BUG_LIST_STE
 
 
 def bug_entries(
-    store: SearchStore, outcomes: Sequence[Outcome], runs: int = 0, *, save: bool = False
+    store: SearchStore, outcomes: Sequence[TrialOutcome], runs: int = 0, *, save: bool = False
 ) -> list[BugEntry]:
     """Returns a search's list of bugs. Raises BadInput.
 
@@ -362,7 +362,7 @@ def _status(entry: BugEntry, earlier: Sequence[ObservedFailure]) -> str:
     return "still failing" if any(is_same(each, entry.sightings[0], Repeats.TEST) for each in earlier) else "new"
 
 
-def not_seen_again(store: SearchStore, outcomes: Sequence[Outcome]) -> list[str]:
+def not_seen_again(store: SearchStore, outcomes: Sequence[TrialOutcome]) -> list[str]:
     """Describes the bugs of the last search of the same test that none of these runs has shown."""
     texts = []
     for bug in store.earlier_bugs.read():
@@ -376,7 +376,7 @@ def not_seen_again(store: SearchStore, outcomes: Sequence[Outcome]) -> list[str]
     return list(dict.fromkeys(texts))
 
 
-def numbered_bugs(outcomes: Sequence[Outcome], reductions: Sequence[Reduction]) -> dict[int, Bug]:
+def numbered_bugs(outcomes: Sequence[TrialOutcome], reductions: Sequence[Reduction]) -> dict[int, Bug]:
     return dict(enumerate(filter(_was_seen, list_bugs(outcomes, reductions)), start=1))
 
 

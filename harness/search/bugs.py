@@ -1,6 +1,6 @@
 """Groups the failures of a search into bugs (`list_bugs`), and chooses which to reduce (`waiting_for_reduction`).
 
-    Outcome      the result of one run                       run 7 is invalid
+    TrialOutcome      the result of one run                       run 7 is invalid
     Failure      one symptom: what went wrong                a lost write
     Occurrence   a failure in one run, and what it followed  run 7 lost a write after the leader's power was cut
     Key          a symptom, and the *class* of its trigger   a lost write, a power failure
@@ -35,7 +35,7 @@ from raftstorm.checkers.limits import Limit
 from raftstorm.checkers.raft.scenario_log import reached_in, violated_in
 from raftstorm.harness.shrink.real.trials import PATIENT_TRIALS
 from raftstorm.harness.trials.occurrences import Area, EpisodeOfRun, Key, Occurrence, occurrences_in
-from raftstorm.harness.trials.trial import Outcome
+from raftstorm.harness.trials.trial import TrialOutcome
 from raftstorm.results.analysis import triggers
 from raftstorm.results.analysis.failure_signature import DELETED_VALUE as DELETED_VALUE
 from raftstorm.results.analysis.failure_signature import (
@@ -124,13 +124,13 @@ class Bug:
         return None if is_refuted else limit
 
     @property
-    def outcomes(self) -> list[Outcome]:
+    def outcomes(self) -> list[TrialOutcome]:
         """The runs that showed the bug, each once."""
         by_identity = {id(each.outcome): each.outcome for each in self.occurrences}  # an outcome is not hashable
         return list(by_identity.values())
 
 
-def list_bugs(outcomes: Iterable[Outcome], reductions: Sequence[Reduction] = ()) -> list[Bug]:
+def list_bugs(outcomes: Iterable[TrialOutcome], reductions: Sequence[Reduction] = ()) -> list[Bug]:
     """Returns the bugs by `rank`, and those of equal rank by their number of runs. Those that a limit explains go last.
 
     A bug that was carried over from an earlier night is included even if it has no occurrence."""
@@ -225,7 +225,7 @@ def reductions_in(area: Area, reductions: Sequence[Reduction]) -> int:
 
 
 def waiting_for_measurement(
-    outcomes: Sequence[Outcome], reductions: Sequence[Reduction]
+    outcomes: Sequence[TrialOutcome], reductions: Sequence[Reduction]
 ) -> list[tuple[Occurrence, bool]]:
     """Returns a failure of each scenario whose bug lacks a reliable schedule, and whether it has had an attempt.
 
@@ -246,7 +246,7 @@ def waiting_for_measurement(
     return [(each, was_tried) for was_tried, _, each in sorted(waiting, key=lambda entry: entry[:2])]
 
 
-def waiting_for_reduction(outcomes: Sequence[Outcome], reductions: Sequence[Reduction]) -> list[Occurrence]:
+def waiting_for_reduction(outcomes: Sequence[TrialOutcome], reductions: Sequence[Reduction]) -> list[Occurrence]:
     """Returns the occurrences of the bugs without a schedule, in the order in which to reduce them.
 
     An episode of a run is reduced only once, and at most MAX_ATTEMPTS episodes are reduced for one key."""

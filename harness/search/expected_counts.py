@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from raftstorm.harness.trials.trial import Finding, Outcome
+from raftstorm.harness.trials.trial import Finding, TrialOutcome
 from raftstorm.results.analysis.expected_patterns import matching_pattern
 from raftstorm.results.analysis.failure_signature import failure_title
 from raftstorm.results.analysis.triggers import narrowest
@@ -30,15 +30,15 @@ class CoveredFailure(NamedTuple):
 
 class ExpectedCount(NamedTuple):
     pattern: str
-    outcomes: list[Outcome]
+    outcomes: list[TrialOutcome]
     """The runs in which the pattern covered a failure."""
     failures: list[CoveredFailure]
 
-    def by_circumstance(self) -> dict[str, list[Outcome]]:
+    def by_circumstance(self) -> dict[str, list[TrialOutcome]]:
         """Groups the runs by what their failure came after, such as "failover". A run may be in several groups.
 
         Runs without circumstances, such as simulated ones, are under the empty string."""
-        runs: dict[str, list[Outcome]] = {}
+        runs: dict[str, list[TrialOutcome]] = {}
         for outcome in self.outcomes:
             circumstances = []
             for finding in _covered_findings(outcome, self.pattern):
@@ -54,13 +54,13 @@ class _FailureKey(NamedTuple):
     matched: bool
 
 
-def count_expected(patterns: Sequence[str], outcomes: Sequence[Outcome], system: str) -> Iterator[ExpectedCount]:
+def count_expected(patterns: Sequence[str], outcomes: Sequence[TrialOutcome], system: str) -> Iterator[ExpectedCount]:
     for pattern in dict.fromkeys(patterns):
         covered = [outcome for outcome in outcomes if _covered_findings(outcome, pattern)]
         yield ExpectedCount(pattern, covered, _covered_failures(covered, pattern, system))
 
 
-def _covered_failures(outcomes: Sequence[Outcome], pattern: str, system: str) -> list[CoveredFailure]:
+def _covered_failures(outcomes: Sequence[TrialOutcome], pattern: str, system: str) -> list[CoveredFailure]:
     """Returns the failures that a pattern has matched, and then their consequences."""
     runs: Counter[_FailureKey] = Counter()
     first_text: dict[_FailureKey, str] = {}
@@ -73,7 +73,7 @@ def _covered_failures(outcomes: Sequence[Outcome], pattern: str, system: str) ->
     return sorted(failures, key=lambda failure: failure.matched, reverse=True)
 
 
-def _covered_findings(outcome: Outcome, pattern: str) -> list[Finding]:
+def _covered_findings(outcome: TrialOutcome, pattern: str) -> list[Finding]:
     """Returns the first symptom of each failure that a pattern has covered in a run, the last failure first."""
     first_symptoms: dict[int, Finding] = {}
     for finding in outcome.expected:

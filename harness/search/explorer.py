@@ -14,11 +14,11 @@ from raftstorm.harness.options.experiment import Experiment
 from raftstorm.harness.search.search_store import SearchStore
 from raftstorm.harness.search.strategy import Strategy
 from raftstorm.harness.trials.totals import SearchTotals
-from raftstorm.harness.trials.trial import Outcome
+from raftstorm.harness.trials.trial import TrialOutcome
 
 
 class Runner(Protocol[T]):
-    def run(self, tasks: Iterable[T], tick: Callable[[], object], /) -> Iterator[tuple[T, Outcome]]: ...
+    def run(self, tasks: Iterable[T], tick: Callable[[], object], /) -> Iterator[tuple[T, TrialOutcome]]: ...
 
 
 class SearchStrategy(Protocol):
@@ -28,7 +28,7 @@ class SearchStrategy(Protocol):
         runs: Iterable[tuple[int, int]],
         should_stop: Callable[[], bool],
         tick: Callable[[], object],
-    ) -> Iterator[tuple[Any, Outcome]]:
+    ) -> Iterator[tuple[Any, TrialOutcome]]:
         """Runs a trial for each pair of a run number and a seed, until `should_stop` returns True."""
 
 
@@ -50,8 +50,8 @@ class Explorer:
         runner: Runner[T],
         progress: BatchProgress,
         max_runs: int | None,
-        create_strategy: Callable[[list[Outcome]], SearchStrategy] | None = None,
-    ) -> Iterator[tuple[T, Outcome]]:
+        create_strategy: Callable[[list[TrialOutcome]], SearchStrategy] | None = None,
+    ) -> Iterator[tuple[T, TrialOutcome]]:
         """Runs trials and yields those that fail.
 
         `create_strategy` receives the outcomes in the journal. Without it, the trials are simulated."""
@@ -72,7 +72,7 @@ class Explorer:
                     self._has_failure = True
                     yield trial, outcome
 
-    def _simulator_strategy(self, finished: list[Outcome]) -> SearchStrategy:
+    def _simulator_strategy(self, finished: list[TrialOutcome]) -> SearchStrategy:
         return Strategy(self._experiment, self._store.settings.varied, finished, coverage=True)
 
     @property
@@ -83,7 +83,7 @@ class Explorer:
     def _should_stop(self, progress: BatchProgress) -> bool:
         return bool(self.journal_error) or progress.should_stop() or self.has_its_result
 
-    def _remaining_runs(self, finished: list[Outcome]) -> Iterator[tuple[int, int]]:
+    def _remaining_runs(self, finished: list[TrialOutcome]) -> Iterator[tuple[int, int]]:
         """Returns the unused run numbers, each paired with an unused seed."""
         used_numbers = {outcome.number for outcome in finished}
         used_seeds = {outcome.seed for outcome in finished if not outcome.fork}  # a fork borrows another run's seed

@@ -21,7 +21,7 @@ from raftstorm.harness.search.real.summary import add_up, avoided_in, item_rows,
 from raftstorm.harness.search.real.survey_results import survey_table
 from raftstorm.harness.search.search_store import SearchStore
 from raftstorm.harness.trials.totals import SearchTotals
-from raftstorm.harness.trials.trial import Outcome
+from raftstorm.harness.trials.trial import TrialOutcome
 from raftstorm.results.nightly.bug_report import stored_bug_report
 from raftstorm.results.storage.sanitize import printable
 from raftstorm.results.storage.store import write_atomically
@@ -45,7 +45,7 @@ def write_search_page(store: SearchStore, warnings: Sequence[str] | None = None)
     return store.folder / PAGE
 
 
-def totals_of(outcomes: Sequence[Outcome]) -> SearchTotals:
+def totals_of(outcomes: Sequence[TrialOutcome]) -> SearchTotals:
     totals = SearchTotals()
     for outcome in outcomes:
         totals.add(outcome)
@@ -97,7 +97,7 @@ def _stored_warnings(store: SearchStore) -> list[str]:
     return []
 
 
-def _tried(outcomes: Sequence[Outcome]) -> dict[str, Counter[str]]:
+def _tried(outcomes: Sequence[TrialOutcome]) -> dict[str, Counter[str]]:
     """Counts the runs that used each workload and each setting that the search chose."""
     tried = {}
     for title, key in (("Workloads", "workload"), ("Load shapes", "load-shape"), ("Server settings", "param")):
@@ -107,7 +107,7 @@ def _tried(outcomes: Sequence[Outcome]) -> dict[str, Counter[str]]:
     return tried
 
 
-def _novelty(outcomes: Sequence[Outcome]) -> list[int]:
+def _novelty(outcomes: Sequence[TrialOutcome]) -> list[int]:
     """Returns how many events each run was the first to see. In the simulator, cluster states take their place."""
     seen: set[object] = set()
     counts = []

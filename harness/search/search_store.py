@@ -24,7 +24,7 @@ from raftstorm.harness.errors import BadInput, CannotRun
 from raftstorm.harness.options.loading import normalize
 from raftstorm.harness.provenance.stored_code import Origin, sign
 from raftstorm.harness.search.bugs import Reduction
-from raftstorm.harness.trials.trial import OUTCOME_LINES, Outcome
+from raftstorm.harness.trials.trial import OUTCOME_LINES, TrialOutcome
 from raftstorm.results.analysis.failure_signature import ObservedFailure
 from raftstorm.results.analysis.fix_evidence import Fix
 from raftstorm.results.storage.errors import StoreError
@@ -75,10 +75,10 @@ class SearchStore:
     def origin(self) -> Origin:
         return Origin(self.settings.signatures)
 
-    def run_name(self, outcome: Outcome) -> str:
+    def run_name(self, outcome: TrialOutcome) -> str:
         return f"runs/trial-{outcome.number}-seed-{outcome.seed}"
 
-    def run_path(self, outcome: Outcome) -> Path:
+    def run_path(self, outcome: TrialOutcome) -> Path:
         return self.folder / self.run_name(outcome)
 
     def kept_run(self, name: str) -> Path | None:
@@ -90,7 +90,7 @@ class SearchStore:
 
 
 def create_search(
-    folder: Path, settings: SearchSettings, outcomes: Sequence[Outcome] = (), reductions: Sequence[Reduction] = ()
+    folder: Path, settings: SearchSettings, outcomes: Sequence[TrialOutcome] = (), reductions: Sequence[Reduction] = ()
 ) -> SearchStore:
     """The search begins with the `outcomes` and `reductions` of earlier ones, as if they were its own."""
     try:

@@ -21,7 +21,7 @@ from raftstorm.harness.nemesis.commands import load_kinds
 from raftstorm.harness.nemesis.trigger import is_triggered
 from raftstorm.harness.options.experiment import OPTIONS, Experiment
 from raftstorm.harness.plugins.node.trigger_steps import FOCUSES
-from raftstorm.harness.trials.trial import DEFAULTS, Outcome, Trial, TrialRunner
+from raftstorm.harness.trials.trial import DEFAULTS, Trial, TrialOutcome, TrialRunner
 from raftstorm.harness.world.random_streams import stream
 
 
@@ -80,7 +80,12 @@ class Strategy:
     """Runs the trials of one search. It chooses the `varied` options."""
 
     def __init__(
-        self, experiment: Experiment, varied: Collection[str], finished: Iterable[Outcome], *, coverage: bool = False
+        self,
+        experiment: Experiment,
+        varied: Collection[str],
+        finished: Iterable[TrialOutcome],
+        *,
+        coverage: bool = False,
     ) -> None:
         self._experiment, self._varied, self._coverage = experiment, varied, coverage
         self._exposure: defaultdict[int, Counter[str]] = defaultdict(Counter)
@@ -95,7 +100,7 @@ class Strategy:
         runs: Iterable[tuple[int, int]],
         should_stop: Callable[[], bool],
         tick: Callable[[], object],
-    ) -> Iterator[tuple[Trial, Outcome]]:
+    ) -> Iterator[tuple[Trial, TrialOutcome]]:
         """Runs a trial for each pair of a run number and a seed, until `should_stop` returns True."""
         for _, same_round in groupby(runs, lambda run: self._round(run[0])):
             trials = (self.trial(*run) for run in takewhile(lambda _: not should_stop(), same_round))
@@ -126,5 +131,5 @@ class Strategy:
         weights = [1 / (1 + exposure[name]) ** 2 for name in FOCUSES]
         return sorted(set(rng.choices(list(FOCUSES), weights, k=FOCUSES_PER_RUN)))
 
-    def _record(self, outcome: Outcome) -> None:
+    def _record(self, outcome: TrialOutcome) -> None:
         self._exposure[self._round(outcome.number)].update({*outcome.windows, *outcome.choices.get("focus", ())})

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from raftstorm.checkers.raft.polled_invariants import NAME as RAFT_POLLS
-from raftstorm.harness.trials.trial import Outcome, groups_of
+from raftstorm.harness.trials.trial import TrialOutcome, groups_of
 from raftstorm.results.analysis import triggers
 from raftstorm.results.analysis.failure_signature import DELETED_VALUE as DELETED_VALUE
 from raftstorm.results.analysis.failure_signature import (
@@ -48,7 +48,7 @@ class Area(NamedTuple):
 class Occurrence(NamedTuple):
     """A failure in one run, under one set of circumstances."""
 
-    outcome: Outcome
+    outcome: TrialOutcome
     group: FailureGroup
     """The failure as the run reports it, with all its symptoms."""
     listed: ObservedFailure
@@ -109,7 +109,7 @@ class Occurrence(NamedTuple):
         return episodes[position].labels
 
 
-def occurrences_in(outcomes: Iterable[Outcome], *, expected: bool = False) -> Iterator[Occurrence]:
+def occurrences_in(outcomes: Iterable[TrialOutcome], *, expected: bool = False) -> Iterator[Occurrence]:
     """Yields the unexpected failures of some runs, or with `expected`, those that `--expected` covers."""
     for outcome in outcomes:
         for group in groups_of(outcome.expected if expected else outcome.findings):

@@ -37,7 +37,7 @@ from raftstorm.harness.trials.reach import Cell, Reach, measure
 from raftstorm.harness.trials.real_findings import real_findings
 from raftstorm.harness.trials.space import read_space
 from raftstorm.harness.trials.trial import (
-    Outcome,
+    TrialOutcome,
     coverage_counts,
     shortfalls,
     unknown_reasons,
@@ -90,12 +90,12 @@ class RealTrial:
     def is_for_shrinker(self) -> bool:
         return self.path is not None
 
-    def outcome(self, **fields: Any) -> Outcome:
-        return Outcome(number=self.number, seed=self.experiment.seed or 0, choices=dict(self.choices), **fields)
+    def outcome(self, **fields: Any) -> TrialOutcome:
+        return TrialOutcome(number=self.number, seed=self.experiment.seed or 0, choices=dict(self.choices), **fields)
 
 
 class TrialResult(NamedTuple):
-    outcome: Outcome | None
+    outcome: TrialOutcome | None
     """None if the run was stopped without a verdict, because the search no longer needs it."""
     tested: Mapping[str, Any] | None = None
 
@@ -208,7 +208,7 @@ def _with_episodes(trial: RealTrial, episodes: Sequence[Episode]) -> RealTrial:
     return replace(trial, script=script, episodes=episodes)
 
 
-def is_unremarkable(outcome: Outcome) -> bool:
+def is_unremarkable(outcome: TrialOutcome) -> bool:
     """Returns True if a run passed, or is unknown only because it had too few operations or faults."""
     return outcome.verdict is Verdict.VALID or bool(outcome.shortfalls)
 
@@ -236,7 +236,7 @@ def _describe_stall(reach: Reach) -> str:
     return ""
 
 
-def _classify(trial: RealTrial, verdict: Mapping[str, Any], folder: RunFolder) -> Outcome:
+def _classify(trial: RealTrial, verdict: Mapping[str, Any], folder: RunFolder) -> TrialOutcome:
     """Converts a run's verdict.json to an outcome. An expected failure does not make the outcome invalid."""
     results = msgspec.convert(verdict["checkers"], list[Result])
     decoded = decode_verdict(verdict)
@@ -315,7 +315,7 @@ def _why_unknown(verdict: Mapping[str, Any], results: Sequence[Result]) -> tuple
     return unknown_reasons(others), {name: count for name, count in shortfalls(others).items() if name not in cut_off}
 
 
-def _is_of_use(interrupted: Outcome, *, is_out_of_time: bool) -> bool:
+def _is_of_use(interrupted: TrialOutcome, *, is_out_of_time: bool) -> bool:
     if interrupted.verdict is Verdict.INVALID:
         return True
     return interrupted.reach is not None and (interrupted.verdict is Verdict.VALID or is_out_of_time)

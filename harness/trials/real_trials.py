@@ -20,7 +20,7 @@ from raftstorm.harness.batch.progress import BatchProgress
 from raftstorm.harness.errors import RaftstormError
 from raftstorm.harness.schedules import Script, write_script
 from raftstorm.harness.trials.real_trial import RealTrial, TrialResult, execute_trial
-from raftstorm.harness.trials.trial import Outcome
+from raftstorm.harness.trials.trial import TrialOutcome
 from raftstorm.results.storage.store import SCHEDULE, make_folder, write_atomically
 
 
@@ -49,7 +49,7 @@ class RealTrials:
             for job in self.pool.jobs
         ]
 
-    def run(self, trials: Iterable[RealTrial], tick: Callable[[], object]) -> Iterator[tuple[RealTrial, Outcome]]:
+    def run(self, trials: Iterable[RealTrial], tick: Callable[[], object]) -> Iterator[tuple[RealTrial, TrialOutcome]]:
         """Runs the trials and yields each outcome as it arrives. Meanwhile, it calls `tick` regularly."""
 
         def poll() -> None:
@@ -82,7 +82,7 @@ class RealTrials:
     def _poll(self) -> None:
         """Is called regularly while runs are going."""
 
-    def _accept(self, trial: RealTrial, result: TrialResult) -> Outcome | None:
+    def _accept(self, trial: RealTrial, result: TrialResult) -> TrialOutcome | None:
         self.tested = result.tested or self.tested
         return result.outcome
 

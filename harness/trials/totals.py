@@ -10,7 +10,7 @@ from typing import Final
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.raft.scenario_log import Ending, describe_suspicion, suspected_in
 from raftstorm.checkers.verdict import Verdict
-from raftstorm.harness.trials.trial import Outcome
+from raftstorm.harness.trials.trial import TrialOutcome
 from raftstorm.results.nightly.journal_entry import is_conclusive
 
 MIN_CONCLUSIVE_SHARE: Final = 0.1
@@ -26,22 +26,22 @@ class SearchTotals:
     cpu_s: float = 0.0
     states: set[int] = field(default_factory=set)
     faults: Counter[str] = field(default_factory=Counter)
-    failures: list[Outcome] = field(default_factory=list)
-    expected: list[Outcome] = field(default_factory=list)
+    failures: list[TrialOutcome] = field(default_factory=list)
+    expected: list[TrialOutcome] = field(default_factory=list)
     """The outcomes with an expected failure."""
-    errors: list[Outcome] = field(default_factory=list)
+    errors: list[TrialOutcome] = field(default_factory=list)
     windows: Counter[str] = field(default_factory=Counter)
-    """For each step of a protocol, such as an election, how many simulated runs reached it (`Outcome.windows`)."""
+    """For each step of a protocol, such as an election, how many simulated runs reached it (`TrialOutcome.windows`)."""
     counts: Counter[str] = field(default_factory=Counter)
     """The sum of the outcomes' `counts`."""
-    undecided: list[Outcome] = field(default_factory=list)
+    undecided: list[TrialOutcome] = field(default_factory=list)
     """The outcomes with an unknown verdict. If a run only had too few operations or faults, it is removed from this
     list once all runs together have had enough."""
-    real: list[Outcome] = field(default_factory=list)
+    real: list[TrialOutcome] = field(default_factory=list)
     """The outcomes of the runs that took place on real nodes, except for the following."""
-    scenario_runs: list[Outcome] = field(default_factory=list)
+    scenario_runs: list[TrialOutcome] = field(default_factory=list)
 
-    def add(self, outcome: Outcome) -> None:
+    def add(self, outcome: TrialOutcome) -> None:
         self.runs += 1
         self.virtual_s += outcome.virtual_s
         self.cpu_s += outcome.cpu_s
@@ -63,7 +63,7 @@ class SearchTotals:
         if outcome.error is not None:
             self.errors.append(outcome)
 
-    def _has_made_up_for(self, outcome: Outcome) -> bool:
+    def _has_made_up_for(self, outcome: TrialOutcome) -> bool:
         """Returns True if all runs together have the operations and faults of which this run had too few."""
         if not outcome.shortfalls:  # it is unknown for another reason
             return False

@@ -1,4 +1,4 @@
-"""A trial is one run of a search. This module defines its `Outcome`, and runs a trial in the simulator.
+"""A trial is one run of a search. This module defines its `TrialOutcome`, and runs a trial in the simulator.
 
 A simulated trial is checked in memory, and only its outcome goes into the search's journal. Runs on real nodes have
 outcomes too (trials/real_trial.py).
@@ -178,7 +178,7 @@ def _counts(result: Result) -> Iterator[_Count]:
         yield from (_Count(row["kind"], row["effective"], 1) for row in details.get("faults", ()))
 
 
-class Outcome(msgspec.Struct, frozen=True, kw_only=True):
+class TrialOutcome(msgspec.Struct, frozen=True, kw_only=True):
     """The result of a trial, as stored in the journal of a search or hunt."""
 
     number: int = 0
@@ -226,7 +226,7 @@ class Outcome(msgspec.Struct, frozen=True, kw_only=True):
         return groups_of(self.findings)
 
 
-OUTCOME_LINES: Final = LineFormat[Outcome](Outcome, searches.OUTCOME_STEPS)
+OUTCOME_LINES: Final = LineFormat[TrialOutcome](TrialOutcome, searches.OUTCOME_STEPS)
 
 
 def groups_of(findings: Iterable[Finding]) -> list[FailureGroup]:
@@ -237,21 +237,21 @@ def groups_of(findings: Iterable[Finding]) -> list[FailureGroup]:
     ]
 
 
-TrialRunner = Pool[Trial, Outcome]
+TrialRunner = Pool[Trial, TrialOutcome]
 
 
 def trial_runner(executor: Executor) -> TrialRunner:
     return Pool(executor, run_trial, outcome_of_dead_worker)
 
 
-def outcome_of_dead_worker(trial: Trial, error: RaftstormError) -> Outcome:
+def outcome_of_dead_worker(trial: Trial, error: RaftstormError) -> TrialOutcome:
     """Turns the death of a worker into a harness error, so that its batch continues. Raises any other error."""
     if not isinstance(error, WorkerDied):
         raise error
-    return Outcome(number=trial.number, seed=trial.experiment.seed or 0, verdict=Verdict.UNKNOWN, error=str(error))
+    return TrialOutcome(number=trial.number, seed=trial.experiment.seed or 0, verdict=Verdict.UNKNOWN, error=str(error))
 
 
-def run_trial(trial: Trial) -> Outcome:
+def run_trial(trial: Trial) -> TrialOutcome:
     """Simulates and checks one trial.
 
     Raises BadInput if the node cannot be simulated; other errors go in the outcome."""
@@ -263,12 +263,12 @@ def run_trial(trial: Trial) -> Outcome:
     except BadInput:
         raise
     except Exception:
-        outcome = Outcome(seed=seed, verdict=Verdict.UNKNOWN, error=traceback.format_exc())
+        outcome = TrialOutcome(seed=seed, verdict=Verdict.UNKNOWN, error=traceback.format_exc())
     cpu_s = round(time.process_time() - started_s, 3)
     return msgspec.structs.replace(outcome, number=trial.number, fork=trial.experiment.fork, cpu_s=cpu_s)
 
 
-def _simulate(trial: Trial, seed: int) -> Outcome:
+def _simulate(trial: Trial, seed: int) -> TrialOutcome:
     # The simulator must be imported after the node source is loaded.
     from raftstorm.harness.simulation.coverage import Coverage
     from raftstorm.harness.simulation.simulate import simulate
@@ -285,7 +285,7 @@ def _simulate(trial: Trial, seed: int) -> Outcome:
             reasons = (ENDED_EARLY,)
         verdict = Verdict.UNKNOWN if reasons else Verdict.VALID
     is_unknown_to_checkers = verdict is Verdict.UNKNOWN and ENDED_EARLY not in reasons
-    return Outcome(
+    return TrialOutcome(
         seed=seed,
         verdict=verdict,
         findings=tuple(finding for finding in findings if not finding.expected),

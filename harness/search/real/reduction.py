@@ -48,7 +48,7 @@ from raftstorm.harness.trials.occurrences import Occurrence, occurrences_in
 from raftstorm.harness.trials.real_trial import RealTrial, plan_trial
 from raftstorm.harness.trials.real_trials import RealTrials
 from raftstorm.harness.trials.space import SearchSpace
-from raftstorm.harness.trials.trial import Outcome
+from raftstorm.harness.trials.trial import TrialOutcome
 from raftstorm.results.analysis import triggers
 from raftstorm.results.analysis.failure_signature import Harm, failure_title, harm_of
 from raftstorm.results.analysis.likeness import (
@@ -105,7 +105,7 @@ class Reducer:
     only_scenarios: bool = False
     _spent_s: float = field(default=0.0, init=False)
 
-    def due(self, outcomes: Sequence[Outcome], overhead_s: float) -> Due | None:
+    def due(self, outcomes: Sequence[TrialOutcome], overhead_s: float) -> Due | None:
         """Returns what to reduce now, if anything. Starting and ending a run takes `overhead_s`."""
         queue = waiting_for_reduction(outcomes, self.reductions)
         # A scenario needs no search, only a few runs for its rate. So it takes nothing from the other reductions.
@@ -156,8 +156,8 @@ class Reducer:
         return None
 
     def reduce(
-        self, due: Due, outcomes: Sequence[Outcome], overhead_s: float, numbers: Iterator[int]
-    ) -> list[tuple[RealTrial, Outcome]]:
+        self, due: Due, outcomes: Sequence[TrialOutcome], overhead_s: float, numbers: Iterator[int]
+    ) -> list[tuple[RealTrial, TrialOutcome]]:
         """Reduces a failure. Returns the trials that showed a new failure, as runs with the next `numbers`."""
         run = due.occurrence.outcome
         verb = "measuring" if due.is_scenario else "reducing"
@@ -187,7 +187,7 @@ class Reducer:
         _remove_trials(folder, keep=self.store.folder / reduction.run)
         return new_runs
 
-    def write_remaining_reproducers(self, outcomes: Sequence[Outcome]) -> None:
+    def write_remaining_reproducers(self, outcomes: Sequence[TrialOutcome]) -> None:
         """Gives each bug that has no short schedule that of its first run which can still be read."""
         for bug in list_bugs(outcomes, self.reductions):
             for each in () if bug.schedule else bug.occurrences:
@@ -196,7 +196,7 @@ class Reducer:
                     write_unreduced(RunFolder(self.store.run_path(each.outcome)), recording, each.sighting)
                     break
 
-    def _template(self, run: Outcome) -> RealTrial:
+    def _template(self, run: TrialOutcome) -> RealTrial:
         workloads = run.choices.get("workload") or self.space.plan.experiment.workload
         experiment = msgspec.structs.replace(self.space.plan.experiment, seed=run.seed, workload=tuple(workloads))
         return RealTrial(experiment, self.space.options, run.number, run.choices, Script())
@@ -297,7 +297,7 @@ class Reducer:
     # Step 4: keeping the trials with a new failure
 
     def _with_new_failures(
-        self, trials: Sequence[FinishedTrial], outcomes: Sequence[Outcome]
+        self, trials: Sequence[FinishedTrial], outcomes: Sequence[TrialOutcome]
     ) -> Iterator[FinishedTrial]:
         """Yields each trial that is the first to show a symptom, or to show it with some known class of trigger.
 
@@ -317,7 +317,7 @@ class Reducer:
                 listed_keys |= keys
                 yield trial
 
-    def _store_as_run(self, trial: FinishedTrial, number: int) -> Outcome:
+    def _store_as_run(self, trial: FinishedTrial, number: int) -> TrialOutcome:
         """Stores a trial as a run of the search. Its schedule is simple, so its new failure is easy to reduce."""
         outcome = msgspec.structs.replace(trial.outcome, number=number)
         self.progress.echo(f"trial {trial.number} has shown another failure, and is kept as run {number}")

@@ -41,7 +41,7 @@ from raftstorm.harness.shrink.replay.planning import stored_schedule
 from raftstorm.harness.trials.real_trial import RealTrial
 from raftstorm.harness.trials.real_trials import RealTrials
 from raftstorm.harness.trials.space import SearchSpace
-from raftstorm.harness.trials.trial import Outcome, groups_of
+from raftstorm.harness.trials.trial import TrialOutcome, groups_of
 from raftstorm.results.analysis.expected_patterns import matching_pattern
 from raftstorm.results.analysis.fix_evidence import Fix, Witness, missing_evidence
 from raftstorm.results.analysis.sent_requests import describe_forms
@@ -173,7 +173,7 @@ class Retrial:
                 break
         return passed, fix
 
-    def _record(self, baseline: Baseline, outcome: Outcome) -> Fix | None:
+    def _record(self, baseline: Baseline, outcome: TrialOutcome) -> Fix | None:
         """Adds a trial to the reproducer's journal. Returns the evidence if its failure is now known to be gone."""
         if outcome.witness is None or outcome.fingerprint is None:
             return None

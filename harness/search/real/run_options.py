@@ -23,7 +23,7 @@ from raftstorm.harness.search.real.timing import Timing
 from raftstorm.harness.trials.avoidance import workload_label
 from raftstorm.harness.trials.episode_schedule import Episode
 from raftstorm.harness.trials.space import SearchSpace, effects_of_kind
-from raftstorm.harness.trials.trial import Outcome
+from raftstorm.harness.trials.trial import TrialOutcome
 
 T = TypeVar("T")
 
@@ -147,7 +147,7 @@ def _call_timeout_s(timing: Timing, factor: int) -> float:
     return round(factor * base_s, 2)
 
 
-def bearable_rate(context: RunContext, rate: float, finished: Sequence[Outcome]) -> float:
+def bearable_rate(context: RunContext, rate: float, finished: Sequence[TrialOutcome]) -> float:
     """Lowers a rate to what the system can bear: half of any under which it was slow, and mostly served nothing."""
     hands_work_on = context.role.has(Has.DEPENDENCIES) or not context.role.has(Has.DATA)
     if hands_work_on and context.space.plan.experiment.read_mode == "eventual":
@@ -160,7 +160,7 @@ def bearable_rate(context: RunContext, rate: float, finished: Sequence[Outcome])
     return rate
 
 
-def choose_background(context: RunContext, number: int, finished: Sequence[Outcome]) -> Background:
+def choose_background(context: RunContext, number: int, finished: Sequence[TrialOutcome]) -> Background:
     """Returns the load and the latency for all episodes of a run."""
     background = _in_turn(BACKGROUNDS, number)
     starved = sum(run.reach.has_latency and run.reach.is_mostly_stalled for run in finished if run.reach)

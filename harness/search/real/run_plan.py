@@ -57,7 +57,7 @@ from raftstorm.harness.trials.episode_schedule import Episode, compile_episodes
 from raftstorm.harness.trials.reach import Cell
 from raftstorm.harness.trials.real_trial import RealTrial
 from raftstorm.harness.trials.space import SearchSpace
-from raftstorm.harness.trials.trial import Outcome
+from raftstorm.harness.trials.trial import TrialOutcome
 from raftstorm.harness.world.random_streams import stream
 
 STRICT_POWER_EVERY: Final = 9
@@ -92,7 +92,7 @@ class NextRun:
 
     space: SearchSpace
     number: int
-    finished: Sequence[Outcome]
+    finished: Sequence[TrialOutcome]
     running: Sequence[RealTrial]
     avoided: frozenset[str]
     """The labels of what leads to known failures, such as "power faults"."""

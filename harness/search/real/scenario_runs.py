@@ -16,7 +16,7 @@ from raftstorm.harness.scenarios.options import SIZES, needed_workloads, scenari
 from raftstorm.harness.schedules import Script
 from raftstorm.harness.trials.real_trial import RealTrial
 from raftstorm.harness.trials.space import SearchSpace
-from raftstorm.harness.trials.trial import Outcome
+from raftstorm.harness.trials.trial import TrialOutcome
 
 PER_RUN: Final = 6
 """Several clusters can share the list, and a violation need not wait long for the others to end."""
@@ -27,17 +27,17 @@ FIRST_PASS_S: Final = 900.0
 more than about half of a short search."""
 
 
-def plays_scenarios(run: Outcome | RealTrial) -> bool:
+def plays_scenarios(run: TrialOutcome | RealTrial) -> bool:
     return "scenario" in run.choices
 
 
-def checklist(names: Iterable[str], outcomes: Iterable[Outcome]) -> list[Play]:
+def checklist(names: Iterable[str], outcomes: Iterable[TrialOutcome]) -> list[Play]:
     """Returns what the runs together have shown about each scenario."""
     unplayed = [Play(name, Ending.NOT_PLAYED) for name in names]
     return best_known([*unplayed, *(play for run in outcomes for play in run.scenarios)])
 
 
-def _play_counts(runs: Sequence[Outcome]) -> Counter[str]:
+def _play_counts(runs: Sequence[TrialOutcome]) -> Counter[str]:
     counts = Counter[str]()
     for run in runs:
         played = [play.name for play in run.scenarios if play.outcome is not Ending.NOT_PLAYED]
@@ -46,7 +46,7 @@ def _play_counts(runs: Sequence[Outcome]) -> Counter[str]:
 
 
 def _least_played(
-    space: SearchSpace, finished: Sequence[Outcome], running: Sequence[RealTrial]
+    space: SearchSpace, finished: Sequence[TrialOutcome], running: Sequence[RealTrial]
 ) -> tuple[int, list[str]]:
     """Returns the fewest plays of any scenario that no run has violated, and the scenarios with that many."""
     own = [*filter(plays_scenarios, finished)]
@@ -57,12 +57,12 @@ def _least_played(
     return turn, [name for name in names if counts[name] == turn]
 
 
-def _spent_s(finished: Sequence[Outcome]) -> float:
+def _spent_s(finished: Sequence[TrialOutcome]) -> float:
     return sum(run.wall_s for run in finished if plays_scenarios(run))
 
 
 def is_in_first_pass(
-    space: SearchSpace, finished: Sequence[Outcome], running: Sequence[RealTrial], time_left_s: float, jobs: int
+    space: SearchSpace, finished: Sequence[TrialOutcome], running: Sequence[RealTrial], time_left_s: float, jobs: int
 ) -> bool:
     """Returns True while a scenario has not been played, and there is time for it."""
     run_s = _spent_s(finished) / max(1, sum(map(plays_scenarios, finished)))
@@ -81,7 +81,7 @@ def plan_scenario_run(
     space: SearchSpace,
     number: int,
     seed: int,
-    finished: Sequence[Outcome],
+    finished: Sequence[TrialOutcome],
     running: Sequence[RealTrial],
     time_left_s: float = inf,
     jobs: int = 1,

@@ -29,7 +29,7 @@ from raftstorm.harness.search.search_store import SearchStore
 from raftstorm.harness.trials.reach import measure_early
 from raftstorm.harness.trials.real_trial import RealTrial, TrialResult, is_unremarkable
 from raftstorm.harness.trials.real_trials import RealTrials
-from raftstorm.harness.trials.trial import Outcome
+from raftstorm.harness.trials.trial import TrialOutcome
 from raftstorm.results.analysis.triggers import narrowest
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.store import RunFolder
@@ -47,13 +47,13 @@ class SearchTrials(RealTrials):
 
     def __init__(self, store: SearchStore, progress: BatchProgress, executor: Executor, limit: ClusterLimit) -> None:
         super().__init__(progress, executor, limit)
-        self.early_outcome: Outcome | None = None
+        self.early_outcome: TrialOutcome | None = None
         """The timing of the first run, as soon as that is known. Other runs need not wait for the rest."""
         self._store = store
         self._next_look_s = 0.0
         self._polled_s = progress.now_s()
         self._failed_starts = 0
-        self._finished: list[Outcome] = []
+        self._finished: list[TrialOutcome] = []
         self._kept_expected: set[tuple[str, str]] = set()
         """The patterns and circumstances for which a run has been kept."""
 
@@ -128,7 +128,7 @@ class SearchTrials(RealTrials):
             episodes = sum(episode.complete for episode in outcome.reach.episodes)
             self.pool.limit.throughput.append(RunThroughput(round(job.mean_running), episodes, outcome.wall_s))
 
-    def _accept(self, trial: RealTrial, result: TrialResult) -> Outcome | None:
+    def _accept(self, trial: RealTrial, result: TrialResult) -> TrialOutcome | None:
         outcome = super()._accept(trial, result)
         self._hold_others(self._running())
         building_s = self._building_s.pop(trial.number, 0.0)
@@ -155,13 +155,13 @@ class SearchTrials(RealTrials):
             raise error
         return TrialResult(trial.outcome(verdict=Verdict.UNKNOWN, reasons=(f"it could not run: {error}",)))
 
-    def _report(self, outcome: Outcome) -> None:
+    def _report(self, outcome: TrialOutcome) -> None:
         self._progress.echo(describe_run(outcome))
         self._finished.append(outcome)
         if failure := calibration_failure(observed(self._finished)):
             self.pool.show(warning(failure))
 
-    def _discard_unless_needed(self, outcome: Outcome) -> None:
+    def _discard_unless_needed(self, outcome: TrialOutcome) -> None:
         """Removes a run's directory, unless it needs a closer look or is the first example of an expected failure."""
         examples = {(finding.expected, narrowest(after)) for finding in outcome.expected for after in finding.after}
         path = self._store.run_path(outcome)

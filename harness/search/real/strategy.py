@@ -33,7 +33,7 @@ from raftstorm.harness.trials.avoidance import form_label, what_to_avoid
 from raftstorm.harness.trials.occurrences import occurrences_in
 from raftstorm.harness.trials.real_trial import RealTrial
 from raftstorm.harness.trials.space import SearchSpace, read_space
-from raftstorm.harness.trials.trial import Outcome
+from raftstorm.harness.trials.trial import TrialOutcome
 from raftstorm.results.analysis.expected_patterns import named_forms
 from raftstorm.results.analysis.triggers import NO_FAULT
 
@@ -44,7 +44,7 @@ class RealStrategy:
     def __init__(
         self,
         space: SearchSpace,
-        finished: Iterable[Outcome],
+        finished: Iterable[TrialOutcome],
         time_left_s: Callable[[], float] = lambda: inf,
         reductions: Sequence[Reduction] = (),
         reducer: Reducer | None = None,
@@ -66,7 +66,7 @@ class RealStrategy:
         runs: Iterable[tuple[int, int]],
         should_stop: Callable[[], bool],
         tick: Callable[[], object],
-    ) -> Iterator[tuple[RealTrial, Outcome]]:
+    ) -> Iterator[tuple[RealTrial, TrialOutcome]]:
         """Runs a trial for each pair of a run number and a seed, until `should_stop` returns True or the time is up."""
         runs, self._runner = iter(runs), runner
         while True:
@@ -123,7 +123,7 @@ class RealStrategy:
         self._has_started = True
         return self._running[number]
 
-    def _state(self) -> tuple[Sequence[Outcome], Sequence[RealTrial], float, int]:
+    def _state(self) -> tuple[Sequence[TrialOutcome], Sequence[RealTrial], float, int]:
         """Returns the finished runs, those in progress, the time that is left, and how many can run at once."""
         jobs = self._runner.jobs if self._runner and self._space.scenarios else 1
         return self._outcomes, [*self._running.values()], self._time_left_s(), jobs
@@ -160,7 +160,7 @@ class RealStrategy:
         return ()
 
 
-def avoided_by(outcomes: Sequence[Outcome], reductions: Sequence[Reduction], space: SearchSpace) -> list[str]:
+def avoided_by(outcomes: Sequence[TrialOutcome], reductions: Sequence[Reduction], space: SearchSpace) -> list[str]:
     """Returns the labels (avoidance.py) of the episodes and workloads that later runs should leave out."""
     bugs = list_bugs(outcomes, reductions)
     expected = list(occurrences_in(outcomes, expected=True))

@@ -20,7 +20,7 @@ from raftstorm.harness.search.real.timing import calibration_failure, observed
 from raftstorm.harness.trials.log_events import LOG, STATUS_EVENTS, crash_point_in
 from raftstorm.harness.trials.reach import MOSTLY_STALLED, Reach
 from raftstorm.harness.trials.space import SearchSpace
-from raftstorm.harness.trials.trial import Outcome
+from raftstorm.harness.trials.trial import TrialOutcome
 
 SNAPSHOT: Final = "snapshot"
 _SNAPSHOT_WORDS: Final = re.compile(r"(?<!no )snap ?shot(?! isolation)|state transfer|full (re)?sync", re.IGNORECASE)
@@ -88,7 +88,7 @@ class Reached:
         return ", ".join(f"{tried} of {total} {what}" for what, (tried, total) in figures.items() if total)
 
 
-def _measured(outcomes: Sequence[Outcome]) -> list[Reach]:
+def _measured(outcomes: Sequence[TrialOutcome]) -> list[Reach]:
     return [outcome.reach for outcome in outcomes if outcome.reach]
 
 
@@ -100,7 +100,7 @@ def _fired_actions(runs: Sequence[Reach]) -> dict[str, Counter[str]]:
     return fired
 
 
-def add_up(outcomes: Sequence[Outcome]) -> Reached:
+def add_up(outcomes: Sequence[TrialOutcome]) -> Reached:
     runs = _measured(outcomes)
     seconds = sum(run.seconds for run in runs)
     fired = _fired_actions(runs)
@@ -136,7 +136,7 @@ def _family_totals(runs: Sequence[Reach]) -> dict[str, FamilyTotal]:
     return dict(sorted(totals.items()))
 
 
-def item_rows(outcomes: Sequence[Outcome]) -> list[ItemRow]:
+def item_rows(outcomes: Sequence[TrialOutcome]) -> list[ItemRow]:
     """Returns a row for each event that items.py lists, that a trigger has waited for, or at which one has fired."""
     runs = observed(outcomes)
     situations = {event: max(counts, key=counts.__getitem__) for event, counts in count_situations(runs).items()}
@@ -161,7 +161,7 @@ def _table_order(event: str) -> tuple[int, str]:
     return (1 if point.unsynced else 0), event
 
 
-def avoided_in(outcomes: Sequence[Outcome]) -> list[str]:
+def avoided_in(outcomes: Sequence[TrialOutcome]) -> list[str]:
     """Returns a phrase for each label that runs have avoided, with the number of those runs."""
     counts = Counter(label for run in _measured(outcomes) for label in run.avoided)
     return [f"{label} (in {count} of {plural(len(outcomes), 'run')})" for label, count in counts.most_common()]
@@ -173,7 +173,7 @@ def _topic(event: str) -> str:
     return SNAPSHOT if _SNAPSHOT_WORDS.search(event) else "other"
 
 
-def version_notice(outcomes: Sequence[Outcome]) -> str | None:
+def version_notice(outcomes: Sequence[TrialOutcome]) -> str | None:
     """Says that the latest build logs events that no earlier one did, which the search then tries first."""
     runs = _measured(outcomes)
     older_runs = [run for run in runs if run.build != runs[-1].build]
@@ -184,7 +184,7 @@ def version_notice(outcomes: Sequence[Outcome]) -> str | None:
     return f"this version has shown {plural(len(new_events), 'event')} that the runs of earlier versions did not"
 
 
-def describe_run(outcome: Outcome) -> str:
+def describe_run(outcome: TrialOutcome) -> str:
     """Returns two lines: what the run tried, and what came of it."""
     if outcome.scenarios:
         return f"run {outcome.number}: scenarios\n  {_describe_verdict(outcome)}; {tally(outcome.scenarios)}"
@@ -196,7 +196,7 @@ def describe_run(outcome: Outcome) -> str:
     return f"run {outcome.number}: {', '.join(tried)}\n  {_describe_verdict(outcome)}{facts}"
 
 
-def _describe_verdict(outcome: Outcome) -> str:
+def _describe_verdict(outcome: TrialOutcome) -> str:
     if outcome.shortfalls:
         return f"no anomaly, but too few of: {', '.join(outcome.shortfalls)}"
     if outcome.findings:
@@ -205,7 +205,7 @@ def _describe_verdict(outcome: Outcome) -> str:
     return f"{verdict} ({outcome.reasons[0]})" if outcome.reasons else verdict
 
 
-def warnings(outcomes: Sequence[Outcome], space: SearchSpace) -> Iterator[str]:
+def warnings(outcomes: Sequence[TrialOutcome], space: SearchSpace) -> Iterator[str]:
     """Yields what a search without a failure has not tested, each with its remedy."""
     runs = _measured(outcomes)
     reached = add_up(outcomes)
@@ -243,7 +243,7 @@ def warnings(outcomes: Sequence[Outcome], space: SearchSpace) -> Iterator[str]:
     yield from _untried(outcomes, space)
 
 
-def _untried(outcomes: Sequence[Outcome], space: SearchSpace) -> Iterator[str]:
+def _untried(outcomes: Sequence[TrialOutcome], space: SearchSpace) -> Iterator[str]:
     tried = {name for outcome in outcomes for name in outcome.choices["workload"]}
     if untried := [name for name in space.workloads if name not in tried]:
         yield f"these workloads were not tried: {', '.join(untried)}. Resume the search, or name them with --workload."

@@ -13,7 +13,7 @@ from raftstorm.harness.search.bug_entries import numbered_bugs
 from raftstorm.harness.search.bugs import Bug
 from raftstorm.harness.search.search_store import SearchStore
 from raftstorm.harness.trials.reach import SLOW_FAILOVER, Cell, Played
-from raftstorm.harness.trials.trial import Outcome
+from raftstorm.harness.trials.trial import TrialOutcome
 from raftstorm.results.views.survey_table import THE_LEADER, CellResult, FailureReference, SurveyTable
 
 MAX_ATTEMPTS: Final = 2
@@ -22,7 +22,7 @@ USUAL_EPISODE_S: Final = 5.0
 
 
 class _Attempt(NamedTuple):
-    run: Outcome
+    run: TrialOutcome
     position: int
     played: Played
     target: str
@@ -38,7 +38,7 @@ class _Attempt(NamedTuple):
 
 
 class SurveyResults:
-    def __init__(self, outcomes: Iterable[Outcome]) -> None:
+    def __init__(self, outcomes: Iterable[TrialOutcome]) -> None:
         self._runs = [(run, run.reach) for run in outcomes if run.reach and run.reach.cells]
         self._attempts: defaultdict[object, list[_Attempt]] = defaultdict(list)
         for run, reach in self._runs:
@@ -112,7 +112,7 @@ def _failures_after(attempts: Sequence[_Attempt], bugs: Mapping[int, Bug]) -> It
             yield FailureReference(number, has_other_suspects=not any(each.has_one_suspect for each in suspects))
 
 
-def survey_table(store: SearchStore, outcomes: Sequence[Outcome]) -> SurveyTable | None:
+def survey_table(store: SearchStore, outcomes: Sequence[TrialOutcome]) -> SurveyTable | None:
     """Returns None for a search without a survey, such as one without faults or in the simulator."""
     if not any(run.reach and run.reach.cells for run in outcomes):
         return None

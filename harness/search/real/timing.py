@@ -16,7 +16,7 @@ from raftstorm.checkers.cold_data import COLD_DATA
 from raftstorm.harness.nemesis.schedule import Condition
 from raftstorm.harness.options.plugin_selection import NONE
 from raftstorm.harness.trials.reach import Reach
-from raftstorm.harness.trials.trial import Outcome
+from raftstorm.harness.trials.trial import TrialOutcome
 
 CALIBRATION_S: Final = (15.0, 45.0)
 """How long each calibration run waits for a failover. The second is needed only if there was none."""
@@ -52,7 +52,7 @@ def has_cold_data(choices: Mapping[str, Any]) -> bool:
     return COLD_DATA in choices.get("load-shape", ())
 
 
-def observed(outcomes: Iterable[Outcome]) -> list[Observed]:
+def observed(outcomes: Iterable[TrialOutcome]) -> list[Observed]:
     return [
         Observed(setting_names(run.choices.get("param", ())), run.reach, run.faults)
         for run in outcomes

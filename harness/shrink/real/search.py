@@ -63,7 +63,7 @@ from raftstorm.harness.shrink.real.trials import PATIENT_TRIALS, FinishedTrial, 
 from raftstorm.harness.shrink.replay.confirmation import MAX_CONTROL_RUNS
 from raftstorm.harness.trials.real_trial import RealTrial
 from raftstorm.harness.trials.real_trials import RealTrials
-from raftstorm.harness.trials.trial import Outcome
+from raftstorm.harness.trials.trial import TrialOutcome
 from raftstorm.results.analysis.cause.preceding_faults import ON_DISK
 from raftstorm.results.analysis.failure_signature import Harm, harm_of
 from raftstorm.results.analysis.rates import ENOUGH_FAILURES, Rate
@@ -139,7 +139,7 @@ def _passes_needed(rate: Rate) -> int:
     return floor(log(MAX_LUCK) / log(1 - (rate.failed + 2) / (rate.runs + 3)) + 1e-9) + 1
 
 
-def _could_show_any_failure(outcome: Outcome) -> bool:
+def _could_show_any_failure(outcome: TrialOutcome) -> bool:
     """A run that was down because of another bug has not passed. One with merely few operations has."""
     was_down = any(harm_of(each.failure) is not Harm.WRONG_DATA for each in (*outcome.findings, *outcome.expected))
     return not was_down and (outcome.verdict is not Verdict.UNKNOWN or bool(outcome.shortfalls))

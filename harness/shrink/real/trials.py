@@ -25,7 +25,7 @@ from raftstorm.harness.shrink.real.recording import Recording
 from raftstorm.harness.shrink.replay.attempts import journal_of
 from raftstorm.harness.shrink.replay.confirmation import MAX_RUNS, Baseline, baseline_of
 from raftstorm.harness.trials.occurrences import Occurrence, occurrences_in
-from raftstorm.harness.trials.trial import Outcome, groups_of
+from raftstorm.harness.trials.trial import TrialOutcome, groups_of
 from raftstorm.results.analysis.failure_signature import ObservedFailure
 from raftstorm.results.analysis.likeness import (
     Repeats,
@@ -52,7 +52,7 @@ class Target(NamedTuple):
     sighting: ObservedFailure
     is_scenario: bool = False
 
-    def reproductions(self, outcome: Outcome) -> list[Occurrence]:
+    def reproductions(self, outcome: TrialOutcome) -> list[Occurrence]:
         """Returns the symptoms of a trial that are the same failure, the most similar first."""
         groups = [*groups_of(outcome.findings), *groups_of(outcome.expected)]
         shown = [Occurrence(outcome, group, observed) for group in groups for observed in group.evidence]
@@ -75,7 +75,7 @@ class FinishedTrial(NamedTuple):
     number: int
     schedule: Schedule
     path: Path
-    outcome: Outcome
+    outcome: TrialOutcome
     reproductions: Sequence[Occurrence]
     """Those of its failures that count as the target's."""
 

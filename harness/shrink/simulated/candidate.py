@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 
 from raftstorm.checkers.units import NS
 from raftstorm.harness.schedules import Script
-from raftstorm.harness.trials.trial import Outcome, Trial
+from raftstorm.harness.trials.trial import Trial, TrialOutcome
 from raftstorm.results.analysis.failure_signature import Failure
 
 MIN_SHARED_S: Final = 1.0
@@ -47,7 +47,7 @@ class Candidate(Trial):
     """What its script has in common with those of the next candidates, if that is worth a checkpoint."""
 
 
-class CandidateOutcome(Outcome, frozen=True, kw_only=True):
+class CandidateOutcome(TrialOutcome, frozen=True, kw_only=True):
     """Its findings may be incomplete, and without any its verdict is unknown."""
 
     failed_after_s: float | None = None

@@ -24,13 +24,13 @@ from raftstorm.harness.run.in_memory_check import check_simulated
 from raftstorm.harness.shrink.first_failure import SIMULATION, reproduces
 from raftstorm.harness.shrink.simulated.candidate import Candidate, CandidateOutcome
 from raftstorm.harness.simulation.simulate import Simulated, Simulation
-from raftstorm.harness.trials.trial import FINAL_READS, Outcome, first_findings
+from raftstorm.harness.trials.trial import FINAL_READS, TrialOutcome, first_findings
 
 
 class _Decided(BaseException):
     """Unwinds the simulation, past the handlers that turn errors into findings."""
 
-    def __init__(self, outcome: Outcome) -> None:
+    def __init__(self, outcome: TrialOutcome) -> None:
         self.outcome = outcome
 
 
@@ -41,7 +41,7 @@ class CandidateSimulation(Simulation):
         self._decided = False
         super().__init__(create_plan(candidate.experiment, candidate.script))
 
-    def decide(self) -> Outcome:
+    def decide(self) -> TrialOutcome:
         try:
             return self._outcome(self.run())
         except _Decided as decided:
@@ -80,12 +80,12 @@ class CandidateSimulation(Simulation):
     def _stop(self) -> None:
         self._end_with(self._outcome(self._collect()))
 
-    def _end_with(self, outcome: Outcome) -> None:
+    def _end_with(self, outcome: TrialOutcome) -> None:
         self._decided = True
         self._world.halt()  # errors while the remaining tasks are cancelled no longer matter
         raise _Decided(outcome)
 
-    def _outcome(self, simulated: Simulated) -> Outcome:
+    def _outcome(self, simulated: Simulated) -> TrialOutcome:
         if not self._violations:
             return self._create_outcome(simulated, check_simulated(simulated, decode(b"".join(simulated.history))))
         if not any(finding.rule in self._violations for finding in simulated.findings):
@@ -94,7 +94,7 @@ class CandidateSimulation(Simulation):
             simulated, [simulation_result({"findings": msgspec.to_builtins(simulated.findings)})]
         )
 
-    def _create_outcome(self, simulated: Simulated, results: list[Result]) -> Outcome:
+    def _create_outcome(self, simulated: Simulated, results: list[Result]) -> TrialOutcome:
         failed = any(result.anomalies for result in results)
         findings = first_findings(results, simulated, decode(b"".join(simulated.history))) if failed else ()
         main_ns = next((phase["begin"] for phase in simulated.phases if phase["name"] == "main"), simulated.end)
@@ -109,11 +109,11 @@ class CandidateSimulation(Simulation):
         )
 
 
-def decide(candidate: Candidate, create: Callable[[Candidate], CandidateSimulation]) -> Outcome:
+def decide(candidate: Candidate, create: Callable[[Candidate], CandidateSimulation]) -> TrialOutcome:
     """Simulates a candidate. Raises BadInput if the node cannot be simulated; other errors go in the outcome."""
     try:
         return create(candidate).decide()
     except BadInput:
         raise
     except Exception:
-        return Outcome(seed=candidate.experiment.seed or 0, verdict=Verdict.UNKNOWN, error=traceback.format_exc())
+        return TrialOutcome(seed=candidate.experiment.seed or 0, verdict=Verdict.UNKNOWN, error=traceback.format_exc())

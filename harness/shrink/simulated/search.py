@@ -43,7 +43,7 @@ from raftstorm.harness.trials.totals import SearchTotals
 from raftstorm.harness.trials.trial import (
     FINAL_READS,
     Finding,
-    Outcome,
+    TrialOutcome,
     first_findings,
     outcome_of_dead_worker,
     unknown_reasons,
@@ -153,7 +153,7 @@ def _main_start(simulated: Simulated) -> int:
 class Shrinker:
     """Searches for smaller scripted runs that still show at least one of `failures`."""
 
-    runner: Pool[Candidate, Outcome]
+    runner: Pool[Candidate, TrialOutcome]
     failures: frozenset[Failure]
     progress: BatchProgress = field(default_factory=BatchProgress)
     goal: Goal = field(default_factory=Goal)
@@ -284,7 +284,7 @@ class Shrinker:
         """Simulates scripted runs in parallel, and returns the index of the first that fails.
 
         After a failure, it starts no more but waits for the running ones, so the result does not depend on --jobs."""
-        failing: dict[int, tuple[Candidate, Outcome]] = {}
+        failing: dict[int, tuple[Candidate, TrialOutcome]] = {}
         until_failure = takewhile(lambda _: not failing, scripted_runs)
         for candidate, outcome in self.runner.run(self._untried(until_failure, base), self.progress.refresh):
             self.totals.add(outcome)
@@ -392,7 +392,7 @@ def _fewer_nodes(scripted: ScriptedRun) -> Iterator[ScriptedRun]:
         yield from (fewer, *_timing_variants(fewer, ATTEMPTS_PER_SUBSET - 1, at_s=(0.0,)))
 
 
-def run_candidate(candidate: Candidate) -> Outcome:
+def run_candidate(candidate: Candidate) -> TrialOutcome:
     """Raises BadInput if the node cannot be simulated; other errors go in the outcome."""
     # The simulator must be imported after the node source is loaded.
     from raftstorm.harness.shrink.simulated.candidate_simulation import CandidateSimulation, decide
@@ -402,7 +402,7 @@ def run_candidate(candidate: Candidate) -> Outcome:
 
 
 @contextmanager
-def candidate_runner(executor: Executor) -> Iterator[Pool[Candidate, Outcome]]:
+def candidate_runner(executor: Executor) -> Iterator[Pool[Candidate, TrialOutcome]]:
     """Provides a batch runner for candidates, and ends this process's checkpoint afterwards."""
     from raftstorm.harness.shrink.simulated.checkpoint import discard
 

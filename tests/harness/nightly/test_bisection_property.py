@@ -194,7 +194,9 @@ def test_a_search_record_continues_without_failures_and_stays_bounded(monkeypatc
         [run] = plan_runs([Cell("s", Experiment(), None, 1)], 1, Shard(), Path(f"nights/{night}/runs"))
         run.result_folder.mkdir(parents=True)
         verdicts = (Verdict.VALID, Verdict.INVALID, Verdict.UNKNOWN)
-        search_record.save_record(run, [trial.Outcome(seed=10 * night + n, verdict=v) for n, v in enumerate(verdicts)])
+        search_record.save_record(
+            run, [trial.TrialOutcome(seed=10 * night + n, verdict=v) for n, v in enumerate(verdicts)]
+        )
         search_record.remove_older_records(run.result_folder)
     assert [(each.number, each.seed) for each in search_record.load_record(run)] == [(0, 22), (1, 30), (2, 32)]
     assert len([*Path("nights").glob("*/*.jsonl")]) == 1

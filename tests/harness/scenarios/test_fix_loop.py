@@ -20,7 +20,7 @@ from raftstorm.harness.scenarios.catalog import SCENARIOS, SWEEPS
 from raftstorm.harness.search.real import reduction
 from raftstorm.harness.search.real.scenario_runs import PER_RUN, SHARE, plan_scenario_run
 from raftstorm.harness.trials.space import read_space
-from raftstorm.harness.trials.trial import Outcome
+from raftstorm.harness.trials.trial import TrialOutcome
 from tests.command import command_output
 from tests.harness.scenarios import lease_textbook
 from tests.harness.scenarios.test_command import CLUSTER, SYSTEM, outcomes
@@ -84,7 +84,7 @@ def test_a_search_plays_every_scenario_first_and_then_gives_them_their_share():
         names = trial.choices["scenario"] if trial else ()
         plays = [Play(name, Ending.VIOLATED if name == "figure-8" else Ending.PASSED) for name in names]
         run = {"number": number, "seed": number, "verdict": Verdict.VALID, "wall_s": 30.0}
-        finished.append(Outcome(**run, choices=trial.choices if trial else {}, scenarios=tuple(plays)))
+        finished.append(TrialOutcome(**run, choices=trial.choices if trial else {}, scenarios=tuple(plays)))
     assert [play.name for run in finished[:first_pass] for play in run.scenarios] == [*SCENARIOS]
     assert not finished[first_pass].scenarios
     assert {play.name for run in finished[first_pass:] for play in run.scenarios} == {*SCENARIOS} - {"figure-8"}
@@ -104,7 +104,7 @@ def test_the_first_pass_takes_about_half_of_a_search_of_five_minutes(run_s, runs
     space, _ = read_space({"system": SYSTEM[1], "cluster": "local"})
     finished = []
     while trial := plan_scenario_run(space, 0, 0, finished, [], 300 - run_s * len(finished)):
-        finished.append(Outcome(number=0, seed=0, verdict=Verdict.VALID, wall_s=run_s, choices=trial.choices))
+        finished.append(TrialOutcome(number=0, seed=0, verdict=Verdict.VALID, wall_s=run_s, choices=trial.choices))
     assert len(finished) == runs
 
 

@@ -34,7 +34,7 @@ from raftstorm.harness.shrink.real.search import Shrunk
 from raftstorm.harness.shrink.real.trials import FinishedTrial, Target
 from raftstorm.harness.trials.occurrences import occurrences_in
 from raftstorm.harness.trials.real_findings import real_findings
-from raftstorm.harness.trials.trial import Outcome
+from raftstorm.harness.trials.trial import TrialOutcome
 from raftstorm.results.analysis.expected_patterns import matching_pattern
 from raftstorm.results.analysis.rates import Rate
 from raftstorm.results.analysis.same_failure import signatures
@@ -86,7 +86,7 @@ def _verdict(anomalies, patterns):
 def _outcome(number, verdict):
     findings = real_findings(Script(), verdict, [])
     unexpected = tuple(each for each in findings if not each.expected)
-    return Outcome(
+    return TrialOutcome(
         number=number,
         seed=number,
         verdict=Verdict.INVALID if unexpected else Verdict.VALID,

@@ -7,7 +7,7 @@ from typing import Any, Final
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.options.experiment import Experiment
 from raftstorm.harness.run.planning import build_experiment
-from raftstorm.harness.trials.trial import DEFAULTS, Finding, Outcome, Trial, run_trial
+from raftstorm.harness.trials.trial import DEFAULTS, Finding, Trial, TrialOutcome, run_trial
 
 BUGGY: Final = {"bug": "short-majority"}
 """Two votes out of five elect a leader, which most seeds expose."""
@@ -24,7 +24,7 @@ def experiment(**options: Any) -> Experiment:
     )
 
 
-def first_finding(**options: Any) -> tuple[Experiment, Outcome]:
+def first_finding(**options: Any) -> tuple[Experiment, TrialOutcome]:
     """The first seed that fails."""
     for seed in range(1, MAX_SEEDS):
         tried = experiment(seed=seed, **options)
@@ -35,9 +35,9 @@ def first_finding(**options: Any) -> tuple[Experiment, Outcome]:
     raise AssertionError(f"{options} is not found in {MAX_SEEDS} seeds")
 
 
-def outcome(seed: int = 1, *, found: bool = False, states: tuple[int, ...] = (), **facts: Any) -> Outcome:
+def outcome(seed: int = 1, *, found: bool = False, states: tuple[int, ...] = (), **facts: Any) -> TrialOutcome:
     """State number s is reached at s seconds."""
-    return Outcome(
+    return TrialOutcome(
         seed=seed,
         verdict=Verdict.INVALID if found else Verdict.VALID,
         findings=(FOUND,) if found else (),

@@ -21,7 +21,7 @@ from raftstorm.harness.search.search_page import render_search_page, write_searc
 from raftstorm.harness.search.search_store import EarlierBug, SearchSettings, create_search, open_search
 from raftstorm.harness.serve.failure_pages import _searched_bugs
 from raftstorm.harness.trials.occurrences import occurrences_in
-from raftstorm.harness.trials.trial import Finding, Outcome, Suspect
+from raftstorm.harness.trials.trial import Finding, Suspect, TrialOutcome
 from raftstorm.results.analysis.expected_patterns import matching_pattern
 from raftstorm.results.analysis.failure_signature import DELETED_VALUE, ObservedFailure
 from raftstorm.results.analysis.triggers import UNKNOWN, class_of, classes_in, harshest_class
@@ -67,7 +67,7 @@ def finding(name, *afters, episode=None, **more):
 
 def outcome(number, findings):
     grouped = tuple(msgspec.structs.replace(each, group=at + 1) for at, each in enumerate(findings))
-    return Outcome(number=number, seed=number, verdict=Verdict.INVALID, findings=grouped)
+    return TrialOutcome(number=number, seed=number, verdict=Verdict.INVALID, findings=grouped)
 
 
 def runs(*descriptions):
@@ -442,7 +442,7 @@ def test_a_failure_that_a_limit_explains_is_listed_and_reduced_last():
     limit = Limit("There is no log.", ("set",), ("power failure",))
     explained = finding("lost", "power", "cut", limits=((AFTER["power"], limit),))
     outcomes = [outcome(0, [explained]), outcome(1, [finding("stuck", "disk")])]
-    outcomes = msgspec.json.decode(msgspec.json.encode(outcomes), type=list[Outcome])
+    outcomes = msgspec.json.decode(msgspec.json.encode(outcomes), type=list[TrialOutcome])
     bugs = [(bug.failure.kind, SHORT[bug.failure.trigger], bug.limit) for bug in list_bugs(outcomes)]
     assert bugs == [("lost", "net", None), ("stuck-node", "disk", None), ("lost", "power", limit)]
     assert [each.listed.limit for each in waiting_for_reduction(outcomes, [])] == [None, None, limit]

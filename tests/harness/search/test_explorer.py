@@ -13,17 +13,17 @@ from raftstorm.harness.batch.progress import BatchProgress
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.search.explorer import Explorer
 from raftstorm.harness.search.search_store import SearchSettings, SearchStore, create_search, open_search
-from raftstorm.harness.trials.trial import Outcome, Trial
+from raftstorm.harness.trials.trial import Trial, TrialOutcome
 from tests.harness.search.helpers import experiment, outcome
 
-Work = Callable[[Trial], Outcome]
+Work = Callable[[Trial], TrialOutcome]
 
 
 def store(folder: Path) -> SearchStore:
     return create_search(folder, SearchSettings(options={}, first_seed=10, version="0"))
 
 
-def work(trial: Trial) -> Outcome:
+def work(trial: Trial) -> TrialOutcome:
     """Fail every fifth trial. Each trial reaches one shared state and one unique state."""
     seed = trial.experiment.seed or 0
     return outcome(
@@ -37,7 +37,7 @@ def work(trial: Trial) -> Outcome:
 
 def explore(
     search: SearchStore, runs: int, *, keep_going: bool = False, work: Work = work
-) -> tuple[Explorer, list[Outcome]]:
+) -> tuple[Explorer, list[TrialOutcome]]:
     explorer = Explorer(experiment(), search, keep_going=keep_going)
     return explorer, [found for _, found in explorer.explore(Pool(InlineExecutor(), work), BatchProgress(), runs)]
 
@@ -76,7 +76,7 @@ def test_incomplete_entry_is_repeated(tmp_path: Path) -> None:
 
 
 def test_harness_error_makes_the_search_inconclusive(tmp_path: Path) -> None:
-    def fails(trial: Trial) -> Outcome:
+    def fails(trial: Trial) -> TrialOutcome:
         return outcome(trial.experiment.seed or 0, number=trial.number, error="a traceback")
 
     explorer, found = explore(store(tmp_path / "a"), 3, work=fails)

@@ -21,7 +21,7 @@ from raftstorm.harness.options.plan import Plan
 from raftstorm.harness.run.planning import build_experiment
 from raftstorm.harness.run.record import RunRecord
 from raftstorm.harness.search.bug_detection_benchmark import BugResult, Hunt, HuntSettings, HuntStore, result_json
-from raftstorm.harness.trials.trial import Outcome, Trial
+from raftstorm.harness.trials.trial import Trial, TrialOutcome
 from raftstorm.results.storage.store import RunFolder
 from tests.command import command
 from tests.harness.search.helpers import experiment, outcome
@@ -42,7 +42,7 @@ class Clock:
         self.s = 0.0
         self.tried: list[tuple[str | None, int]] = []
 
-    def __call__(self, trial: Trial) -> Outcome:
+    def __call__(self, trial: Trial) -> TrialOutcome:
         self.s += 10
         bug, seed = trial.experiment.bug, trial.experiment.seed or 0
         self.tried.append((bug, seed))

@@ -16,7 +16,7 @@ from raftstorm.harness.plugins.node.trigger_steps import FOCUSES
 from raftstorm.harness.search.search_store import open_search
 from raftstorm.harness.search.strategy import Strategy, varied_options
 from raftstorm.harness.trials.totals import SearchTotals
-from raftstorm.harness.trials.trial import Outcome, Trial, run_trial, shortfalls
+from raftstorm.harness.trials.trial import Trial, TrialOutcome, run_trial, shortfalls
 from tests.command import command
 from tests.harness.search.helpers import experiment, outcome
 from tests.paths import ROOT
@@ -39,7 +39,7 @@ class FakeRunner:
             yield trial, outcome(trial.experiment.seed, number=trial.number, windows=windows)
 
 
-def search(numbers: range, finished=(), runner=None, **given) -> list[tuple[Trial, Outcome]]:
+def search(numbers: range, finished=(), runner=None, **given) -> list[tuple[Trial, TrialOutcome]]:
     base = experiment(**given)
     strategy = Strategy(base, varied_options(base, [name.replace("_", "-") for name in given]), finished)
     pairs = strategy.run(runner or FakeRunner(), ((each, 100 + each) for each in numbers), lambda: False, lambda: None)
@@ -69,7 +69,7 @@ def test_focus_moves_to_rare_windows_and_away_from_impossible_ones() -> None:
 def test_a_search_does_not_depend_on_workers_or_interruptions() -> None:
     whole = search(range(80))
     assert search(range(80), runner=FakeRunner(in_reverse=True)) == whole
-    journal = [msgspec.json.decode(msgspec.json.encode(each), type=Outcome) for _, each in whole[:41]]
+    journal = [msgspec.json.decode(msgspec.json.encode(each), type=TrialOutcome) for _, each in whole[:41]]
     assert search(range(41, 80), journal) == whole[41:]
 
 
@@ -98,7 +98,7 @@ def test_an_operation_that_never_succeeds_keeps_the_search_inconclusive() -> Non
     totals = SearchTotals()
     for seed in range(50):
         counts = {"register read": 100, "register cas": 0}
-        totals.add(Outcome(seed=seed, verdict=Verdict.UNKNOWN, counts=counts, shortfalls={"register cas": 1}))
+        totals.add(TrialOutcome(seed=seed, verdict=Verdict.UNKNOWN, counts=counts, shortfalls={"register cas": 1}))
     assert (totals.verdict, totals.unknown) == (Verdict.UNKNOWN, 50)
 
 

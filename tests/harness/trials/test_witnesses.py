@@ -21,7 +21,7 @@ from raftstorm.harness.schedules import Script
 from raftstorm.harness.search.real.retrial import MAX_RUNS, Retrial
 from raftstorm.harness.shrink.replay.confirmation import Attempt, Baseline, answer
 from raftstorm.harness.trials.real_trial import RealTrial
-from raftstorm.harness.trials.trial import Outcome
+from raftstorm.harness.trials.trial import TrialOutcome
 from raftstorm.harness.trials.witnesses import needs_of, overtaken_requests, witness_of
 from raftstorm.results.analysis.fix_evidence import missing_evidence
 from raftstorm.results.analysis.rates import Rate
@@ -89,7 +89,7 @@ def entry(folder, version, schedule=None):
 
 
 def passes_in_next_search(schedule, failing, clean):
-    outcome = Outcome(seed=1, verdict=Verdict.VALID, witness=witness_of(clean.stored_verdict(), clean))
+    outcome = TrialOutcome(seed=1, verdict=Verdict.VALID, witness=witness_of(clean.stored_verdict(), clean))
     client = type("Own", (Client,), {"writes": Forms(["plain", "a", "b"])})
     space = Mock(plan=Mock(system=Mock(client=client), experiment=Experiment()))
     progress = Mock(interrupted=lambda: False, now_s=lambda: 0, budget_s=60)

@@ -37,7 +37,7 @@ from raftstorm.harness.trials.reach import Played, Reach
 from raftstorm.harness.trials.real_trial import plan_trial
 from raftstorm.harness.trials.situations import CATCH_UP, ELECTION, OUTAGE, START_UP, STEADY
 from raftstorm.harness.trials.space import read_space
-from raftstorm.harness.trials.trial import Finding, Outcome, Suspect
+from raftstorm.harness.trials.trial import Finding, Suspect, TrialOutcome
 from raftstorm.results.storage.store import RunFolder
 from tests.command import command
 from tests.harness.search.real import compacting
@@ -89,7 +89,7 @@ def test_only_a_scenario_that_has_passed_replaces_its_row(ending):
     covered = {row.name: row.covered_by for row in TABLE if row.covered_by}
     assert {*covered.values()} <= {*SCENARIOS}
     plays = tuple(Play(name, ending) for name in covered.values())
-    scenarios = Outcome(number=99, seed=0, verdict=Verdict.VALID, choices={"scenario": []}, scenarios=plays)
+    scenarios = TrialOutcome(number=99, seed=0, verdict=Verdict.VALID, choices={"scenario": []}, scenarios=plays)
     strategy = RealStrategy(space_of(**{"time-limit": 5000}), [*long_search()[1][:4], scenarios])
     left_out = {row.name for row in TABLE} - {episode.name for episode in strategy.trial(5, 5).episodes}
     assert left_out == ({*covered} if ending is Ending.PASSED else set())

@@ -21,7 +21,7 @@ from raftstorm.harness.shrink.real.recording import Recording
 from raftstorm.harness.shrink.real.search import Rate
 from raftstorm.harness.shrink.real.trials import FinishedTrial
 from raftstorm.harness.trials.occurrences import occurrences_in
-from raftstorm.harness.trials.trial import Finding, Outcome
+from raftstorm.harness.trials.trial import Finding, TrialOutcome
 from raftstorm.results.analysis.failure_signature import ObservedFailure
 from raftstorm.results.analysis.likeness import (
     Repeats,
@@ -47,7 +47,7 @@ def crash(after, **fields):
 
 def runs_with(*findings):
     return [
-        Outcome(number=number, seed=1, verdict=Verdict.INVALID, findings=(finding,))
+        TrialOutcome(number=number, seed=1, verdict=Verdict.INVALID, findings=(finding,))
         for number, finding in enumerate(findings)
     ]
 
@@ -202,7 +202,7 @@ def test_the_first_trial_with_a_new_symptom_or_a_new_known_class_becomes_a_run(
 def test_another_scenario_is_measured_only_while_the_failure_has_no_reliable_one(reducer, failed, again):
     def run(number, name):
         plays = (Play(name, Ending.VIOLATED),)
-        return Outcome(number=number, seed=1, verdict=Verdict.INVALID, findings=(lost(),), scenarios=plays)
+        return TrialOutcome(number=number, seed=1, verdict=Verdict.INVALID, findings=(lost(),), scenarios=plays)
 
     size = {"text": "", "options": {}, "size": "", "failed": failed, "runs": 6}
     sighting = ObservedFailure(lost().failure, classes=classes_in(KILL))
@@ -221,7 +221,7 @@ def test_another_scenario_is_measured_only_while_the_failure_has_no_reliable_one
 )
 def test_measuring_a_scenario_leaves_time_for_a_search_that_goes_on(budget_s, goes_on, seconds):
     plays = (Play("first", Ending.VIOLATED, begin=0, end=10**10),)
-    run = Outcome(number=0, seed=1, verdict=Verdict.INVALID, findings=(lost(),), scenarios=plays)
+    run = TrialOutcome(number=0, seed=1, verdict=Verdict.INVALID, findings=(lost(),), scenarios=plays)
     reducer = Reducer(None, None, None, BatchProgress(now_s=lambda: 0, budget_s=budget_s), [], not goes_on)
     assert round(reducer.due([run], OVERHEAD_S).seconds) == seconds
 
@@ -230,7 +230,9 @@ def test_measuring_a_scenario_leaves_time_for_a_search_that_goes_on(budget_s, go
 def test_bugs_take_turns_and_a_scenario_that_passes_its_first_trials_waits_for_the_others(jobs):
     shown = {"by chance": lost(), "also by chance": lost(), "another bug": lost("queue")}
     runs = [
-        Outcome(number=at, seed=1, verdict=Verdict.INVALID, findings=(found,), scenarios=(Play(name, Ending.VIOLATED),))
+        TrialOutcome(
+            number=at, seed=1, verdict=Verdict.INVALID, findings=(found,), scenarios=(Play(name, Ending.VIOLATED),)
+        )
         for at, (name, found) in enumerate(shown.items())
     ]
     reducer, attempts = Reducer(None, None, None, BatchProgress(now_s=lambda: 0, budget_s=600), []), []

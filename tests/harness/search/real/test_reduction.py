@@ -21,7 +21,7 @@ from raftstorm.harness.search.search_store import SearchSettings, create_search
 from raftstorm.harness.shrink.real.episodes import split_episodes
 from raftstorm.harness.shrink.real.recording import Recording
 from raftstorm.harness.trials.occurrences import occurrences_in
-from raftstorm.harness.trials.trial import Finding, Outcome, Suspect
+from raftstorm.harness.trials.trial import Finding, Suspect, TrialOutcome
 from tests.harness.search.real.fake_cluster import FakeRun
 from tests.harness.search.real.test_planner import space_of
 from tests.sampling import sizes
@@ -156,7 +156,7 @@ def test_three_bugs_are_three_entries_worst_first_each_with_its_schedule(tmp_pat
 )
 def test_wrong_data_is_tried_with_a_crash_of_all_nodes_only_if_it_came_after_a_restart(after, variants):
     lost = data("register", "lost-write", after=(after,))
-    [occurrence] = occurrences_in([Outcome(seed=1, verdict=Verdict.INVALID, findings=(lost,))])
+    [occurrence] = occurrences_in([TrialOutcome(seed=1, verdict=Verdict.INVALID, findings=(lost,))])
     reducer = Reducer(space_of(), store=None, trials=None, progress=BatchProgress(), reductions=[])
     assert {*reducer._harsher_crashes(occurrence, Recording(faults=(), length_s=30)).values()} == variants
 
@@ -275,7 +275,7 @@ def test_a_schedule_that_never_fails_again_is_not_kept(tmp_path):
 def test_a_heading_that_was_tried_leaves_time_for_a_new_one_until_the_end(tmp_path):
     search = Search(tmp_path / "search", [FAILED_WRITE._replace(chance=1)], minutes=20)
     again = data("queue", "lost", after=(FAILED_WRITE.after,))
-    outcomes = [Outcome(number=99, seed=1, verdict=Verdict.INVALID, findings=(again,))]
+    outcomes = [TrialOutcome(number=99, seed=1, verdict=Verdict.INVALID, findings=(again,))]
     allowed = []
     for now_s, spent_s in ((300, 100), (300, 250), (900, 250)):
         search.now_s, search._spent_s = now_s, spent_s

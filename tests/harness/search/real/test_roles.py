@@ -20,7 +20,7 @@ from raftstorm.harness.systems.raft.system import RaftSystem
 from raftstorm.harness.trials.reach import Played, Reach
 from raftstorm.harness.trials.situations import START_UP, STEADY
 from raftstorm.harness.trials.space import _safe_settings, read_space
-from raftstorm.harness.trials.trial import Outcome
+from raftstorm.harness.trials.trial import TrialOutcome
 
 API = {"role": "api", "stateless": True, "calls": ("db",)}
 WORKER = {"role": "worker", "clients": False, "calls": ("db",)}
@@ -111,7 +111,7 @@ def test_a_pool_for_one_role_keeps_the_episodes_of_that_role():
 
 
 def test_a_connection_that_a_run_has_seen_gets_episodes():
-    seen = Outcome(seed=1, verdict=Verdict.VALID, reach=Reach(seconds=1, connections=(("worker", "api"),)))
+    seen = TrialOutcome(seed=1, verdict=Verdict.VALID, reach=Reach(seconds=1, connections=(("worker", "api"),)))
     for earlier in ([], [seen]):
         cells = RealStrategy(context_of("partition").space, earlier).trial(1, 1).cells
         assert ("drop the responses of api to worker" in [cell.episode for cell in cells]) is bool(earlier)

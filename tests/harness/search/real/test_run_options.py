@@ -10,7 +10,7 @@ from raftstorm.harness.search.real.run_context import Background
 from raftstorm.harness.search.real.run_options import Usage
 from raftstorm.harness.trials.avoidance import workload_label
 from raftstorm.harness.trials.reach import Reach
-from raftstorm.harness.trials.trial import Outcome
+from raftstorm.harness.trials.trial import TrialOutcome
 from tests.harness.search.real.contexts import TIMING, FixedRandom, Overridden, application, cluster
 
 
@@ -83,7 +83,7 @@ def test_only_the_links_between_replicas_get_latency():
 
 
 def run_at(rate, stalled_s, **reach):
-    return Outcome(
+    return TrialOutcome(
         seed=1, verdict=Verdict.VALID, choices={"rate": rate}, reach=Reach(seconds=10, stalled_s=stalled_s, **reach)
     )
 

@@ -26,7 +26,7 @@ from raftstorm.harness.trials.episode_schedule import Episode, Fault
 from raftstorm.harness.trials.log_events import log_event
 from raftstorm.harness.trials.reach import Reach
 from raftstorm.harness.trials.space import read_space
-from raftstorm.harness.trials.trial import Outcome
+from raftstorm.harness.trials.trial import TrialOutcome
 from tests.harness.search.real import compacting
 from tests.harness.search.real.fake_cluster import search
 from tests.paths import ROOT
@@ -157,7 +157,7 @@ def after(space, number=1, choices=(), **figures):
     figures = {"failovers_s": (0.5,), "followers": 2, "writes": 2000, "served_per_s": 999, **figures}
     survey = search(space, 1)[1][0].reach
     figures |= {"cells": survey.cells, "episodes": survey.episodes}
-    outcome = Outcome(seed=1, verdict=Verdict.VALID, choices=dict(choices), reach=run(**figures).reach, wall_s=25)
+    outcome = TrialOutcome(seed=1, verdict=Verdict.VALID, choices=dict(choices), reach=run(**figures).reach, wall_s=25)
     return RealStrategy(space, [outcome]).trial(number, 1)
 
 

@@ -9,7 +9,7 @@ from raftstorm.harness.search.real import summary
 from raftstorm.harness.search.real.summary import FamilyTotal, add_up, describe_run, item_rows
 from raftstorm.harness.trials.reach import Played, Reach
 from raftstorm.harness.trials.situations import ELECTION, STEADY
-from raftstorm.harness.trials.trial import Finding, Outcome
+from raftstorm.harness.trials.trial import Finding, TrialOutcome
 from tests.harness.search.real.contexts import cluster
 from tests.harness.search.real.test_strategy import space_of
 
@@ -19,7 +19,7 @@ AT_RISK = "disk sync wal; unsynced: new data of snap"
 
 def outcome(reach=None, verdict=Verdict.VALID, **fields):
     fields.setdefault("choices", {"workload": ["set", "lock"], "param": ["size=2"]})
-    return Outcome(
+    return TrialOutcome(
         seed=1, verdict=verdict, reach=None if reach is None else Reach(**{"seconds": 10, **reach}), **fields
     )
 

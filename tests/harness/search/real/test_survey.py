@@ -31,7 +31,7 @@ from raftstorm.harness.search.search_store import SearchSettings, create_search
 from raftstorm.harness.trials.occurrences import Occurrence
 from raftstorm.harness.trials.reach import Cell, Played, Reach, WriteOutage
 from raftstorm.harness.trials.situations import CATCH_UP, START_UP, STEADY
-from raftstorm.harness.trials.trial import Finding, Outcome, Suspect
+from raftstorm.harness.trials.trial import Finding, Suspect, TrialOutcome
 from raftstorm.results.analysis.failure_signature import ObservedFailure
 from raftstorm.results.views.survey_table import THE_LEADER
 from tests.harness.search.real.contexts import TIMING, Overridden, application, cluster
@@ -128,7 +128,7 @@ def test_a_role_gets_the_deeper_episodes_and_the_words_that_fit_its_properties(s
         assert all(f"drop the responses of {called} to {each.name}" in texts[called] for called in each.calls)
         if not each.led:
             assert set(CLUSTER_WORDS.findall(text)) <= ({"replica", "majorit", "minorit"} if is_replicated else set())
-    outcome = Outcome(seed=1, verdict=Verdict.VALID, choices={"workload": []}, reach=Reach(seconds=1))
+    outcome = TrialOutcome(seed=1, verdict=Verdict.VALID, choices={"workload": []}, reach=Reach(seconds=1))
     warnings = " ".join(summary.warnings([outcome], context.space))
     assert ("snapshot" in warnings) == any(each.data and each.nodes[1:] for each in tiers)
 
@@ -210,7 +210,7 @@ def run_with(*outage, complete=True, name="kill db", **fields):
     played = Played("plain fault", name, 70, complete, outage=WriteOutage(*outage) if outage else None)
     verdict = Verdict.INVALID if "findings" in fields else Verdict.VALID
     reach = Reach(seconds=70, episodes=(played,), cells=CELLS)
-    return Outcome(seed=1, verdict=verdict, reach=reach, choices={"workload": []}, **fields)
+    return TrialOutcome(seed=1, verdict=verdict, reach=reach, choices={"workload": []}, **fields)
 
 
 @pytest.fixture
@@ -263,7 +263,7 @@ def test_a_leader_is_fixed_if_no_fault_has_shown_a_failover(pause, waits_s):
     cells = tuple(Cell("pg", name, name, target=THE_LEADER) for name in outages)
     played = tuple(Played("", name, 30, True, outage=outage) for name, outage in outages.items())
     reach = Reach(seconds=60, cells=cells, episodes=played)
-    results = SurveyResults([Outcome(number=0, seed=1, choices={}, verdict=Verdict.VALID, reach=reach)])
+    results = SurveyResults([TrialOutcome(number=0, seed=1, choices={}, verdict=Verdict.VALID, reach=reach)])
     assert results.waits_for_fixed_leaders() == waits_s
     assert results.table({}).cells[0].shown.text == "whole fault + 15.0 s"
 

@@ -31,7 +31,7 @@ from raftstorm.harness.shrink.real.settings import Setting, options_without, set
 from raftstorm.harness.shrink.real.timeline_search import TimelineCandidates
 from raftstorm.harness.shrink.real.trials import FinishedTrial, Target, _option_lines
 from raftstorm.harness.trials.real_trial import RealTrial
-from raftstorm.harness.trials.trial import Outcome
+from raftstorm.harness.trials.trial import TrialOutcome
 from raftstorm.results.analysis.failure_signature import DELETED_VALUE, ObservedFailure
 from raftstorm.results.analysis.triggers import CLASSES, NETWORK_OR_PROCESS
 from tests.harness.search.test_bugs import finding, outcome, runs
@@ -66,13 +66,13 @@ LOST = outcome(0, [finding("lost", "cut")])
 CRASH, BOTH = runs("crash/cut", "lost/cut crash/cut")
 TARGET, VALID, STOPPED = (
     Target(ObservedFailure(finding("lost").failure)),
-    Outcome(seed=1, verdict=Verdict.VALID),
+    TrialOutcome(seed=1, verdict=Verdict.VALID),
     object(),
 )
 
 
 def unknown(reason="too few writes", error=None):
-    return Outcome(seed=1, verdict=Verdict.UNKNOWN, reasons=(reason,), error=error)
+    return TrialOutcome(seed=1, verdict=Verdict.UNKNOWN, reasons=(reason,), error=error)
 
 
 class Cluster:
@@ -102,7 +102,7 @@ class Cluster:
             self.now_s += STARTUP_S + schedule.time_limit_s
             if (result := self.behavior(schedule)) is STOPPED:
                 return
-            if not isinstance(result, Outcome):
+            if not isinstance(result, TrialOutcome):
                 result = LOST if self.rng.random() < result else VALID
             self.trials.append((self.progress.phase, schedule, result is LOST))
             yield trial, result

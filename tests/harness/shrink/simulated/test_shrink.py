@@ -29,7 +29,7 @@ from raftstorm.harness.shrink.simulated.search import (
 from raftstorm.harness.shrink.stored_plan import load_simulation_plan
 from raftstorm.harness.simulation.simulate import Simulated, simulate
 from raftstorm.harness.systems.raft import RaftSystem
-from raftstorm.harness.trials.trial import Finding, Outcome, Trial, run_command, run_trial
+from raftstorm.harness.trials.trial import Finding, Trial, TrialOutcome, run_command, run_trial
 from raftstorm.results.storage.store import RunFolder
 from tests.command import command
 from tests.harness.search.helpers import BUGGY, FOUND, MAX_SEEDS, experiment, first_finding, outcome
@@ -58,7 +58,7 @@ def scripted(*, faults: int = 6, operations: int = 40, **options: Any) -> Script
 
 
 def shrinker(fails: Callable[[Trial, Script], bool]) -> Shrinker:
-    def work(trial: Trial) -> Outcome:
+    def work(trial: Trial) -> TrialOutcome:
         assert trial.script is not None
         assert trial.script.operations
         return outcome(1, found=fails(trial, trial.script), number=trial.number)
@@ -268,7 +268,7 @@ def test_runs_that_cannot_be_shrunk(capsys: pytest.CaptureFixture[str], monkeypa
 
 
 def test_harness_errors_are_not_taken_as_proof_of_minimality() -> None:
-    crashed = Outcome(seed=1, verdict=Verdict.UNKNOWN, error="MemoryError")
+    crashed = TrialOutcome(seed=1, verdict=Verdict.UNKNOWN, error="MemoryError")
     search = Shrinker(Pool(InlineExecutor(), lambda trial: crashed), FAILURES)
     assert search.shrink(scripted()) == scripted()
     assert "harness error (seed 1: MemoryError)" in search.caveat

@@ -7,7 +7,7 @@ import pytest
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.batch.journal import Journal
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.trials.trial import OUTCOME_LINES, Outcome
+from raftstorm.harness.trials.trial import OUTCOME_LINES, TrialOutcome
 from raftstorm.results.storage.migration.searches import FORMAT, migrate_settings
 
 FINDING = {"checker": "simulation", "kind": "safety", "text": "at 1.5 s: n2 voted twice in term 3: for n1 and n3"}
@@ -58,7 +58,7 @@ def journal_with(tmp_path, line):
 def test_a_resumed_journal_has_lines_of_both_formats(tmp_path):
     journal = journal_with(tmp_path, OLD_LINE | {"findings": [FINDING | {"spoils": True}]})
     before = journal.path.read_text()
-    added = Outcome(seed=2, verdict=Verdict.UNKNOWN, error="another")
+    added = TrialOutcome(seed=2, verdict=Verdict.UNKNOWN, error="another")
     with journal:
         journal.append(added)
     old, new = journal.read()
