@@ -100,7 +100,7 @@ class CutOffChange(NamedTuple):
 class SlowSnapshots(NamedTuple):
     round_trip_s: float
     limit_s: float
-    """How long such a snapshot may take, if its chunks are small."""
+    """How long such a snapshot may take."""
     delay: Fault
 
 
@@ -1240,12 +1240,12 @@ class Stage:
         writes = self._requests.write_large_values(leader)
         await self.responses(leader, writes)
         size_bytes = sum(write.invocation.value for write in writes)
-        most_round_trips = max(1, size_bytes // SMALL_CHUNK_BYTES)
-        round_trip_s = min(self.delay_s(0.4), round(SLOW_SNAPSHOT_S / (round_trips or most_round_trips), 3))
+        round_trips = round_trips or max(1, size_bytes // SMALL_CHUNK_BYTES)
+        round_trip_s = min(self.delay_s(0.4), round(SLOW_SNAPSHOT_S / round_trips, 3))
         delay = await self._delay(self._links_between(senders, [node]), round_trip_s)
         # A leader may send only one chunk with each heartbeat.
         chunk_s = round_trip_s + self.election_s / progress.HEARTBEATS_PER_ELECTION
-        return SlowSnapshots(round_trip_s, self.step_s + most_round_trips * chunk_s, delay)
+        return SlowSnapshots(round_trip_s, self.step_s + round_trips * chunk_s, delay)
 
     # A situation for each step of a procedure
 

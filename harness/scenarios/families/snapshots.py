@@ -178,7 +178,8 @@ async def _send_most_of_snapshot(stage: Stage, *, round_trips_left: float) -> Tr
     receiver = stage.others(leader)[0]
     slow = await stage.slow_down_snapshots(receiver)
     whole_s = await _time_transfer(stage, receiver, slow.limit_s)
-    if whole_s < 1 and slow.round_trip_s < stage.delay_s(0.4):  # the chunks are large, so each may take longer
+    # If the chunks are large, each may take longer. But a sender may give up then, so only one attempt tries that.
+    if whole_s < 1 and slow.round_trip_s < stage.delay_s(0.4) and not stage.attempt:
         round_trips = max(1, ceil(whole_s / slow.round_trip_s))
         await stage.undo(slow.delay)
         slow = await stage.slow_down_snapshots(receiver, round_trips=round_trips)
