@@ -135,7 +135,7 @@ class Series:
         """Creates the run of a list's cluster. `number` counts from 0."""
         assert whole.experiment.seed is not None
         plan = replace(self.plan, experiment=whole.experiment).with_scenarios(tuple(scenarios))
-        seed = whole.experiment.seed + (0 if plan.same_seed else number)
+        seed = whole.experiment.seed + number  # also in a replay, whose clusters must repeat the recorded ones
         folder = create(whole.folder.path / PARTS, str(number + 1))
         cluster_name = (whole.cluster_name or whole.folder.name) + (f"-{folder.name}" if number else "")
         experiment = msgspec.structs.replace(plan.experiment, seed=seed)

@@ -17,7 +17,7 @@ from raftstorm.checkers.raft.catalog import invariant_id
 from raftstorm.checkers.raft.scenario_log import Lack
 
 NOTHING_TO_CHANGE: Final = "Nothing needs to change: a correct server may behave like this."
-PLAY_AGAIN: Final = "That depends on timing: play it again, or with a longer election timeout."
+PLAY_AGAIN: Final = "That depends on timing: play it with another seed, or with a longer election timeout."
 
 
 class NotReached(Exception):

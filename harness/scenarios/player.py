@@ -102,7 +102,7 @@ def _side_effects(attempt: Attempt) -> str:
     if failed or len(attempt.transfer_errors) > 1:
         requests = plural(len(attempt.transfer_errors), "request")
         done.append(f"sent {requests} for a transfer, of which {failed or 'none'} returned an error")
-    return f". Its steps {' and '.join(done)}" if done else ""
+    return f". The scenario {' and '.join(done)}" if done else ""
 
 
 class ScenarioPlayer:

@@ -200,3 +200,15 @@ def test_runs_execute_side_by_side():
     options = flags(SIMULATOR | {"nemesis": "none"})
     code, out, _ = command_output("run", *options, "--runs=3", "--jobs=2", "--json")
     assert (code, sorted(run["seed"] for run in json.loads(out)["runs"])) == (0, [1, 2, 3])
+
+
+def test_the_replay_of_a_simulated_list_repeats_each_cluster_and_shrink_says_what_to_do():
+    through_run(CASES["simulated scenarios"].options)
+    command_output("replay", "run/it", "--name=again", "--results=run")
+    recorded, replayed = (raftstorm.read_run(name, "run").parts() for name in ("it", "again"))
+    assert len(recorded) > 1
+    assert [part.history_path.read_bytes() for part in replayed] == [
+        part.history_path.read_bytes() for part in recorded
+    ]
+    code, _, err = command_output("shrink", "run/it")
+    assert (code, "it played scenarios" in err) == (3, True)

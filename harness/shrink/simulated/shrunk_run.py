@@ -43,6 +43,11 @@ def shrink_simulation(
     source: RunFolder, plan: Plan, results: Path, name: str | None, progress: BatchProgress, jobs: int | None
 ) -> ShrunkSimulation:
     """`plan` repeats the simulation `source`. Raises NotReproduced or RaftstormError."""
+    if plan.experiment.scenario:
+        raise BadInput(
+            f"{source.whole.name} played scenarios, which choose their own steps, so it has no schedule to shrink. "
+            "To see one of them alone, give its name to --scenario."
+        )
     node_loader.check(plan.experiment)
     with node_loader.use_node_source(plan.experiment):
         progress.echo(f"shrinking {source.path}")

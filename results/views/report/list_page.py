@@ -6,11 +6,12 @@ from typing import Any, NamedTuple
 from urllib.parse import quote
 
 from raftstorm.checkers.raft.scenario_log import Ending, Play
+from raftstorm.checkers.verdict import Verdict
 from raftstorm.results.analysis.list_verdict import list_verdict
 from raftstorm.results.storage.recorded_cluster import system_name, tested_build
 from raftstorm.results.storage.replay_command import command_for, replay_command
 from raftstorm.results.storage.store import PARTS, REPRODUCERS, RunFolder
-from raftstorm.results.storage.stored_verdict import StoredVerdict, decode_verdict
+from raftstorm.results.storage.stored_verdict import PartResult, StoredVerdict, decode_verdict
 from raftstorm.results.storage.untrusted_values import plain
 from raftstorm.results.views.formatting import SYMBOLS
 from raftstorm.results.views.headline import Headline, headlines
@@ -42,11 +43,18 @@ def list_variables(folder: RunFolder) -> dict[str, Any]:
         "word": plain(verdict.verdict, 20).capitalize(),
         "symbols": SYMBOLS,
         "parts": verdict.runs,
+        "failed_outside": {part.name for part in verdict.runs if _has_failed_outside(part, verdict)},
         "failures": [_describe(each, verdict, folder) for each in headlines(verdict)],
         "replay": replay_command(folder.path),
         "report_of": report_of,
         "part_report": _part_report,
     }
+
+
+def _has_failed_outside(part: PartResult, verdict: StoredVerdict) -> bool:
+    """Returns True for an invalid cluster whose scenarios have all passed."""
+    own = [play for play in verdict.scenarios if play.name in part.scenarios]
+    return part.verdict == Verdict.INVALID and all(play.outcome is Ending.PASSED and not play.tolerated for play in own)
 
 
 def _part_report(name: str) -> str:

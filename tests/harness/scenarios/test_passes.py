@@ -185,7 +185,7 @@ def test_a_system_without_clock_faults_or_locks_is_told_what_it_lacks():
 @pytest.mark.heavy
 def test_a_line_has_the_kills_that_the_verbs_have_added():
     """This leader never steps down, so its term is ended with a restart."""
-    assert "Its steps killed n" in play("figure-8", 1, "none", (3, ["pre-vote"], [])).text
+    assert "The scenario killed n" in play("figure-8", 1, "none", (3, ["pre-vote"], [])).text
 
 
 @pytest.mark.heavy
