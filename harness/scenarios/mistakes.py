@@ -5,12 +5,14 @@ from __future__ import annotations
 from traceback import walk_tb
 from typing import Final
 
+from raftstorm.checkers.raft.records import Poll
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.scenarios.cluster import Cluster, ScenarioError
 from raftstorm.harness.scenarios.faults import NotHealed
 from raftstorm.harness.scenarios.not_reached import NotReached
 from raftstorm.harness.scenarios.observer import Stopped
 from raftstorm.harness.scenarios.progress import Stalled
+from raftstorm.harness.scenarios.requests import Request
 from raftstorm.harness.scenarios.scenario import Scenario, Witness
 from raftstorm.harness.scenarios.stage import Stage
 from raftstorm.harness.world import Cancelled
@@ -36,11 +38,20 @@ async def run_steps(scenario: Scenario, stage: Stage, cluster: Cluster) -> Witne
         raise ScenarioError(_describe(error, scenario)) from error
 
     cluster.attempt.check_awaited()
-    if not (isinstance(witness, Witness) and witness.node in stage.nodes and isinstance(witness.text, str)):
+    if wrong := _what_is_wrong(witness, stage):
         code = scenario.steps.__code__
-        place = f"at {code.co_filename}:{code.co_firstlineno}"
-        raise ScenarioError(f"it must return Witness(node, text), not {witness!r:.60} ({place})")
+        raise ScenarioError(f"{wrong} (at {code.co_filename}:{code.co_firstlineno})")
     return witness._replace(polls=witness.polls or [stage[witness.node]])
+
+
+def _what_is_wrong(witness: object, stage: Stage) -> str:
+    if not (isinstance(witness, Witness) and witness.node in stage.nodes and isinstance(witness.text, str)):
+        return f"it must return Witness(node, text), not {witness!r:.60}"
+    for field, kind in (("polls", Poll), ("requests", Request), ("rules", str)):
+        value = getattr(witness, field)
+        if not (isinstance(value, list | tuple) and all(isinstance(each, kind) for each in value)):
+            return f"the {field} of its Witness must be a list of {kind.__name__}, not {value!r:.60}"
+    return ""
 
 
 def _describe(error: BaseException, scenario: Scenario) -> str:

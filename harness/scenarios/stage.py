@@ -224,9 +224,8 @@ class Stage:
 
     def report_stall(self, rule: str, node: str, since: int, text: str) -> NoReturn:
         """Ends the scenario as a violation of a rule about progress, unless the machine was overloaded."""
-        if invariant_id(rule) not in PROGRESS_RULES:
-            raise ValueError(f"{rule!r} is no rule about progress")
-        raise progress.Stalled(Stall(invariant_id(rule), node, since, self.now(), text))
+        self._check_nodes([node])
+        raise progress.Stalled(Stall(_progress_rule(rule), node, since, self.now(), text))
 
     def say(self, text: str) -> None:
         """Adds a step to the report."""
@@ -897,18 +896,18 @@ class Stage:
         self._check_nodes(majority)
         if majority:
             return await progress.commit_among(self._cluster, self.new_key(), majority)
-        return await progress.commit_in_time(self._cluster, self.new_key(), invariant_id(rule))
+        return await progress.commit_in_time(self._cluster, self.new_key(), _progress_rule(rule))
 
     @_verb
     async def serve(self, leader: str, rule: str = SERVES) -> None:
         """It violates this rule if a leader that reaches a majority keeps its role, and fails every write."""
         self._check_nodes([leader])
-        await progress.serve(self._cluster, leader, invariant_id(rule))
+        await progress.serve(self._cluster, leader, _progress_rule(rule))
 
     @_verb
     async def serve_among(self, nodes: Nodes, rule: str, why: str) -> str:
         """It violates this rule if none of these nodes leads and serves, in any term. Returns the one that does."""
-        return await progress.serve_among(self._cluster, self._check_nodes(nodes), invariant_id(rule), why)
+        return await progress.serve_among(self._cluster, self._check_nodes(nodes), _progress_rule(rule), why)
 
     # Leaders and elections
 
@@ -1265,10 +1264,11 @@ class Stage:
                     raise
                 self._cluster.snapshot_span = 0  # a wrong prediction may have been the reason
                 self.say(f"leave step {number + 1} for later, because {reason}")
-            else:
-                with self._cluster.edit_sweep() as sweep:
-                    (sweep.played if is_step else sweep.missed).add(number)
-            await self.settle()
+                await self.settle()
+                continue
+            await self.settle()  # a step counts only once its node has recovered
+            with self._cluster.edit_sweep() as sweep:
+                (sweep.played if is_step else sweep.missed).add(number)
 
         if self._cluster.is_helping:
             raise NotReached("another cluster completes the steps", is_final=True)
@@ -1576,6 +1576,13 @@ class Stage:
                 leader = await self._change(promotion, node)
         await self.wait(self.all_vote, "no leader had all nodes as voters")
         await self._changes.finish()
+
+
+def _progress_rule(rule: str) -> str:
+    """Returns the id of a rule that a stall can violate."""
+    if invariant_id(rule) not in PROGRESS_RULES:
+        raise ValueError(f"{rule!r} is no rule about progress")
+    return invariant_id(rule)
 
 
 def _not_async(condition: Callable[[], T | None]) -> Callable[[], T | None]:

@@ -86,6 +86,8 @@ async def crash_at_each_vote_step(stage: Stage) -> Witness:
     """A node loses power while it stores a new term and a vote, which may be two writes (hashicorp/raft 661)."""
 
     async def vote(calls: int) -> bool:
+        # An earlier round may have shown that it is missing. A node with links is told its term, and may vote again.
+        stage.needs("lone start")
         old_leader = await stage.elect()
         await stage.equal_logs()
         leading = stage[old_leader]

@@ -80,8 +80,10 @@ def _require_refusal(stage: Stage, asking: Poll, before: Poll) -> None:
     later = stage.after(asking)
     wins = [poll for poll in later if poll.is_leader]
     if wins:  # a leader in between may have given it the entries that it lacked
-        first_term = min(poll.term for poll in stage.polls if poll.is_leader and poll.term > before.term)
-        stage.suspect(wins[0].term <= first_term, f"{voter} elected {candidate}, whose log was older")
+        led_terms = [poll.term for poll in stage.polls if poll.is_leader and poll.term > before.term]
+        stage.suspect(
+            all(wins[0].term <= term for term in led_terms), f"{voter} elected {candidate}, whose log was older"
+        )
     stage.require(not wins, f"{candidate} was elected after it had caught up")
 
     has_begun_term = any(new.campaigns and new.term > old.term for old, new in pairwise([asking, *later]))

@@ -11,6 +11,7 @@ from raftstorm.checkers.raft.scenario_log import Ending
 from raftstorm.harness.scenarios.catalog import SCENARIOS
 from raftstorm.harness.scenarios.families import followers
 from raftstorm.harness.scenarios.faults import Fault
+from raftstorm.harness.scenarios.not_reached import NotReached
 from raftstorm.harness.scenarios.requests import Requests
 from raftstorm.harness.scenarios.stage import Stage
 from tests.command import command_output
@@ -74,6 +75,19 @@ def test_a_list_plays_every_step():
     total = int(re.search(r"at each of the (\d+) disk calls", played["text"])[1])
     assert total > 3
     assert played_steps(played) == [*range(1, total + 3)]  # two more show the end
+
+
+def test_the_steps_of_a_vote_do_not_pass_once_a_lone_start_has_failed(monkeypatch):
+    async def restart_alone(stage, crash, restart=Stage.restart_alone):
+        after = await restart(stage, crash)
+        if stage.has("lone start"):
+            stage._cluster.starts_alone = False
+            raise NotReached("it reported no status")
+        return after
+
+    monkeypatch.setattr(Stage, "restart_alone", restart_alone)
+    played = play("crash-at-each-vote-step", 1, "none", (3, [], []))
+    assert (played.outcome, played.is_unsupported) == (Ending.NOT_REACHED, True), played.text
 
 
 def test_a_vote_that_is_stored_after_its_term_is_suspected():

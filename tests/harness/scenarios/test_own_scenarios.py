@@ -96,6 +96,7 @@ def test_opening_its_run_executes_none_of_its_code():
         ("await stage.delay([leader], [leader])", "no link"),
         ("await stage.kill(leader, leader)", "named twice"),
         ('await stage.wait(lambda: __import__("asyncio").sleep(0), "")', "must not be async"),
+        ('await stage.serve(leader, "Request livenes")', "no rule about progress"),
         ("raise SystemExit(1)", "SystemExit"),
         ('await __import__("asyncio").sleep(100)', "did not end within 20 s"),
     ],
@@ -131,6 +132,17 @@ def test_it_may_miss_its_situation_but_must_return_a_witness():
     write()
     code, out, error = command_output("run", *CLUSTER, "--scenario=my-case")
     assert (code, "must return Witness(node, text), not None" in " ".join((out + error).split())) == (2, True)
+
+
+@pytest.mark.heavy
+@pytest.mark.parametrize(
+    ("field", "value"), [("polls", "stage[leader]"), ("requests", "[leader]"), ("rules", '"Log persistence"')]
+)
+def test_a_witness_with_a_wrong_field_is_a_mistake(field, value):
+    write(f'return Witness(leader, "text", {field}={value})')
+    code, out, _ = command_output("run", *CLUSTER, "--scenario=my-case", "--json")
+    [play] = json.loads(out)["scenarios"]
+    assert (code, play["has_error"], f"the {field} of its Witness" in play["text"]) == (2, True, True)
 
 
 @pytest.mark.heavy

@@ -3,8 +3,10 @@
 import pytest
 
 from raftstorm.checkers.raft.scenario_log import Ending
+from raftstorm.harness.scenarios.not_reached import NotReached
 from raftstorm.harness.scenarios.player import ScenarioPlayer
 from raftstorm.harness.scenarios.shared_list import SharedList
+from raftstorm.harness.scenarios.stage import Stage
 from raftstorm.harness.scenarios.sweep import MAX_STEPS, Sweep
 from tests.harness.scenarios.test_libraries import run
 
@@ -58,3 +60,21 @@ def test_a_cluster_helps_with_the_steps_of_another_and_reports_only_a_finding(ot
         assert (NAME in outcomes, sweep.length > 3, sweep.has_new_steps, sweep.gaps()) == (False, True, False, [])
     else:
         assert outcomes[NAME] is Ending.VIOLATED
+
+
+@pytest.mark.heavy
+def test_a_step_after_which_the_nodes_did_not_catch_up_is_left_to_be_repeated(other_cluster, monkeypatch):
+    shared, _ = other_cluster
+
+    def sweep():
+        with shared.edit() as state:
+            return state.learnt.sweeps[NAME]
+
+    async def settle_before_the_steps(stage, settle=Stage.settle):
+        await settle(stage)
+        if sweep().begun > 1:
+            raise NotReached("a node advanced too slowly to wait for")
+
+    monkeypatch.setattr(Stage, "settle", settle_before_the_steps)
+    run(f"healthy-cluster-commits,{NAME}", "none", ["several-files"], "--jobs=1")
+    assert (sweep().played, sweep().gaps()) == ({0}, [1])
