@@ -1,4 +1,6 @@
-"""`raftstorm init`: write a client template, an experiment file and a nightly configuration for a compose file."""
+"""`raftstorm init`: write a client template, an experiment file and a nightly configuration for a compose file.
+
+Without a compose file, it sets up a copy of the bundled node (init_node.py)."""
 
 from __future__ import annotations
 
@@ -19,6 +21,7 @@ from raftstorm.harness.backends.compose.cli import ALL_PROFILES, discover_overri
 from raftstorm.harness.backends.compose.images import dockerignore_advice
 from raftstorm.harness.backends.compose.ports import find_ports
 from raftstorm.harness.backends.compose.topology import infer_topology
+from raftstorm.harness.cli import init_node
 from raftstorm.harness.cli.manual import examples_directory
 from raftstorm.harness.cli.options import debug_option
 from raftstorm.harness.cli.output import echo
@@ -77,8 +80,7 @@ class MySystem(Client):
     # def status(self):
     #     """Return this node's role, "leader" or "follower", so that faults can target the leader."""
     #     # Status(role=..., term=..., commit=..., applied=...) also lets a run notice a follower that never catches up.
-    #
-    # implements_raft = True  # checks Raft's invariants on that Status, and enables `raftstorm run --scenario all`
+    #     # A Raft server uses the status() of the next section instead.
     #
     # @fault(effects=[], target="leader")
     # def step_down(self):
@@ -94,6 +96,63 @@ class MySystem(Client):
     #
     # def after_start(self):
     #     """Run after every start of this node, for example to unseal it. Repeated in the same way."""
+
+    # If the system is Raft: `raftstorm run --scenario all`, and checks of Raft's invariants. See `raftstorm docs raft`.
+    # Begin with `role`, `term` and `commit`. Each further field or method adds checks and scenarios.
+    # A wrong field causes a false alarm, so leave out what the server cannot tell.
+    #
+    # implements_raft = True
+    #
+    # # Scenarios use the first `safe` value. The compose file passes it to the server, as in ${{ELECTION_MS:-1000}}.
+    # election_ms = parameter(1000, safe=(250,), env="ELECTION_MS")
+    # snapshot_every = parameter(10_000, safe=(20,), env="SNAPSHOT_EVERY")  # in log entries
+    #
+    # def raft_state(self):
+    #     """Ask this node for its state, in one request, so that all fields are of the same moment."""
+    #     raise NotImplementedError("fill in raft_state()")
+    #
+    # def status(self):
+    #     state = self.raft_state()
+    #     return Status(
+    #         role=state["role"],  # "leader", "candidate", "follower" or "learner"
+    #         term=state["term"],
+    #         vote=state["vote"],  # whom this node has voted for in this term, or None
+    #         commit=state["commit"],
+    #         applied=state["applied"],
+    #         hash=state["hash"],  # any digest of the state machine after exactly `applied` entries
+    #         last_index=state["last_index"],  # the last entry of the log, or of the snapshot if that is later
+    #         last_term=state["last_term"],
+    #         snapshot_index=state["snapshot_index"],  # the last index that the newest snapshot covers, or 0
+    #         voters=state["voters"],  # node names, in the configuration that this node uses now
+    #         learners=state["learners"],
+    #         outgoing=state["outgoing"],  # the former voters during a joint configuration, or else []
+    #     )
+    #
+    # def log_entries(self, first, last):
+    #     """Return (index, term, value) for each entry from `first` to `last` inclusive that no snapshot covers."""
+    #
+    # def transfer_leadership(self, to):
+    #     """Ask this node, which leads, to hand over to the node with the name `to`."""
+    #
+    # def members(self):
+    #     """Return the names of the nodes that this node counts as members, including learners."""
+    #
+    # def remove_member(self, node):
+    #     """Send one request to remove the voter or learner `node.name`. Return only once that is committed."""
+    #
+    # def add_member(self, node):
+    #     """The same, to add `node.name` as a voter."""
+    #
+    # def add_learner(self, node):
+    #     """The same, to add it as a learner."""
+    #
+    # def promote_learner(self, node):
+    #     """The same, to make that learner a voter."""
+    #
+    # # Only if a removed node can return solely as a new member, without its data:
+    # rejoins_empty = True
+    # data_directory = "/data"
+    # join_environment = {{"JOIN": "true"}}  # variables that make an empty server wait to be added
 
     # Operations and checks of your own, beside or instead of read and write. See `raftstorm docs one-file`.
     #
@@ -196,13 +255,14 @@ explore = "30m"
 NEXT_STEPS: Final = """
 {verb} system.py, then run:
   raftstorm doctor raftstorm.toml
-  raftstorm run raftstorm.toml
-
+  raftstorm run raftstorm.toml"""
+CI_STEPS: Final = """
 To test every night on GitHub, copy the recipe. `raftstorm docs nightly` has its settings, and other CI systems:
   mkdir -p .github/workflows && cp {recipe} .github/workflows/nightly.yml"""
 FAILOVER: Final = """
     # Writes must resume within this time while any one node of a replicated role is away. `doctor` suggests a value.
     failover_timeout_s = 60  # remove this line if the system does not fail over"""
+COMPOSE_FILES: Final = ("compose.yaml", "compose.yml", "docker-compose.yaml", "docker-compose.yml")
 ADVICE: Final = "Correct any wrong guess in the `services` line of raftstorm.toml."
 SERVICES_COMMENT: Final = '# These services or roles get faults. To choose where clients connect, write "NAME:PORT".'
 CLUSTER_OPERATIONS: Final = (
@@ -214,7 +274,6 @@ APPLICATION_OPERATIONS: Final = 'operations = ("set_add", "set_read")\n    read_
 @click.command()
 @click.option(
     "--compose",
-    required=True,
     multiple=True,
     help="The compose file that starts your system. Repeat it to merge others.",
 )
@@ -226,7 +285,40 @@ APPLICATION_OPERATIONS: Final = 'operations = ("set_add", "set_read")\n    read_
 @click.option("--client", help="A service or a command that is the client, in any language.  [default: a Python class]")
 @debug_option
 def init(compose: tuple[str, ...], services: str, client: str | None) -> None:
-    """Write system.py, raftstorm.toml and night.toml, to test your own system. Existing files are never overwritten."""
+    """Set up the tests of your own system, or of your own copy of the bundled Raft node.
+
+    With --compose, this writes system.py, raftstorm.toml and night.toml. Without it, this copies the bundled node to
+    node_image/, and writes a night.toml that tests the copy. Existing files are never overwritten.
+    """
+    if compose:
+        _init_compose(compose, services, client)
+    elif services or client:
+        raise BadInput("--services and --client describe a compose file: name it with --compose.")
+    else:
+        _init_node()
+    echo(CI_STEPS.format(recipe=shlex.quote(str(examples_directory() / "ci" / "github-actions.yml"))))
+
+
+def _init_node() -> None:
+    # Whoever has a compose file has probably forgotten the option, and would be left with the wrong night.toml.
+    if compose_file := next(filter(os.path.exists, COMPOSE_FILES), None):
+        raise BadInput(
+            f"This directory has {compose_file}: add `--compose {compose_file}` to test it, or run init in another "
+            "directory for a copy of the bundled node."
+        )
+    node = init_node.NODE_DIRECTORY
+    if os.path.lexists(node) and os.path.lexists("night.toml"):
+        raise BadInput(f"{node}/ and night.toml already exist: remove them to start again.")
+    if os.path.lexists(node):
+        echo(f"Kept the existing {node}/.")
+    else:
+        init_node.copy_node()
+        echo(f"Wrote {node}/, a copy of the bundled Raft node. Its core is {node}/raft/raft.py.")
+    _write_missing(init_node.FILES, [])
+    echo(init_node.NEXT_STEPS)
+
+
+def _init_compose(compose: tuple[str, ...], services: str, client: str | None) -> None:
     path = compose[0]
     overrides = _overrides(path, compose[1:])
     service_entries = services.replace(",", " ").split()
@@ -259,8 +351,7 @@ def init(compose: tuple[str, ...], services: str, client: str | None) -> None:
     _write_missing(files, notes)
     for advice in dockerignore_advice(project):
         echo(advice)
-    recipe = shlex.quote(str(examples_directory() / "ci" / "github-actions.yml"))
-    echo(NEXT_STEPS.format(verb="Check" if notes else "Fill in", recipe=recipe))
+    echo(NEXT_STEPS.format(verb="Check" if notes else "Fill in"))
 
 
 def _write_missing(files: dict[str, str], notes_on_system: list[str]) -> None:

@@ -113,7 +113,9 @@ def test_the_stubs_of_init_work_once_uncommented() -> None:
     Path("stubs.py").write_text(head.replace("  # also:", ",") + stubs)
     system = plugins.load("system", "stubs.py")
     assert {plugin.name for _, plugin in plugins.contributions(system)} == {"custom", "never-overdrawn", "step-down"}
-    assert system.settings == ("consistency=quorum",)
+    assert {*system.settings} == {"consistency=quorum", "election_ms=1000", "snapshot_every=10000"}
+    assert system.implements_raft
+    assert all(callable(getattr(system.client, name)) for name in ("log_entries", "transfer_leadership", "members"))
 
 
 @pytest.mark.docker

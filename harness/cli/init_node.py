@@ -1,0 +1,61 @@
+"""`raftstorm init` without a compose file: a copy of the bundled Raft node, and the nightly tests of that copy."""
+
+from __future__ import annotations
+
+import shutil
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Final
+
+from raftstorm.harness.errors import BadInput
+from raftstorm.harness.plugins.node.bundle import shipped_source
+
+NODE_DIRECTORY: Final = "node_image"
+"""Runs and nights find the copy by this name, at the top of a git repository."""
+
+NIGHT: Final = """\
+# The tests of `raftstorm nightly night.toml`. They test node_image/, and find the commit that has broken it.
+budget = "1h"
+
+# The canary tests the tests. It runs raftstorm's own node with one of the deliberate bugs that `raftstorm bugs` lists.
+# If no run finds that bug, the night is inconclusive, because it could have missed yours too.
+[canary]
+bug = "ack-before-sync"
+
+# A search in the simulator: each run chooses its own faults, workloads and settings.
+[[cell]]
+name = "simulated"
+cluster = "sim"
+runs = 100
+
+# The Raft scenarios, each of which steers the cluster into one dangerous situation.
+[[cell]]
+name = "scenarios"
+cluster = "docker"  # without Docker, write "local" here and below
+scenario = "all"
+runs = 1
+
+# Random faults in containers. Each inner list makes one cell, such as docker/partition+clock.
+[[cell]]
+name = "docker"
+cluster = "docker"
+nemesis = [["partition", "clock"], ["kill", "pause", "power"]]
+runs = 4
+"""
+FILES: Final = {"night.toml": NIGHT, ".gitignore": "results/\n__pycache__/\n"}
+NEXT_STEPS: Final = """
+Commit these files, so that a night can compare commits, and run a first night in the simulator:
+  git init && git add . && git commit -m "Add the Raft node and its nightly tests"
+  raftstorm nightly night.toml --cell simulated
+Then change the node, commit, and run it again. Without --cell, the night also runs the scenarios and Docker."""
+
+
+def copy_node() -> None:
+    """Copies the installed node into the working directory, completely or not at all. Raises BadInput."""
+    try:
+        with TemporaryDirectory(dir=".") as staging:
+            copy = Path(staging, NODE_DIRECTORY)
+            shutil.copytree(shipped_source(), copy, ignore=shutil.ignore_patterns("__pycache__"))
+            copy.rename(NODE_DIRECTORY)
+    except OSError as error:
+        raise BadInput(f"{NODE_DIRECTORY}/ cannot be written: {error.strerror or 'a file was not copied'}.") from error

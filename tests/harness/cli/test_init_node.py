@@ -1,0 +1,56 @@
+"""`raftstorm init` without a compose file."""
+
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from raftstorm.harness.nightly.config import read_config
+from raftstorm.harness.plugins.node.bundle import node_files, shipped_source
+from tests.command import command_output
+
+pytestmark = pytest.mark.usefixtures("in_tmp_path")
+
+
+def names():
+    return sorted(path.name for path in Path().iterdir())
+
+
+def test_the_node_is_copied():
+    assert command_output("init")[0] == 0
+    assert names() == [".gitignore", "night.toml", "node_image"]
+    assert node_files(Path("node_image")) == node_files(shipped_source())
+    assert [*Path().rglob("__pycache__")] == []
+
+
+@pytest.mark.processes
+def test_each_cell_but_the_canary_tests_the_copy():
+    command_output("init")
+    subprocess.run(["git", "init", "-q"], check=True)
+    Path("night.toml").write_text(Path("night.toml").read_text().replace('cluster = "docker"', 'cluster = "local"'))
+    cells = read_config("night.toml").cells
+    expected = ["canary", "simulated", "scenarios", "docker/partition+clock", "docker/kill+pause+power"]
+    assert [cell.name for cell in cells] == expected
+    assert {Path(cell.experiment.node_source).resolve() for cell in cells[1:]} == {Path("node_image").resolve()}
+
+
+def test_nothing_is_overwritten():
+    Path("node_image").mkdir()
+    Path(".gitignore").write_text("mine\n")
+    code, out, _ = command_output("init")
+    assert (code, "Kept the existing node_image/" in out) == (0, True)
+    assert ([*Path("node_image").iterdir()], Path(".gitignore").read_text()) == ([], "mine\n")
+    code, _, err = command_output("init")
+    assert (code, "already exist" in err) == (3, True)
+
+
+def test_a_compose_file_that_was_not_named_is_pointed_out():
+    Path("compose.yaml").touch()
+    code, _, err = command_output("init")
+    assert (code, "--compose compose.yaml" in err, names()) == (3, True, ["compose.yaml"])
+
+
+@pytest.mark.parametrize("option", ["--services=db", "--client=./client"])
+def test_options_for_a_compose_file_need_one(option):
+    code, _, err = command_output("init", option)
+    assert (code, "--compose" in err, names()) == (3, True, [])
