@@ -17,11 +17,13 @@ from typing import Final
 from raftstorm.checkers.cluster.replication_groups import DECLARE_GROUPS
 from raftstorm.harness import plugins
 from raftstorm.harness.doctor import Check
+from raftstorm.harness.doctor.leader import MOVED_HINT, current_leaders, wait_settled
 from raftstorm.harness.doctor.operations import check_forms, check_operations, check_settings
 from raftstorm.harness.doctor.raft import check_raft, leaders_terms
 from raftstorm.harness.doctor.roles import check_roles
 from raftstorm.harness.driver.readiness import describe_status
 from raftstorm.harness.driver.status_monitor import FAST_INTERVAL_S, Monitor
+from raftstorm.harness.driver.status_monitor import INTERVAL_S as POLL_INTERVAL_S
 from raftstorm.harness.errors import DiskUnusable, RaftstormError
 from raftstorm.harness.nemesis.leadership import Leadership
 from raftstorm.harness.nemesis.partition import FAULT as PARTITION
@@ -183,22 +185,25 @@ class _Diagnosis:
     wake_up: WakeUp
 
     async def run(self, read_logs: Callable[[], Awaitable[dict[str, str]]]) -> AsyncIterator[Check]:
+        if not self.health_problem:
+            async with self.wake_up.unless(self.monitor.is_ready):
+                warning = await wait_settled(self.world, self.monitor)
+            if warning:
+                yield warning
         for node in self.nodes.values():
             yield await self._check_node(node)
         if (serving := self._serving_node()) is None:
-            hint = 'status() must return "leader" for one node; without status(), a read must succeed'
+            hint = 'make status() return "leader" on one node; if the system has no leader, remove status()'
             yield Check("cluster", False, "no node leads or serves requests", hint)
             return
         if self.health_problem:
-            hint = "see the servers' logs, and check status()"
+            hint = "if the logs show a healthy cluster, correct status(); if it is slow, raise startup_timeout_s"
             yield Check("cluster", False, f"is unhealthy: {self.health_problem}", hint)
         async for check in check_leadership(self.system, self.monitor.leadership):
             yield check
         client_nodes = self.plan.topology.client_nodes
         target = self.nodes[serving if serving in client_nodes else client_nodes[0]]
-        async for check in check_operations(self.world, self.system, target):
-            if check.ok is False and (error := last_error((await read_logs()).get(target.name, ""))):
-                check = check._replace(found=f'{check.found}; the last error in the log of {target.name} is "{error}"')
+        async for check in self._check_operations(target, read_logs):
             yield check
         for check in [
             *await check_forms(self.plan, self.world, [*self.nodes.values()]),
@@ -232,6 +237,21 @@ class _Diagnosis:
         for check in self._unavailable_faults():
             yield check
 
+    async def _check_operations(
+        self, target: Node, read_logs: Callable[[], Awaitable[dict[str, str]]]
+    ) -> AsyncIterator[Check]:
+        """Adds to each failure what the cluster has shown of its reason."""
+        leaders = current_leaders(self.monitor)
+        async for check in check_operations(self.world, self.system, target):
+            if check.ok is False:
+                if error := last_error((await read_logs()).get(target.name, "")):
+                    found = f'{check.found}; the last error in the log of {target.name} is "{error}"'
+                    check = check._replace(found=found)
+                await self.world.sleep(2 * POLL_INTERVAL_S)  # so that a status shows a new leader
+                if not leaders <= current_leaders(self.monitor):
+                    check = check._replace(hint=MOVED_HINT)
+            yield check
+
     async def _lacks_applied_index(self) -> bool:
         """The latest polls may precede the first write, so this waits for further ones."""
         began_ns = self.world.now()
@@ -253,7 +273,7 @@ class _Diagnosis:
             description += f"; the cluster did not recover: {self.health_problem}"
             if ok is not None:  # a skipped check stays skipped
                 return Check(item, False, description, await self.keep_run(ScriptedFault(2, 3, kind.name, variant)))
-        return Check(item, ok, description, "see the servers' logs, or leave this fault out")
+        return Check(item, ok, description, "see the servers' logs, or leave this kind out of --nemesis")
 
     def _unavailable_faults(self) -> Iterator[Check]:
         # The plan's limitations were found before the images were pulled, so some of them may no longer apply.
@@ -292,7 +312,7 @@ class _Diagnosis:
         status = self.monitor.view()[node.name]
         item, found = f"node {node.name}", describe_status(status)
         if status is not None:
-            return Check(item, status.role != UNAVAILABLE, found, "the port is open: check connect() and status()")
+            return Check(item, status.role != UNAVAILABLE, found, "the port is open: correct connect() or status()")
         hint = f"the server must listen on port {node.layout.client_port}, and not only on localhost (see client_ports)"
         if node.layout.supporting_ports is not None:
             hint = "the server must keep running and listening"
@@ -345,7 +365,7 @@ async def check_leadership(system: System, leadership: Leadership) -> AsyncItera
         yield Check("group_of", None, f"gave no group for the unused key {PROBE_KEY}; a run warns if it places no key")
         return
     text = f"the key {PROBE_KEY} is in group {found}"
-    yield Check("group_of", found in groups, text, "it must return one of the names that status() reports")
+    yield Check("group_of", found in groups, text, "make it return one of the names that status() reports")
 
 
 async def check_failover(world: World, view: ClusterView, capabilities: Capabilities, monitor: Monitor) -> Check:

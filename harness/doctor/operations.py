@@ -29,7 +29,14 @@ MAX_SHOWN: Final = 80
 REREAD_INTERVAL_S: Final = 0.1
 ANY, REFUSED, TOKEN = "any value", "a rejection", "an integer token"
 """Placeholders for an expected result. As an argument, TOKEN stands for the result of the previous step."""
-MUST_SUCCEED: Final = "this call must succeed on a healthy cluster"
+MUST_SUCCEED: Final = (
+    "a healthy cluster must serve this call: correct the method, or create what it needs, such as a table, in "
+    "setup_cluster()"
+)
+REJECTED_BY_LEADER: Final = (
+    'this node rejected the call as a follower: make status() return "leader" only on the node that serves, or remove '
+    "this error from not_leader_errors"
+)
 READS: Final = ("read", "set_read", "set_contains", "counter_read", "published", "read_together", "owners")
 
 
@@ -167,7 +174,7 @@ async def check_settings(world: World, system: Any, node: Node) -> list[Check]:
             limits = await client.call("settings_warnings")
             return [Check("settings", None, str(limit), is_warning=True) for limit in limits]
         except Exception as error:
-            return [Check("settings_warnings()", False, describe_failure(error), MUST_SUCCEED)]
+            return [Check("settings_warnings()", False, describe_failure(error), "correct or remove this method")]
 
 
 async def _try_samples(world: World, system: System, node: Node, workload: Any) -> AsyncIterator[Check]:
@@ -190,7 +197,7 @@ async def _try_samples(world: World, system: System, node: Node, workload: Any) 
                 yield Check(item, True, f"was refused: {error}")
                 continue
             except Exception as error:
-                yield Check(item, False, describe_failure(error), MUST_SUCCEED)
+                yield Check(item, False, describe_failure(error), _failure_hint(error))
                 return
             record(invocation, EventType.OK, None if value is NULL else value)
             yield Check(item, True, f"returned {events[-1].value!r:.80}")
@@ -205,7 +212,8 @@ def _check_samples(events: list[Event], system: System, workload: Any) -> Iterat
     for result in run_checkers([*checkers, *user_checkers], recording, Budget, lambda: 0.0):
         if result.verdict is not Verdict.VALID:
             found = result.anomalies[0].text if result.anomalies else result.reason or ""
-            yield Check(result.checker, False, found, "one client on a healthy cluster must satisfy the checks")
+            hint = "one client on a healthy cluster must pass: correct the model or the check, or what a method returns"
+            yield Check(result.checker, False, found, hint)
         elif warnings := result.details.get("warnings"):
             yield Check(result.checker, None, " ".join(warnings))
         elif result.algorithm or result.checker in [checker.name for checker in user_checkers]:
@@ -234,9 +242,8 @@ async def _run_script(world: World, system: System, client: Any, script: list[Ex
                 if is_weak and isinstance(error, NotLeader):  # the key is in another shard
                     yield Check(call_text, None, f"this node does not serve it: {error}")
                     continue
-                yield Check(
-                    call_text, None if isinstance(error, Unsupported) else False, describe_failure(error), MUST_SUCCEED
-                )
+                ok = None if isinstance(error, Unsupported) else False
+                yield Check(call_text, ok, describe_failure(error), _failure_hint(error))
                 return
             check = _check_result(call_text, last_result, step.expected)
             yield check
@@ -257,12 +264,36 @@ async def _call(client: Any, step: ExpectedCall, arguments: list[Any], keywords:
 def _check_result(call_text: str, result: Any, expected: Any) -> Check:
     if expected == ANY:
         if result == REFUSED:
-            return Check(call_text, False, f"returned {REFUSED}", "expected success")
+            return Check(
+                call_text,
+                False,
+                f"returned {REFUSED}",
+                "expected success: raise Refused only if the server has said no",
+            )
         return Check(call_text, True, "succeeded")
     matches = isinstance(result, int) if expected == TOKEN else result == expected
     if matches:
         return Check(call_text, True, f"returned {_show(result)}")
-    return Check(call_text, False, f"returned {_show(result)}", f"expected {_show(expected)}")
+    return Check(
+        call_text, False, f"returned {_show(result)}", f"expected {_show(expected)}: {_remedy(result, expected)}"
+    )
+
+
+def _remedy(result: Any, expected: Any) -> str:
+    """Says what to change in a method that has returned the wrong result."""
+    if expected == REFUSED:
+        return "return False if the condition does not hold, and change nothing"
+    if result == REFUSED:
+        return "raise Refused only if the server has said no"
+    if expected == TOKEN or (isinstance(expected, int) and isinstance(result, str | bytes)):
+        return "convert the server's response with int()"
+    if not expected:
+        return f"return {expected!r} if there is nothing there, and start the servers without old data"
+    return "ask for the strongest consistency level, and return from an update only once the server has confirmed it"
+
+
+def _failure_hint(error: Exception) -> str:
+    return REJECTED_BY_LEADER if isinstance(error, NotLeader) else MUST_SUCCEED
 
 
 def _describe_call(system: System, method: str, arguments: str) -> str:

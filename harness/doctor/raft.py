@@ -36,11 +36,12 @@ async def check_raft(world: World, monitor: Monitor, terms_before_failover: dict
     try:
         monitor.raise_error()
     except PluginError as error:
-        yield Check("raft", False, str(error), "see `raftstorm docs invariants`")
+        hint = "correct status() or log_entries(); `raftstorm docs raft` says what they return"
+        yield Check("raft", False, str(error), hint)
         return
     reported = reported_fields(poll_traces(Recording(History([]), statuses=monitor.raft.lines)))
     if not reported:
-        hint = "status() must return a Status with a term, on at least two nodes"
+        hint = "make status() return Status(role=..., term=...) on at least two nodes, or remove implements_raft"
         yield Check("raft", False, "no invariant can be checked", hint)
         return
     missing = [fields for rule in RULES if (fields := missing_fields(rule, reported))]

@@ -14,6 +14,8 @@ from tests.virtual_time import FakeSystem, Registers
 
 pytestmark = pytest.mark.virtual_time
 
+STALE_HINT = "ask for the strongest consistency level, and return from an update only once the server has confirmed it"
+
 
 def test_a_system_can_be_passed_as_an_object(tmp_path: Path) -> None:
     system = FakeSystem(Registers)
@@ -49,7 +51,7 @@ def test_an_exception_is_reported_with_file_and_line(tmp_path: Path, method: str
 
 @pytest.mark.parametrize(
     ("patch", "failures"),
-    [("", []), ("Store.write = lambda *a: None", [("read('r0')", "returned None", "expected 2")])],
+    [("", []), ("Store.write = lambda *a: None", [("read('r0')", "returned None", f"expected 2: {STALE_HINT}")])],
 )
 def test_doctor_tries_operations_and_faults(patch: str, failures: list[object]) -> None:
     write_fake(patch)
