@@ -63,7 +63,7 @@ COMMAND_GROUPS: Final = {
         "export": _CommandEntry("check", "Export a history for Knossos or Elle."),
     },
     "Set up and learn": {
-        "init": _CommandEntry("init", "Write a client template for your own system."),
+        "init": _CommandEntry("init", "Set up the tests of your own system, or of a copy of the bundled node."),
         "doctor": _CommandEntry("maintenance", "Check this machine, or a system under test."),
         "image": _CommandEntry("maintenance", "Build the node container image."),
         "clean": _CommandEntry("maintenance", "Remove what killed runs and --keep left behind."),
@@ -144,6 +144,8 @@ def main(arguments: list[str] | None = None) -> None:
         code = exit_.exit_code
     except (click.Abort, KeyboardInterrupt):
         code = _report_error("interrupted.", debug, EXIT_INTERRUPTED)
+    except click.NoSuchOption as error:
+        code = _report_error(_describe_unknown_option(error), debug, EXIT_CANNOT_RUN)
     except click.ClickException as error:
         code = _report_error(error.format_message(), debug, EXIT_CANNOT_RUN)
     except UntrustedCode as error:
@@ -165,6 +167,20 @@ def _escape_unencodable_output() -> None:
     for stream in (sys.stdout, sys.stderr):
         if isinstance(stream, io.TextIOWrapper):
             stream.reconfigure(errors="backslashreplace")
+
+
+def _describe_unknown_option(error: click.NoSuchOption) -> str:
+    """Names the successor of a renamed option, which need not look like it."""
+    from raftstorm.results.storage.migration.options import RENAMED_OPTIONS
+
+    name = error.option_name
+    successor = f"--{RENAMED_OPTIONS.get(name.removeprefix('--'))}"
+    flags = [flag for parameter in error.ctx.command.params for flag in parameter.opts] if error.ctx else []
+    if successor not in flags:
+        return error.format_message()
+    longer = next((flag for flag in flags if flag.startswith(name)), None)
+    alternative = f" Or did you mean {longer!r}?" if longer else ""
+    return f"No such option {name!r}: it has been renamed to {successor!r}.{alternative}"
 
 
 def _describe_unexpected(error: Exception) -> str:

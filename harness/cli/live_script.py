@@ -32,6 +32,8 @@ SIGNAL_CHECK_S: Final = 0.2
 class LiveScript:
     """Executes commands on real nodes. It describes each command that fails in `failed`, and continues."""
 
+    _stops_without_commands = False
+
     def __init__(self, client: ControlClient, failed: list[str]) -> None:
         self._client = client
         self._failed = failed
@@ -59,7 +61,7 @@ class LiveScript:
                 return
 
     def _execute_input(self, source: TextIO) -> bool:
-        """Returns True if the input has ended, had commands, and has not stopped the run."""
+        """Returns True if the input has ended, and the run is still to be stopped."""
         self._wait_until_ready()
         if self._end is not None:
             return False
@@ -70,7 +72,7 @@ class LiveScript:
                 return False
             if self._end is not None:
                 return False
-        return self._has_commands
+        return self._has_commands or self._stops_without_commands
 
     def _stop(self) -> None:
         for command in CLOSING_COMMANDS:
@@ -110,7 +112,9 @@ class LiveScript:
 
 
 class SimulatorScript(LiveScript):
-    """The first Ctrl-C also acts as `stop`, since a paused simulation would never finish."""
+    """The first Ctrl-C and an empty input also act as `stop`, since a paused simulation would never finish."""
+
+    _stops_without_commands = True
 
     def _wait_until_ready(self) -> None:
         past = self._client.request(["watch"])["past"]

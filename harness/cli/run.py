@@ -104,6 +104,17 @@ def command_again(verb: str, source: Path | str, given: Mapping[str, Any]) -> st
     return shlex.join(["raftstorm", verb, str(source), *(word for words in flags for word in words)])
 
 
+def count_verdicts(verdicts: Sequence[Verdict]) -> str:
+    """Returns a sentence such as "2 of 4 runs are valid, 1 is invalid, 1 is unknown."."""
+    valid = verdicts.count(Verdict.VALID)
+    parts = [f"{valid} of {len(verdicts)} runs {'is' if valid == 1 else 'are'} valid"]
+    for verdict in (Verdict.INVALID, Verdict.UNKNOWN):
+        count = verdicts.count(verdict)
+        if count:
+            parts.append(f"{count} {'is' if count == 1 else 'are'} {verdict.value}")
+    return f"{', '.join(parts)}."
+
+
 class RunSession:
     """Executes and prints the runs of one command. With `baselines`, it answers whether those failures are gone."""
 
@@ -230,6 +241,8 @@ class RunSession:
             self._print_distinct_results()
         if len(runs.records) > 1 and not runs.confirmation and (plays := runs.played()):
             self._echo(f"\nScenarios of all {len(runs.records)} runs: {tally(plays)}")
+        if len(runs.records) > 1 and not runs.confirmation:  # a confirmation ends with its answer
+            self._echo(f"\n{count_verdicts([record.verdict for record in runs.records])}")
 
     def _print_distinct_results(self) -> None:
         """Summarizes the first run with each failure, or else the worst run. Passes need nothing but their answer."""

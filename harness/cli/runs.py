@@ -11,6 +11,7 @@ import click
 import msgspec
 from tabulate import tabulate
 
+from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.raft.catalog import invariant_id
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.cli.options import debug_option, json_option, results_option
@@ -115,6 +116,8 @@ def _cell(row: Mapping[str, Any], name: str) -> Any:
     value = row[name]
     if name == "verdict" and (early := interrupted_text(row.get("interrupted"))):
         return f"{value}, {early}"
+    if name == "workload" and row["scenarios"]:
+        return plural(row["scenarios"], "scenario")
     return plain(value, 160) if isinstance(value, str) else value
 
 
@@ -125,6 +128,7 @@ def describe(entry: Entry) -> dict[str, Any]:
         "created": entry.created,
         "verdict": entry.verdict or entry.why_none,
         "workload": ",".join(entry.workloads),
+        "scenarios": entry.scenarios,
         "bug": entry.bug,
         "seed": entry.seed,
         "operations": entry.operations,

@@ -22,7 +22,7 @@ from typing import Final
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.store import make_folder
 
-FORMAT: Final = 15
+FORMAT: Final = 16
 """Increment this whenever SCHEMA or the data extracted by entry.py changes."""
 BUSY_TIMEOUT_S: Final = 60.0
 _DAMAGE: Final = (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB)

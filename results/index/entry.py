@@ -85,6 +85,8 @@ class Entry(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, gc=Fa
     commit: str | None = None
     """The tested commit, or else the version or digest."""
     operations: int | None = None
+    scenarios: int = 0
+    """How many different scenarios its verdict lists."""
     interrupted: Any = None
     failures: tuple[ObservedFailure, ...] = ()
     comments: int = 0
@@ -218,6 +220,7 @@ def _with_result(entry: Entry, result: _VerdictFields, run: RunInfo, stored: Sto
         entry,
         doubt=next((field.text for field in fields if field.label == "Inconclusive"), None),
         operations=result.operations.total,
+        scenarios=len({play.name for play in stored.scenarios}),
         interrupted=result.interrupted,
         cause=next((IndexedCause(plain(cause.rule, 80), plain(cause.text, 1200)) for cause in stored.causes), None),
         failures=_symptoms(texts_by, failure_groups(run, stored)),

@@ -37,6 +37,14 @@ def test_filters(root: Path, filters: tuple[str, ...], found: str, capsys: pytes
     assert "".join(row["run"] for row in json.loads(capsys.readouterr().out)) == found
 
 
+def test_a_list_of_scenarios_is_marked(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    path = write(tmp_path, "list", 1, []) / "verdict.json"
+    plays = [{"name": name, "outcome": "passed", "text": ""} for name in ("figure-8", "late-vote")]
+    path.write_text(json.dumps(json.loads(path.read_text()) | {"scenarios": plays}))
+    assert command("runs", "--results", str(tmp_path)) == 0
+    assert "2 scenarios" in capsys.readouterr().out
+
+
 def test_no_match(root: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert command("runs", "nowhere", "--results", str(root)) == 0
     assert "No run in" in capsys.readouterr().out

@@ -147,6 +147,12 @@ def test_a_script_with_a_refused_command_is_no_pass(tmp_path: Path) -> None:
 
 
 @pytest.mark.processes
+def test_an_empty_input_stops_the_run(tmp_path: Path) -> None:
+    done = live(tmp_path, "", *SMALL, "--seed", "1")
+    assert (done.returncode, "> stop" in done.stdout) == (2, True), done
+
+
+@pytest.mark.processes
 def test_ctrl_c_stops_gracefully(tmp_path: Path) -> None:
     started = [sys.executable, "-m", "raftstorm", "live", *SMALL, "--results", str(tmp_path)]
     with subprocess.Popen(started, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
