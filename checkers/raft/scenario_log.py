@@ -225,7 +225,7 @@ def suspected_in(plays: Iterable[Play]) -> list[Play]:
 
 def describe_suspicion(play: Play) -> str:
     settled = f"If your system does this by design, add {play.suspected} to not_promised"
-    return f"{play.name}: {play.text}. No attempt showed its harm, so the records prove no violation. {settled}"
+    return f"{play.name}: {play.text}. No attempt led to a wrong result, so no violation is proven. {settled}"
 
 
 def check_plays(plays: Sequence[Play]) -> Iterator[Result]:

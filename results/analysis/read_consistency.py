@@ -82,6 +82,15 @@ class Mode:
         return "" if self.stale is None or self.reads is None else f"{self.stale:,} of {self.reads:,}"
 
     @property
+    def stronger_level(self) -> str | None:
+        """The strongest level that was reached, if it exceeds the guarantee and the stale reads do not contradict it.
+
+        Levels are judged by values alone, whereas log indexes can prove a read stale that the values allow."""
+        if not (self.more and self.reached) or (self.stale and self.reached[0] == "linearizable"):
+            return None
+        return self.reached[0]
+
+    @property
     def missed(self) -> str:
         """The guaranteed levels that do not hold or, if there are none, those that are undecided."""
         violated = [row.name for row in self.levels if row.promised and row.holds == "no"]

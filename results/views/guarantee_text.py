@@ -54,8 +54,8 @@ def _result(mode: Mode) -> str:
     level, meaning = next(
         (_LEVELS[each] for each in _LEVELS if each in mode.promised), (mode.promised[0], "as promised")
     )
-    if mode.more and mode.reached:
-        meaning += f"; even {mode.reached[0]}"
+    if mode.stronger_level:
+        meaning += f"; even {mode.stronger_level}"
     if mode.stale:
         meaning += f"; {mode.stale:,} stale, by up to {time_text(mode.milliseconds.get('max', 0))}"
     return f"{level} ({meaning})"

@@ -168,9 +168,15 @@ def _crash_headline(anomaly: StoredAnomaly, cause: Cause | None) -> tuple[str, s
 def _headline_title(anomaly: StoredAnomaly, title: str, key: str) -> str:
     """Begins with the title that the failure has everywhere. The symptom follows if it says more."""
     title, symptom = title[:1].upper() + title[1:], anomaly_title(anomaly)
-    if symptom == title or anomaly.checker in (SIMULATION, RAFT_POLLS):
+    if _subject(symptom) == _subject(title) or anomaly.checker in (SIMULATION, RAFT_POLLS):
         return title + key
     return f"{title} ({symptom if anomaly.kind[:1].isupper() else symptom.lower()}{key})"
+
+
+def _subject(title: str) -> list[str]:
+    """Returns the same words for `"Monotonic reads" violated` and for `monotonic-reads violation`."""
+    words = title.lower().replace('"', "").replace("-", " ").split()
+    return [word for word in words if word not in ("violated", "violation")]
 
 
 def anomaly_title(anomaly: StoredAnomaly) -> str:

@@ -350,14 +350,15 @@ def _faults(rows: Sequence[FaultCounts]) -> str:
 def _reads(mode: Mode) -> str:
     """Returns the consistency level that a read mode reached, and how stale its reads were."""
     name = mode.name.rpartition(": ")[2]
-    level = mode.reached[0] if mode.reached else "no consistency level"
+    kept = f'the level "{mode.reached[0]}"' if mode.reached else "no consistency level"
     if mode.verdict != Verdict.VALID and mode.promised:
-        outcome = "missed" if mode.verdict == Verdict.INVALID else "may have missed"
-        text = f"{name} reads {outcome} their guarantee ({mode.missed}), and reached {level}"
+        outcome = "broke" if mode.verdict == Verdict.INVALID else "may have broken"
+        guarantee = "their guarantee" if mode.missed == name else f'their guarantee "{mode.missed}"'
+        text = f"{name} reads {outcome} {guarantee}, {'but' if mode.reached else 'and'} kept {kept}"
     elif mode.promised:
-        text = f"{name} reads met their guarantee" + (f", and even reached {level}" if mode.more else "")
+        text = f"{name} reads kept their guarantee" + (f", and also {kept}" if mode.stronger_level else "")
     else:
-        text = f"{name} reads have no guarantee, and reached {level}"
+        text = f"{name} reads have no guarantee, and kept {kept}"
     if mode.stale:
         text += f" ({mode.stale_text} stale, by up to {availability_text.time_text(mode.milliseconds.get('max', 0))})"
     return text

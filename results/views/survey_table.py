@@ -130,7 +130,7 @@ class SurveyTable(msgspec.Struct):
             yield "? The failure may be due to another fault of its run."
         measured = [cell for cell in self.cells if cell.writes_stopped_s is not None]
         if any(not (cell.run_passed or cell.failures or cell.is_expected) for cell in measured):
-            yield "* Its run failed or was inconclusive, so this fault may have done harm."
+            yield "* Its run failed or was inconclusive, so this fault may have caused a failure."
         for number in sorted({failure.number for failure in failures} & self.titles.keys()):
             yield f"Failure {number} is {plain(self.titles[number], 200)}."
 

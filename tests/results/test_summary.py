@@ -163,8 +163,8 @@ def test_the_default_summary_leads_with_the_result() -> None:
         "Checkers      1 failed (5 anomalies), 2 passed",
         "Operations    12,345: 12,000 ok, 300 failed, 45 indeterminate",
         "Faults        2 kill; 1 without effect",
-        "Reads         stale reads met their guarantee, and even reached monotonic reads",
-        "              (12 of 2,000 stale, by up to 310 ms)",
+        'Reads         stale reads kept their guarantee, and also the level "monotonic',
+        '              reads" (12 of 2,000 stale, by up to 310 ms)',
         "Availability  99.9 % of operations served, longest gap 7.26 s",
         "Failover      leader lost to first write: 439 ms",
         "Recovery      fault ended to first write: 21 ms; 1 not measured",
@@ -216,8 +216,8 @@ def test_an_unknown_cause_is_followed_by_the_circumstances() -> None:
     ("verdict", "reached", "expected"),
     [
         ("valid", "linearizable", "linearizable (each saw the latest write)"),
-        ("invalid", "causal", "linearizable reads missed their guarantee (linearizable), and reached causal"),
-        ("unknown", "causal", "linearizable reads may have missed their guarantee (linearizable), and reached causal"),
+        ("invalid", "causal", 'linearizable reads broke their guarantee, but kept the level "causal"'),
+        ("unknown", "causal", 'linearizable reads may have broken their guarantee, but kept the level "causal"'),
     ],
 )
 def test_reads_are_compared_with_their_guarantee(verdict: str, reached: str, expected: str) -> None:

@@ -32,6 +32,7 @@ from raftstorm.results.storage.stored_verdict import Availability as StoredAvail
 from raftstorm.results.storage.stored_verdict import CheckerResult, Failover, decode_verdict
 from raftstorm.results.views.availability_text import failover_text
 from raftstorm.results.views.formatting import guarantee
+from raftstorm.results.views.headline import _headline_title
 from raftstorm.results.views.report.page import page
 from raftstorm.results.views.summary import summary
 from tests.results.cause.story import MS, NODES, done, fault, isolated, replaced, story
@@ -118,7 +119,23 @@ def test_the_level_that_was_missed_is_named():
     text = summary(
         decode_verdict({"checkers": [{"checker": "register: read-consistency", "details": details}]}), width=200
     )
-    assert "stale reads missed their guarantee (eventual), and reached causal" in text
+    assert 'stale reads broke their guarantee "eventual", but kept the level "causal"' in text
+
+
+@pytest.mark.parametrize("verdict", ["valid", "unknown"])
+@pytest.mark.parametrize("stale", [0, 1])
+def test_reads_of_which_one_was_stale_are_not_called_linearizable(verdict, stale):
+    mode = {"mode": "sequential", "verdict": "valid", "promised": ["sequential"], "reached": ["linearizable"]}
+    mode |= {"more": True, "staleness": {"reads": 210, "stale": stale}}
+    checker = {"checker": "follower-reads: read-consistency", "verdict": "valid", "details": {"modes": [mode]}}
+    text = summary(decode_verdict({"verdict": verdict, "checkers": [checker]}), width=200)
+    assert ("linearizable" in text) == (stale == 0), text
+
+
+def test_a_headline_does_not_repeat_its_title():
+    anomaly = {"checker": "follower-reads: read-consistency", "kind": "not-monotonic-reads", "key": "f2", "text": "t"}
+    [stored] = decode_verdict({"anomalies": [anomaly]}).anomalies
+    assert _headline_title(stored, '"Monotonic reads" violated', " on f2") == '"Monotonic reads" violated on f2'
 
 
 def stale_run():

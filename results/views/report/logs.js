@@ -38,7 +38,7 @@ function LogPanel(data, axis, tones) {
   function filter() {
     kept = matching($("log-filter").value).filter((i) => boxes[data.source[i]].checked && (!$("log-warnings").checked || data.kind[i] === WARNS));
     if ($("log-key").checked) kept = kept.filter((i) => onKey.has(i));
-    $("log-count").textContent = `${kept.length === count ? "" : `${kept.length.toLocaleString("en")} of `}${count.toLocaleString("en")} lines`;
+    $("log-count").textContent = `${kept.length === count ? "" : `${kept.length.toLocaleString("en")} of `}${count.toLocaleString("en")} ${count === 1 ? "line" : "lines"}`;
     follow();
     onChange();
   }
