@@ -172,7 +172,7 @@ class Cluster:
             needs.FOLLOWER_LOGS: all(poll.last_index is not None for poll in self.latest.values()),
             needs.FOLLOWER_READS: bool(self.requests.fresh_modes),
             needs.LEARNERS: ChangeKind.PROMOTE in changes,
-            needs.LONE_START: self.starts_alone,
+            needs.STATUS_WITHOUT_MAJORITY: self.starts_alone,
             needs.MEMBER_CHANGES: bool(changes),
             needs.READS: self.checks_reads,
             needs.REAL_NODES: self.is_real,

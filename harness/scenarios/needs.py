@@ -16,7 +16,7 @@ FIVE_NODES: Final = "five nodes"
 FOLLOWER_LOGS: Final = "follower logs"
 FOLLOWER_READS: Final = "follower reads"
 LEARNERS: Final = "learners"
-LONE_START: Final = "lone start"
+STATUS_WITHOUT_MAJORITY: Final = "status without a majority"
 MEMBER_CHANGES: Final = "member changes"
 READS: Final = "reads"
 REAL_NODES: Final = "real nodes"
@@ -40,7 +40,7 @@ LACKS: Final[Mapping[str, Lack]] = {
     FOLLOWER_LOGS: Lack("last_index from followers too", "Report that in status(), if the server shows it."),
     FOLLOWER_READS: Lack("the promise of linearizable or sequential reads", _PROMISE_READS),
     LEARNERS: Lack("add_learner() and promote_learner()", _ADD_METHODS),
-    LONE_START: Lack(
+    STATUS_WITHOUT_MAJORITY: Lack(
         "a server that reports its status after a restart without a majority",
         "Nothing needs to change, unless status() can read the state of such a server in another way.",
     ),

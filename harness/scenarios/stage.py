@@ -53,9 +53,9 @@ from raftstorm.harness.scenarios.needs import (
     FREQUENT_SNAPSHOTS,
     LACKS,
     LEARNERS,
-    LONE_START,
     MEMBER_CHANGES,
     SNAPSHOTS,
+    STATUS_WITHOUT_MAJORITY,
     TRANSFER,
     with_implied,
 )
@@ -630,7 +630,7 @@ class Stage:
         has_link = any(sender in crashed for sender, _ in self._cluster.links.open)
         is_lone_start = bool(crashed) and self._cluster.cut is not None and not has_link
         if is_lone_start:
-            self.needs(LONE_START)
+            self.needs(STATUS_WITHOUT_MAJORITY)
         for fault in faults:
             if fault.result and not fault.stops:  # its effect comes before its proof
                 self.say(f"end the {fault.kind} fault on {join_and(fault.result.value['targets'])}")
@@ -642,7 +642,7 @@ class Stage:
                 raise
             self._cluster.starts_alone = False  # the next attempt may do without
             text = f"{names(crashed)} reported no status after a restart without a majority"
-            raise NotReached(text, advice=LACKS[LONE_START].remedy) from None
+            raise NotReached(text, advice=LACKS[STATUS_WITHOUT_MAJORITY].remedy) from None
         for fault in faults:
             self._after_undo(fault)
 
@@ -668,7 +668,7 @@ class Stage:
         self.begin_undo(down)
         if not await self.within(self._restart_s, lambda: all(self[node].sent > began_ns for node in down.stops)):
             self._cluster.starts_alone = False
-            self.needs(LONE_START)
+            self.needs(STATUS_WITHOUT_MAJORITY)
         return self[down.stops[0]]
 
     @_verb
@@ -677,7 +677,7 @@ class Stage:
 
         A server that reports none without a majority is connected to these partners instead, or to all nodes."""
         await self.confirm(crash)
-        if self.has(LONE_START):
+        if self.has(STATUS_WITHOUT_MAJORITY):
             await self.connect()
         else:
             await self.connect(dict.fromkeys([*crash.stops, *(partners or self.nodes)]))
@@ -700,7 +700,7 @@ class Stage:
     async def drop_messages(self, *nodes: str) -> None:
         """Restarts nodes that are cut off, if they can start alone. That loses what TCP still has for them."""
         running = [node for node in self._check_nodes(nodes) if node in self.running]
-        if running and self.has(KILL) and self.has(LONE_START):
+        if running and self.has(KILL) and self.has(STATUS_WITHOUT_MAJORITY):
             down = await self.kill(*running)
             await self.undo(down)
 
@@ -990,7 +990,7 @@ class Stage:
         if leader not in voters or await self.steps_down(leader):
             return
         if self.has_pre_vote or self.attempt:
-            self.needs(KILL, LONE_START)
+            self.needs(KILL, STATUS_WITHOUT_MAJORITY)
             await self.drop_messages(leader)
 
     @_verb

@@ -90,7 +90,7 @@ def _stop_at_old_entry(stage: Stage, old: Poll, since: int) -> Poll | None:
     return None
 
 
-@scenario("Follower commit bound", needs=["last_index", "packets", "kill", "lone start"])
+@scenario("Follower commit bound", needs=["last_index", "packets", "kill", "status without a majority"])
 async def follower_commit_bound(stage: Stage) -> Witness:
     """An append ends before a follower's stale entries, and has a commit index beyond them (figure 2, step 5).
 

@@ -22,7 +22,7 @@ async def _rejoin_until_crash(stage: Stage, before: Poll, calls: int, goal: int)
     return crash
 
 
-@scenario("Log recovery", needs=["power", "kill", "lone start", "snapshots", "real nodes"])
+@scenario("Log recovery", needs=["power", "kill", "status without a majority", "snapshots", "real nodes"])
 async def crash_at_each_install_step(stage: Stage) -> Witness:
     """A node loses power while it installs a snapshot."""
 
@@ -81,13 +81,13 @@ async def crash_at_each_compaction_step(stage: Stage) -> Witness:
     return _passed(stage, steps, "stored a batch of entries and compacted its log")
 
 
-@scenario("Term persistence", needs=["power", "lone start", "real nodes"])
+@scenario("Term persistence", needs=["power", "status without a majority", "real nodes"])
 async def crash_at_each_vote_step(stage: Stage) -> Witness:
     """A node loses power while it stores a new term and a vote, which may be two writes (hashicorp/raft 661)."""
 
     async def vote(calls: int) -> bool:
         # An earlier round may have shown that it is missing. A node with links is told its term, and may vote again.
-        stage.needs("lone start")
+        stage.needs("status without a majority")
         old_leader = await stage.elect()
         await stage.equal_logs()
         leading = stage[old_leader]

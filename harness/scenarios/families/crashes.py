@@ -120,7 +120,7 @@ async def _crash_while_catching_up(stage: Stage, stale: Poll, when: str) -> Witn
 
     if not crash.was_in_sync or before.term != term or before.reached > stale.reached:
         raise NotReached(f"{old_leader} did not lose power in a sync {when}")
-    stage.needs_to_pass("lone start")
+    stage.needs_to_pass("status without a majority")
     if after.end < stale.reached:  # a crash in a sync may undo only the latest change
         stage.needs_to_pass("follower logs")
         stage.suspect(True, f"{old_leader} had committed entry {stale.reached}, and came back up to {after.end}")
@@ -181,7 +181,7 @@ async def _crash_at_rest(stage: Stage, node: str) -> tuple[Poll, Poll]:
 
 
 def _require_same_log(stage: Stage, before: Poll, after: Poll) -> None:
-    stage.needs_to_pass("lone start", "follower logs")
+    stage.needs_to_pass("status without a majority", "follower logs")
     what = f"{before.node} had a log up to entry {before.end} before a crash, and up to {after.end} after it"
     stage.suspect(after.end != before.end, what)
 

@@ -105,7 +105,7 @@ async def _learn_term(stage: Stage, candidate: str, leader: str, voters: list[st
 
     # The voters have ignored it, because they had a leader.
     await stage.lose_leader(leader, voters)
-    stage.needs("kill", "lone start")
+    stage.needs("kill", "status without a majority")
     await stage.respond_once(candidate, voters)
     await stage.wait(lambda: stage[candidate].term >= term, f"{candidate} did not learn of term {term}")
     await stage.connect()

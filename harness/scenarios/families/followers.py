@@ -33,7 +33,7 @@ async def lagging_follower_is_read(stage: Stage) -> Witness:
     return await _served_no_old_value(stage, behind, reads, "before it knew that they were committed")
 
 
-@scenario("Read freshness", "Monotonic reads", needs=["kill", "lone start", "follower reads"])
+@scenario("Read freshness", "Monotonic reads", needs=["kill", "status without a majority", "follower reads"])
 async def restarted_follower_is_read(stage: Stage) -> Witness:
     """A follower gets reads as soon as it runs again, and while it catches up."""
     leader = await stage.elect()

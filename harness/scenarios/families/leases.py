@@ -290,7 +290,7 @@ async def voter_clock_jumps(stage: Stage) -> Witness:
     return Witness(old_leader, text, [before, succession.old_leader], may_be_luck=True)
 
 
-@scenario("Read freshness", needs=["kill", "pause", "lone start", "reads"])
+@scenario("Read freshness", needs=["kill", "pause", "status without a majority", "reads"])
 async def voter_restarts_during_lease(stage: Stage) -> Witness:
     """Those voters restart, and are asked for their votes before the lease that they have confirmed is over."""
     before, key = await _prepare(stage)

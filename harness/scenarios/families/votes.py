@@ -79,7 +79,7 @@ async def late_vote(stage: Stage) -> Witness:
     return Witness(candidate, text, [first, later, *votes])
 
 
-@scenario("Term persistence", "Vote persistence", needs=["crashes", "pause", "lone start"])
+@scenario("Term persistence", "Vote persistence", needs=["crashes", "pause", "status without a majority"])
 async def crash_after_vote(stage: Stage) -> Witness:
     """Voters crash before any entry of the new term can reach them. Without `vote`, a second candidate then asks."""
     asking, voters, absent, voters_pause, absent_pauses = await _open_ballot(stage)
@@ -125,7 +125,7 @@ def _require_term(stage: Stage, before: Poll, after: Poll) -> None:
     """A term that the log has too could be restored from there."""
     if not stage.promises("Term persistence"):
         return
-    stage.needs_to_pass("lone start")
+    stage.needs_to_pass("status without a majority")
     stage.suspect(after.term < before.term, f"{after.node} came back in term {after.term} from term {before.term}")
     is_unlogged = (after.last_term or 0) < before.term
     is_kept = after.term == before.term and after.role == "follower"
@@ -157,13 +157,13 @@ async def crash_during_vote(stage: Stage) -> Witness:
 
     if is_early or not crash.was_in_sync:
         raise NotReached(f"{voter} did not lose power during a sync of the election")
-    stage.needs_to_pass("lone start")
+    stage.needs_to_pass("status without a majority")
     stage.suspect(after.term < before.term, f"{voter} came back in term {after.term} from term {before.term}")
     text = f"{voter} lost power in its first sync after the leader of term {before.term} was cut off"
     return Witness(voter, f"{text}, and came back in term {after.term}", [before, after])
 
 
-@scenario("Term persistence", needs=["crashes", "lone start"])
+@scenario("Term persistence", needs=["crashes", "status without a majority"])
 async def crash_after_election(stage: Stage) -> Witness:
     """A new leader crashes before it gets a write, which might store its term."""
     old_leader = await stage.elect()
@@ -190,7 +190,7 @@ async def crash_after_election(stage: Stage) -> Witness:
     return Witness(winner, text, [before, after])
 
 
-@scenario("Crash freedom", needs=["pause", "kill", "lone start"])
+@scenario("Crash freedom", needs=["pause", "kill", "status without a majority"])
 async def acknowledgement_after_restart(stage: Stage) -> Witness:
     """A former leader gets responses of its own term, for which it has no state."""
     leader = await stage.elect()
@@ -202,7 +202,7 @@ async def acknowledgement_after_restart(stage: Stage) -> Witness:
     return await _restart_before_responses(stage, before, followers, pause, "its earlier appends")
 
 
-@scenario("Crash freedom", needs=["pause", "kill", "lone start"])
+@scenario("Crash freedom", needs=["pause", "kill", "status without a majority"])
 async def vote_after_restart(stage: Stage) -> Witness:
     """A former candidate gets votes of its own term, for which it has no state."""
     ballot = await _open_ballot(stage)

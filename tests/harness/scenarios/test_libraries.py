@@ -80,7 +80,7 @@ def test_a_list_plays_every_step():
 def test_the_steps_of_a_vote_do_not_pass_once_a_lone_start_has_failed(monkeypatch):
     async def restart_alone(stage, crash, restart=Stage.restart_alone):
         after = await restart(stage, crash)
-        if stage.has("lone start"):
+        if stage.has("status without a majority"):
             stage._cluster.starts_alone = False
             raise NotReached("it reported no status")
         return after
