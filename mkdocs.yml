@@ -57,51 +57,32 @@ nav:
       - guides/brokers.md
       - guides/live.md
       - guides/testing.md
-      - guides/schedules.md
-      - guides/long-runs.md
       - guides/nightly.md
       - guides/serve.md
       - guides/checking.md
       - guides/adding-a-system.md
-      - guides/adding-a-workload.md
-      - guides/adding-a-fault.md
-      - guides/adding-a-checker.md
-      - guides/adding-a-backend.md
+      - guides/plug-ins.md
   - Reference:
       - reference/cli.md
       - reference/api.md
       - reference/client.md
       - reference/compose.md
       - reference/running.md
-      - reference/real-search.md
+      - reference/search.md
       - reference/replay.md
-      - reference/shrinking-real-runs.md
       - reference/nightly-reference.md
-      - reference/simulator-search.md
       - reference/live-commands.md
       - reference/backends.md
       - reference/faults.md
+      - reference/schedules.md
       - reference/workloads.md
-      - reference/read-modes.md
       - reference/transactions.md
       - reference/invariants.md
       - reference/scenarios.md
-      - reference/member-scenarios.md
-      - reference/scenario-verbs.md
-      - reference/assertions.md
       - reference/causes.md
-      - reference/sql.md
-      - reference/redis.md
-      - reference/etcd.md
-      - reference/nats.md
-      - reference/rabbitmq.md
-      - reference/maelstrom.md
-      - reference/schedule-format.md
-      - reference/history-format.md
+      - reference/database-clients.md
+      - reference/built-in-systems.md
       - reference/history-files.md
-      - reference/control-protocol.md
-      - reference/node-protocol.md
-      - reference/compatibility.md
       - reference/upgrading.md
   - glossary.md
   - Internals:
@@ -109,7 +90,9 @@ nav:
       - internals/checkers.md
       - internals/how-faults-work.md
       - internals/simulation.md
-      - internals/messages-format.md
+      - internals/control-protocol.md
+      - internals/node-protocol.md
+      - internals/history-format.md
       - internals/trace-format.md
       - internals/storage-format.md
       - internals/client-protocol.md

@@ -58,7 +58,7 @@ class Event(msgspec.Struct, kw_only=True, omit_defaults=True, frozen=True, gc=Fa
     key: str | None = None
     value: Any
     """The argument or result: the written value, [expected, new] for a cas, or the value that a read returned.
-    docs/reference/history-format.md lists all operations.
+    docs/internals/history-format.md lists all operations.
     """
     actual: Any = msgspec.UNSET
     """The value that a completed cas saw if it did not match; it may be null. Unset if the cas matched."""

@@ -53,9 +53,11 @@ CATALOGUE: Final = {
         "convergence_timeout_s",
         is_per_node=True,
     ),
-    RECOVERY: Promise("Each operation and key that worked before the faults works again.", limit=RECOVERY_LIMIT),
+    RECOVERY: Promise(
+        "Each operation and key that worked before the faults works again.", "on real nodes", RECOVERY_LIMIT
+    ),
     NODE_RECOVERY: Promise(
-        "Each node serves again what it served before the faults.", limit=RECOVERY_LIMIT, is_per_node=True
+        "Each node serves again what it served before the faults.", "on real nodes", RECOVERY_LIMIT, is_per_node=True
     ),
     FAILOVER: Promise(
         "Writes resume while any one node of a replicated role is away.",

@@ -8,12 +8,12 @@ from pathlib import Path
 
 import pytest
 
-from tests.paths import manual_page
+from tests.paths import manual_section
 
 
-def install_from(page: str, folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Writes the page's first Python block to the module that its first TOML block names."""
-    text = (manual_page(page)).read_text("utf-8")
+def install_from(heading: str, folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Writes the example in a section of the guide to the module that its TOML block names."""
+    text = manual_section("plug-ins.md", heading)
     code, points = (re.findall(rf"```{language}\n(.*?)```", text, re.DOTALL)[0] for language in ("python", "toml"))
     ((group, names),) = tomllib.loads(points)["project"]["entry-points"].items()
     ((name, target),) = names.items()

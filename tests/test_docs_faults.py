@@ -59,7 +59,7 @@ def test_variants(kind: str) -> None:
 
 @pytest.mark.parametrize("kind", KINDS)
 def test_keys_and_shapes_of_exact_faults(kind: str) -> None:
-    row = second_column("schedule-format.md", "Kind | Details")[kind]
+    row = second_column("schedules.md", "Kind | Details")[kind]
     keys = accepted_values(kind, {"zzz": 1}, r"there are: (.*)$")
     assert {key for key in keys if not re.search(rf"`{key}\b", row)} == set()
     if "shape" in keys:

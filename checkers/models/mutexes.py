@@ -7,7 +7,7 @@
 | reentrant-mutex | the process that acquired it | yes, and released as often | ignored |
 | fenced-mutex | whoever has its token; without one, the process that acquired it | no | grow with every acquire |
 
-The owner is the process (docs/reference/history-format.md): after an unknown outcome a client continues as a new
+The owner is the process (docs/internals/history-format.md): after an unknown outcome a client continues as a new
 process, and any lock stays with the old one, as if it had crashed.
 
 After an acquire without a response, a fenced mutex has an unknown token above all earlier ones. The state stores the

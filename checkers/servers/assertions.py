@@ -1,4 +1,4 @@
-"""Checks the assertions that servers make through an Antithesis SDK (docs/reference/assertions.md).
+"""Checks the assertions that servers make through an Antithesis SDK (docs/reference/client.md).
 
 An SDK writes a record when an assertion first holds and when it first fails. One that has a catalog also declares all
 assertions at startup, in records whose `hit` is false. Records have no time, so a failure is placed by its start.

@@ -1,7 +1,7 @@
 """Serves the control socket, through which other processes control and watch a run in progress.
 
 The server has its own thread, so that it also responds while the run is being checked. Commands execute on the run's
-event loop. See docs/reference/control-protocol.md for the messages.
+event loop. See docs/internals/control-protocol.md for the messages.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Warns if a run will not fit into memory or onto the disk. docs/guides/long-runs.md has the measured costs."""
+"""Warns if a run will not fit into memory or onto the disk. benchmarks/README.md has the measured costs."""
 
 from __future__ import annotations
 

@@ -5,7 +5,7 @@
     writing.py       writes TOML
     from_history.py  extracts a script from a recorded run
 
-The format is in docs/reference/schedule-format.md.
+The format is in docs/reference/schedules.md.
 Faults go to the nemesis as commands, and `generator.play` issues
 the operations.
 """

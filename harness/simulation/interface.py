@@ -40,7 +40,7 @@ class Clocks(msgspec.Struct, frozen=True, gc=False):
 
 
 class Timing(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """Upper bounds for the liveness checks (docs/reference/node-protocol.md)."""
+    """Upper bounds for the liveness checks (docs/internals/node-protocol.md)."""
 
     step_down: ElectionTimeouts = 4.0
     transfer: ElectionTimeouts = 4.0

@@ -1,4 +1,4 @@
-"""A client for servers that speak MySQL's protocol. See `raftstorm docs sql`."""
+"""A client for servers that speak MySQL's protocol. See `raftstorm docs database-clients`."""
 
 from __future__ import annotations
 

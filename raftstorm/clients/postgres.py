@@ -1,4 +1,4 @@
-"""A client for servers that speak PostgreSQL's protocol. See `raftstorm docs sql`.
+"""A client for servers that speak PostgreSQL's protocol. See `raftstorm docs database-clients`.
 
 A pooler may give each transaction another session. Behind one, the client leaves nothing in a session: it repeats its
 settings in every transaction, and names no prepared statement.

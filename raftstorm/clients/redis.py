@@ -84,7 +84,7 @@ class _Redirected(Definite):
 
 
 class Redis(ReadyMade):
-    """Subclass it to add forms, a set-up step or promises. See `raftstorm docs redis`."""
+    """Subclass it to add forms, a set-up step or promises. See `raftstorm docs database-clients`."""
 
     client_ports: Sequence[int] = (6379,)
     read_modes: Sequence[str] = ("linearizable", "stale")

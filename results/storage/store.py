@@ -1,10 +1,10 @@
 """The run store: one directory per run, with everything needed to review or replay it.
 
     run.json       options, seed, versions, nodes and phases; `format` is the version of the whole directory
-    schedule.toml  the fault schedule, if the run had one (docs/guides/schedules.md)
-    history.jsonl  every event, appended as it happened (docs/reference/history-format.md)
+    schedule.toml  the fault schedule, if the run had one (docs/reference/schedules.md)
+    history.jsonl  every event, appended as it happened (docs/internals/history-format.md)
     status.jsonl   the monitor's polls of each node: term, role, leader, indexes, clock offset
-    messages.jsonl messages between the nodes, if they were recorded (docs/internals/messages-format.md)
+    messages.jsonl messages between the nodes, if they were recorded (docs/internals/trace-format.md)
     nodes/NAME/    each node's logs and trace.jsonl; after a failure also stacks.log and data/
     verdict.json   the checkers' results: the object that --json prints
     report.html    the report; junit.xml is for CI systems, and harness.log lists harness errors

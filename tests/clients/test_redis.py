@@ -154,7 +154,7 @@ def test_a_replica_without_a_link_is_behind_even_a_new_primary():
 
 
 def test_forms_touch_only_their_keys_and_never_give_the_key_a_short_expiry():
-    assert f"{len(FORMS)} [forms]" in manual_page("redis.md").read_text()
+    assert f"{len(FORMS)} [forms]" in manual_page("database-clients.md").read_text()
     for words, _ in (step for form in FORMS.values() for commands in form for step in _parse(commands)):
         assert {"K", "T"} & {*words} or words in (["MULTI"], ["EXEC"], ["SLEEP"])
         assert not ({"PX", "PEXPIRE", "HPEXPIRE"} & {*words} and "K" in words)

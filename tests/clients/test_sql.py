@@ -227,7 +227,7 @@ def test_the_level_decides_the_guarantee_and_the_forms(dialect, level, guarantee
 def test_the_manual_lists_every_form():
     families = [family for each in (Postgres, MySQL) for family in families_of(each.as_system()).values()]
     assert {name for each in families for name in each.table} <= {
-        *re.findall(r"[\w-]+", manual_page("sql.md").read_text())
+        *re.findall(r"[\w-]+", manual_page("database-clients.md").read_text())
     }
 
 

@@ -1,4 +1,4 @@
-"""The example in docs/guides/adding-a-workload.md is complete, short and correct."""
+"""The example in docs/guides/plug-ins.md is complete, short and correct."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from raftstorm.checkers.verdict import Verdict
 from tests.paths import manual_page
 from tests.workloads.runs import Run
 
-PAGE = manual_page("adding-a-workload.md")
+PAGE = manual_page("plug-ins.md")
 
 
 def example() -> str:

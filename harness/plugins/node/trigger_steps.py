@@ -1,6 +1,6 @@
 """The steps of a `trigger` fault: each waits for a protocol event, then applies an action for some time.
 
-docs/reference/schedule-format.md describes the fields. The nemesis generates and validates steps. The simulator runs
+docs/reference/schedules.md describes the fields. The nemesis generates and validates steps. The simulator runs
 them, or on real nodes the nemesis itself.
 """
 

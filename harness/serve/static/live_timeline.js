@@ -75,7 +75,7 @@ function LiveTimeline(frame) {
 
   return {
     clear() { rewind(latest = 0); },
-    // `now` is the status of docs/reference/control-protocol.md, and `earlier` has the events that precede it.
+    // `now` is the status of docs/internals/control-protocol.md, and `earlier` has the events that precede it.
     update(now, earlier = []) {
       const at = us(now.at_s);
       for (const event of earlier) (event.event === "fault" ? addFault : addStatus)(event);

@@ -1,4 +1,4 @@
-"""The JSON objects of the node protocol (docs/reference/node-protocol.md), validated as they are decoded."""
+"""The JSON objects of the node protocol (docs/internals/node-protocol.md), validated as they are decoded."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Programs that speak the protocol of Maelstrom (docs/reference/maelstrom.md)."""
+"""Programs that speak the protocol of Maelstrom (docs/reference/built-in-systems.md)."""
 
 from raftstorm.harness.systems.maelstrom.system import SYSTEM
 

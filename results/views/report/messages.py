@@ -1,4 +1,4 @@
-"""Reads messages.jsonl (docs/internals/messages-format.md) for the Lamport diagram that messages.js draws.
+"""Reads messages.jsonl (docs/internals/trace-format.md) for the Lamport diagram that messages.js draws.
 
 The file may contain millions of messages, but a page only a few thousand. The first pass collects all send times, to
 choose the interval to embed. The second pass reads that interval, and derives the nodes' initial states from the

@@ -16,7 +16,7 @@ from raftstorm.harness.systems.raft.system import RaftSystem
 from raftstorm.results.storage.recorded_cluster import RecordedBackend, recorded_backend
 from raftstorm.results.storage.run_info import decode_run
 from tests.command import command
-from tests.paths import ROOT
+from tests.paths import manual_section
 from tests.plugin import install
 
 MAINTENANCE = """
@@ -41,7 +41,7 @@ class WithWitness(RaftSystem):
 
 @pytest.fixture
 def bare(tmp_path, monkeypatch):
-    section = (ROOT / "docs/guides/adding-a-backend.md").read_text()
+    section = manual_section("plug-ins.md", "A backend")
     code = re.findall(r"```python\n(.*?)```", section, re.DOTALL)[0] + MAINTENANCE
     install(code, "raftstorm.backends", "bare", "bare_backend:Maintained", tmp_path / "site", monkeypatch)
 

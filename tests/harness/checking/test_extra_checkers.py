@@ -1,4 +1,4 @@
-"""Tests `--checker` with the example from docs/guides/adding-a-checker.md."""
+"""Tests `--checker` with the example from docs/guides/plug-ins.md."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ RUN = [
 @pytest.fixture
 def quick_reads(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Any]:
     """The example's module."""
-    install_from("adding-a-checker.md", tmp_path / "site", monkeypatch)
+    install_from("A checker", tmp_path / "site", monkeypatch)
     monkeypatch.chdir(tmp_path)
     from my_package import quick_reads  # type: ignore[import-not-found]
 

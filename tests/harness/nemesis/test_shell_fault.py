@@ -1,4 +1,4 @@
-"""Shell faults on local processes, including the example in docs/guides/adding-a-fault.md."""
+"""Shell faults on local processes, including the example in docs/guides/plug-ins.md."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ on_two_processors = pytest.mark.skipif(
 
 @pytest.fixture
 def one_processor(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[FaultKind]:
-    install_from("adding-a-fault.md", tmp_path / "site", monkeypatch)
+    install_from("A fault", tmp_path / "site", monkeypatch)
     from my_package import one_processor  # type: ignore[import-not-found]
 
     yield one_processor.FAULT

@@ -203,6 +203,6 @@ def test_our_scenarios_use_nothing_private(path):
 
 
 def test_the_manual_has_every_verb():
-    manual = manual_page("scenario-verbs.md").read_text()
+    manual = manual_page("scenarios.md").read_text()
     verbs = [name for name in dir(scenarios.Stage) if not name.startswith("_")]
     assert [verb for verb in verbs if not re.search(rf"[`.]{verb}[`(]", manual)] == []

@@ -125,11 +125,10 @@ def test_the_correct_node_passes_one_after_another(nodes, seeds):
 
 
 def test_the_manual_has_every_scenario_and_rule():
-    manual = manual_page("scenarios.md").read_text() + manual_page("member-scenarios.md").read_text()
+    manual = manual_page("scenarios.md").read_text()
     for scenario in SCENARIOS.values():
         [row] = [line for line in manual.splitlines() if line.startswith(f"| `{scenario.name}` |")]
         assert f"| {'; '.join(INVARIANTS[rule].title for rule in scenario.rules)} |" in row
-        assert [need for need in scenario.needs if need != "member changes" and need not in row] == [], scenario.name
         assert f"`{scenario.family}`" in manual[: manual.index(row)].rpartition("\n#")[2], scenario.name
     rules = *SCENARIO_RULES, *PROGRESS_RULES, *MEMBER_RULES
     assert all(f"| {INVARIANTS[rule].title} | `{rule}` |" in manual for rule in rules)

@@ -19,7 +19,7 @@ from raftstorm.results.views.report.messages import (
     message_columns,
     read_messages,
 )
-from tests.paths import manual_page
+from tests.paths import manual_section
 from tests.results.fake_runs import make, write_lines
 from tests.results.report.fake_messages import write_messages
 from tests.results.report.test_page import Page
@@ -213,7 +213,7 @@ def test_a_run_without_the_file_has_no_such_section(tmp_path: Path) -> None:
 
 
 def test_the_format_s_example_is_read(tmp_path: Path) -> None:
-    text = (manual_page("messages-format.md")).read_text("utf-8")
+    text = manual_section("trace-format.md", "Message log")
     lines = [json.loads(line) for line in text.split("```")[1].strip().splitlines()]
     made = picture_of(tmp_path, lines)
     assert [(m.text, m.status) for m in made.messages] == [

@@ -1,4 +1,4 @@
-// Connects cowsql's Raft library (0.22.1) to raftstorm's simulator (docs/reference/node-protocol.md), through raft_step().
+// Connects cowsql's Raft library (0.22.1) to raftstorm's simulator (docs/internals/node-protocol.md), through raft_step().
 //
 // Updates are handled as in the library's own driver (legacy.c): the term and vote are durable before any message
 // leaves, entries and snapshots are written asynchronously, and entries are applied as soon as they are committed.

@@ -1,4 +1,4 @@
-// Connects etcd's raft package (3.4) to raftstorm's simulator (docs/reference/node-protocol.md), with synchronous writes.
+// Connects etcd's raft package (3.4) to raftstorm's simulator (docs/internals/node-protocol.md), with synchronous writes.
 package main
 
 import (

@@ -79,7 +79,11 @@ def test_choices_follow_the_seed_and_keys_take_every_form_in_turn():
 
 @pytest.mark.parametrize(
     ("page", "name", "form"),
-    [("forms.md", "Store", "patch"), ("redis.md", "MyRedis", "json"), ("databases.md", "MyPostgres", "in-list")],
+    [
+        ("forms.md", "Store", "patch"),
+        ("database-clients.md", "MyRedis", "json"),
+        ("databases.md", "MyPostgres", "in-list"),
+    ],
 )
 def test_the_clients_in_the_manual_load(page, name, form):
     exec(re.search(r"```python\n(.*?)```", manual_page(page).read_text(), re.DOTALL)[1], scope := {})

@@ -1,4 +1,4 @@
-//! Connects raft-rs to raftstorm's simulator (docs/reference/node-protocol.md), with asynchronous writes.
+//! Connects raft-rs to raftstorm's simulator (docs/internals/node-protocol.md), with asynchronous writes.
 //! `--unguarded` drops the two workarounds in `step`, to show the panics of docs/internals/findings.md.
 use base64::prelude::*;
 use protobuf::Message as _;
