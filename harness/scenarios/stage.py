@@ -166,10 +166,12 @@ class Stage:
 
     @property
     def rng(self) -> Random:
+        """Random numbers that the run's seed determines."""
         return self._cluster.rng
 
     @property
     def has_pre_vote(self) -> bool:
+        """True if the server was seen to ask for pre-votes before it raises its term."""
         return self._cluster.has_pre_vote
 
     @property
@@ -195,9 +197,11 @@ class Stage:
         return Unsupported.lacking(missing) if missing else None
 
     def promises(self, rule: str) -> bool:
+        """Returns False if the system has withdrawn the invariant with this title or id."""
         return self._cluster.promises(invariant_id(rule))
 
     def must_catch_up(self, node: str) -> bool:
+        """Returns False if the system does not promise that this node follows its leader."""
         return node not in self._cluster.unawaited
 
     def commit_quorum(self, voters: int) -> int:
@@ -215,6 +219,7 @@ class Stage:
             attempt.unmet = otherwise if isinstance(otherwise, NotReached) else NotReached(otherwise)
 
     def needs_to_pass(self, *needs: str) -> None:
+        """Keeps the scenario from passing if the set-up lacks one of these. Its steps go on, and may find a bug."""
         if reason := self._lacking(needs):
             self.require(False, reason)
 
@@ -297,6 +302,7 @@ class Stage:
     # Waiting
 
     def now(self) -> int:
+        """Returns the time in nanoseconds of the run."""
         return self._cluster.world.now()
 
     def is_overdue(self, since: int, limit_s: float) -> bool:
@@ -304,10 +310,12 @@ class Stage:
         return self._cluster.is_overdue(since, limit_s)
 
     def was_overloaded(self, since: int) -> bool:
+        """Returns True if the machine has stalled since this time."""
         return self._cluster.overload_since(since) is not None
 
     @_verb
     async def sleep(self, seconds: float) -> None:
+        """Waits. `election_s` is about the duration of an election."""
         if seconds >= ARMING_S:
             self.say(f"wait {seconds:.3g} s")
         await self._observer.sleep(seconds)
@@ -574,6 +582,7 @@ class Stage:
 
     @_verb
     async def slow_disk(self, node: str, seconds: float) -> Fault:
+        """Lets each sync of the node take this long."""
         self._check_nodes([node])
         text = f"let each sync of {node} take {seconds * 1000:.0f} ms"
         return await self._inject(text, DISK, nodes=[node], shape="slow", sync_s=round(seconds, 3))
@@ -765,6 +774,7 @@ class Stage:
         return reads
 
     def delete(self, node: str, key: str) -> Request:
+        """Sends one request to delete a key, without waiting."""
         self.needs(DELETE)
         self._check_nodes([node])
         return self._say_sent(self._requests.delete(node, self._check_key(key)))
