@@ -45,7 +45,7 @@ class Claim(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     text: str
     fact: str = ""
-    """What the fields below assert, for programs to read (docs/reference/causes.md)."""
+    """What the fields below assert, for programs to read (docs/internals/history-format.md)."""
     count: int | None = None
     time: int | None = None
     """Nanoseconds since the run began."""

@@ -1,4 +1,4 @@
-"""Adds the results of the analysis to the content of verdict.json (docs/reference/causes.md).
+"""Adds the results of the analysis to the content of verdict.json (docs/internals/history-format.md).
 
 `cause` is the most important cause, `other_causes` has the rest, and `failures` groups the anomalies by bug.
 """

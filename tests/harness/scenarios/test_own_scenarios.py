@@ -202,7 +202,7 @@ def test_our_scenarios_use_nothing_private(path):
     assert private <= {"_replace"}  # of a named tuple
 
 
-def test_the_manual_has_every_verb():
-    manual = manual_page("scenarios.md").read_text()
+def test_the_manual_describes_every_verb():
+    """Its page on the Python API is generated from the docstrings."""
     verbs = [name for name in dir(scenarios.Stage) if not name.startswith("_")]
-    assert [verb for verb in verbs if not re.search(rf"[`.]{verb}[`(]", manual)] == []
+    assert [verb for verb in verbs if not getattr(scenarios.Stage, verb).__doc__] == []
