@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property, wraps
-from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Concatenate, Final, ParamSpec, Protocol, TypeVar
 
 from raftstorm.checkers.verdict import Result
 
@@ -18,6 +18,8 @@ if TYPE_CHECKING:
 A = TypeVar("A")
 B = TypeVar("B")
 P = ParamSpec("P")
+CHECK_TIME_LIMIT_S: Final = 300.0
+"""How long each checker may take by default."""
 
 
 class OutOfTime(Exception):

@@ -14,6 +14,7 @@ from typing import Any
 from raftstorm.checkers import library
 from raftstorm.checkers.catalog.model_catalog import infer_model
 from raftstorm.checkers.catalog.response_validation import validate_transactions
+from raftstorm.checkers.checker import CHECK_TIME_LIMIT_S
 from raftstorm.checkers.coverage.gaps import assess_file
 from raftstorm.checkers.formats import AUTO, UnknownFormat
 from raftstorm.checkers.formats.format_template import format_template
@@ -26,7 +27,6 @@ from raftstorm.harness.checking.history_source import load_format, load_model
 from raftstorm.harness.checking.time_budgets import budgets
 from raftstorm.harness.checking.verdict_json import verdict_object
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.options.experiment import CHECK_TIME_LIMIT_S
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.verdict_json import with_causes
 from raftstorm.results.storage.sanitize import encodable

@@ -11,8 +11,7 @@ from functools import partial
 from itertools import chain
 from typing import TYPE_CHECKING, Any, Final
 
-from raftstorm.checkers.checker import Budget
-from raftstorm.harness.options.experiment import CHECK_TIME_LIMIT_S
+from raftstorm.checkers.checker import CHECK_TIME_LIMIT_S, Budget
 from raftstorm.python_child import process_pool
 
 if TYPE_CHECKING:

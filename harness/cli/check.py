@@ -14,6 +14,7 @@ import click
 import msgspec
 
 from raftstorm.checkers import library
+from raftstorm.checkers.checker import CHECK_TIME_LIMIT_S
 from raftstorm.checkers.errors import BadOption
 from raftstorm.checkers.formats import AUTO, READERS, read
 from raftstorm.checkers.formats.file_decoding import MAX_BYTES
@@ -35,7 +36,6 @@ from raftstorm.harness.cli.options import (
 from raftstorm.harness.cli.output import echo, echo_json
 from raftstorm.harness.cli.spinner import spinner
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.options.experiment import CHECK_TIME_LIMIT_S
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.store import RunFolder, find, is_run, write_atomically
 from raftstorm.results.storage.stored_verdict import decode_verdict

@@ -9,6 +9,7 @@ from typing import Annotated, Any, Final
 
 import msgspec
 
+from raftstorm.checkers.checker import CHECK_TIME_LIMIT_S
 from raftstorm.harness.backends.selection import is_simulator
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.clock import FAULT as CLOCK
@@ -25,7 +26,6 @@ from raftstorm.harness.plugins.workload import WorkloadOptions
 from raftstorm.harness.world.random_streams import Fork, parse_fork
 
 COMMON, SYSTEM, FAULTS, LOAD, CHECKS, SIMULATOR, SESSION, OUTPUT = Heading
-CHECK_TIME_LIMIT_S: Final = 300.0
 MAX_NODES: Final = 15
 MAX_PROCESSES: Final = 1000
 DEFAULT_CONCURRENCY: Final = "2n"
