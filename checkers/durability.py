@@ -17,6 +17,8 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
+import numpy as np
+
 from raftstorm.checkers.checker import Checker
 from raftstorm.checkers.consistency import ReadConsistency
 from raftstorm.checkers.events import EventType
@@ -28,7 +30,12 @@ from raftstorm.checkers.invariants.subset_sum import Undecided, find_subset
 from raftstorm.checkers.isolation_levels import canonical_model, forbidden
 from raftstorm.checkers.operations.canonical_json import canonical, comparable
 from raftstorm.checkers.operations.key_access import Key, is_own_full_read, written_keys
-from raftstorm.checkers.operations.operation import PENDING, READS, Operation
+from raftstorm.checkers.operations.operation import PENDING, READS, REGISTER_UPDATES, Operation
+from raftstorm.checkers.operations.operation_columns import Operations
+from raftstorm.checkers.operations.selection import (
+    position_of_index,
+    select,
+)
 from raftstorm.checkers.operations.transaction_conditions import without_conditions
 from raftstorm.checkers.promises import CATALOGUE, CONVERGENCE, DURABILITY, UNCLEAR
 from raftstorm.checkers.transactions import ListAppend, RwRegister
@@ -94,6 +101,18 @@ class Durability:
                 record.later.append(access)
             else:
                 record.is_rewritten = True
+
+    def observe_all(self, operations: Sequence[Operation], crash: int) -> None:
+        """Observes a finished run, whose crash is the event with this index."""
+        position = position_of_index(operations, crash)
+        before, after = operations[:position], operations[position:]
+        has_weak_reads = bool(select(after, lambda op: op.invoke.read not in STRONG_READS))
+        if self._has_registers and not self.has_level and not has_weak_reads:  # `_of_any_type` judges every read
+            before = _last_states(Operations.of(before))
+        for op in before:
+            self.observe(op, is_after_crash=False)
+        for op in after:
+            self.observe(op, is_after_crash=True)
 
     def doubts(self) -> dict[Key, Doubt]:
         """Returns the keys that were read after the crash and are not kept."""
@@ -250,6 +269,23 @@ def _of_any_type(record: KeyRecord, read: Access) -> Doubt | None:
     is_current = before.op.invoke.final or before.op.invoke.read in STRONG_READS
     is_changed = is_current and comparable(before.value) != comparable(read.value)
     return Doubt(f"and {value(before.value)} before", [before], is_loss=False) if is_changed else None
+
+
+def _last_states(table: Operations) -> Sequence[Operation]:
+    """Returns the few operations of each key that `_of_any_type` needs, which spares a long run the others.
+
+    These are the last read, and the updates that returned after it began. The first update shows that there was one,
+    and together with the first read it keeps the keys in their order."""
+    if len(table.functions().intersection(READS)) != 1 or not table.functions() <= {*READS, *REGISTER_UPDATES}:
+        return table
+    reads = table.select(lambda op: any(is_read for _, is_read, _ in _accesses(op)))
+    updates = table.select(lambda op: any(not is_read for _, is_read, _ in _accesses(op)))
+    last_reads = reads.last_of_each_key()
+    last_read = np.full(len(table.keys), PENDING)
+    last_read[last_reads.key] = last_reads.invoked
+    late_updates = updates.invoked[updates.returned > last_read[updates.key]]
+    first = [each.invoked[np.unique(each.key, return_index=True)[1]] for each in (reads, updates)]
+    return table.where(np.isin(table.invoked, np.concatenate([last_reads.invoked, late_updates, *first])))
 
 
 def _lacks(update: Access, *reads: Access, is_loss: bool) -> Doubt:

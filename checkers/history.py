@@ -7,23 +7,22 @@ import contextlib
 import gc
 import io
 import struct
-from collections import deque
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property
-from itertools import compress, islice, repeat
+from itertools import islice
 from operator import attrgetter
-from typing import TYPE_CHECKING, Any, BinaryIO, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import msgspec
-from msgspec.structs import force_setattr
 
 from raftstorm.checkers.errors import HistoryError, describe_validation_error
 from raftstorm.checkers.events import NEMESIS, Event, EventType
 from raftstorm.checkers.operations.operation import PENDING, READS, Operation, Table, is_irregular, operation
+from raftstorm.checkers.operations.selection import select_by_request
 
 if TYPE_CHECKING:
-    from raftstorm.checkers.operations.event_columns import LazyEvents
+    from raftstorm.checkers.operations.lazy_events import Bytes, LazyEvents
 
 __all__ = ["LONG", "PENDING", "READS", "History", "HistoryError", "Operation", "decode", "encode", "pair"]
 
@@ -32,6 +31,10 @@ LONG: Final = 2_000
 """The number of events from which pairing in columns is faster."""
 LARGE_BYTES: Final = 1 << 22
 """The file size from which events are decoded lazily and garbage collection is paused."""
+STREAMED_BYTES: Final = 1 << 26
+"""The size from which a stored run's events stay in their file. The report of a shorter run needs all of them."""
+TAIL_BYTES: Final = 1 << 20
+"""How much of a large file is searched for its last complete line. A longer line costs only the lazy decoding."""
 
 
 @dataclass(frozen=True)
@@ -125,16 +128,25 @@ class History:
         return replace(self, events=[by_index.get(event.index, event) for event in self.events]) if by_index else self
 
     def restricted(self, is_selected: Callable[[Operation], bool]) -> History:
-        """Returns the selected operations and the nemesis's events. Event indexes do not change."""
-        selected = [*map(is_selected, self.operations)]
-        events = [event for event in self.events if event.process == NEMESIS]
-        for op in compress(self.operations, selected):
-            events += (op.invoke,) if op.completion is None else (op.invoke, op.completion)
-        events.sort(key=attrgetter("index"))
-        history = replace(self, events=events)
-        if isinstance(self.operations, Table) and len(events) >= LONG:
-            vars(history)["operations"] = self.operations.where(selected)  # shares them, instead of pairing again
+        """Returns the selected operations and the nemesis's events. Event indexes do not change.
+
+        `is_selected` may depend on the key, the name and the read mode of an operation, and a transaction's steps."""
+        return self.with_only(select_by_request(self.operations, is_selected))
+
+    def with_only(self, operations: Sequence[Operation]) -> History:
+        """Returns the history of some of this one's operations, with the nemesis's events."""
+        if len(operations) == len(self.operations):
+            return self
+        if not isinstance(operations, Table) or 2 * len(operations) < LONG:
+            return replace(self, events=_merged_events(operations, self._stored_nemesis))
+        history = replace(self, events=_EventsOfTable(operations, self._stored_nemesis))
+        vars(history).update(operations=operations, _stored_nemesis=self._stored_nemesis)  # fills cached properties
         return history
+
+    def stream(self) -> Iterator[Event]:
+        """Yields the events for a single pass. Unlike iterating over `events`, this keeps none that are in a file."""
+        lazy = as_lazy_events(self.events)
+        return iter(self.events) if lazy is None else lazy.stream()
 
     def line_of(self, index: int) -> int:
         """Returns an event's line number, counted from 1."""
@@ -167,10 +179,15 @@ class History:
 
     @cached_property
     def nemesis(self) -> Sequence[Event]:
-        lazy = as_lazy_events(self.events)
-        events = self.events if lazy is None else lazy.for_process(NEMESIS)
-        stored = [event for event in events if event.process == NEMESIS]
-        return tuple(each for event in stored for each in self.converted_nemesis.get(event.index, (event,)))
+        return tuple(
+            each for event in self._stored_nemesis for each in self.converted_nemesis.get(event.index, (event,))
+        )
+
+    @cached_property
+    def _stored_nemesis(self) -> Sequence[Event]:
+        if (lazy := as_lazy_events(self.events)) is not None:
+            return lazy.for_process(NEMESIS)
+        return [event for event in self.events if event.process == NEMESIS]
 
     @cached_property
     def read_modes(self) -> Collection[str]:
@@ -180,15 +197,45 @@ class History:
         return {event.read for event in self.events if event.read is not None}
 
 
+def _merged_events(operations: Iterable[Operation], nemesis: Iterable[Event]) -> list[Event]:
+    events = list(nemesis)
+    for op in operations:
+        events += (op.invoke,) if op.completion is None else (op.invoke, op.completion)
+    events.sort(key=attrgetter("index"))
+    return events
+
+
+class _EventsOfTable(Sequence[Event]):
+    """The events of a part of a long history. They are listed on first use, since most checkers never ask for them."""
+
+    def __init__(self, operations: Table, nemesis: Sequence[Event]) -> None:
+        self._operations = operations
+        self._nemesis = nemesis
+
+    @cached_property
+    def _events(self) -> list[Event]:
+        return _merged_events(self._operations, self._nemesis)
+
+    def __len__(self) -> int:
+        return len(self._events)
+
+    def __iter__(self) -> Iterator[Event]:
+        return iter(self._events)
+
+    def __getitem__(self, at: Any) -> Any:
+        return self._events[at]
+
+
 def as_lazy_events(events: Sequence[Event]) -> LazyEvents | None:
     """Returns the events if they are stored in columns, otherwise None."""
     if isinstance(events, list | tuple):
         return None
-    from raftstorm.checkers.operations.event_columns import LazyEvents
+    from raftstorm.checkers.operations.lazy_events import LazyEvents
 
     return events if isinstance(events, LazyEvents) else None
 
 
+_MALFORMED: Final = (msgspec.MsgspecError, UnicodeDecodeError, RecursionError, struct.error)
 _decoder = msgspec.json.Decoder(Event)
 _lax_decoder = msgspec.json.Decoder(Event, strict=False)
 _encoder = msgspec.json.Encoder()
@@ -201,45 +248,47 @@ def encode(event: Event) -> bytes:
 
 def decode(data: bytes) -> History:
     """Parses history.jsonl. Drops a truncated last line (see `History.cut`); other bad lines raise HistoryError."""
+    return _decode(data, _decode_lazily if len(data) >= LARGE_BYTES else _decode_bulk)
+
+
+def _decode(data: bytes, decode_all: Callable[[bytes, int], Sequence[Event] | None]) -> History:
     data = data.removeprefix(codecs.BOM_UTF8)
     end, cut = complete_lines(data)
     lines: Sequence[int] = ()
-    events = _decode_bulk(data, end)
+    events = decode_all(data, end)
     if events is None:
         events, lines = _decode_by_line(data[:end])
     reject_null_padding(events, lines)
     return History(events, cut=cut, lines=lines)
 
 
-def read_whole(file: BinaryIO) -> History:
-    """Like `decode`, for a caller that needs every event. Equal names are shared, which halves their memory."""
-    events: list[Event] = []
-    shared: dict[object, object] = {}
-    with contextlib.suppress(msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
-        while lines := file.readlines(LARGE_BYTES // 32):
-            chunk = [*map(_decoder.decode, lines)]
-            for name in ("process", "f", "key", "node", "error", "session", "read"):
-                values = [*map(attrgetter(name), chunk)]
-                deque(map(force_setattr, chunk, repeat(name), map(shared.setdefault, values, values)), maxlen=0)
-            events += chunk
-        if all(event.index == position for position, event in enumerate(events)):
+def decode_stored(data: Bytes) -> History:
+    """Like `decode`, but never holds all the lines of a large history, and reads those that it needs again."""
+    if len(data) >= STREAMED_BYTES:
+        tail_start = max(0, len(data) - TAIL_BYTES)
+        end, cut = complete_lines(data[tail_start:])
+        if (events := _decode_lazily(data, tail_start + end)) is not None:
             reject_null_padding(events, ())
-            return History(events)
-    events.clear()
-    file.seek(0)
-    return decode(file.read())  # which tolerates or explains what is unusual about the file
+            return History(events, cut=cut)
+    return _decode(data[:], _decode_bulk)  # which tolerates or explains what is unusual about the file
+
+
+def _decode_lazily(data: Bytes, end: int) -> Sequence[Event] | None:
+    """Like `_decode_bulk`, but into columns."""
+    from raftstorm.checkers.operations.lazy_events import LazyEvents
+
+    try:
+        with paused_gc():
+            return LazyEvents.decoded(data, end)
+    except _MALFORMED:
+        return None
 
 
 def _decode_bulk(data: bytes, end: int) -> Sequence[Event] | None:
     """Decodes in bulk. Returns None for blank or invalid lines, whose numbers this path cannot report."""
     try:
-        if end >= LARGE_BYTES:
-            from raftstorm.checkers.operations.event_columns import LazyEvents
-
-            with paused_gc():
-                return LazyEvents.decoded(data, end)
         events = _decoder.decode_lines(memoryview(data)[:end])
-    except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError, struct.error):
+    except _MALFORMED:
         return None
     line_count = data.count(b"\n", 0, end) + 1 if end else 0
     return events if len(events) == line_count and all(event.index == at for at, event in enumerate(events)) else None

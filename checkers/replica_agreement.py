@@ -25,6 +25,10 @@ from raftstorm.checkers.history import History, Operation
 from raftstorm.checkers.invariants.findings import Description, Findings, listing
 from raftstorm.checkers.operations.canonical_json import canonical, comparable
 from raftstorm.checkers.operations.per_key import by_key
+from raftstorm.checkers.operations.selection import (
+    position_of_index,
+    select,
+)
 from raftstorm.checkers.promises import CONVERGENCE
 from raftstorm.checkers.verdict import Result
 
@@ -38,7 +42,7 @@ def is_final(op: Operation) -> bool:
 def settled_reads(operations: Iterable[Operation]) -> list[Operation]:
     """Returns the successful final reads that no later attempt through the same node has replaced."""
     last: dict[Hashable, Operation] = {}
-    for op in filter(is_final, operations):
+    for op in select(operations, is_final):
         node = op.completion and op.completion.node
         last[op.invoked if node is None else (op.key, node)] = op  # a read without a node replaces no other
     return sorted((op for op in last.values() if op.outcome is EventType.OK), key=lambda op: op.invoked)
@@ -47,13 +51,13 @@ def settled_reads(operations: Iterable[Operation]) -> list[Operation]:
 def convergence_time_s(history: History) -> float | None:
     """Returns the time from healing until all nodes were seen to agree, or None if they never were."""
     restart = next((event.index for event in history.nemesis if event.f == FINAL_RESTART), len(history.events))
-    before = [op for op in history.operations if op.invoked < restart]
-    first_final = next((op.invoked for op in before if is_final(op)), restart)
-    probed = next(
-        (op.invoked for op in before if op.invoked > first_final and op.invoke.probe and is_write(op)), restart
-    )
-    reads = settled_reads(op for op in before if op.invoked < probed)  # the probes' keys have a wait of their own
-    nodes = {op.completion.node for op in before if is_final(op) and op.completion}
+    before = history.operations[: position_of_index(history.operations, restart)]
+    final = select(before, is_final)
+    first_final = next((op.invoked for op in final), restart)
+    probes = select(before, lambda op: op.invoke.probe and is_write(op))
+    probed = next((op.invoked for op in probes if op.invoked > first_final), restart)
+    reads = settled_reads(op for op in final if op.invoked < probed)  # the probes' keys have a wait of their own
+    nodes = {op.completion.node for op in final if op.completion}
     if not reads:
         return None
     for key_reads in by_key(reads).values():

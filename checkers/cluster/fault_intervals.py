@@ -18,7 +18,6 @@ fault that is never healed is active until the run ends, and one that had no eff
 
 from __future__ import annotations
 
-from bisect import bisect_left
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple, TypeVar
@@ -29,6 +28,10 @@ from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.faults.effects import Effect, Effects, declared_effects, effects_of
 from raftstorm.checkers.faults.outcomes import DEVIATION, Deviation, deviation_of
 from raftstorm.checkers.operations.operation import Operation
+from raftstorm.checkers.operations.selection import (
+    select,
+    sent_between,
+)
 
 TOOK_EFFECT: Final = "took_effect_ns"
 """The evidence key of the two times between which an injection or a healing acted, on one node or on all."""
@@ -290,9 +293,9 @@ class FaultInterval:
 
 def _last_served_ns(operations: Sequence[Operation], node: str, begin_ns: int, end_ns: int) -> int:
     """Returns when the last request was sent that a node served in a period, or 0. It trusts the history's `node`."""
-    first = bisect_left(operations, begin_ns, key=lambda op: op.invoke.time)
-    last = bisect_left(operations, end_ns, key=lambda op: op.invoke.time)
-    served = (op for op in operations[first:last] if op.outcome is EventType.OK and op.node == node)
+    served = select(
+        sent_between(operations, begin_ns, end_ns), lambda op: op.outcome is EventType.OK and op.node == node
+    )
     return max((op.invoke.time for op in served if op.done_ns < end_ns), default=0)
 
 

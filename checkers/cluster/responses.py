@@ -39,7 +39,8 @@ class ResponseClass(Enum):
     FAILED = auto()
 
 
-_ANSWERS: Final = (ResponseClass.TOOK_EFFECT, ResponseClass.REJECTED)
+_TOOK_EFFECT, _OK = ResponseClass.TOOK_EFFECT, EventType.OK  # looking up a member for each response is slow
+_ANSWERS: Final = (_TOOK_EFFECT, ResponseClass.REJECTED)
 
 
 @lru_cache(maxsize=256)
@@ -48,10 +49,10 @@ def error_code(error: str | None) -> str:
 
 
 def classify(completion: Event | None) -> ResponseClass:
+    if completion is not None and completion.type is _OK:
+        return _TOOK_EFFECT if completion.actual is msgspec.UNSET else ResponseClass.REJECTED
     if completion is None or completion.type is EventType.INFO:
         return ResponseClass.FAILED
-    if completion.type is EventType.OK:
-        return ResponseClass.TOOK_EFFECT if completion.actual is msgspec.UNSET else ResponseClass.REJECTED
     code = error_code(completion.error)
     if completion.refused or code in REJECTIONS:
         return ResponseClass.REJECTED
@@ -82,16 +83,28 @@ class WriteEvidence:
         self._has_plain_writes = False
 
     def shows_service(self, invoke: Event, completion: Event | None) -> bool:
-        is_delete = (invoke.f, invoke.value) == ("write", None)
-        self._has_plain_writes |= (invoke.f in BLIND_WRITES and not is_delete) or invoke.f == "txn"
-        if not self._has_plain_writes:  # conditional updates, such as orders of a sold-out item, can show no more
-            return is_answer(completion)
-        if completion is None or classify(completion) is not ResponseClass.TOOK_EFFECT:
-            return False
-        # Deleting a missing key, finding a queue empty or testing a condition may succeed while nothing can be stored.
-        if invoke.f == "txn":
-            return bool(written_keys(invoke))
-        return not is_delete and (invoke.f, completion.value) != ("dequeue", None)
+        if not self._has_plain_writes:
+            self._has_plain_writes = is_plain_write(invoke)
+        # Conditional updates alone, such as orders of a sold-out item, can show no more than an answer.
+        return has_stored(invoke, completion) if self._has_plain_writes else is_answer(completion)
+
+
+def _is_delete(invoke: Event) -> bool:
+    return invoke.value is None and invoke.f == "write"
+
+
+def is_plain_write(invoke: Event) -> bool:
+    """Returns True for an update that a working system always stores."""
+    return (invoke.f in BLIND_WRITES and not _is_delete(invoke)) or invoke.f == "txn"
+
+
+def has_stored(invoke: Event, completion: Event | None) -> bool:
+    """Deleting a missing key, finding a queue empty or testing a condition may succeed while nothing can be stored."""
+    if completion is None or classify(completion) is not _TOOK_EFFECT:
+        return False
+    if invoke.f == "txn":
+        return bool(written_keys(invoke))
+    return not _is_delete(invoke) and (invoke.f, completion.value) != ("dequeue", None)
 
 
 def served_writes(operations: Iterable[Operation]) -> list[Operation]:

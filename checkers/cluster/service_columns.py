@@ -7,34 +7,38 @@ once, and a subset is an array of rows.
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from functools import cached_property
+from math import ceil, floor
+from operator import attrgetter
 from typing import Any, Final
 
 import numpy as np
 from numpy.typing import ArrayLike
 
 from raftstorm.checkers.checker import Recording, derived_once
-from raftstorm.checkers.cluster.responses import is_redirected, is_served, is_write, served_writes
-from raftstorm.checkers.operations.event_columns import Column, Interner, Mask
-from raftstorm.checkers.operations.operation import Operation
+from raftstorm.checkers.cluster.responses import has_stored, is_plain_write, is_served, is_write
+from raftstorm.checkers.events import MAX_TIME_NS
+from raftstorm.checkers.operations.event_columns import Column, Mask
+from raftstorm.checkers.operations.operation import Operation, Question
+from raftstorm.checkers.operations.operation_columns import Operations
 
-_COLUMNS: Final = ("_operations", "invoked", "returned", "called", "done", "node", "served", "writes", "probes")
+_COLUMNS: Final = ("_rows", "invoked", "returned", "called", "done", "node", "served", "writes", "probes")
 
 
 class ServiceColumns(Sequence[Operation]):
     """`called` and `done` are times, `invoked` and `returned` are event indexes, and `node` indexes `nodes`."""
 
     def __init__(self, operations: Sequence[Operation]) -> None:
-        self._operations = np.fromiter(operations, object, len(operations))
-        self.invoked: Column = np.array([op.invoked for op in operations], np.int64)
-        self.returned: Column = np.array([op.returned for op in operations], np.int64)
-        self.called: Column = np.array([op.invoke.time for op in operations], np.int64)
-        self.done: Column = np.array([(op.completion or op.invoke).time for op in operations], np.int64)
-        self.served: Mask = np.fromiter(map(is_served, operations), bool)
-        self.writes: Mask = np.fromiter(map(is_write, operations), bool)
-        self.probes: Mask = np.array([op.invoke.probe for op in operations], bool)
-        nodes = Interner()
-        self.node = nodes.numbers([op.node for op in operations])
-        self.nodes: list[Any] = nodes.all()
+        self._table = table = Operations.of(operations)
+        self._rows = np.arange(len(table))
+        self.invoked, self.returned = table.invoked, table.returned
+        self.called, self.done = table.called, table.done
+        self.served: Mask = table.answers(is_served)
+        self.writes: Mask = table.answers(is_write)
+        self.probes: Mask = table.answers(attrgetter("invoke.probe"))
+        self.nodes: list[str | None] = [*table.tally(attrgetter("node"))]
+        numbers = {node: number for number, node in enumerate(self.nodes)}
+        self.node = table.answers(lambda op: numbers[op.node], np.int32)
 
     @classmethod
     def of(cls, operations: Sequence[Operation]) -> ServiceColumns:
@@ -42,30 +46,58 @@ class ServiceColumns(Sequence[Operation]):
 
     def take(self, rows: ArrayLike) -> ServiceColumns:
         """Selects operations by a mask, or by their rows in any order."""
+        rows = np.asarray(rows)
+        if rows.dtype == np.bool_:  # numpy would search the mask again for each column
+            rows = np.flatnonzero(rows)
         taken = object.__new__(ServiceColumns)
-        vars(taken).update({name: vars(self)[name][rows] for name in _COLUMNS}, nodes=self.nodes)
+        vars(taken).update({name: vars(self)[name][rows] for name in _COLUMNS}, nodes=self.nodes, _table=self._table)
         return taken
+
+    @property
+    def operations(self) -> Operations:
+        return self._table.take(self._rows)
+
+    def answers(self, question: Question[object]) -> Mask:
+        """Returns the rows for which the answer is true. See operations/selection.py for what may be asked."""
+        return self.operations.answers(question)
+
+    def is_on(self, *nodes: str | None) -> Mask:
+        is_named: Mask = np.array([node in nodes for node in self.nodes], np.bool_)[self.node]
+        return is_named
 
     def by_node(self) -> dict[str, Mask]:
         """Returns a mask for each node that served or failed an operation, sorted by name."""
         masks = {name: self.node == number for number, name in enumerate(self.nodes) if name is not None}
         return {name: masks[name] for name in sorted(masks) if masks[name].any()}
 
-    def has_redirections(self) -> bool:
-        return any(map(is_redirected, self.take(~self.served)))
+    def served_writes(self) -> ServiceColumns:
+        """Returns what `responses.served_writes` does."""
+        rows = np.flatnonzero(self.writes)
+        writes = self.take(rows[np.argsort(self.returned[rows], kind="stable")])
+        table = writes.operations
+        has_plain_writes = np.logical_or.accumulate(table.answers(lambda op: is_plain_write(op.invoke)))
+        stored = table.answers(lambda op: has_stored(op.invoke, op.completion))
+        return writes.take(np.where(has_plain_writes, stored, writes.served))
 
-    def served_writes(self) -> list[Operation]:
-        return served_writes(self.take(self.writes))
+    def overlapping(self, begin_ns: float, end_ns: float) -> ServiceColumns:
+        """Returns the operations that were in flight at some time in a period. This works as a `PeriodIndex` does."""
+        begin, end = ceil(min(begin_ns, MAX_TIME_NS)), floor(min(end_ns, MAX_TIME_NS))
+        latest_done, earliest_called = self._time_bounds
+        rows = np.arange(latest_done.searchsorted(begin), earliest_called.searchsorted(end, "right"))
+        return self.take(rows[(self.called[rows] <= end) & (self.done[rows] >= begin)])
+
+    @cached_property
+    def _time_bounds(self) -> tuple[Column, Column]:
+        return np.maximum.accumulate(self.done), np.minimum.accumulate(self.called[::-1])[::-1].copy()
 
     def __len__(self) -> int:
-        return len(self._operations)
+        return len(self._rows)
 
     def __iter__(self) -> Iterator[Operation]:
-        operations: list[Operation] = self._operations.tolist()
-        return iter(operations)
+        return iter(self.operations)
 
     def __getitem__(self, at: Any) -> Any:
-        return self.take(np.arange(len(self))[at]) if isinstance(at, slice) else self._operations[at]
+        return self.take(np.arange(*at.indices(len(self)))) if isinstance(at, slice) else self._table[self._rows[at]]
 
 
 @derived_once

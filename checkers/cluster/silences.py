@@ -18,7 +18,7 @@ node may well answer polls. progress.py and tolerance.py track the rule's other 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import lru_cache, partial
 from math import inf
@@ -49,6 +49,10 @@ BULK_READS: Final = ("drain", "catch-up")
 """These may outlast any timeout on a healthy system."""
 REJECTIONS_IN_A_ROW: Final = 5
 """A single rejection, such as a failed comparison, proves little: even a read-only store can give one."""
+
+MAX_USAGES: Final = 4096
+"""How many usages are remembered. Workloads move from key to key, so only recent ones recur."""
+_INVOKE, _TOOK_EFFECT = EventType.INVOKE, ResponseClass.TOOK_EFFECT  # looking up a member for each event is slow
 
 Owners = Mapping[str, Callable[[Operation], bool]]
 """For the name of each workload, whether an operation belongs to it."""
@@ -120,13 +124,38 @@ CLUSTER: Final = Service()
 
 
 @lru_cache(maxsize=4096)
-def _used_services(node: str | None, kind: Kind, key: Key, shown_keys: tuple[Key, ...]) -> Sequence[Service]:
-    services = [CLUSTER, Service(kind=kind), *(Service(key=each) for each in shown_keys if each is not None)]
-    if node is not None:
-        services += [service._replace(node=node) for service in services]
+def _services_without_key(node: str | None, kind: Kind) -> tuple[Service, Service]:
+    return Service(node), Service(node, kind)
+
+
+def _used_services(node: str | None, kind: Kind, key: Key, shown_keys: Sequence[Key]) -> Sequence[Service]:
+    services: list[Service] = []
+    for through in (None,) if node is None else (None, node):
+        services += _services_without_key(through, kind)
+        services += [Service(through, None, each) for each in shown_keys if each is not None]
     if key is not None and not kind.shows_data:
-        services.append(Service(kind=kind, key=key))
+        services.append(Service(None, kind, key))
     return services
+
+
+class _Answers(msgspec.Struct, gc=False):
+    """What each answer of a service updates."""
+
+    service: Service
+    served_ns: int = -1
+    """When the latest request that it answered was sent."""
+    is_silent: bool = False
+    """True while it is in `Silences._failed_requests`."""
+
+
+class _Usage(msgspec.Struct, gc=False):
+    """What a request uses. Many requests use the same, so it is derived once for all of them."""
+
+    kind: Kind
+    node: str | None
+    services: Sequence[Service]
+    answers: Sequence[_Answers]
+    """Those of the services. Looking each one up for every response would double the cost of following a run."""
 
 
 def _says_nothing(failure: Event) -> bool:
@@ -176,7 +205,7 @@ class Silences:
        have failed since then, and `_silence` restarts the others when they are asked for.
     4. A silence is as long as failures prove: `since_ns <= until_ns`, and only a request or a poll that was *sent*
        during it, and failed, moves its end. Time that passes without requests makes nothing overdue.
-    5. Evidence is never withdrawn: `_served_ns` and `effective_ns` only grow, and `was_overdue` only gains entries."""
+    5. Evidence is never withdrawn: `served_ns` and `effective_ns` only grow, and `was_overdue` only gains entries."""
 
     def __init__(self, nodes: Sequence[str], terms: RecoveryTerms, roles: Mapping[str, str], owners: Owners) -> None:
         self._nodes, self._terms, self._owners = nodes, terms, owners
@@ -214,8 +243,8 @@ class Silences:
         self._failed_under_load: set[Service] = set()
         self._up_before_faults: set[str] = set()
         self._first_written_ns: dict[str | None, int] = {}
-        self._served_ns: dict[Service, int] = {}
-        """When the latest request that each service answered was sent."""
+        self._answers: dict[Service, _Answers] = {}
+        self._usages: dict[Hashable, _Usage] = {}
         self._leased_ns: dict[tuple[str | None, str], float] = {}
         """By key and token, when a probe asked for its lease. It is infinite after a release or a failed renewal."""
         self._rejections: Counter[Service] = Counter()
@@ -272,7 +301,16 @@ class Silences:
         return None if service.key is None else self._workload_of_key.get(service.key)
 
     def has_served(self, service: Service, since_ns: int) -> bool:
-        return self._served_ns.get(service, -1) >= since_ns
+        return self._answers_of(service).served_ns >= since_ns
+
+    def _answers_of(self, service: Service) -> _Answers:
+        answers = self._answers.get(service)
+        if answers is None:
+            answers = self._answers[service] = _Answers(service)
+        return answers
+
+    def _new_silence(self, service: Service, time_ns: int) -> Silence:
+        return Silence(time_ns, time_ns, time_ns, max(0, self._answers_of(service).served_ns))
 
     def unproven(self, since_ns: int) -> list[Service]:
         """Returns the services that worked before the faults, but have answered no request sent since this time."""
@@ -342,7 +380,7 @@ class Silences:
     def observe(self, event: Event) -> None:
         if event.process == NEMESIS:
             self._observe_nemesis(event)
-        elif event.type is EventType.INVOKE:
+        elif event.type is _INVOKE:
             self._invocations[event.process] = event
         elif invoke := self._invocations.pop(event.process, None):
             self._observe_completion(invoke, event)
@@ -355,8 +393,7 @@ class Silences:
         if is_up:
             self._failed_polls.pop(service, None)
         elif self._is_promised(service) and not self.has_served(service, time_ns):
-            first = Silence(time_ns, time_ns, time_ns, self._served_ns.get(service, 0))
-            silence = self._failed_polls.setdefault(service, first)
+            silence = self._failed_polls.setdefault(service, self._new_silence(service, time_ns))
             silence.until_ns = max(silence.until_ns, time_ns)
         if time_ns < self._first_fault_ns:
             if is_up:
@@ -411,37 +448,58 @@ class Silences:
             self.quiet.observe(event)
 
     def _observe_completion(self, invoke: Event, event: Event) -> None:
-        kind = self.kind(invoke)
         if event.error and _says_nothing(event):
+            self.kind(invoke)  # which notes the workload of its keys
             return
-        self.kinds.add(kind)
-        if not (event.probe or kind.read_only or event.f in REMOVALS) and event.key is not None:
-            self._keys_of_load.add(event.key)
-        # A request to another service, such as a pipeline's sink, says nothing about the client's own node.
-        target = event.served_by or event.node
-        node = target if target in self._nodes else None
-        shown_keys = (event.key,) if event.f in REMOVALS else tuple(read_keys(invoke))
-        services = _used_services(node, kind, event.key, shown_keys)
+        usage = self._usage(invoke, event)
+        kind, services = usage.kind, usage.services
         is_before_faults, found = event.time < self._first_fault_ns, classify(event)
-        if is_before_faults or found is not ResponseClass.TOOK_EFFECT:
+        if is_before_faults or found is not _TOOK_EFFECT:
             self._standbys.observe(kind, event, is_before_faults=is_before_faults)
+        if found is not _TOOK_EFFECT:
             found = self.classify(kind, event)
         if kind.workload in self._terms.lease_s:
             self._observe_lease(invoke, event)
         if not kind.read_only:
             self.tolerance.observe_write(invoke, event)
-        if found is ResponseClass.TOOK_EFFECT:
+        if found is _TOOK_EFFECT:
             self._record_effect(kind, invoke, event)
-            self._record_answer(services, invoke, event)
+            self._record_answer(services, event)
+            self._end_silences(usage.answers, invoke.time)
         elif found is ResponseClass.REJECTED:
             if kind in self._must_take_effect and not is_before_faults:
                 services = [each for each in services if each.kind is None or each.key is not None]
-            self._record_answer(services, invoke, event, is_rejection=True)
+            self._record_rejection(services, invoke, event)
         else:
             self._observe_error(services, kind, invoke, event, is_standby=found is ResponseClass.REDIRECTED)
             return
-        if node is not None and node != event.node:  # a redirection is an answer too, but leaves failed polls in force
-            self._end_silences([each._replace(node=event.node) for each in services if each.node], invoke.time)
+        if usage.node is not None and usage.node != event.node:
+            # A redirection is an answer too, but leaves failed polls in force.
+            of_redirector = [Service(event.node, each.kind, each.key) for each in services if each.node]
+            self._end_silences(map(self._answers_of, of_redirector), invoke.time)
+
+    def _usage(self, invoke: Event, event: Event) -> _Usage:
+        target = event.served_by or event.node
+        if invoke.f == "txn":  # its steps decide
+            return self._new_usage(invoke, event, target)
+        request = invoke.f, invoke.key, invoke.read, invoke.value is None, event.probe, target
+        usage = self._usages.get(request)
+        if usage is None:
+            if len(self._usages) == MAX_USAGES:
+                self._usages.clear()
+            usage = self._usages[request] = self._new_usage(invoke, event, target)
+        return usage
+
+    def _new_usage(self, invoke: Event, event: Event, target: str | None) -> _Usage:
+        kind = self.kind(invoke)
+        self.kinds.add(kind)
+        if not (event.probe or kind.read_only or event.f in REMOVALS) and event.key is not None:
+            self._keys_of_load.add(event.key)
+        # A request to another service, such as a pipeline's sink, says nothing about the client's own node.
+        node = target if target in self._nodes else None
+        shown_keys = (event.key,) if event.f in REMOVALS else read_keys(invoke)
+        services = _used_services(node, kind, event.key, shown_keys)
+        return _Usage(kind, node, services, [*map(self._answers_of, services)])
 
     def _observe_lease(self, invoke: Event, event: Event) -> None:
         if event.probe:
@@ -475,29 +533,31 @@ class Silences:
         is_primary = not is_standby and not self._has_worked(Service(event.node, kind))
         for service in services:
             if is_standby and service.node is not None and not (is_before_faults and service.kind):
-                self._record_answer([service], invoke, event, is_rejection=True)
+                self._record_rejection([service], invoke, event)
                 continue
             if not is_standby:
                 self._rejections.pop(service, None)
             self._record_failure(service, invoke, event, self._nodes if is_primary or service.node else [event.node])
 
-    def _record_answer(
-        self, services: Sequence[Service], invoke: Event, event: Event, *, is_rejection: bool = False
-    ) -> None:
+    def _record_answer(self, services: Sequence[Service], event: Event) -> None:
         if event.time < self._first_fault_ns:
-            self._worked.update({service: None for service in services if service.key is None})
-        if is_rejection:
-            self._rejections.update(services)
-            services = [each for each in services if not each.kind or self._rejections[each] >= REJECTIONS_IN_A_ROW]
+            for service in services:
+                if service.key is None:
+                    self._worked[service] = None
         if self._failed_polls:
             self._failed_polls.pop(Service(event.served_by or event.node), None)
-        self._end_silences(services, invoke.time)
+
+    def _record_rejection(self, services: Sequence[Service], invoke: Event, event: Event) -> None:
+        self._record_answer(services, event)
+        self._rejections.update(services)
+        working = [each for each in services if not each.kind or self._rejections[each] >= REJECTIONS_IN_A_ROW]
+        self._end_silences(map(self._answers_of, working), invoke.time)
 
     def _record_failure(self, service: Service, invoke: Event, event: Event, ruled_out: Sequence[str | None]) -> None:
         silence = self._silence(service)
         max_pause_ns = self._terms.limit_s * NS / 2 + 3 * (event.time - invoke.time)  # probes wait for each other
         if silence is None:
-            silence = Silence(event.time, event.time, event.time, self._served_ns.get(service, 0))
+            silence = self._new_silence(service, event.time)
         elif (service.kind or service.key) and invoke.time - silence.until_ns > max_pause_ns:
             # Nobody tried for a long time, and no poll follows this service, so it may have worked meanwhile.
             self._keep_if_overdue(service, silence)
@@ -505,6 +565,7 @@ class Silences:
         if service.node and RECOVERY in self._terms.withdrawn and not self._counts(service, silence):
             silence = silence.restarted(invoke.time)  # its time begins once another node serves
         self._failed_requests[service] = self._recently_failed[service] = silence
+        self._answers_of(service).is_silent = True
         # A request that was sent before the silence began does not extend it: others may have been served since.
         if invoke.time >= silence.since_ns:
             silence.until_ns = max(silence.until_ns, invoke.time)
@@ -512,13 +573,15 @@ class Silences:
             for node in ruled_out:
                 silence.ruled_out[node] = silence.ruled_out.get(node, 0) + 1  # a miss would call Python code
 
-    def _end_silences(self, services: Sequence[Service], sent_ns: int) -> None:
-        served_ns, failed = self._served_ns, self._failed_requests  # this runs for every response
-        for service in services:
-            if sent_ns > served_ns.get(service, -1):
-                served_ns[service] = sent_ns
-            if failed.pop(service, None) is not None and service in self._recently_failed:
-                self._keep_if_overdue(service, self._recently_failed.pop(service))
+    def _end_silences(self, of_services: Iterable[_Answers], sent_ns: int) -> None:
+        for answers in of_services:
+            if sent_ns > answers.served_ns:
+                answers.served_ns = sent_ns
+            if answers.is_silent:
+                answers.is_silent = False
+                del self._failed_requests[answers.service]
+                if answers.service in self._recently_failed:
+                    self._keep_if_overdue(answers.service, self._recently_failed.pop(answers.service))
 
     def _keep_if_overdue(self, service: Service, silence: Silence) -> None:
         """A silence of the cluster or of a node is not kept, since it may span a pause of the load. Its parts are."""

@@ -40,7 +40,9 @@ class Standbys:
             self._silent_codes.add(error_code(response.error))
         if not is_before_faults or response.node is None:
             return
-        self._first_leaders.update(node for node, role in self._polled_roles.items() if role == LEADER)
+        for node, role in self._polled_roles.items():
+            if role == LEADER:
+                self._first_leaders.add(node)
         if is_answer(response):
             self._servers[kind].add(response.served_by or response.node)
         elif classify(response) is ResponseClass.FAILED:

@@ -7,13 +7,14 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from raftstorm.checkers.checker import Budget, OutOfTime, Recording
-from raftstorm.checkers.consistency.grade import Grades, grade, restart_indexes
+from raftstorm.checkers.consistency.grade import Grades, grade, restart_indexes, successful_reads
 from raftstorm.checkers.consistency.levels import WEAKER, Level, LevelResult, strongest
-from raftstorm.checkers.consistency.reads_from import is_write
-from raftstorm.checkers.consistency.staleness import ReportedIndexes, reported_indexes, stale_reads, summary
-from raftstorm.checkers.events import EventType
+from raftstorm.checkers.consistency.staleness import ReportedIndexes, reported_indexes, stale_reads, statistics, summary
 from raftstorm.checkers.faults.effects import Effect, declaration_advice, declared_effects, effects_of
-from raftstorm.checkers.history import READS, History
+from raftstorm.checkers.history import History
+from raftstorm.checkers.operations.selection import (
+    tally,
+)
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict, merge
 
 Guarantees = Mapping[str | None, Collection[Level]]
@@ -120,7 +121,7 @@ class ReadConsistency:
             if verdict is Verdict.UNKNOWN
             else None,
             algorithm=f"the levels reached ({'; '.join(mode.summary() for mode in modes)})" if modes else None,
-            operations=sum(op.f in READS and op.outcome is EventType.OK for op in history.operations),
+            operations=len(successful_reads(history.operations)),
             details={"modes": [mode.row() for mode in modes], **({"warnings": warnings} if warnings else {})},
         )
 
@@ -152,17 +153,16 @@ def _restart_warnings(history: History, modes: Sequence[ModeResult]) -> list[str
 
 def _modes(history: History) -> list[str | None]:
     """Returns the modes of all successful reads, in the order of their first occurrence."""
-    reads = (op for op in history.operations if op.f in READS and op.outcome is EventType.OK)
-    return list(dict.fromkeys(op.invoke.read for op in reads))
+    return list(tally(successful_reads(history.operations), lambda op: op.invoke.read))
 
 
 def _staleness(grades: Grades, indexes: ReportedIndexes, budget: Budget) -> dict[str, Any] | None:
-    reads_from = grades.reads_from
-    if reads_from is None:
+    if grades.sources is None:
         return None
-    measured = sum(not is_write(step) and number in reads_from.source for number, step in enumerate(reads_from.steps))
+    measured = grades.sources.known_count()
     if grades.findings[Level.LINEARIZABLE].holds and not indexes.events:  # only a log index could show staleness then
-        return summary(reads_from, [], measured)
+        return statistics([], measured)
+    reads_from = grades.sources.reads_from
     try:
         return summary(reads_from, stale_reads(reads_from, indexes, budget), measured)
     except OutOfTime:

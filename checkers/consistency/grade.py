@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping, Sequence, Set
 from dataclasses import dataclass
+from functools import cached_property
 from typing import Any, Final
 
 from raftstorm.checkers.checker import Budget, OutOfTime, Recording
@@ -18,13 +19,18 @@ from raftstorm.checkers.consistency.causal_violations import (
 from raftstorm.checkers.consistency.eventual import check_convergence, find_quiet_period
 from raftstorm.checkers.consistency.explain import explain
 from raftstorm.checkers.consistency.levels import SESSION_GUARANTEES, WEAKER, Level, LevelResult
-from raftstorm.checkers.consistency.reads_from import ReadsFrom, resolve_reads
+from raftstorm.checkers.consistency.reads_from import ReadsFrom, is_write, resolve_reads
 from raftstorm.checkers.consistency.write_order import Cycle
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.faults.effects import CRASHES, Effect, effects_of
-from raftstorm.checkers.history import READS, History
+from raftstorm.checkers.history import READS, History, Operation
 from raftstorm.checkers.linearizability import Linearizability
+from raftstorm.checkers.linearizability.register import ZONES
 from raftstorm.checkers.operations.operation import REGISTER_UPDATES
+from raftstorm.checkers.operations.selection import (
+    select,
+    select_by_request,
+)
 from raftstorm.checkers.sequential.steps import INITIAL, Step, encode, steps
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.checkers.written_values import invented_value
@@ -36,35 +42,63 @@ _NULL: Final = b"null where null is not the initial value"
 
 
 @dataclass(frozen=True)
+class Sources:
+    """The writes that a history's reads returned. They are resolved on demand, since a linearizable mode needs few."""
+
+    operations: Sequence[Operation]
+    initial: Any
+    restarts: Sequence[int]
+    unambiguous_keys: Set[str | None]
+    """The keys of which it is already known that each read has exactly one source."""
+
+    @cached_property
+    def reads_from(self) -> ReadsFrom:
+        return self._resolve(self.operations)
+
+    def known_count(self) -> int:
+        """Returns the number of plain reads whose source is known."""
+        others = select_by_request(self.operations, lambda op: op.key not in self.unambiguous_keys)
+        resolved = self._resolve(others) if self.unambiguous_keys else self.reads_from
+        of_others = sum(not is_write(resolved.steps[number]) for number in resolved.source)
+        return len(successful_reads(self.operations)) - len(successful_reads(others)) + of_others
+
+    def _resolve(self, operations: Sequence[Operation]) -> ReadsFrom:
+        return resolve_reads(_normalize_initial(steps(operations), encode(self.initial)), INITIAL, self.restarts)
+
+
+@dataclass(frozen=True)
 class Grades:
     findings: Mapping[Level, LevelResult]
-    reads_from: ReadsFrom | None
-    """The reads-from relation, or None if the history has appends."""
+    sources: Sources | None
+    """None if the history has appends."""
+
+
+def successful_reads(operations: Sequence[Operation]) -> Sequence[Operation]:
+    return select(operations, lambda op: op.f in READS and op.outcome is EventType.OK)
 
 
 def grade(history: History, mode: str | None, initial: Any, restarts: Sequence[int], budget: Budget) -> Grades:
     """Checks all levels for the reads of this mode, together with all writes."""
     filtered = filter_reads(history, mode)
-    findings: LevelResults = {Level.LINEARIZABLE: _linearizable(filtered, initial, budget)}
-    reads_from = None
-    if all(operation.f in _REGISTER for operation in filtered.operations):
-        reads_from = resolve_reads(_normalize_initial(steps(filtered.operations), encode(initial)), INITIAL, restarts)
+    linearizable, unambiguous_keys = _linearizable(filtered, initial, budget)
+    findings: LevelResults = {Level.LINEARIZABLE: linearizable}
+    sources = None
+    if filtered.functions.issubset(_REGISTER):
+        sources = Sources(filtered.operations, initial, restarts, unambiguous_keys)
     if findings[Level.LINEARIZABLE].holds:
         _imply_weaker(findings, Level.LINEARIZABLE)
-    elif reads_from is None:
+    elif sources is None:
         _all_others(findings, LevelResult(None, "appended values do not identify their writes"))
     else:
-        _grade_steps(findings, reads_from, filtered, initial, budget)
+        _grade_steps(findings, sources.reads_from, filtered, initial, budget)
         if Level.EVENTUAL not in findings:
-            findings[Level.EVENTUAL] = _eventual(filtered, reads_from)
-    return Grades({level: findings[level] for level in Level}, reads_from)
+            findings[Level.EVENTUAL] = _eventual(filtered, sources.reads_from)
+    return Grades({level: findings[level] for level in Level}, sources)
 
 
 def filter_reads(history: History, mode: str | None) -> History:
     """Returns the history with only the reads of this mode. Event indexes do not change."""
-    if all(op.f not in READS or op.invoke.read == mode for op in history.operations):
-        return history
-    return history.restricted(lambda op: op.f not in READS or op.invoke.read == mode)
+    return history.with_only(select(history.operations, lambda op: op.f not in READS or op.invoke.read == mode))
 
 
 def _normalize_initial(all_steps: Sequence[Step], initial: bytes) -> Sequence[Step]:
@@ -79,13 +113,15 @@ def _new(value: bytes | None, new: Mapping[bytes, bytes]) -> bytes | None:
     return None if value is None else new.get(value, value)
 
 
-def _linearizable(history: History, initial: Any, budget: Budget) -> LevelResult:
+def _linearizable(history: History, initial: Any, budget: Budget) -> tuple[LevelResult, Set[str | None]]:
+    """If the level holds, also returns the keys whose observed values have one writer each, as zones.py requires."""
     try:
         result = Linearizability(initial=initial).check(Recording(history), budget)
     except OutOfTime:
-        return LevelResult(None, "time ran out")
+        return LevelResult(None, "time ran out"), set()
     holds = {Verdict.VALID: True, Verdict.INVALID: False}.get(result.verdict)
-    return LevelResult(holds, result.reason or result.algorithm or "", result.anomalies)
+    unambiguous_keys = {key for key, each in result.valid_keys.items() if each.algorithm == ZONES} if holds else set()
+    return LevelResult(holds, result.reason or result.algorithm or "", result.anomalies), unambiguous_keys
 
 
 def _imply_weaker(findings: LevelResults, level: Level) -> None:
@@ -122,8 +158,8 @@ def _check_prerequisites(reads_from: ReadsFrom, history: History, initial: Any, 
     if reads_from.invented:
         read = reads_from.steps[reads_from.invented[0]].operation
         return LevelResult(False, "a value that was never written", [invented_value(read)])
-    writes = history.restricted(lambda op: op.f not in READS)
-    finding = _linearizable(writes, initial, budget)
+    writes = history.with_only(select(history.operations, lambda op: op.f not in READS))
+    finding, _ = _linearizable(writes, initial, budget)
     if finding.holds is None:
         return LevelResult(None, f"whether the writes are linearizable is not known: {finding.how}")
     return None if finding.holds else LevelResult(False, "the writes alone are not linearizable", finding.anomalies)

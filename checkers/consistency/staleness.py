@@ -27,6 +27,9 @@ from raftstorm.checkers.consistency.reads_from import INITIAL, ReadsFrom, is_wri
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.formatting.operation_text import with_key
 from raftstorm.checkers.history import PENDING, Operation
+from raftstorm.checkers.operations.selection import (
+    select,
+)
 
 BUCKETS_MS: Final = (1, 2, 5, 10, 20, 50, 100, 200, 500, 1_000, 2_000, 5_000, 10_000, 20_000, 50_000, 100_000)
 """Upper ends of the histogram's buckets; there is one more for larger values."""
@@ -69,7 +72,7 @@ class ReportedIndexes:
 def reported_indexes(operations: Iterable[Operation]) -> ReportedIndexes:
     responses = sorted(
         (op.completion.index, op.completion.log_index, op.completion.time)
-        for op in operations
+        for op in select(operations, lambda op: op.log_index is not None)
         if op.outcome is EventType.OK and op.completion is not None and op.completion.log_index is not None
     )
     return ReportedIndexes(
@@ -186,8 +189,8 @@ def _by_index(
             yield StaleRead(read, source, by, versions, operation.invoke.time - replaced_ns)
 
 
-def summary(reads_from: ReadsFrom, stale: Sequence[StaleRead], measured: int) -> dict[str, Any]:
-    """Returns statistics for tables and plots. Quantiles include the reads that were not stale."""
+def statistics(stale: Sequence[StaleRead], measured: int) -> dict[str, Any]:
+    """Returns counts and quantiles. The latter include the reads that were not stale."""
     fresh = measured - len(stale)
     times = [0] * fresh + sorted(each.stale_ns for each in stale)
     versions = [0] * fresh + sorted(each.versions for each in stale)
@@ -197,6 +200,12 @@ def summary(reads_from: ReadsFrom, stale: Sequence[StaleRead], measured: int) ->
             "milliseconds": {name: round(value / 1e6, 3) for name, value in _quantiles(times).items()},
             "versions": _quantiles(versions),
         }
+    return result
+
+
+def summary(reads_from: ReadsFrom, stale: Sequence[StaleRead], measured: int) -> dict[str, Any]:
+    """Returns the statistics, with a histogram and the worst reads, for tables and plots."""
+    result = statistics(stale, measured)
     if stale:
         result["histogram_ms"] = _histogram([each.stale_ns / 1e6 for each in stale])
         result["operations"] = sorted(reads_from.steps[each.read].operation.invoked for each in stale)

@@ -21,6 +21,8 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from itertools import groupby, pairwise
 from typing import Final
 
+import numpy as np
+
 from raftstorm.checkers.checker import Recording
 from raftstorm.checkers.cluster.fault_intervals import injected_faults
 from raftstorm.checkers.cluster.leadership import ReplicationGroup, polled_groups
@@ -28,7 +30,7 @@ from raftstorm.checkers.cluster.node_timelines import LEADER, Leadership, is_up
 from raftstorm.checkers.cluster.quorum import reaches_majority
 from raftstorm.checkers.cluster.replication_groups import DECLARE_GROUPS, key_groups
 from raftstorm.checkers.cluster.responses import NOT_CONNECTED, error_code, is_redirected, is_served, is_write
-from raftstorm.checkers.cluster.service_columns import service_columns
+from raftstorm.checkers.cluster.service_columns import ServiceColumns, service_columns
 from raftstorm.checkers.cluster.silences import Service
 from raftstorm.checkers.cluster.version_changes import assess_changes
 from raftstorm.checkers.coverage.gaps import CoverageNote, list_names, unread_gap
@@ -42,6 +44,11 @@ from raftstorm.checkers.liveness.final_recovery import track_silences
 from raftstorm.checkers.liveness.outages import longest_gap
 from raftstorm.checkers.liveness.recovery_time import load_pauses
 from raftstorm.checkers.operations.key_access import read_keys, written_keys
+from raftstorm.checkers.operations.selection import (
+    select,
+    sent_between,
+    tally,
+)
 from raftstorm.checkers.overload import LATE_TIMERS, overload
 from raftstorm.checkers.promises import CONVERGENCE, FAILOVER, NODE_RECOVERY, is_promised, withdrawal_line
 from raftstorm.checkers.replica_agreement import convergence_time_s
@@ -125,8 +132,8 @@ def _describe_final_reads(history: History, run: RunOutline) -> str:
     """Says who answered the final reads and who did not, or returns "" if none had been sent."""
     begin_ns = math.inf if run.final_reads_ns is None else run.final_reads_ns
     by_node: dict[str, list[Operation]] = defaultdict(list)
-    for op in history.operations:
-        if op.invoke.time >= begin_ns and not is_redirected(op):
+    for op in sent_between(history.operations, begin_ns, math.inf):
+        if not is_redirected(op):
             by_node[op.node or "a node"].append(op)
     parts = []
     for node, reads in sorted(by_node.items()):
@@ -143,12 +150,12 @@ def _read_back(history: History, run: RunOutline) -> Iterator[CoverageNote]:
     An earlier read is weaker evidence, because it may have come from a leader whose writes were rolled back."""
     if run.final_reads_ns is None:  # the verdict is unknown already
         return
-    since = next((event.index for event in history.events if event.time >= run.final_reads_ns), len(history.events))
+    final_operations = sent_between(history.operations, run.final_reads_ns, math.inf)
+    since = next((op.invoked for op in final_operations), len(history.events))
     # Both map a key to its number of unread writes.
     without_any_read = unread_writes(history)
     without_final_read = unread_writes(history, since=since)
     # If a final read was sent for such a key, it must have failed.
-    final_operations = [op for op in history.operations if op.invoked >= since]
     failed_reads = [op for op in final_operations if any(key in without_final_read for key in read_keys(op.invoke))]
     failed_keys = {key for op in failed_reads for key in read_keys(op.invoke)}
     with_failed_read = {key: count for key, count in without_final_read.items() if key in failed_keys}
@@ -165,22 +172,32 @@ def _read_back(history: History, run: RunOutline) -> Iterator[CoverageNote]:
         yield unread_gap(without_final_read, "Only reads before the final ones saw", consequence, harmless=True)
     elif any(step.name == FINAL_READS and not step.done for step in run.steps):
         return  # a queue, for example, may have been emptied only in part
-    elif any(op.outcome is EventType.OK and written_keys(op.invoke) for op in history.operations):
+    elif select(history.operations, lambda op: op.outcome is EventType.OK and bool(written_keys(op.invoke))):
         yield "Every written key was read at the end."
+
+
+def _addressee(op: Operation) -> str | None:
+    """Returns the client's own node, even if that redirected the request."""
+    return (op.completion or op.invoke).node
+
+
+def _by_addressee(operations: Sequence[Operation]) -> dict[str | None, Sequence[Operation]]:
+    def requests_to(node: str | None) -> Sequence[Operation]:
+        return select(operations, lambda op: _addressee(op) == node)
+
+    return {node: requests_to(node) for node in tally(operations, _addressee)}
 
 
 def _nodes_reached(recording: Recording, run: RunOutline, silent: Collection[str]) -> Iterator[CoverageNote]:
     """Reports whether clients reached every node. It is enough that a node answers, as a follower does by rejecting."""
-    requests_to: dict[str | None, list[Operation]] = defaultdict(list)
-    for op in recording.history.operations:
-        requests_to[(op.completion or op.invoke).node].append(op)
+    requests_to = defaultdict(tuple, _by_addressee(recording.history.operations))
     if all(node is None for node in requests_to):  # a plug-in's client need not name its node
         return
     running = {str(poll.get("node")) for poll in recording.statuses if is_up(poll)}
 
     serving, unused, rejecting, unreached = [], [], [], []  # each node is in exactly one of these
     for node in dict.fromkeys(run.client_nodes):
-        if any(map(is_served, requests_to[node])):
+        if select(requests_to[node], is_served):
             serving.append(node)
         elif node in running and not requests_to[node]:
             unused.append(node)
@@ -212,13 +229,17 @@ def _neglected_nodes(history: History, run: RunOutline) -> Iterator[Gap]:
     """Reports the longest time in which the load sent each node no update, or no read."""
     reached: dict[str, dict[int, set[str]]] = {"update": defaultdict(set), "read": defaultdict(set)}
     hanging: set[tuple[str, int]] = set()  # a node that holds its clients can get no other request
-    for op in history.operations:
-        node = (op.completion or op.invoke).node
-        if node is not None and max(run.main[0], run.scenarios_end_ns) <= op.invoke.time <= run.main[1]:
-            second = op.invoke.time // NS
-            reached["update" if is_write(op) else "read"][second].add(node)
-            if op.done_ns - op.invoke.time >= NS:
-                hanging.update((node, each) for each in range(second, min(op.done_ns, run.main[1]) // NS + 1))
+    begin_ns, end_ns = max(run.main[0], run.scenarios_end_ns), run.main[1]
+    for node, requests in _by_addressee(sent_between(history.operations, begin_ns, end_ns + 1)).items():
+        if node is None:
+            continue
+        table = ServiceColumns(requests)
+        for access, is_access in (("update", table.writes), ("read", ~table.writes)):
+            for second in np.unique(table.called[is_access] // NS).tolist():
+                reached[access][second].add(node)
+        slow = table.take(table.done - table.called >= NS)
+        for called_ns, done_ns in zip(slow.called.tolist(), slow.done.tolist(), strict=True):
+            hanging.update((node, second) for second in range(called_ns // NS, min(done_ns, end_ns) // NS + 1))
     used = {node for by_second in reached.values() for nodes in by_second.values() for node in nodes}
     found = [
         f"{node} got no {access} from {seconds[0]} s to {seconds[-1] + 1} s"
@@ -235,7 +256,7 @@ def _bypassed_proxies(history: History, run: RunOutline) -> Iterator[Gap]:
     """Reports the faults that hit only unused proxies. A request that failed meanwhile may have passed one."""
     faults = [fault for fault in injected_faults(history.nemesis) if fault.effective] if run.unused_proxies else []
     idle = [fault for fault in faults if fault.names("targets") and {*fault.names("targets")} <= {*run.unused_proxies}]
-    failed = [op for op in history.operations if not is_served(op) and not is_redirected(op)] if idle else []
+    failed = [*select(history.operations, lambda op: not is_served(op) and not is_redirected(op))] if idle else []
     if idle := [fault for fault in idle if not any(fault.overlaps(op.invoke.time, op.done_ns) for op in failed)]:
         names = sorted({name for fault in idle for name in fault.names("targets")})
         text = (
@@ -246,7 +267,7 @@ def _bypassed_proxies(history: History, run: RunOutline) -> Iterator[Gap]:
 
 
 def _longest_absence(node: str, by_second: Mapping[int, set[str]], hanging: set[tuple[str, int]]) -> list[int]:
-    periods = groupby(by_second, key=lambda second: node in by_second[second] or (node, second) in hanging)
+    periods = groupby(sorted(by_second), key=lambda second: node in by_second[second] or (node, second) in hanging)
     return max((list(seconds) for is_reached, seconds in periods if not is_reached), key=len, default=[])
 
 
@@ -293,7 +314,7 @@ def _refusing_nodes(
     restarted = any(event.f == FINAL_RESTART for event in recording.history.nemesis)
     occasion = "the final restart" if restarted else "healing"
     for node, operations in served.items():
-        final = [op for op in operations if op.invoke.time >= run.final_reads_ns]
+        final = sent_between(operations, run.final_reads_ns, math.inf)
         if not final or node in silent or any(is_served(op) or is_redirected(op) for op in final):
             continue
         noun = "request" if any(map(is_write, final)) else "read"
@@ -376,8 +397,9 @@ def _failover_advice(run: RunOutline) -> str:
 
 def _long_vacancies(recording: Recording, run: RunOutline) -> dict[str, Gap]:
     """Returns a gap for each group that may be unable to fail over. Only the user knows how long that may take."""
-    history, gaps = recording.history, {}
-    for vacancy in longest_vacancies(history.operations, injected_faults(history.nemesis), recording.statuses):
+    history, table = recording.history, service_columns(recording)
+    gaps = {}
+    for vacancy in longest_vacancies(table, injected_faults(history.nemesis), recording.statuses):
         if vacancy.seconds >= LONG_OUTAGE_S:
             limit = "--failover-timeout" if run.recovery and not run.recovery.has_class else "failover_timeout_s"
             setting = "--max-outage" if vacancy.group or run.simulated else limit
@@ -467,7 +489,7 @@ def _outage(recording: Recording, run: RunOutline, is_overdue: bool) -> Iterator
     else:
         remedy = "Raise --time-limit and --nemesis-interval."
         if not follows_fault:
-            failed = (op for op in history.operations if outage.begin <= op.invoke.time < outage.end and is_write(op))
+            failed = select(sent_between(history.operations, outage.begin, outage.end), is_write)
             remedy = f"Without any fault, writes failed with {_commonest_error(failed)}."
         yield Gap("outage", f"{text}, so the run tested little. {remedy}", harmless=False)
 

@@ -8,14 +8,16 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections.abc import Iterator
-from operator import attrgetter, itemgetter
+from operator import itemgetter
+
+import numpy as np
 
 from raftstorm.checkers.checker import Recording
 from raftstorm.checkers.cluster.fault_intervals import NEVER_NS, FaultInterval, injected_faults
 from raftstorm.checkers.cluster.leadership import of_highest_term
 from raftstorm.checkers.cluster.node_timelines import LEADER
 from raftstorm.checkers.cluster.period_index import PeriodIndex
-from raftstorm.checkers.cluster.responses import is_served, is_write, served_writes
+from raftstorm.checkers.cluster.service_columns import service_columns
 from raftstorm.checkers.cluster.tolerance import Tolerance, sole_victims
 from raftstorm.checkers.coverage.run_outline import RunOutline
 from raftstorm.checkers.faults.effects import Effect
@@ -31,17 +33,20 @@ _VERBS = {Effect.STOPS_PROCESS: "stopped", Effect.PAUSES_PROCESS: "paused"}
 class FailoverEvidence:
     def __init__(self, recording: Recording, run: RunOutline, tolerance: Tolerance) -> None:
         history, self._polls, self._tolerance = recording.history, recording.statuses, tolerance
-        self._writes = PeriodIndex(filter(is_write, history.operations), attrgetter("span_ns"))
-        self._served = {op.invoked for op in served_writes(history.operations)}
+        table = service_columns(recording)
+        self._writes = table.take(table.writes)
+        served = self._writes.served_writes()
+        self._served_writes = served.take(np.argsort(served.invoked))
         self._faults = injected_faults(history.nemesis, history.operations, recording.exits)
         self._pauses = [Gap(*pause) for pause in load_pauses(history.nemesis)]
-        self._end_ns = max((op.invoke.time for op in history.operations if op.invoke.time < run.main[1]), default=0)
+        self._end_ns = int(table.called[table.called < run.main[1]].max(initial=0))
 
     def long_outage(self) -> str:
         """Describes an outage beyond the limit that began while only one node was disturbed, if there is one."""
         for node, begin_ns, end_ns in self._disturbances():
             if end_ns - begin_ns > self._tolerance.limit_s * NS and self._tolerance.is_promised_for(node):
-                writes = [op for op in self._writes.overlapping(begin_ns, end_ns) if op.node != node or is_served(op)]
+                writes = self._writes.overlapping(begin_ns, end_ns)
+                writes = writes.take(writes.served | ~writes.is_on(node))
                 outside = [Gap(0, begin_ns), Gap(end_ns, NEVER_NS), *self._pauses]
                 if (seconds := longest_gap(writes, outside, of_writes=True).length / NS) > self._tolerance.limit_s:
                     return f"writes stopped for {seconds:.1f} s when only {node} was disturbed, but that was no proof"
@@ -84,9 +89,9 @@ class FailoverEvidence:
         """An isolated leader may still acknowledge writes, and something else may have ended the fault early."""
         begin_ns, end_ns = fault.surely_ns(self._end_ns)
         deadline_ns = min(end_ns, fault.from_ns + self._tolerance.limit_s * NS)
-        served = (op for op in self._writes.overlapping(begin_ns, deadline_ns) if op.invoked in self._served)
-        timely = (op for op in served if begin_ns <= op.invoke.time and op.done_ns <= deadline_ns)
-        return min((op for op in timely if op.node not in away), key=attrgetter("done_ns"), default=None)
+        writes = self._served_writes.overlapping(begin_ns, deadline_ns)
+        timely = writes.take((begin_ns <= writes.called) & (writes.done <= deadline_ns) & ~writes.is_on(*away))
+        return timely[timely.done.argmin()] if timely else None
 
     def _describe(self, fault: FaultInterval, node: str, write: Operation, has_leaders: bool) -> Witness:
         seconds = (write.done_ns - fault.onset(node).latest) / NS

@@ -23,6 +23,10 @@ from raftstorm.checkers.faults.effects import CHILD
 from raftstorm.checkers.faults.outcomes import NO_EFFECT as NO_EFFECT
 from raftstorm.checkers.faults.outcomes import OBSTACLE, Done, Obstacle, deviation_of, was_unseen
 from raftstorm.checkers.history import History
+from raftstorm.checkers.operations.selection import (
+    select,
+    sent_between,
+)
 from raftstorm.checkers.verdict import Result, Verdict
 
 BYPASS: Final = "bypass"
@@ -160,7 +164,7 @@ def _why_not_started(history: History) -> str:
     if not faults:
         return "the run was too short"
     end_ns = next((event.time for event in history.nemesis if event.f == HEAL), history.events[-1].time)
-    gap = longest_gap([op for op in history.operations if op.invoke.time <= end_ns and is_write(op)], of_writes=True)
+    gap = longest_gap(select(sent_between(history.operations, 0, end_ns + 1), is_write), of_writes=True)
     outage_ns = min(gap.end, end_ns) - max(gap.begin, faults[0].from_ns)
     if outage_ns > end_ns / 3:
         return f"after earlier faults, no write succeeded for {outage_ns / 1e9:.1f} s of {end_ns / 1e9:.0f} s"

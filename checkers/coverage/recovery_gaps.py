@@ -8,8 +8,11 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
+from itertools import takewhile
 from math import inf
 from typing import Final
+
+import numpy as np
 
 from raftstorm.checkers.checker import Recording
 from raftstorm.checkers.cluster.responses import (
@@ -26,8 +29,10 @@ from raftstorm.checkers.coverage.gaps import CoverageNote
 from raftstorm.checkers.coverage.run_outline import RunOutline
 from raftstorm.checkers.events import FINAL_RESTART, Event
 from raftstorm.checkers.faults.effects import declaration_advice, declared_effects
-from raftstorm.checkers.history import History
+from raftstorm.checkers.history import History, Operation
 from raftstorm.checkers.liveness.final_recovery import describe_outage, name_kinds, outages
+from raftstorm.checkers.operations.operation_columns import Operations
+from raftstorm.checkers.operations.selection import select, sent_between
 from raftstorm.checkers.promises import RECOVERY
 from raftstorm.checkers.verdict import Gap
 
@@ -64,12 +69,14 @@ def _never_worked(table: ServiceColumns, silences: Silences) -> Iterator[Gap]:
     """Quotes the error of a workload none of whose updates was ever served."""
     if table.served[table.writes & table.probes].all():
         return
-    updates = defaultdict(list)
-    for op in table.take(table.writes):
-        updates[silences.kind(op.invoke).workload].append(op)
-    for workload, own in updates.items():
-        errors = Counter(op.completion.error for op in own if op.completion and op.invoke.probe)
-        if errors and not any(map(is_served, own)):
+    probes = defaultdict(list)
+    for op in table.take(table.writes & table.probes):
+        probes[silences.kind(op.invoke).workload].append(op)
+    for workload, own in probes.items():
+        errors = Counter(op.completion.error for op in own if op.completion)
+        if not errors or any(map(is_served, own)):
+            continue
+        if all(silences.kind(op.invoke).workload != workload for op in table.take(table.writes & table.served)):
             text = f"No update of the workload {workload} ever succeeded: {errors.most_common(1)[0][0]}."
             yield Gap("outage", text, harmless=False)
 
@@ -122,11 +129,12 @@ def _worked_again(silences: Silences, quiet_ns: int) -> Iterator[CoverageNote]:
 
 def _lasting_errors(recording: Recording, run: RunOutline, silences: Silences) -> Iterator[Gap]:
     """Warns about an error that first came after a fault, and that a share of the requests kept getting after them."""
-    history, table = recording.history, service_columns(recording)
+    history = recording.history
     faults = [event for event in history.nemesis if event.fault is not None or event.f == FINAL_RESTART]
     if not faults:
         return
-    ignored = {error_code(event.error) for event in history.events if run.main[0] <= event.time < faults[0].time}
+    before_faults = takewhile(lambda event: event.time < faults[0].time, history.stream())
+    ignored = {error_code(event.error) for event in before_faults if run.main[0] <= event.time}
     may_time_out = run.has_short_timeout or run.overload_of_run(history.events[-1].time)
     ignored |= {CLIENT_BUG, *(TIMEOUTS if may_time_out else ())}
     restart = [event.time for event in faults if event.f == FINAL_RESTART]
@@ -134,11 +142,18 @@ def _lasting_errors(recording: Recording, run: RunOutline, silences: Silences) -
     periods = [(ends_ns[-1], min(restart, default=history.events[-1].time))] if ends_ns else []
     if restart:
         periods.append((restart[-1], history.events[-1].time))
+
+    def is_new_error(response: Event) -> bool:
+        return not is_answer(response) and error_code(response.error) not in ignored
+
+    def has_new_error(op: Operation) -> bool:
+        return op.completion is not None and is_new_error(op.completion)
+
     for begin_ns, end_ns in periods:
-        if (~table.served & (table.called > begin_ns)).sum() < MIN_ERRORS:
+        if len(select(sent_between(history.operations, begin_ns + 1, end_ns + 1), has_new_error)) < MIN_ERRORS:
             continue
         for kind, responses in _responses_after_recovery(history, silences, begin_ns, end_ns).items():
-            errors = [each for each in responses if not is_answer(each) and error_code(each.error) not in ignored]
+            errors = [*filter(is_new_error, responses)]
             is_frequent = len(errors) >= max(MIN_ERRORS, MIN_ERROR_SHARE * len(responses))
             if is_frequent and errors[-1].index >= responses[len(responses) * 3 // 4].index:
                 error = Counter(each.error for each in errors).most_common(1)[0][0]
@@ -156,11 +171,12 @@ def _responses_after_recovery(
     history: History, silences: Silences, begin_ns: int, end_ns: int
 ) -> dict[Kind, Sequence[Event]]:
     """Returns the period's responses, from the first answer of each node on. A broken connection may fail once."""
-    connected = {op.process for op in history.operations if op.invoke.time <= begin_ns}
+    earlier = Operations.of(sent_between(history.operations, 0, begin_ns + 1))
+    connected = set(earlier.processes(np.arange(len(earlier))))
     recovered: set[Service] = set()
     responses = defaultdict(list)
-    for op in history.operations:
-        if op.completion is not None and begin_ns < op.invoke.time <= end_ns:
+    for op in sent_between(history.operations, begin_ns + 1, end_ns + 1):
+        if op.completion is not None:
             kind = silences.kind(op.invoke)
             if is_served(op):
                 recovered.add(Service(op.node, kind))

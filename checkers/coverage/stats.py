@@ -8,7 +8,6 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
-from itertools import islice
 from operator import attrgetter
 from typing import Any
 
@@ -17,10 +16,10 @@ from raftstorm.checkers.cluster.responses import is_served
 from raftstorm.checkers.events import NOT_LEADER, EventType
 from raftstorm.checkers.history import History, Operation
 from raftstorm.checkers.operations.operation import Table
+from raftstorm.checkers.operations.selection import select, tally
 from raftstorm.checkers.verdict import Result, Verdict
 
 COMPLETIONS = (EventType.OK, EventType.FAIL, EventType.INFO)
-_OUTCOME = attrgetter("outcome")
 
 
 def _why_none_succeeded(operations: Iterable[Operation]) -> str:
@@ -60,7 +59,7 @@ class Statistics:
 def waive_minimums(results: Iterable[Result], history: History, scripted: int) -> None:
     """A script of requests needs no minimum of successes, but the server must have answered all its operations."""
     for result in (each for each in results if scripted and {"by_f", "minimum"} <= each.details.keys()):
-        missing = scripted - sum(map(is_served, islice(history.operations, scripted)))
+        missing = scripted - sum(map(is_served, history.operations[:scripted]))
         result.verdict, result.details["minimum"] = Verdict.UNKNOWN if missing else Verdict.VALID, {}
         result.reason = f"{missing} of the script's operations neither succeeded nor were refused" if missing else None
 
@@ -76,22 +75,19 @@ def require_success(result: Result, history: History) -> Result:
 def counts(history: History) -> dict[str, int]:
     """Counts operations by outcome. Those that never completed count as info."""
     operations = history.operations
-    by_outcome = operations.outcomes() if isinstance(operations, Table) else Counter(map(_OUTCOME, operations))
+    by_outcome = tally(operations, attrgetter("outcome"))
     return {"total": len(operations), **{outcome.value: by_outcome[outcome] for outcome in COMPLETIONS}}
 
 
 def count(operations: Iterable[Operation]) -> dict[str, dict[str, int]]:
     """Counts operations by name and outcome."""
-    if isinstance(operations, Table):
-        tally = Counter(operations.outcomes_by_name())
-    else:
-        tally = Counter((operation.f, operation.outcome) for operation in operations)
-    return {f: {outcome.value: tally[f, outcome] for outcome in COMPLETIONS} for f in sorted({f for f, _ in tally})}
+    found = tally(operations, attrgetter("f", "outcome"))
+    return {f: {outcome.value: found[f, outcome] for outcome in COMPLETIONS} for f in sorted({f for f, _ in found})}
 
 
 def errors(operations: Iterable[Operation], limit: int = 20) -> dict[str, int]:
     """Counts the most frequent error codes."""
-    reasons = Counter(_reason(operation) for operation in operations if operation.outcome is not EventType.OK)
+    reasons = tally(select(operations, lambda op: op.outcome is not EventType.OK), _reason)
     return dict(reasons.most_common(limit))
 
 

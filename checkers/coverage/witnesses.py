@@ -14,7 +14,7 @@ from raftstorm.checkers.checker import Recording
 from raftstorm.checkers.cluster.fault_intervals import evidence_with, injected_faults
 from raftstorm.checkers.cluster.progress import ReplicaLag, is_update
 from raftstorm.checkers.cluster.responses import ResponseClass, is_served
-from raftstorm.checkers.cluster.service_columns import service_columns
+from raftstorm.checkers.cluster.service_columns import ServiceColumns, service_columns
 from raftstorm.checkers.cluster.silences import Silences
 from raftstorm.checkers.cold_data import COLD_DATA
 from raftstorm.checkers.counterexample import join_and
@@ -29,6 +29,13 @@ from raftstorm.checkers.liveness.final_recovery import track_silences
 from raftstorm.checkers.operations.key_access import Key, read_keys, written_keys
 from raftstorm.checkers.operations.operation import REMOVALS
 from raftstorm.checkers.operations.per_key import by_key
+from raftstorm.checkers.operations.selection import (
+    last_of_each_key,
+    select,
+    select_by_request,
+    sent_between,
+    successful,
+)
 from raftstorm.checkers.promises import IGNORED, UNCLEAR, Witness, is_promised
 from raftstorm.checkers.raft.catalog import invariant_title
 from raftstorm.checkers.replica_agreement import settled_reads
@@ -76,13 +83,15 @@ def consistency(checked: CheckedRun, name: str) -> Witness | str:
     if any(each.details.get("held") == [] and each.details.get("proven") is False for each in results):
         return "no isolation level was established"
     owns = checked.run.owners.get(name)
-    operations = [*filter(owns, checked.recording.history.operations)]
-    count = sum(op.outcome is EventType.OK for op in operations)
+    operations = checked.recording.history.operations
+    if owns:
+        operations = select_by_request(operations, owns)
+    count = len(successful(operations))
     caveat = NOT_PROVEN if any(each.details.get("proven") is False for each in results) else ""
     if owns and (faults := injected_faults(checked.recording.history.nemesis)):
         begin_ns, end_ns = min(each.from_ns for each in faults), max(each.until_ns for each in faults)
-        load = [op for op in operations if not (op.invoke.probe or op.invoke.final) and op.invoke.time <= end_ns]
-        if all(op.completion and op.completion.time < begin_ns for op in load):
+        load = select(sent_between(operations, 0, end_ns + 1), lambda op: not (op.invoke.probe or op.invoke.final))
+        if (ServiceColumns(load).done < begin_ns).all() and not select(load, lambda op: op.completion is None):
             if not any(op.completion and is_update(op.completion) for op in load):  # or its data has met the faults
                 return IDLE
             caveat = ", ".join(filter(None, (caveat, IDLE)))
@@ -104,9 +113,10 @@ def durability(checked: CheckedRun) -> Witness | str:
     if unclear := [each.details[UNCLEAR] for each in results if each.details.get(UNCLEAR)]:
         return f"{unclear[0]}, but that need not be a loss"
     last_writes: dict[Key, Operation] = {}
-    for op in checked.recording.history.operations:
-        if op.outcome is EventType.OK and op.completion and op.returned < restart.index:
-            last_writes |= dict.fromkeys(written_keys(op.completion), op)
+    table = service_columns(checked.recording)
+    before = successful(table.take(table.returned < restart.index).operations)
+    for op in last_of_each_key(select(before, _written_keys)):
+        last_writes |= dict.fromkeys(_written_keys(op), op)
     later = checked.operations_since(restart.time)
     rewritten = {key: op.invoked for op in reversed(later) for key in written_keys(op.invoke)}
     for read in reversed(later):  # an earlier one may show an old snapshot
@@ -119,6 +129,10 @@ def durability(checked: CheckedRun) -> Witness | str:
                 operations = [last_writes[key].invoked, read.invoked]
                 return Witness(text, operations=operations, key=key, caveat=_without_power_loss(restart))
     return "no read after the final restart returned data from before it"
+
+
+def _written_keys(op: Operation) -> Sequence[Key]:
+    return written_keys(op.completion) if op.completion else ()
 
 
 def _without_power_loss(restart: Event) -> str:

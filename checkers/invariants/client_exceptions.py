@@ -13,6 +13,9 @@ from typing import Any, Final
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.invariants.findings import Findings, times
+from raftstorm.checkers.operations.selection import (
+    select,
+)
 from raftstorm.checkers.verdict import Result
 
 GUARANTEE: Final = "Clients report the outcome of each operation without raising exceptions."
@@ -36,11 +39,8 @@ class UnhandledExceptions:
 def by_type(operations: Iterable[Operation]) -> list[dict[str, Any]]:
     """Groups exceptions by type, most frequent first, with counts by operation and the first example."""
     rows: dict[str, dict[str, Any]] = {}
-    for op in operations:
-        error = (op.completion.error or "") if op.completion is not None else ""
-        if not error.startswith(ERROR_PREFIX):
-            continue
-        kind, _, message = error[len(ERROR_PREFIX) :].partition(": ")
+    for op in select(operations, lambda op: _error(op).startswith(ERROR_PREFIX)):
+        kind, _, message = _error(op)[len(ERROR_PREFIX) :].partition(": ")
         example = {
             "operation": op.invoked,
             "process": op.process,
@@ -50,6 +50,10 @@ def by_type(operations: Iterable[Operation]) -> list[dict[str, Any]]:
         row["count"] += 1
         row["f"][op.f] = row["f"].get(op.f, 0) + 1
     return sorted(rows.values(), key=lambda row: -row["count"])
+
+
+def _error(op: Operation) -> str:
+    return (op.completion.error or "") if op.completion is not None else ""
 
 
 def _describe(row: dict[str, Any]) -> str:

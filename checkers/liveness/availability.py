@@ -63,7 +63,7 @@ class Availability:
         is_load = ~with_probes.probes
         operations = with_probes.take(is_load)
         by_group = operations_by_group(operations, recording.statuses)
-        recovery = Recovery(operations, nemesis, injected_faults(nemesis, operations, recording.exits))
+        recovery = Recovery(operations, nemesis, injected_faults(nemesis, operations.operations, recording.exits))
         end_ns = int(operations.done.max(initial=0))
         # If nothing was served any more, the last probes show that for all parts.
         last_served_ns = with_probes.done[with_probes.served].max(initial=0)
@@ -72,11 +72,14 @@ class Availability:
         pauses += self._after_load(everything, nemesis, pauses)
 
         def rows(masks: Mapping[str, ArrayLike]) -> list[Row]:
-            parts = {name: with_probes.take(np.append(np.flatnonzero(masks[name]), unanswered)) for name in masks}
-            return [served_row(name, parts[name], width_s(end_ns), end_ns, pauses, recovery.faults) for name in parts]
+            return [row_of(name, mask) for name, mask in masks.items()]
+
+        def row_of(name: str, mask: ArrayLike) -> Row:
+            part = with_probes.take(np.append(np.flatnonzero(mask), unanswered))
+            return served_row(name, part, width_s(end_ns), end_ns, pauses, recovery.faults)
 
         findings = Findings()
-        by_workload = {name: [bool(owns(op)) for op in with_probes] for name, owns in self.workloads.items()}
+        by_workload = {name: with_probes.operations.answers_by_request(owns) for name, owns in self.workloads.items()}
         workload_rows = rows(by_workload or {ALL: np.ones_like(is_load)})
         for row in workload_rows:
             self._check_limits(findings, row["name"], row, end_ns)
@@ -170,7 +173,7 @@ class Availability:
 def _measured_operations(table: ServiceColumns, nemesis: Sequence[Event]) -> ServiceColumns:
     """Leaves out the operations from the final restart on, where the harness stops all nodes."""
     restart = next((event.index for event in nemesis if event.f == FINAL_RESTART), PENDING)
-    measured = ServiceColumns.of(without_follower_rejections(table))
+    measured = without_follower_rejections(table)
     return measured.take(measured.invoked < restart)
 
 

@@ -11,7 +11,6 @@ write that was sent after `confirmed_ns`. The result is thus an upper bound.
 
 from __future__ import annotations
 
-from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
 from functools import cached_property
 from math import inf
@@ -25,7 +24,7 @@ from raftstorm.checkers.cluster.node_timelines import NodeState, timelines_from_
 from raftstorm.checkers.cluster.period_index import PeriodIndex
 from raftstorm.checkers.cluster.quorum import reaches_majority
 from raftstorm.checkers.cluster.replication_groups import operations_by_group, polls_by_group, was_in_demand
-from raftstorm.checkers.cluster.responses import is_write, served_writes
+from raftstorm.checkers.cluster.service_columns import ServiceColumns
 from raftstorm.checkers.cluster.tolerance import STOPPING
 from raftstorm.checkers.faults.effects import Effect
 from raftstorm.checkers.history import Operation
@@ -123,8 +122,9 @@ def _outages(faults: Sequence[FaultInterval]) -> Iterator[_Outage]:
 
 def _groups(operations: Sequence[Operation], statuses: Sequence[Status], first_fault_ns: int) -> Iterator[_Group]:
     polls = sorted(filter(_is_well_formed, statuses), key=lambda status: status["time"])
-    writes = [op for op in operations if is_write(op)]
-    writes_by_group = {_UNSHARDED: writes} | operations_by_group(writes, polls)
+    table = ServiceColumns.of(operations)
+    writes = table.take(table.writes)
+    writes_by_group: dict[str, Sequence[Operation]] = {_UNSHARDED: writes, **operations_by_group(writes, polls)}
     supporting_tiers = _supporting_tiers(polls)
     for name, group_polls in (polls_by_group(polls) or {_UNSHARDED: polls}).items():
         if name in writes_by_group:
@@ -148,13 +148,13 @@ class _Group:
         self._supporting_tiers = supporting_tiers
         self._all_tiers = [self._replicas, *supporting_tiers]
         self._last_poll_ns: int = polls[-1]["time"] if polls else 0
-        self._writes = writes
+        self._writes = ServiceColumns.of(writes)
         self._demand = PeriodIndex(writes if self._is_shard else (), attrgetter("span_ns"))
-        self._last_write_ns = max((write.invoke.time for write in writes), default=0)
+        self._last_write_ns = int(self._writes.called.max(initial=0))
 
     @cached_property
-    def _served_writes(self) -> list[Operation]:
-        return served_writes(self._writes)
+    def _served_writes(self) -> ServiceColumns:
+        return self._writes.served_writes()
 
     def measure_failover(self, outage: _Outage, load_pauses: Sequence[Period]) -> dict[str, Any] | None:
         """Returns None if the outage caused no failover, or if clients were not sending the writes to measure it."""
@@ -237,10 +237,10 @@ class _Group:
 
     def _first_write_ns(self, outage: _Outage, election: Election, old_leader: str) -> int | None:
         """Returns when the first write succeeded after the election. An isolated old leader's writes do not count."""
-        first = bisect_left(self._served_writes, election.after_ns, key=attrgetter("done_ns"))
-        for write in map(self._served_writes.__getitem__, range(first, len(self._served_writes))):
-            if write.invoke.time > outage.confirmed_ns and write.node != old_leader:
-                return write.done_ns
+        writes = self._served_writes
+        for row in range(writes.done.searchsorted(election.after_ns), len(writes)):
+            if writes.called[row] > outage.confirmed_ns and writes.nodes[writes.node[row]] != old_leader:
+                return int(writes.done[row])
         return None
 
 

@@ -15,8 +15,8 @@ this checker finds nothing, and coverage/recovery_gaps.py reports the missing ev
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from heapq import merge
 from math import inf
 from typing import Any, Final, NamedTuple
 
@@ -307,20 +307,25 @@ def track_silences(recording: Recording, run: RunOutline) -> Silences:
     silences.is_sharded = any("groups" in poll for poll in recording.statuses)
     # An assisted system needs a hook to recover, which runs just before the final reads. Its silences count from then.
     assisted_ns = run.final_reads_ns if run.recovery is not None and run.recovery.assisted else None
-    sources: list[Sequence[Event | Mapping[str, Any]]] = [recording.history.events, recording.statuses]
-    for record in merge(*sources, key=_time_of):
-        if not isinstance(record, Event):
-            silences.observe_poll(record["node"], record["time"], record.get("role"))
-            continue
-        if assisted_ns is not None and record.time >= assisted_ns:
-            silences.restart(record.time)
+    polls = deque(recording.statuses)
+
+    def observe_polls_before(time_ns: float) -> float:
+        """Returns the time of the next poll."""
+        while polls and polls[0]["time"] < time_ns:
+            poll = polls.popleft()
+            silences.observe_poll(poll["node"], poll["time"], poll.get("role"))
+        return polls[0]["time"] if polls else inf
+
+    next_poll_ns = -inf
+    for event in recording.history.stream():
+        if event.time > next_poll_ns:
+            next_poll_ns = observe_polls_before(event.time)
+        if assisted_ns is not None and event.time >= assisted_ns:
+            silences.restart(event.time)
             assisted_ns = None
-        silences.observe(record)
+        silences.observe(event)
+    observe_polls_before(inf)
     return silences
-
-
-def _time_of(record: Event | Mapping[str, Any]) -> int:
-    return record.time if isinstance(record, Event) else int(record["time"])
 
 
 def _outage_anomaly(outage: Outage, recording: Recording, limit_s: float) -> Anomaly:

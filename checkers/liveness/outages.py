@@ -10,10 +10,8 @@ rejections during an outage count. So do its other errors, because it gets such 
 
 from __future__ import annotations
 
-from bisect import bisect_right
-from collections import defaultdict
-from collections.abc import Iterator, Sequence
-from operator import attrgetter
+from collections.abc import Sequence
+from functools import partial
 from typing import Any, Final, NamedTuple
 
 import numpy as np
@@ -22,10 +20,11 @@ from numpy.typing import NDArray
 from raftstorm.checkers.cluster.fault_intervals import NEVER_NS, FaultInterval
 from raftstorm.checkers.cluster.period_index import PeriodIndex
 from raftstorm.checkers.cluster.quorum import reaches_majority
-from raftstorm.checkers.cluster.responses import is_redirected, is_served, is_write
+from raftstorm.checkers.cluster.responses import is_redirected, is_write
 from raftstorm.checkers.cluster.service_columns import ServiceColumns
 from raftstorm.checkers.cluster.tolerance import STOPPING
 from raftstorm.checkers.history import Operation
+from raftstorm.checkers.operations.event_columns import Mask
 from raftstorm.checkers.units import NS
 
 Times = NDArray[np.int64]
@@ -49,35 +48,40 @@ class Gap(NamedTuple):
         return self.end - self.begin
 
 
-def without_follower_rejections(operations: Sequence[Operation]) -> Sequence[Operation]:
+def without_follower_rejections(table: ServiceColumns) -> ServiceColumns:
     """Leaves out the "not the leader" rejections that were made while another node served such requests."""
-    table = ServiceColumns.of(operations)
-    if not table.has_redirections():
-        return table
-    kinds = defaultdict(list)  # replicas may serve reads while no node accepts writes
-    for op in operations:
-        kinds[is_write(op), op.invoke.read].append(op)
-    harmless = {
-        op.invoked for own in kinds.values() if any(map(is_redirected, own)) for op in _follower_rejections(own)
-    }
-    return table.take(~np.isin(table.invoked, list(harmless)))
+    redirected = table.answers(is_redirected)
+    is_harmless = np.zeros(len(table), np.bool_)
+    # Replicas may serve reads while no node accepts writes, so each access is judged by itself.
+    for access in table.take(redirected).operations.tally(_access):
+        rows = np.flatnonzero(table.answers(partial(_has_access, access)))
+        is_harmless[rows] = _follower_rejections(table.take(rows), redirected[rows])
+    return table.take(~is_harmless) if is_harmless.any() else table
 
 
-def _follower_rejections(operations: Sequence[Operation]) -> Iterator[Operation]:
-    """Yields the other nodes' failures between two served operations, unless a node that served either failed too."""
-    served = sorted(filter(is_served, operations), key=attrgetter("done_ns"))
-    times = [op.done_ns for op in served]
-    between = defaultdict(list)
-    for op in operations:
-        if served and not is_served(op):
-            between[bisect_right(times, op.invoke.time)].append(op)
-    for position, failed in between.items():
-        around = served[max(position - 1, 0) : position + 1]
-        leaders = {op.node for op in around}
-        brief = len(around) == 2 and around[1].done_ns - around[0].done_ns < BRIEF_NS
-        rejected = list(filter(is_redirected, failed))
-        if not any(op.node in leaders for op in (rejected if brief else failed)):
-            yield from (op for op in failed if op.node not in leaders)
+def _access(op: Operation) -> tuple[bool, str | None]:
+    return is_write(op), op.invoke.read
+
+
+def _has_access(access: tuple[bool, str | None], op: Operation) -> bool:
+    return _access(op) == access
+
+
+def _follower_rejections(table: ServiceColumns, redirected: Mask) -> Mask:
+    """Marks the other nodes' failures between two served operations, unless a node that served either failed too."""
+    served = table.take(table.served)
+    if not served:
+        return table.served
+    served = served.take(np.argsort(served.done, kind="stable"))
+    # Each request falls into a gap between two served operations. The first and the last gap have only one.
+    gap = served.done.searchsorted(table.called, "right")
+    before, after = np.maximum(gap - 1, 0), np.minimum(gap, len(served) - 1)
+    is_brief = (before != after) & (served.done[after] - served.done[before] < BRIEF_NS)
+    is_to_leader = (table.node == served.node[before]) | (table.node == served.node[after])
+    has_leader_failed = np.zeros(len(served) + 1, np.bool_)
+    has_leader_failed[gap[~table.served & is_to_leader & (redirected | ~is_brief)]] = True
+    is_harmless: Mask = ~table.served & ~is_to_leader & ~has_leader_failed[gap]
+    return is_harmless
 
 
 def width_s(end_ns: int) -> int:
@@ -142,7 +146,7 @@ def _when_answerable(table: ServiceColumns, faults: Sequence[FaultInterval]) -> 
 
 
 def _response_times(table: ServiceColumns, *, of_writes: bool) -> Times:
-    return np.array([op.done_ns for op in table.served_writes()], np.int64) if of_writes else table.done[table.served]
+    return table.served_writes().done if of_writes else table.done[table.served]
 
 
 def _without_needless_probes(done: Times, served: NDArray[np.bool_], is_load: NDArray[np.bool_]) -> Times:

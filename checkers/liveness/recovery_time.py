@@ -86,8 +86,8 @@ class Recovery:
         served = table.take(table.served)
         served = served.take(np.argsort(served.returned, kind="stable"))
         self._responses = _Responses(served.returned, served.done)
-        writes = [op.invoked for op in served.served_writes()]
-        self._write_responses = self._responses.where(np.isin(served.invoked, writes))
+        writes = served.served_writes()
+        self._write_responses = _Responses(writes.returned, writes.done)
         self.normal = self._baseline_rate(table.called, nemesis)
         """The median operations served per fault-free second, or None if there is no such second."""
         times = self._responses.times

@@ -1,10 +1,6 @@
 """Columnar storage for the events of a large history.
 
-Keeping millions of `Event` objects costs a gigabyte and more time than checking them. Instead, msgspec decodes the file
-in chunks, the fields that checkers need are copied into numpy arrays, and the objects are discarded. An event is
-decoded again from its line when it is accessed.
-
-`LazyEvents` is that list of events. Its `EventColumns` hold the arrays. An `Interner` turns the names of processes,
+`EventColumns` holds the fields that checkers need in numpy arrays. An `Interner` turns the names of processes,
 operations and keys into numbers, and `Values` stores JSON values. This code runs for every event, so it favors speed.
 """
 
@@ -12,10 +8,9 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
-from functools import partial
 from itertools import chain, count
 from struct import Struct
-from typing import Any, Final, overload
+from typing import Any, Final
 
 import msgspec
 import numpy as np
@@ -26,24 +21,12 @@ from raftstorm.checkers.events import Event, EventType
 Column = npt.NDArray[np.int64]
 Mask = npt.NDArray[np.bool_]
 
-CHUNK_BYTES: Final = 1 << 17
-"""Small enough for the objects of one chunk to stay in the CPU cache."""
-
+CHUNK_EVENTS: Final = 4096
+"""Events are converted in parts of this size, which bounds the temporary objects."""
 INVOKE, OK, FAIL, INFO = range(4)
 """The codes of event types."""
 NULL, SCALAR, ABSENT, OTHER = range(-(2**63), -(2**63) + 4)
 """Markers in a column of values, below all real numbers: null, "not a pair", a missing field, and any other value."""
-_BULKY: Final = ("send", "poll")
-"""The operations whose values are not worth keeping: they are large, and no checker reads them from the columns."""
-
-
-class _StrictEvent(Event, forbid_unknown_fields=True, frozen=True, gc=False):
-    """An event type that rejects unknown fields, so that decoding detects them at no extra cost."""
-
-
-_decoder = msgspec.json.Decoder(Event)
-_strict_decoder = msgspec.json.Decoder(_StrictEvent)
-_field_decoder = msgspec.json.Decoder(dict[str, msgspec.Raw])
 
 
 def _column(numbers: Sequence[int]) -> Column:
@@ -109,6 +92,13 @@ class Values:
         """Frees the objects of these rows. `load` must be able to provide them again."""
         for row in rows.tolist():
             self._objects.pop(row, None)
+
+    def held_objects(self, rows: Column) -> Iterator[tuple[int, Any]]:
+        """Yields the values that are held as objects, each after its position in `rows`."""
+        positions = self._positions_marked_other(rows)
+        for position, row in zip(positions, rows[positions].tolist(), strict=True):
+            if row in self._objects:
+                yield position, self._objects[row]
 
     def _object(self, row: int) -> Any:
         return self._objects[row] if row in self._objects else self.load(row)
@@ -176,7 +166,8 @@ class Values:
 class EventColumns:
     """The event fields that pairing and checking need, one row per event.
 
-    `type` holds INVOKE, OK, FAIL or INFO. `process`, `f`, `key` and `read` hold numbers from the matching interner."""
+    `type` holds INVOKE, OK, FAIL or INFO. `process`, `f`, `key`, `read` and `shape` hold numbers from the matching
+    interner."""
 
     def __init__(self, length: int) -> None:
         self.index = np.empty(length, np.int64)
@@ -184,14 +175,16 @@ class EventColumns:
         self.type = np.empty(length, np.int8)
         self.process, self.processes = np.empty(length, np.int32), Interner()
         self.f, self.fs = np.empty(length, np.int32), Interner()
-        self.key, self.keys = np.empty(length, np.int64), Interner()
+        self.key, self.keys = np.empty(length, np.int32), Interner()
         self.read, self.reads = np.empty(length, np.int32), Interner(None)
+        self.shape, self.shapes = np.empty(length, np.int32), Interner()
         self.values, self.actuals = Values(length), Values(length)
 
     @classmethod
     def of(cls, events: Sequence[Event]) -> EventColumns:
         columns = cls(len(events))
-        columns.put(0, events)
+        for start in range(0, len(events), CHUNK_EVENTS):
+            columns.put(start, events[start : start + CHUNK_EVENTS])
         return columns
 
     def put(self, start: int, events: Sequence[Event]) -> None:
@@ -202,138 +195,45 @@ class EventColumns:
         self.process[rows] = self.processes.numbers([event.process for event in events])
         self.key[rows] = self.keys.numbers([event.key for event in events])
         self.values.put(np.arange(rows.start, rows.stop), [event.value for event in events])
-        self._put_repetitive_fields(rows, events)
+        self._put_shapes(rows, events)
 
-    def _put_repetitive_fields(self, rows: slice, events: Sequence[Event]) -> None:
-        """Stores `type`, `f`, `read` and `actual`. The first three have few combinations, so each is converted once."""
-        if not events:
-            return
-        ids: defaultdict[Any, int] = defaultdict(count().__next__)  # gives each new combination the next number
-        unset = msgspec.UNSET
-        combination = _column([ids[event.type, event.f, event.read, event.actual is not unset] for event in events])
-        types, fs, reads, has_actual = zip(*ids, strict=True)  # each is indexed by the id of a combination
-        self.type[rows] = codes(types, len(types))[combination]
-        self.f[rows] = self.fs.numbers(fs)[combination]
-        self.read[rows] = self.reads.numbers(reads)[combination]
-        with_actual = np.flatnonzero(np.array(has_actual)[combination])
+    def _put_shapes(self, rows: slice, events: Sequence[Event]) -> None:
+        """Stores the shapes, and the fields that follow from them. There are few, so each is converted once."""
+        own_shapes = Interner()
+        shape = own_shapes.numbers(shapes_of(events))
+        distinct: list[Any] = own_shapes.all()
+        types, fs, reads, has_actual, *_ = zip(*distinct, strict=True)
+        self.shape[rows] = self.shapes.numbers(distinct)[shape]
+        self.type[rows] = codes(types, len(types))[shape]
+        self.f[rows] = self.fs.numbers(fs)[shape]
+        self.read[rows] = self.reads.numbers(reads)[shape]
+        with_actual = np.flatnonzero(np.array(has_actual)[shape])
         self.actuals.put(rows.start + with_actual, [events[i].actual for i in with_actual.tolist()])
+
+
+def shapes_of(events: Iterable[Event]) -> list[tuple[Any, ...]]:
+    """Returns each event's shape (selection.py). `_put_shapes` reads the first four fields."""
+    unset = msgspec.UNSET
+    return [
+        (
+            event.type,
+            event.f,
+            event.read,
+            event.actual is not unset,
+            event.value is None,
+            event.log_index is None,
+            event.node,
+            event.served_by,
+            event.error,
+            event.refused,
+            event.final,
+            event.probe,
+        )
+        for event in events
+    ]
 
 
 def codes(types: Iterable[EventType], length: int) -> Column:
     """Converts event types to column codes."""
     types_by_code = (EventType.INVOKE, EventType.OK, EventType.FAIL, EventType.INFO)
     return np.frombuffer(bytes(map(types_by_code.index, types)), np.uint8, length).astype(np.int64)
-
-
-class LazyEvents(Sequence[Event]):
-    """A list of events that decodes each one from its JSON line on access."""
-
-    def __init__(self, data: bytes, starts: Column, columns: EventColumns) -> None:
-        """Wraps the raw lines. `starts` holds the offset of each line, followed by the end of the last one."""
-        self._data = data
-        self._starts = starts
-        self._cache: list[Event] | None = None
-        self.columns = columns
-        columns.values.load = partial(_decode_value, data, starts)  # a method of self would make a reference cycle
-        self.unknown_fields: set[str] = set()
-
-    @classmethod
-    def decoded(cls, data: bytes, end: int) -> LazyEvents | None:
-        """Decodes the lines before offset `end`.
-
-        Returns None if a line is blank or out of sequence, and raises if one is malformed.
-        """
-        chunks = [(begin, memoryview(data)[begin:stop]) for begin, stop in _chunks(data, end)]
-        line_ends = [begin + _line_ends(chunk) for begin, chunk in chunks]
-        length = sum(map(len, line_ends))
-        lazy = cls(data, np.concatenate([[0], *line_ends]), EventColumns(length))
-        row = 0
-        for (_, chunk), lines in zip(chunks, line_ends, strict=True):
-            events = lazy._decode_chunk(chunk)
-            if len(events) != len(lines):  # the decoder skips blank lines
-                return None
-            lazy.columns.put(row, events)
-            lazy._forget_bulky_values(row, row + len(events))
-            row += len(events)
-        is_in_sequence = np.array_equal(lazy.columns.index, np.arange(length))
-        return lazy if is_in_sequence else None
-
-    def _forget_bulky_values(self, first_row: int, end_row: int) -> None:
-        if bulky := self.columns.fs.known(_BULKY):
-            is_bulky = np.isin(self.columns.f[first_row:end_row], bulky)
-            self.columns.values.forget(first_row + np.flatnonzero(is_bulky))
-
-    def _decode_chunk(self, chunk: memoryview) -> Sequence[Event]:
-        """Decodes lines, and notes the names of their unknown fields."""
-        try:
-            return _strict_decoder.decode_lines(chunk)
-        except msgspec.ValidationError:
-            events = _decoder.decode_lines(chunk)
-        self.unknown_fields.update(*_field_decoder.decode_lines(chunk))
-        self.unknown_fields.difference_update(Event.__struct_fields__)
-        return events
-
-    def whole(self) -> list[Event]:
-        """Decodes all events and caches them."""
-        if self._cache is None:
-            self._cache = _decoder.decode_lines(memoryview(self._data)[: self._starts[-1]])
-        return self._cache
-
-    def for_process(self, process: int | str) -> Iterator[Event]:
-        numbers = self.columns.processes.known([process])
-        return map(self.__getitem__, np.flatnonzero(np.isin(self.columns.process, numbers)).tolist())
-
-    def longer_than(self, size_bytes: int) -> Iterator[Event]:
-        """Yields the events with a non-numeric value whose lines exceed the given size."""
-        rows = (np.diff(self._starts) > size_bytes) & (self.columns.values.first == OTHER)
-        return map(self.__getitem__, np.flatnonzero(rows).tolist())
-
-    def __len__(self) -> int:
-        return len(self.columns.index)
-
-    def __iter__(self) -> Iterator[Event]:
-        return iter(self._cache) if self._cache is not None else self._iterate()
-
-    def _iterate(self) -> Iterator[Event]:
-        """Yields the events, decoding the first few individually because many callers stop early."""
-        yield from map(self._event, range(min(len(self), 100)))
-        yield from self.whole()[100:]
-
-    @overload
-    def __getitem__(self, at: int) -> Event: ...
-
-    @overload
-    def __getitem__(self, at: slice) -> list[Event]: ...
-
-    def __getitem__(self, at: int | slice) -> Event | list[Event]:
-        if isinstance(at, slice) or self._cache is not None:
-            return self.whole()[at]
-        return self._event(range(len(self))[at])  # the range resolves a negative index, and raises IndexError
-
-    def _event(self, at: int) -> Event:
-        return _decoder.decode(memoryview(self._data)[self._starts[at] : self._starts[at + 1]])
-
-    def __eq__(self, other: object) -> bool:
-        return isinstance(other, Sequence) and len(self) == len(other) and self.whole() == list(other)
-
-    __hash__ = None  # type: ignore[assignment]
-
-
-def _decode_value(data: bytes, starts: Column, at: int) -> Any:
-    return _decoder.decode(memoryview(data)[starts[at] : starts[at + 1]]).value
-
-
-def _line_ends(chunk: memoryview) -> Column:
-    """Returns the offset after each line. The last line need not end with a newline."""
-    newlines = np.flatnonzero(np.frombuffer(chunk, np.uint8)[:-1] == ord("\n"))
-    return np.append(newlines + 1, len(chunk))
-
-
-def _chunks(data: bytes, end: int) -> Iterator[tuple[int, int]]:
-    """Yields byte ranges of about CHUNK_BYTES that end at line boundaries."""
-    begin = 0
-    while begin < end:
-        newline = data.find(b"\n", begin + CHUNK_BYTES, end)
-        stop = end if newline < 0 else newline + 1
-        yield begin, stop
-        begin = stop

@@ -5,8 +5,8 @@ from __future__ import annotations
 import re
 from abc import abstractmethod
 from collections import Counter
-from collections.abc import Collection, Iterable, Mapping, Sequence
-from typing import Any, Final
+from collections.abc import Callable, Collection, Hashable, Iterable, Mapping, Sequence
+from typing import Any, Final, TypeAlias, TypeVar
 
 import msgspec
 
@@ -122,14 +122,17 @@ class Operation(msgspec.Struct, frozen=True, gc=False):
         return self.invoke.time, self.done_ns
 
 
+_OK, _INFO = EventType.OK, EventType.INFO  # looking up a member for each operation is slow
+
+
 def operation(invoke: Event, completion: Event | None) -> Operation:
     process = invoke.process
     assert isinstance(process, int)
     f, key, began = invoke.f, invoke.key, invoke.index
-    if completion is None or completion.type is EventType.INFO:
-        return Operation(process, f, key, invoke.value, EventType.INFO, began, PENDING, invoke, completion)
+    if completion is None or completion.type is _INFO:
+        return Operation(process, f, key, invoke.value, _INFO, began, PENDING, invoke, completion)
     outcome = completion.type
-    has_result = outcome is EventType.OK and (f in READS or completion.value is not None)
+    has_result = outcome is _OK and (f in READS or completion.value is not None)
     value = completion.value if has_result else invoke.value
     return Operation(process, f, key, value, outcome, began, completion.index, invoke, completion)
 
@@ -162,10 +165,17 @@ def has_same_steps(argument: Any, response: Any) -> bool:
     return True
 
 
+T = TypeVar("T")
+H = TypeVar("H", bound=Hashable)
+Question: TypeAlias = Callable[[Operation], T]
+"""A function whose answer is the same for all operations of one shape. selection.py defines that."""
+
+
 class Table(Sequence[Operation]):
     """The operations of a large history, with summaries that avoid creating each one.
 
-    This interface lets small histories avoid importing numpy, which the implementation needs.
+    This interface lets small histories avoid importing numpy, which the implementation needs. The functions of
+    selection.py describe its methods of the same names.
     """
 
     @abstractmethod
@@ -173,8 +183,22 @@ class Table(Sequence[Operation]):
         """Groups the operations by key, in order of first use."""
 
     @abstractmethod
-    def where(self, selected: Sequence[bool]) -> Table:
-        """Returns the operations whose entry is true."""
+    def select(self, question: Question[object]) -> Table: ...
+
+    @abstractmethod
+    def select_by_request(self, question: Question[object]) -> Table: ...
+
+    @abstractmethod
+    def last_of_each_key(self) -> Table: ...
+
+    @abstractmethod
+    def tally(self, question: Question[H]) -> Counter[H]: ...
+
+    @abstractmethod
+    def position_of_index(self, index: int) -> int: ...
+
+    @abstractmethod
+    def position_of_time(self, time_ns: float) -> int: ...
 
     @abstractmethod
     def distinct_keys(self) -> Collection[str | None]:
@@ -187,14 +211,6 @@ class Table(Sequence[Operation]):
     @abstractmethod
     def irregular(self) -> Iterable[Operation]:
         """Returns the operations for which `is_irregular` holds."""
-
-    @abstractmethod
-    def outcomes(self) -> Mapping[EventType, int]:
-        """Counts the operations by outcome."""
-
-    def outcomes_by_name(self) -> Mapping[tuple[str, EventType], int]:
-        """Counts the operations by name and outcome."""
-        return Counter((op.f, op.outcome) for op in self)
 
     @abstractmethod
     def durations_ns(self) -> Mapping[tuple[str, str | None], Any]:

@@ -10,15 +10,20 @@ follows its invocation.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections import Counter
+from collections.abc import Callable, Hashable, Iterator, Mapping, Sequence
+from functools import cached_property
+from math import ceil
 from operator import attrgetter
-from typing import Any, Final, overload
+from typing import Any, Final, NamedTuple, TypeVar, overload
 
 import numpy as np
+import numpy.typing as npt
 
-from raftstorm.checkers.events import NEMESIS, Event, EventType
+from raftstorm.checkers.events import MAX_TIME_NS, NEMESIS, Event
 from raftstorm.checkers.operations.event_columns import (
     ABSENT,
+    CHUNK_EVENTS,
     FAIL,
     INFO,
     INVOKE,
@@ -29,17 +34,18 @@ from raftstorm.checkers.operations.event_columns import (
     Column,
     EventColumns,
     Interner,
-    LazyEvents,
     Mask,
     Values,
     codes,
     is_null_first_pair,
 )
+from raftstorm.checkers.operations.lazy_events import LazyEvents
 from raftstorm.checkers.operations.operation import (
     PENDING,
     QUERIES,
     READS,
     Operation,
+    Question,
     Table,
     has_same_steps,
     is_irregular,
@@ -61,7 +67,8 @@ __all__ = [
 ]
 
 _F, _KEY, _OUTCOME, _INVOKED, _RETURNED = map(attrgetter, ("f", "key", "outcome", "invoked", "returned"))
-_TYPES: Final = {OK: EventType.OK, FAIL: EventType.FAIL, INFO: EventType.INFO}
+_F_AND_READ: Final = attrgetter("f", "invoke.read")
+H = TypeVar("H", bound=Hashable)
 NONE: Final = -1
 """Marks a row without a value."""
 INT16_LIMIT: Final = 1 << 15
@@ -80,7 +87,7 @@ class Operations(Table):
     """A columnar table of operations in invocation order, whose Operation objects are created on demand.
 
     `f` and `key` are indexes into `fs` and `keys`; `outcome` is OK, FAIL or INFO; `invoked` and `returned` are event
-    indexes.
+    indexes. An operation's *position* is its row in the table of the whole history, which is what the source knows.
     """
 
     def __init__(
@@ -88,7 +95,6 @@ class Operations(Table):
     ) -> None:
         self._source = source
         self._rows = rows
-        self._cache: tuple[Operation, ...] | None = None
         self.f, self.key, self.outcome, self.invoked, self.returned = columns
         self.fs, self.keys = fs, keys
 
@@ -103,7 +109,13 @@ class Operations(Table):
         outcome = np.where(has, columns.type[completion], INFO)
         returned = np.where(outcome == INFO, PENDING, columns.index[completion])
         source = _Events(events, columns, invoke, completion)
-        rows = (f[invoke].astype(np.int64), key[invoke], outcome.astype(np.int64), columns.index[invoke], returned)
+        rows = (
+            f[invoke].astype(np.int64),
+            key[invoke].astype(np.int64),
+            outcome.astype(np.int64),
+            columns.index[invoke],
+            returned,
+        )
         return cls(source, None, rows, columns.fs, columns.keys)
 
     @classmethod
@@ -122,15 +134,63 @@ class Operations(Table):
         return cls(_Objects(operations), None, columns, fs, keys)
 
     def take(self, rows: Column) -> Operations:
-        """Selects the given rows, which must be in ascending order."""
+        """Selects the given rows, which must be distinct. Searching by index or time needs them in order."""
         columns = [column[rows] for column in (self.f, self.key, self.outcome, self.invoked, self.returned)]
-        taken = Operations(self._source, self._positions(rows), columns, self.fs, self.keys)
-        if self._cache is not None:
-            taken._cache = tuple(map(self._cache.__getitem__, rows.tolist()))
-        return taken
+        return Operations(self._source, self._positions(rows), columns, self.fs, self.keys)
 
-    def where(self, selected: Sequence[bool]) -> Operations:
-        return self.take(np.flatnonzero(selected))
+    @cached_property
+    def called(self) -> Column:
+        """The time of each invocation."""
+        return self._source.called(self._all_positions())
+
+    @cached_property
+    def done(self) -> Column:
+        """`Operation.done_ns` for each row."""
+        return self._source.done(self._all_positions())
+
+    def position_of_index(self, index: int) -> int:
+        return int(self.invoked.searchsorted(min(index, PENDING)))
+
+    def position_of_time(self, time_ns: float) -> int:
+        # numpy would convert the whole column in order to compare it with a float.
+        return int(self.called.searchsorted(ceil(min(time_ns, MAX_TIME_NS + 1))))
+
+    def answers(self, question: Question[object], dtype: npt.DTypeLike = np.bool_) -> npt.NDArray[Any]:
+        """Returns a question's answer for each row."""
+        return self._answers(question, self._source.by_shape, dtype)
+
+    def answers_by_request(self, question: Question[object]) -> Mask:
+        return self._answers(question, self._source.by_request, np.bool_)
+
+    def _answers(self, question: Question[object], groups: _Groups, dtype: npt.DTypeLike) -> npt.NDArray[Any]:
+        group = groups.group[self._all_positions()]
+        present = np.flatnonzero(np.bincount(group))
+        by_group = np.zeros(len(groups.example), dtype)
+        by_group[present] = np.fromiter(map(question, self._source.operations(groups.example[present])), dtype)
+        return by_group[group]
+
+    def select(self, question: Question[object]) -> Operations:
+        return self.where(self.answers(question))
+
+    def select_by_request(self, question: Question[object]) -> Operations:
+        return self.where(self.answers_by_request(question))
+
+    def where(self, mask: Mask) -> Operations:
+        return self if mask.all() else self.take(np.flatnonzero(mask))
+
+    def last_of_each_key(self) -> Operations:
+        last_rows = len(self) - 1 - _first_rows(self.key[::-1])[self.key]
+        return self.where((last_rows == np.arange(len(self))) | self.with_f("txn"))
+
+    def tally(self, question: Question[H]) -> Counter[H]:
+        groups = self._source.by_shape
+        group = groups.group[self._all_positions()]
+        present = _in_order_of_first_use(group)
+        sizes = np.bincount(group)[present].tolist()
+        counts: Counter[H] = Counter()
+        for example, size in zip(self._source.operations(groups.example[present]), sizes, strict=True):
+            counts[question(example)] += size
+        return counts
 
     def by_key(self) -> dict[str | None, Operations]:
         if not len(self):
@@ -147,10 +207,7 @@ class Operations(Table):
     def key_names(self) -> dict[int, str | None]:
         """Maps key numbers to names, in order of first use."""
         names = self.keys.all()
-        first = np.full(len(names), NONE)
-        first[self.key[::-1]] = np.arange(len(self))[::-1]
-        present = np.flatnonzero(first != NONE)
-        numbers = present[np.argsort(first[present])].tolist()
+        numbers = _in_order_of_first_use(self.key).tolist()
         return {number: name if isinstance(name := names[number], str) else None for number in numbers}
 
     def distinct_keys(self) -> set[str | None]:
@@ -168,30 +225,12 @@ class Operations(Table):
             positions = positions[self._source.irregular(positions, query, cas, txn)]
         return filter(is_irregular, self._source.operations(positions))
 
-    def outcomes(self) -> dict[EventType, int]:
-        found = np.bincount(self.outcome, minlength=INFO + 1).tolist()
-        return {type_: found[code] for code, type_ in _TYPES.items()}
-
-    def outcomes_by_name(self) -> dict[tuple[str, EventType], int]:
-        names, size = self.fs.all(), INFO + 1
-        counts = np.bincount(self.f * size + self.outcome).tolist()
-        return {(str(names[at // size]), _TYPES[at % size]): number for at, number in enumerate(counts) if number}
-
     def durations_ns(self) -> Mapping[tuple[str, str | None], Column]:
-        rows = np.flatnonzero(self.outcome == OK)
-        reads = Interner()
-        durations, read = (
-            self._source.durations_ns(self._positions(rows)),
-            self._source.reads(self._positions(rows), reads),
-        )
-        found = {}
-        for kind in np.unique(self.f[rows] * len(reads) + read).tolist():
-            f, mode = divmod(kind, len(reads))
-            name = reads.all()[mode]
-            found[str(self.fs.all()[f]), name if isinstance(name, str) else None] = durations[
-                (self.f[rows] == f) & (read == mode)
-            ]
-        return found
+        done = self.where(self.outcome == OK)
+        kinds = {kind: number for number, kind in enumerate(done.tally(_F_AND_READ))}
+        kind = done.answers(lambda op: kinds[_F_AND_READ(op)], np.int64)
+        durations = done.done - done.called
+        return {name: durations[kind == number] for name, number in kinds.items()}
 
     def with_f(self, *names: str) -> Mask:
         """Returns a mask of the operations with one of these names."""
@@ -216,7 +255,7 @@ class Operations(Table):
 
     def has_null_first_argument(self) -> Mask:
         """Returns a mask of the operations whose argument is a pair that starts with null."""
-        return self._source.has_null_first_argument(self._positions(np.arange(len(self))))
+        return self._source.has_null_first_argument(self._all_positions())
 
     def processes(self, rows: Column) -> list[int]:
         """Returns `Operation.process` for each row."""
@@ -225,10 +264,11 @@ class Operations(Table):
     def __len__(self) -> int:
         return len(self.invoked)
 
+    def __reversed__(self) -> Iterator[Operation]:
+        return reversed(self._source.operations(self._all_positions()))
+
     def __iter__(self) -> Iterator[Operation]:
-        if self._cache is None:
-            self._cache = tuple(self._source.operations(self._positions(np.arange(len(self)))))
-        return iter(self._cache)
+        return iter(self._source.operations(self._all_positions()))
 
     @overload
     def __getitem__(self, at: int) -> Operation: ...
@@ -239,33 +279,107 @@ class Operations(Table):
     def __getitem__(self, at: int | slice) -> Operation | Sequence[Operation]:
         if isinstance(at, slice):
             return self.take(np.arange(*at.indices(len(self)))) if (at.step or 1) > 0 else tuple(self)[at]
-        if self._cache is not None:
-            return self._cache[at]
         return self._source.operation(range(len(self))[at] if self._rows is None else int(self._rows[at]))
 
     def _positions(self, rows: Column) -> Column:
         return rows if self._rows is None else self._rows[rows]
 
+    def _all_positions(self) -> Column:
+        return np.arange(len(self)) if self._rows is None else self._rows
+
+
+def _first_rows(numbers: Column) -> Column:
+    """Returns the row in which each number from 0 to the highest first occurs, or NONE."""
+    first = np.full(numbers.max(initial=NONE) + 1, NONE)
+    first[numbers[::-1]] = np.arange(len(numbers))[::-1]
+    return first
+
+
+def _in_order_of_first_use(numbers: Column) -> Column:
+    first = _first_rows(numbers)
+    present = np.flatnonzero(first != NONE)
+    return present[np.argsort(first[present])]
+
+
+class _Groups(NamedTuple):
+    """A partition of all operations into those that are alike in some respect."""
+
+    group: Column
+    """For each position, the number of its group."""
+    example: Column
+    """For each group, the position of its first operation."""
+
+    @classmethod
+    def of(cls, labels: Column) -> _Groups:
+        group = np.unique(labels).searchsorted(labels)
+        return cls(group, _first_rows(group))
+
 
 class _Events:
-    """Operations that are created from events on demand."""
+    """Operations that are created from events on demand. Each is created once, so they can be compared by identity."""
 
     def __init__(self, events: Sequence[Event], columns: EventColumns, invoke: Column, completion: Column) -> None:
         self._events = events
         self._columns = columns
         self._invoke = invoke
         self._completion = completion
+        self._operations = np.empty(len(invoke), object)
+        self._is_created = np.zeros(len(invoke), np.bool_)
 
     def operation(self, position: int) -> Operation:
-        ended = self._completion[position]
-        return operation(self._events[self._invoke[position]], self._events[ended] if ended != NONE else None)
+        if not self._is_created[position]:
+            ended = self._completion[position]
+            completion = None if ended == NONE else self._events[ended]
+            self._operations[position] = operation(self._events[self._invoke[position]], completion)
+            self._is_created[position] = True
+        found: Operation = self._operations[position]
+        return found
 
-    def operations(self, positions: Column) -> Iterator[Operation]:
-        many = 4 * len(positions) > len(self._invoke)  # then decoding all events at once is faster
-        events = self._events.whole() if many and isinstance(self._events, LazyEvents) else self._events
-        ends = self._completion[positions].tolist()
-        completions = (events[ended] if ended != NONE else None for ended in ends)
-        return map(operation, map(events.__getitem__, self._invoke[positions].tolist()), completions)
+    def operations(self, positions: Column) -> list[Operation]:
+        missing = positions[~self._is_created[positions]]
+        for start in range(0, len(missing), CHUNK_EVENTS):
+            self._create(missing[start : start + CHUNK_EVENTS])
+        found: list[Operation] = self._operations[positions].tolist()
+        return found
+
+    def _create(self, positions: Column) -> None:
+        ended = self._completion[positions]
+        events = self._events_at(np.append(self._invoke[positions], ended[ended != NONE]))
+        invokes = events[: len(positions)]
+        completions = np.empty(len(positions), object)
+        completions[ended != NONE] = np.fromiter(events[len(positions) :], object)
+        self._operations[positions] = np.fromiter(map(operation, invokes, completions.tolist()), object)
+        self._is_created[positions] = True
+
+    def _events_at(self, rows: Column) -> list[Event]:
+        if isinstance(self._events, LazyEvents):
+            return self._events.at(rows)
+        return [*map(self._events.__getitem__, rows.tolist())]
+
+    @cached_property
+    def by_shape(self) -> _Groups:
+        shape, shapes = self._columns.shape, len(self._columns.shapes)
+        of_completion = np.where(self._completion == NONE, shapes, shape[self._completion])
+        return self._grouped(shape[self._invoke].astype(np.int64) * (shapes + 1) + of_completion)
+
+    @cached_property
+    def by_request(self) -> _Groups:
+        columns, invoke = self._columns, self._invoke
+        parts = columns.key[invoke], columns.f[invoke], columns.read[invoke]
+        return self._grouped(np.ravel_multi_index(parts, (len(columns.keys), len(columns.fs), len(columns.reads))))
+
+    def _grouped(self, labels: Column) -> _Groups:
+        """Groups operations by labels, from 0 up. A transaction's meaning is in its steps: it is alone."""
+        transactions = np.flatnonzero(np.isin(self._columns.f[self._invoke], self._columns.fs.known(["txn"])))
+        labels[transactions] = transactions - len(labels)
+        return _Groups.of(labels)
+
+    def called(self, positions: Column) -> Column:
+        return self._columns.time[self._invoke[positions]]
+
+    def done(self, positions: Column) -> Column:
+        ended = self._completion[positions]
+        return self._columns.time[np.where(ended == NONE, self._invoke[positions], ended)]
 
     def irregular(self, positions: Column, query: Mask, cas: Mask, txn: Mask) -> Mask:
         values, invoke, completion = self._columns.values, self._invoke[positions], self._completion[positions]
@@ -303,13 +417,6 @@ class _Events:
         names = self._columns.processes.all()
         return list(map(names.__getitem__, self._columns.process[self._invoke[positions]].tolist()))
 
-    def durations_ns(self, positions: Column) -> Column:
-        return self._columns.time[self._completion[positions]] - self._columns.time[self._invoke[positions]]
-
-    def reads(self, positions: Column, names: Interner) -> Column:
-        own = names.numbers(self._columns.reads.all())
-        return own[self._columns.read[self._invoke[positions]]]
-
 
 def _integers(values: Values, rows: Column) -> tuple[Column, Column]:
     first = values.first[rows]
@@ -324,9 +431,16 @@ class _Objects:
     def __init__(self, operations: Sequence[Operation]) -> None:
         self._operations = operations
         self.operation: Callable[[int], Operation] = operations.__getitem__
+        self.by_shape = self.by_request = _Groups(np.arange(len(operations)), np.arange(len(operations)))
 
-    def operations(self, positions: Column) -> Iterator[Operation]:
-        return map(self.operation, positions.tolist())
+    def operations(self, positions: Column) -> list[Operation]:
+        return [*map(self.operation, positions.tolist())]
+
+    def called(self, positions: Column) -> Column:
+        return np.array([op.invoke.time for op in self.operations(positions)], np.int64)
+
+    def done(self, positions: Column) -> Column:
+        return np.array([op.done_ns for op in self.operations(positions)], np.int64)
 
     def values(self, positions: Column, ok: Mask, read: Mask) -> list[Any]:
         return [self._operations[at].value for at in positions.tolist()]
@@ -348,14 +462,6 @@ class _Objects:
 
     def processes(self, positions: Column) -> list[int]:
         return [self._operations[at].process for at in positions.tolist()]
-
-    def durations_ns(self, positions: Column) -> Column:
-        pairs = ((each.invoke, each.completion) for each in self.operations(positions))
-        durations = (ended.time - began.time for began, ended in pairs if ended is not None)
-        return np.fromiter(durations, np.int64, len(positions))
-
-    def reads(self, positions: Column, names: Interner) -> Column:
-        return names.numbers(each.invoke.read for each in self.operations(positions))
 
 
 _Source = _Events | _Objects

@@ -65,10 +65,16 @@ class Certified(Result, kw_only=True, dict=True):
     """
 
     @property
+    def valid_keys(self) -> Mapping[str | None, KeyOutcome]:
+        found: Mapping[str | None, KeyOutcome] = self.__dict__.get("_valid", {})
+        return found
+
+    @property
     def witnesses(self) -> Mapping[str | None, Sequence[int]]:
         """Maps each valid key to its invocation indexes in linearization order."""
-        found: Mapping[str | None, KeyOutcome] = self.__dict__.get("_valid", {})
-        return {key: witness for key, key_result in found.items() if (witness := key_result.witness) is not None}
+        return {
+            key: witness for key, key_result in self.valid_keys.items() if (witness := key_result.witness) is not None
+        }
 
 
 def by_key(operations: Sequence[Operation]) -> Mapping[str | None, Sequence[Operation]]:

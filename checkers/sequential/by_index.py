@@ -30,6 +30,10 @@ from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.formatting.operation_text import with_key
 from raftstorm.checkers.history import READS, Operation
+from raftstorm.checkers.operations.selection import (
+    select,
+    successful,
+)
 from raftstorm.checkers.sequential.explain import false_mismatches
 from raftstorm.checkers.sequential.steps import INITIAL, Step, steps
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
@@ -84,8 +88,8 @@ def find_index_anomalies(operations: Sequence[Operation], *, replay: bool) -> li
 
 def _skip_if_unindexed(name: str, recording: Recording) -> Result | None:
     """Returns the result of a skipped check if some response has no log index, and otherwise None."""
-    completed = [op for op in recording.history.operations if op.outcome is EventType.OK]
-    unindexed = sum(op.log_index is None for op in completed)
+    completed = successful(recording.history.operations)
+    unindexed = len(select(completed, lambda op: op.log_index is None))
     if not unindexed:
         return None
     nothing = f"nothing was replayed: {unindexed:,} of {len(completed):,} responses report no log index"

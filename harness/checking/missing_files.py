@@ -11,6 +11,9 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Final
 
 from raftstorm.checkers.checker import Recording
+from raftstorm.checkers.operations.selection import (
+    select,
+)
 from raftstorm.checkers.units import NS
 from raftstorm.checkers.verdict import Result, Verdict
 from raftstorm.harness.errors import BadInput
@@ -103,7 +106,7 @@ def _truncated_history(metadata: RunInfo, recording: Recording) -> Iterator[str]
     if not any(event.time >= healing.begin for event in history.nemesis):
         last_s = history.events[-1].time / NS if history.events else 0.0
         yield f"{HISTORY} ends at {last_s:.3f} s of {metadata.run_seconds or 0.0:.3f} s"
-    elif any(operation.completion is None for operation in history.operations):
+    elif select(history.operations, lambda op: op.completion is None):
         yield f"{HISTORY} ends before the last operations completed"
 
 

@@ -16,9 +16,9 @@ The check has three steps:
 
 from __future__ import annotations
 
-from collections import deque
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
+from math import inf
 from typing import Any, Final, NamedTuple
 
 import msgspec
@@ -33,7 +33,11 @@ from raftstorm.checkers.events import FINAL_RESTART, Event
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.history import History
 from raftstorm.checkers.liveness.final_recovery import track_silences
+from raftstorm.checkers.operations.selection import (
+    select,
+)
 from raftstorm.checkers.promises import ACCEPTED_WORK, REPLICATION
+from raftstorm.checkers.replica_agreement import is_final
 from raftstorm.checkers.units import NS
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 from raftstorm.harness.driver.coordinator import FINAL_READS
@@ -85,7 +89,7 @@ class ProgressCheck:
         _, self._main_end_ns = self.run.main
         notable_s = min(NOTABLE_PAUSE_S, terms.work_limit_s or NOTABLE_PAUSE_S)
         self._backlog = Backlog(min_pause_s=max(notable_s, terms.min_pause_s))
-        has_eventual_reads = any(event.final or event.read == "eventual" for event in history.events)
+        has_eventual_reads = bool(select(history.operations, lambda op: is_final(op) or op.invoke.read == "eventual"))
         may_have_work = terms.work_limit_s is not None or has_eventual_reads
         self._final_reads = _replay(history, self.run, self._backlog) if may_have_work else []
         self._work_limit_s = terms.work_limit_s or terms.limit_s
@@ -162,17 +166,21 @@ class ProgressCheck:
             return
         history = self.recording.history
         reporting = {poll["node"] for poll in polls if _position(poll) or REPLICA in poll}
-        events = deque(history.events if reporting else history.nemesis)
+        can_compare = reporting and len({poll["node"] for poll in polls}) > 1  # otherwise the requests do not matter
+        events = history.stream() if can_compare else iter(history.nemesis)
+        event = next(events, None)
         for poll in _as_observed(polls, history):
-            while events and events[0].time <= poll["time"]:
-                lag.observe(events.popleft())
+            while event is not None and event.time <= poll["time"]:
+                lag.observe(event)
+                event = next(events, None)
             position = _position(poll)
             role = poll.get("role")
             if len(own := listing(poll.get(REPLICA))) == 2:
                 role, position = own[0], whole(own[1])
             lag.observe_poll(poll["node"], poll["time"], role, position)
-        for event in events:  # a fault after the last poll outdates what the polls have shown
+        while event is not None:  # a fault after the last poll outdates what the polls have shown
             lag.observe(event)
+            event = next(events, None)
         for pause in lag.stalls.values():
             yield _anomaly(pause, f"{describe_pause(pause, self.evidence)} (the limit is {self._replica_limit_s:g} s)")
 
@@ -231,7 +239,8 @@ class ProgressCheck:
 
 def _as_observed(polls: Sequence[Mapping[str, Any]], history: History) -> list[Mapping[str, Any]]:
     """Repeats the last idle polls, as the run does. It would otherwise stop waiting before the check sees a stall."""
-    idle = [poll for poll in polls if history.events and poll["time"] < history.events[0].time]
+    begin_ns = history.events[0].time if history.events else -inf
+    idle = [poll for poll in polls if poll["time"] < begin_ns]
     return [*idle, *{poll["node"]: poll for poll in idle}.values(), *polls[len(idle) :]]
 
 

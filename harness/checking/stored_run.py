@@ -42,10 +42,14 @@ from raftstorm.checkers.liveness.final_recovery import (
     check_final_recovery,
     without_endless_recoveries,
 )
+from raftstorm.checkers.operations.selection import (
+    select,
+    select_by_request,
+)
 from raftstorm.checkers.promises import CONVERGENCE, DURABILITY, NO_CRASHES, RAFT_INVARIANTS, is_promised, own_promise
 from raftstorm.checkers.raft.polled_invariants import PolledInvariants
 from raftstorm.checkers.raft.scenario_log import Ending, Play, ScenarioLog, check_plays, judged
-from raftstorm.checkers.replica_agreement import ReplicaAgreement, check_replica_reads
+from raftstorm.checkers.replica_agreement import ReplicaAgreement, check_replica_reads, is_final
 from raftstorm.checkers.servers.assertions import check_assertions
 from raftstorm.checkers.servers.server_exits import NAME as EXITS
 from raftstorm.checkers.servers.server_exits import ServerExit, check_exits, exit_advice
@@ -270,8 +274,7 @@ def _check_durability(
     declared, is_required = traits(experiment.select_system()), not terms or DURABILITY not in terms.withdrawn
     for workload in (plugins.load("workload", name) for name in experiment.workload):
         check = Durability(workload.checkers(experiment.workload_options(declared)), stored.convergence_s)
-        for op in filter(workload.owns, history.operations):
-            check.observe(op, is_after_crash=op.invoked > restart)
+        check.observe_all(select_by_request(history.operations, workload.owns), restart)
         promise, doubts = own_promise(workload.name), check.result()
         if is_required:
             yield from _after_restart(workload.name, doubts, check, stored)
@@ -552,7 +555,7 @@ def run_checkers(
         *(each for each in plugins.contributed(system, "checker") if each.name not in experiment.checker),
         *own_checkers(experiment),
     ]
-    if any(event.final for event in recording.history.events):
+    if select(recording.history.operations, is_final):
         common.insert(0, ReplicaAgreement(limit_s=convergence_s or traits(system).convergence_timeout_s))
     if experiment.fault_kinds:
         common.insert(0, FaultCoverage())

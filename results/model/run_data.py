@@ -158,6 +158,8 @@ def from_history(verdict: Mapping[str, Any], history: History) -> RunData:
 
 
 def _with_sorted_sets(model: RunModel) -> RunModel:
+    if not model.set_keys:
+        return model
     return replace(
         model, operations=[with_sorted_set(op) if op.key in model.set_keys else op for op in model.operations]
     )

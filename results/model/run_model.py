@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from bisect import bisect_left
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence, Set
 from dataclasses import dataclass, field, replace
@@ -26,6 +25,12 @@ from raftstorm.checkers.cluster.period_index import PeriodIndex
 from raftstorm.checkers.cluster.replication_groups import groups_of_operation, key_groups
 from raftstorm.checkers.events import FINAL_RESTART, Event, EventType
 from raftstorm.checkers.history import History, Operation
+from raftstorm.checkers.operations.per_key import by_key
+from raftstorm.checkers.operations.selection import (
+    last_of_each_key,
+    position_of_index,
+    select,
+)
 from raftstorm.results.model.fault_intervals import Fault
 from raftstorm.results.model.isolation import Isolation, find_isolation
 from raftstorm.results.model.logs.clocks import Clock, node_clock
@@ -86,7 +91,7 @@ class RunModel:
 
     def _operation_at(self, index: int) -> Operation | None:
         """Most indexes are those of invocations, which need no table of all events."""
-        position = bisect_left(self.operations, index, key=attrgetter("invoked"))
+        position = position_of_index(self.operations, index)
         if position < len(self.operations) and self.operations[position].invoked == index:
             return self.operations[position]
         return self._by_index.get(index)
@@ -98,19 +103,16 @@ class RunModel:
 
     @cached_property
     def _by_key(self) -> Mapping[str | None, Sequence[Operation]]:
-        found: dict[str | None, list[Operation]] = {}
-        for operation in self.operations:
-            found.setdefault(operation.key, []).append(operation)
-        return found
+        return by_key(self.operations)
 
     def on_key(self, key: str | None) -> Sequence[Operation]:
         """Returns the operations on a key in invocation order."""
-        return self._by_key.get(key, ())
+        return list(self._by_key.get(key, ()))
 
     @cached_property
     def set_keys(self) -> Set[str | None]:
         """The keys that have `add` operations."""
-        return {operation.key for operation in self.operations if operation.f == "add"}
+        return {operation.key for operation in last_of_each_key(select(self.operations, lambda op: op.f == "add"))}
 
     @cached_property
     def exits(self) -> Sequence[Mapping[str, Any]]:

@@ -35,6 +35,7 @@ import msgspec
 from raftstorm.checkers.servers.assertions import Output
 from raftstorm.results.storage.comments import remove_unless_commented
 from raftstorm.results.storage.errors import StoreError, TooNew
+from raftstorm.results.storage.file_bytes import FileBytes
 from raftstorm.results.storage.format_versions import unsupported_format
 from raftstorm.results.storage.masking import mask
 from raftstorm.results.storage.migration.runs import FORMAT, OtherFiles, Writer, migrate_run
@@ -171,13 +172,12 @@ class RunFolder:
 
     def history(self) -> History:
         """Reads the run's history. Raises StoreError if it is missing, and HistoryError if it is malformed."""
-        from raftstorm.checkers.history import read_whole  # most commands need neither
+        from raftstorm.checkers.history import decode_stored  # most commands need neither
         from raftstorm.results.storage.migration.events import migrate_history
 
         self.require_one_history()
         try:
-            with self.history_path.open("rb") as file:
-                return migrate_history(read_whole(file), self._writer())
+            return migrate_history(decode_stored(FileBytes(self.history_path)), self._writer())
         except OSError as error:
             raise StoreError(f"{self.history_path} cannot be read: {error.strerror}.") from error
 

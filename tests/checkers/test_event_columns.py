@@ -12,8 +12,9 @@ import pytest
 from raftstorm.checkers.coverage.stats import counts, latencies
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.history import LARGE_BYTES, History, HistoryError, decode, encode, pair
-from raftstorm.checkers.operations import event_columns
-from raftstorm.checkers.operations.event_columns import EventColumns, LazyEvents
+from raftstorm.checkers.operations import lazy_events
+from raftstorm.checkers.operations.event_columns import EventColumns
+from raftstorm.checkers.operations.lazy_events import LazyEvents
 from raftstorm.checkers.operations.operation import is_irregular
 from raftstorm.checkers.operations.operation_columns import Operations
 from tests.checkers.test_operation_columns import events
@@ -69,7 +70,7 @@ def same_columns(found: EventColumns, expected: EventColumns) -> None:
 
 @pytest.mark.parametrize("seed", range(20))
 def test_columns_of_lines_are_those_of_their_events(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(event_columns, "CHUNK_BYTES", 1000)
+    monkeypatch.setattr(lazy_events, "CHUNK_BYTES", 1000)
     rng = random.Random(seed)
     expected = [line(rng, index) for index in range(rng.randrange(1, 200))]
     data = b"".join(map(encode, expected))[:-1]

@@ -9,7 +9,6 @@ from __future__ import annotations
 import base64
 import hashlib
 import re
-from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import cache
@@ -24,6 +23,7 @@ from raftstorm.checkers.checker import Recording
 from raftstorm.checkers.events import LOAD, NOTE, EventType
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.history import History
+from raftstorm.checkers.operations import selection
 from raftstorm.checkers.raft.catalog import invariant_title
 from raftstorm.checkers.raft.scenario_log import tally
 from raftstorm.results.analysis.cause.verdict_json import address
@@ -259,7 +259,7 @@ def _availability(details: Availability, context: DiagramContext) -> dict[str, A
 def _facts(data: RunData) -> list[tuple[str, str]]:
     """Returns the key figures of the run, counted from the history."""
     model, verdict = data.model, data.result
-    outcomes = Counter(operation.outcome for operation in model.operations)
+    outcomes = selection.tally(model.operations, lambda op: op.outcome)
     facts = [
         (f"{outcomes.total():,}", "operation" if outcomes.total() == 1 else "operations"),
         (f"{outcomes[EventType.OK]:,}", "ok"),

@@ -54,7 +54,7 @@ def compare(rng: random.Random, shape: dict[str, Any]) -> None:
     history, restarts = with_nodes(random_history(rng, **shape), rng)
     expected = BruteForce(history, restarts).holds()
     graded = grade(history, "stale", None, restarts, Budget())
-    doubtful = graded.reads_from is not None and graded.reads_from.ambiguous
+    doubtful = graded.sources is not None and graded.sources.reads_from.ambiguous
     for level, holds in expected.items():
         finding = graded.findings[level]
         if finding.holds is None:
@@ -94,11 +94,15 @@ def test_counterexamples_are_true_and_minimal(shape: dict[str, Any], rng: random
     graded = grade(history, "stale", None, restarts, Budget())
     for level in (*SESSION_GUARANTEES, Level.CAUSAL, Level.SEQUENTIAL):
         for anomaly in graded.findings[level].anomalies:
-            if anomaly.kind.startswith("not-") and graded.reads_from is not None and not graded.reads_from.ambiguous:
+            if (
+                anomaly.kind.startswith("not-")
+                and graded.sources is not None
+                and not graded.sources.reads_from.ambiguous
+            ):
                 assert not BruteForce(only(history, anomaly.operations), restarts).holds()[level]
                 broken = Level(anomaly.kind.removeprefix("not-").replace("-", " "))
                 if broken in (*SESSION_GUARANTEES, Level.CAUSAL):
-                    _is_minimal(graded.reads_from, broken, anomaly.operations)
+                    _is_minimal(graded.sources.reads_from, broken, anomaly.operations)
 
 
 def _is_minimal(record: ReadsFrom, level: Level, invocations: Sequence[int]) -> None:

@@ -17,7 +17,8 @@ from raftstorm.checkers.linearizability.actions import actions
 from raftstorm.checkers.linearizability.column_actions import IntegerCodes, action_columns
 from raftstorm.checkers.linearizability.register import SEARCH, check_long, check_short
 from raftstorm.checkers.operations.canonical_json import canonical
-from raftstorm.checkers.operations.event_columns import NULL, Interner, LazyEvents
+from raftstorm.checkers.operations.event_columns import NULL, Interner
+from raftstorm.checkers.operations.lazy_events import LazyEvents
 from raftstorm.checkers.operations.operation_columns import NONE, NonIntegerValue, Operations
 from tests.checkers.linearizability.histories import Shape, Simulation
 from tests.checkers.linearizability.test_agreement import as_actions

@@ -15,7 +15,7 @@ from raftstorm.checkers.events import Event
 from raftstorm.checkers.history import History, Operation, encode, pair
 from raftstorm.checkers.linearizability import Linearizability, many_keys
 from raftstorm.checkers.linearizability.register import check_short
-from raftstorm.checkers.operations.event_columns import LazyEvents
+from raftstorm.checkers.operations.lazy_events import LazyEvents
 from raftstorm.checkers.operations.operation_columns import Operations
 from raftstorm.checkers.operations.per_key import by_key, merge_key_results
 from tests.checkers.linearizability.histories import Shape, Simulation

@@ -13,7 +13,7 @@ from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.history import History, Operation, encode, pair
 from raftstorm.checkers.linearizability import Linearizability, NotARegister
 from raftstorm.checkers.linearizability.versioned_values import without_versions
-from raftstorm.checkers.operations.event_columns import LazyEvents
+from raftstorm.checkers.operations.lazy_events import LazyEvents
 from raftstorm.checkers.operations.operation_columns import Operations
 from raftstorm.checkers.verdict import Verdict
 from tests.checkers.linearizability.histories import Shape, Simulation

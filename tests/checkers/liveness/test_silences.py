@@ -44,7 +44,8 @@ def test_invariants(seed):
     required, sent_ns = None, {}
     for event in random_events(seed):
         failed = {service: silences._silence(service).until_ns for service in silences._failed_requests}
-        served, effective, overdue = dict(silences._served_ns), dict(silences.effective_ns), [*silences.was_overdue]
+        served = {service: answers.served_ns for service, answers in silences._answers.items()}
+        effective, overdue = dict(silences.effective_ns), [*silences.was_overdue]
         learned = silences._worked, silences._must_take_effect, silences._failed_under_load
         if event.process == NEMESIS:
             required = required or deepcopy(learned)
@@ -65,7 +66,8 @@ def test_invariants(seed):
             assert each.since_ns <= each.until_ns
             if each.length_s and each.until_ns != failed.get(service):
                 assert (event.type is not EventType.OK, each.until_ns) == (True, sent_ns[event.process])
-        assert all(silences._served_ns[service] >= time_ns for service, time_ns in served.items())
+        assert all(silences.has_served(service, time_ns) for service, time_ns in served.items())
+        assert {service for service, answers in silences._answers.items() if answers.is_silent} == now.keys()
         assert all(silences.effective_ns[kind] >= time_ns for kind, time_ns in effective.items())
         assert [*silences.was_overdue][: len(overdue)] == overdue
     assert bool(silences.was_overdue) or seed % 2
@@ -76,6 +78,6 @@ def test_columns_agree_with_the_operations():
     table = ServiceColumns(operations)
     assert list(table.take(table.served)) == [*filter(is_served, operations)]
     assert list(table.take(table.writes)) == [*filter(is_write, operations)]
-    assert table.served_writes() == served_writes(operations)
+    assert list(table.served_writes()) == served_writes(operations)
     assert list(table.take(table.by_node()["n1"])) == [op for op in operations if op.node == "n1"]
     assert (table[-1], list(table[2:4])) == (operations[-1], list(operations[2:4]))

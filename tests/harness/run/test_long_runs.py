@@ -2,7 +2,6 @@
 
 import asyncio
 import cProfile
-import io
 import sys
 import time
 from collections import Counter
@@ -14,15 +13,15 @@ import pytest
 from benchmarks.generated_run import generate
 from benchmarks.long_run import observe
 from raftstorm.checkers import history
+from raftstorm.checkers.checker import CHECK_TIME_LIMIT_S
 from raftstorm.checkers.cluster.period_index import PeriodIndex
-from raftstorm.checkers.history import HistoryError, decode, read_whole
+from raftstorm.checkers.history import HistoryError, decode, decode_stored
 from raftstorm.checkers.liveness.availability import Availability
 from raftstorm.harness import serve
 from raftstorm.harness.checking.stored_run import check_run
 from raftstorm.harness.checking.time_budgets import budgets
 from raftstorm.harness.driver.load.workload_mix import WorkloadMix
 from raftstorm.harness.errors import BadInput, CannotRun
-from raftstorm.harness.options.experiment import CHECK_TIME_LIMIT_S
 from raftstorm.harness.plugins import generator as gen
 from raftstorm.harness.plugins.system import traits
 from raftstorm.harness.progress import PlainDisplay, Progress
@@ -34,6 +33,7 @@ from raftstorm.harness.run.real.exit_watcher import _Faults
 from raftstorm.harness.run.real.recording import LONG_RUN_S
 from raftstorm.harness.world.load_meter import LoadMeter
 from raftstorm.harness.world.real import RealWorld
+from raftstorm.results.storage.file_bytes import FileBytes
 from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.views.report import excerpt
 
@@ -67,6 +67,18 @@ def test_no_function_is_called_more_often_for_each_operation_of_a_longer_run(tmp
     assert {name: (short[name], calls) for name, calls in long.items() if calls > 5.5 * short[name] + 300} == {}
 
 
+def test_a_check_in_columns_agrees_with_one_of_every_operation(tmp_path, monkeypatch):
+    folder = generate(tmp_path, 16, rate=40, stale_after_s=8)
+    monkeypatch.setattr(time, "monotonic", lambda: 0.0)  # the verdict records how long each checker took
+    found = []
+    for long, streamed_bytes in [(10**6, 10**9), (2, 1)]:
+        monkeypatch.setattr(history, "LONG", long)
+        monkeypatch.setattr(history, "STREAMED_BYTES", streamed_bytes)
+        found.append((check_run(folder), folder.report_path.read_text()))
+    assert found[0] == found[1]
+    assert found[0][0]["verdict"] == "invalid"
+
+
 def test_the_final_heal_does_not_review_the_exits_of_healed_faults(tmp_path):
     faults, nemesis = _Faults(), generate(tmp_path, 8, rate=20).history().nemesis
     *_, at_request, at_result = map(faults.add, nemesis)
@@ -86,13 +98,23 @@ def test_the_period_index_agrees_with_a_scan():
         assert [*PeriodIndex(periods, tuple).overlapping(begin, end)] == expected
 
 
-def test_reading_a_whole_history_shares_strings_and_agrees_with_decode(tmp_path):
-    data = generate(tmp_path, 8, rate=20).history_path.read_bytes()
-    for variant in (data, data[:-1], data[:-9], b"\n" + data, b"\xef\xbb\xbf" + data, b""):
-        assert read_whole(io.BytesIO(variant)) == decode(variant)
+def test_a_history_that_stays_in_its_file_agrees_with_decode(tmp_path, monkeypatch):
+    monkeypatch.setattr("raftstorm.checkers.history.STREAMED_BYTES", 1)
+    monkeypatch.setattr("raftstorm.checkers.operations.lazy_events.CHUNK_BYTES", 1000)
+    path = generate(tmp_path, 8, rate=20).history_path
+    data = path.read_bytes()
+    for variant in (data, data[:-1], data[:-9], b"\n" + data, b"\xef\xbb\xbf" + data, b"", b"\n", data[:9]):
+        path.write_bytes(variant)
+        assert [*decode_stored(FileBytes(path)).stream()] == decode(variant).events
+        assert decode_stored(FileBytes(path)) == decode(variant)
+    path.write_bytes(data + data)
     with pytest.raises(HistoryError, match="index 0 should be"):
-        read_whole(io.BytesIO(data + data))
-    keys = [event.key for event in read_whole(io.BytesIO(data)).events]
+        decode_stored(FileBytes(path))
+
+    path.write_bytes(data)
+    history = decode_stored(FileBytes(path))
+    path.unlink()
+    keys = [event.key for event in history.events]
     assert len({*map(id, keys)}) == len({*keys})
 
 
