@@ -16,6 +16,7 @@ import msgspec
 
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.history import PENDING, READS, History, Operation
+from raftstorm.checkers.linearizability.explain import is_self_contained
 from raftstorm.checkers.operations.timestamp_order import verdict_of
 from raftstorm.checkers.verdict import Result, Verdict
 
@@ -42,7 +43,10 @@ def check_both_meanings(history: History, initial: Any, check: Callable[[History
         if verdict_of(results) is not Verdict.INVALID:
             results[0].details["remark"] = "Reads of nil before a key's first write count as reads of --initial."
             return results
-    read = _blamed(results, reads) or reads[0]
+    blamed = _blamed(results, reads)
+    if blamed is None and all(is_self_contained(each) for result in results for each in result.anomalies):
+        return results  # they hold whatever those reads mean
+    read = blamed or reads[0]
     lenient = check(replace(_without(history, reads), ambiguous_nil=False))
     if verdict_of(lenient) is not Verdict.INVALID:
         lenient[0].verdict = Verdict.UNKNOWN

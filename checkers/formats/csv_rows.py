@@ -45,7 +45,7 @@ class Layout(NamedTuple):
 def find_header(text: str, given: FieldMap) -> Layout | None:
     """Finds a row with at least three names that are recognized or mapped."""
     for at, line in enumerate(text[: 1 << 16].split("\n")[:MAX_TITLE_LINES]):
-        for delimiter in DELIMITERS:
+        for delimiter in (each for each in DELIMITERS if line.count(each) >= 2):
             names = [name.strip('" \r') for name in line.split(delimiter)]
             known = {role_of(name) or name for name in names if role_of(name) or name in given.fields.values()}
             if len(known) >= 3 and not any(map(_NUMBER.fullmatch, names)):

@@ -51,7 +51,8 @@ def log_events(data: bytes) -> list[tuple[int, dict[str, Any]]]:
     for number in range(found[0][0], found[-1][0]):
         if "Running test" in lines[number] and "jepsen.core" in lines[number]:
             raise HistoryError(number + 1, "a second test starts here: check each test's part of the log separately")
-    events = [(number, _event(number, rest)) for number, rest in found]
+    values: dict[str, Any] = {}
+    events = [(number, _event(number, rest, values)) for number, rest in found]
     if found[-1][0] == len(lines) and not _COMPLETE.search(found[-1][1]):
         raise HistoryError(len(lines), "the last line may be truncated: add a newline if it is complete")
     return events
@@ -87,13 +88,18 @@ def _history_txt_events(lines: list[str]) -> Iterator[tuple[int, str]]:
             raise HistoryError(number, f"{short_repr(line)} is not '{LINE_FORMAT}'")
 
 
-def _event(number: int, rest: str) -> dict[str, Any]:
+def _event(number: int, rest: str, values: dict[str, Any]) -> dict[str, Any]:
+    """`values` has the value of each text so far. A log repeats them, and parsing one costs more than the rest."""
     match = _REST.fullmatch(rest)
     if match is None:
         raise HistoryError(number, f"{short_repr(rest)} is not '{LINE_FORMAT}'")
     process, type_, f, value, error = match.groups()
-    if process != ":nemesis":  # the value of an info repeats the argument, or is the error in old logs
-        value, error = (None, error or value.removeprefix(":")) if type_ == "info" else (_value(number, value), error)
+    if process != ":nemesis" and type_ == "info":  # its value repeats the argument, or is the error in old logs
+        value, error = None, error or value.removeprefix(":")
+    elif process != ":nemesis":
+        if value not in values:
+            values[value] = _value(number, value)
+        value = values[value]
     return {
         "process": NEMESIS if process == ":nemesis" else int(process),
         "type": type_,

@@ -16,6 +16,7 @@ from __future__ import annotations
 
 from collections.abc import Hashable, Iterable, Sequence
 from enum import IntEnum
+from operator import attrgetter
 from typing import Final
 
 import msgspec
@@ -48,6 +49,9 @@ WRITE: Final = Kind.WRITE
 CAS: Final = Kind.CAS
 APPEND: Final = Kind.APPEND
 IMPOSSIBLE: Final = Kind.IMPOSSIBLE
+_OBSERVING: Final = (READ, CAS)
+_KIND, _INVOKED = attrgetter("kind"), attrgetter("invoked")
+_OK, _FAIL = EventType.OK, EventType.FAIL  # looking up a member for each operation is slow
 
 
 class Action(msgspec.Struct, frozen=True, gc=False):
@@ -70,16 +74,15 @@ class NotARegister(ModelMismatch):
 
 def actions(operations: Iterable[Operation]) -> list[Action]:
     """Converts one key's operations to actions, dropping those that impose no constraint. Raises NotARegister."""
-    found = (action(operation) for operation in operations)
-    return [each for each in found if each is not None]
+    return [each for each in map(action, operations) if each is not None]
 
 
 def action(operation: Operation) -> Action | None:
     """Converts one operation to an action, or returns None if it imposes no constraint."""
     outcome = operation.outcome
-    if outcome is EventType.FAIL:
+    if outcome is _FAIL:
         return None
-    certain = outcome is EventType.OK
+    certain = outcome is _OK
     f = operation.f
     if f in READS:
         return _make(operation, READ, operation.value) if certain else None
@@ -93,7 +96,7 @@ def action(operation: Operation) -> Action | None:
 
 
 def _make(operation: Operation, kind: Kind, value: object, expected: Value = None) -> Action:
-    certain = operation.outcome is EventType.OK
+    certain = operation.outcome is _OK
     returned = operation.returned if certain else PENDING
     return Action(kind, canonical(value), expected, certain, operation.invoked, returned)
 
@@ -103,7 +106,7 @@ def _cas(operation: Operation) -> Action | None:
     if not isinstance(pair, list | tuple) or len(pair) != 2:
         raise NotARegister(operation.invoked, f"a cas needs [expected, new], not {pair!r}")
     expected, new = canonical(pair[0]), canonical(pair[1])
-    certain = operation.outcome is EventType.OK
+    certain = operation.outcome is _OK
     if certain and not operation.matched:
         assert operation.completion is not None
         actual = operation.completion.actual
@@ -115,23 +118,33 @@ def _cas(operation: Operation) -> Action | None:
 
 def drop_unobserved(actions: Sequence[Action]) -> list[Action]:
     """Drops indeterminate writes whose values are never observed. With appends, every value matters."""
-    if any(action.kind == APPEND for action in actions):
+    if has_appends(actions):
         return list(actions)
+    kept: list[Action] = []
     unknown: dict[Value, list[Action]] = {}
     for action in actions:
-        if not action.certain:
+        if action.certain:
+            kept.append(action)
+        else:
             unknown.setdefault(action.value, []).append(action)
-    todo = [need for action in actions if action.certain for need in required_values(action)]
-    kept: list[Action] = []
-    while todo:
-        found = unknown.pop(todo.pop(), ())
-        kept += found
-        todo += [need for action in found for need in required_values(action)]
-    return sorted([*(a for a in actions if a.certain), *kept], key=lambda action: action.invoked)
+    todo = all_required_values(kept) if unknown else []
+    while todo and unknown:
+        if found := unknown.pop(todo.pop(), None):
+            kept += found
+            todo += all_required_values(found)
+    kept.sort(key=_INVOKED)
+    return kept
 
 
-def required_values(action: Action) -> tuple[Value, ...]:
+def has_appends(actions: Iterable[Action]) -> bool:
+    return APPEND in map(_KIND, actions)
+
+
+def all_required_values(actions: Iterable[Action]) -> list[Value]:
+    """Returns the value that the register must hold for each action that needs one."""
+    return [action.value if action.kind == READ else action.expected for action in actions if action.kind in _OBSERVING]
+
+
+def required_values(action: Action) -> Sequence[Value]:
     """Returns the value that the register must hold for the action, if any."""
-    if action.kind == READ:
-        return (action.value,)
-    return (action.expected,) if action.kind == CAS else ()
+    return all_required_values((action,))

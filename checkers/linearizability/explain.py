@@ -28,7 +28,17 @@ from raftstorm.checkers.counterexample import MAX_DESCRIBED, Case, Description, 
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.formatting import operation_text as fmt
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.linearizability.actions import APPEND, CAS, IMPOSSIBLE, READ, Action, Value, required_values
+from raftstorm.checkers.linearizability.actions import (
+    APPEND,
+    CAS,
+    IMPOSSIBLE,
+    READ,
+    Action,
+    Value,
+    all_required_values,
+    has_appends,
+    required_values,
+)
 from raftstorm.checkers.linearizability.live_values import UNOBSERVED
 from raftstorm.checkers.linearizability.prefix_states import PrefixStates
 from raftstorm.checkers.linearizability.shrink import Counterexample
@@ -46,6 +56,11 @@ def explain(
     """Builds the anomaly for one key. `all_actions` holds the actions of all `operations`."""
     case = _Case(counterexample, operations, all_actions, initial)
     return case.to_anomaly(case.describe(), "possible_writes", known=case.known(), model=REGISTER, initial=initial)
+
+
+def is_self_contained(anomaly: Anomaly) -> bool:
+    """Returns True for a register's counterexample that needs no read other than those that it lists."""
+    return anomaly.details.get("model") == REGISTER and anomaly.details["known"] is None
 
 
 @dataclass(frozen=True)
@@ -150,7 +165,7 @@ class _Case(Case[Action]):
 
     @cached_property
     def _appended(self) -> bool:
-        return any(action.kind == APPEND for action in self.all_actions)
+        return has_appends(self.all_actions)
 
     def _initial_hint(self, action: Action, value: Value) -> str:
         """Suggests --initial if no operation had completed before the value was observed."""
@@ -226,12 +241,13 @@ class _Case(Case[Action]):
             return "stale-cas"
         since = [a for a in self.all_actions if a.certain and a.returned >= last.returned]
         showed_old = [a for a in since if old in required_values(a)]
-        other_values = {a.value for a in self.all_actions if a.kind != READ and a.returned < showed_old[-1].invoked} - {
-            old
-        }
-        reappeared = any(other_values & set(required_values(a)) for a in since if a.returned > showed_old[-1].returned)
-        excluded = len({self._server(a) for a in showed_old}) > 1 and not reappeared
-        return "lost-write" if excluded and self._was_replaced(old, newer) else "stale-read"
+        if len({self._server(a) for a in showed_old}) == 1:
+            return "stale-read"
+        written = {a.value for a in self.all_actions if a.kind != READ and a.returned < showed_old[-1].invoked}
+        other_values = written - {old}
+        later = [a for a in since if a.returned > showed_old[-1].returned]
+        reappeared = not other_values.isdisjoint(all_required_values(later))
+        return "lost-write" if not reappeared and self._was_replaced(old, newer) else "stale-read"
 
     def _was_replaced(self, old: Value, newer: Collection[Value]) -> bool:
         """Returns False if the writes overlapped. The value that stayed may then simply be the later one."""

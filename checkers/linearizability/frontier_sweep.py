@@ -8,9 +8,12 @@ indeterminate actions may be reused; this over-approximates, so only a blocked s
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import zip_longest
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, TypeAlias
+
+import msgspec
+from msgspec.structs import astuple
 
 from raftstorm.checkers.checker import Budget
 from raftstorm.checkers.linearizability.actions import APPEND, CAS, IMPOSSIBLE, READ, WRITE, Action, Value
@@ -31,7 +34,7 @@ Path: TypeAlias = "tuple[Path, Action, bool] | None"
 """A linked list of linearized actions, latest first. The flag marks an action hidden before the preceding WRITE."""
 
 
-class Configuration(NamedTuple):
+class Configuration(msgspec.Struct, frozen=True):
     """A state with three bit sets: linearized actions (`done`), optional writes (`free`) and used indeterminate actions
     (`spent`).
     """
@@ -109,32 +112,27 @@ class Sweep:
         if action.kind != READ:
             return self.frontier
         bit = self._open.slot[action.invoked]
-        return [self._read(each, action, bit) if each.state == action.value else each for each in self.frontier]
-
-    @staticmethod
-    def _read(current: Configuration, action: Action, bit: int) -> Configuration:
-        state, done, free, spent, path = current
-        return Configuration(state, done | bit, free, spent, (path, action, False))
+        return [_with_read(each, action, bit) if each.state == action.value else each for each in self.frontier]
 
     def _return(self, action: Action) -> list[Configuration]:
         bit = self._open.slot[action.invoked]
-        after: dict[tuple[Value, int, int, int], Configuration] = {}
+        after: list[Configuration] = []
         todo: list[Node] = []
         for each in self.frontier:
-            state, done, free, spent, path = each
-            if done & bit:
-                _keep(after, Configuration(state, done & ~bit, free, spent, path))
-            else:
-                if free & bit:
-                    _keep(after, Configuration(state, done, free & ~bit, spent, (path, action, True)))
-                todo.append((each, False))
+            if each.done & bit:
+                after.append(_released(each, bit))
+                continue
+            if each.free & bit:
+                after.append(
+                    Configuration(each.state, each.done, each.free & ~bit, each.spent, (each.path, action, True))
+                )
+            todo.append((each, False))
         if todo:
-            for each in self._explore(todo, action):
-                _keep(after, each._replace(done=each.done & ~bit))
+            after += [_released(each, bit) for each in self._explore(todo, action)]
         if after:
             self._open.remove(action)
             self._live_values.returned(action)
-        return self._narrow(list(after.values()))
+        return self._narrow(after) if len(after) > 1 else after
 
     def _explore(self, todo: list[Node], goal: Action) -> Iterator[Configuration]:
         """Yields the configurations that end by linearizing `goal`.
@@ -168,47 +166,47 @@ class Sweep:
             self._budget.spend()
         self._steps += 1
 
-    def _steps_from(self, node: Node, goal: Action) -> Iterator[Action]:
-        """Yields the candidate next actions: `goal` if it is enabled, and one action from each group of identical
+    def _steps_from(self, node: Node, goal: Action) -> list[Action]:
+        """Returns the candidate next actions: `goal` if it is enabled, and one action from each group of identical
         actions that may precede it.
         """
         current, unseen = node
-        if goal.kind == APPEND or (goal.kind == WRITE and not unseen):
-            yield goal
+        steps = [goal] if goal.kind == APPEND or (goal.kind == WRITE and not unseen) else []
         may_spend = current.spent.bit_count() < self.max_spent
         for twins in self._open.cas.get(current.state, {}).values():
-            yield from self._first(twins, current, 0, may_spend)
+            if cas := self._first(twins, current, 0, may_spend):
+                steps.append(cas)  # noqa: PERF401 (there are few, so setting up a comprehension costs more)
         for twins in self._open.appends.values():
             # Optional and mandatory appends are not interchangeable, so try one of each.
-            found = {a.invoked: a for free in (0, current.free) for a in self._first(twins, current, free, may_spend)}
-            yield from (action for action in found.values() if action is not goal)
+            found = dict.fromkeys(self._first(twins, current, free, may_spend) for free in (0, current.free))
+            steps += [action for action in found if action and action is not goal]
         if not unseen:
-            for writes in self._useful_writes(current):
-                yield from (action for action in self._first(writes, current, 0, may_spend) if action is not goal)
+            for value, twins in self._open.writes.items():
+                write = self._first(twins, current, 0, may_spend) if self._is_useful(value, current) else None
+                if write and write is not goal:
+                    steps.append(write)
+        return steps
 
-    def _useful_writes(self, current: Configuration) -> Iterator[Sequence[Action]]:
-        for value, twins in self._open.writes.items():
-            waiting = self._open.reads.get(value, 0) & ~current.done
-            if waiting or value in self._open.cas or self._open.appends:
-                yield twins
+    def _is_useful(self, written: Value, current: Configuration) -> bool:
+        waiting = self._open.reads.get(written, 0) & ~current.done
+        return bool(waiting or written in self._open.cas or self._open.appends)
 
-    def _first(self, twins: Sequence[Action], current: Configuration, free: int, may_spend: bool) -> Iterator[Action]:
-        """Yields the first of the identical actions that has not been linearized. Indeterminate ones come last."""
+    def _first(self, twins: Sequence[Action], current: Configuration, free: int, may_spend: bool) -> Action | None:
+        """Returns the first of the identical actions that has not been linearized. Indeterminate ones come last."""
         slot, done = self._open.slot, current.done | free
         for twin in twins:
             if twin.certain:
                 if not done & slot[twin.invoked]:
-                    yield twin
-                    return
+                    return twin
             elif not may_spend:
-                return
+                return None
             elif self._reuse_indeterminate or not current.spent & slot[twin.invoked]:
-                yield twin
-                return
+                return twin
+        return None
 
     def _step(self, current: Configuration, action: Action) -> Node:
         """Linearizes the action, followed by all open reads that the new state satisfies."""
-        state, done, free, spent, path = current
+        state, done, free, spent, path = astuple(current)
         bit = self._open.slot[action.invoked]
         if action.certain:
             done |= bit
@@ -220,16 +218,15 @@ class Sweep:
         state = self._live_values.normalize(append(state, action.value) if action.kind == APPEND else action.value)
         path = (path, action, False)
         waiting = self._open.reads.get(state, 0) & ~done
-        for read in self._open.reads_in(waiting):
-            path = (path, read, False)
+        if waiting:
+            for read in self._open.reads_in(waiting):
+                path = (path, read, False)
         unseen = not waiting and not (action.kind == CAS and action.certain)
         return Configuration(state, done | waiting, free, spent, path), unseen
 
     def _narrow(self, found: list[Configuration]) -> list[Configuration]:
-        """Drops dominated configurations, and truncates the rest to the maximum frontier width."""
-        if len(found) > 1:
-            found.sort(key=self._cost)
-            found = self._undominated(found)
+        """Drops repeated and dominated configurations, and truncates the rest to the maximum frontier width."""
+        found = self._undominated(sorted(_distinct(found), key=self._cost))
         if len(found) > self.width:
             self.truncated = True
             del found[self.width :]
@@ -264,8 +261,21 @@ def _covers(one: Configuration, other: Configuration, reads: int, blind: int) ->
     )
 
 
-def _keep(found: dict[tuple[Value, int, int, int], Configuration], each: Configuration) -> None:
-    found.setdefault((each.state, each.done, each.free, each.spent), each)
+def _with_read(current: Configuration, read: Action, bit: int) -> Configuration:
+    return Configuration(current.state, current.done | bit, current.free, current.spent, (current.path, read, False))
+
+
+def _released(current: Configuration, bit: int) -> Configuration:
+    """Frees the bit of an action that has returned."""
+    return Configuration(current.state, current.done & ~bit, current.free, current.spent, current.path)
+
+
+def _distinct(configurations: Sequence[Configuration]) -> Iterable[Configuration]:
+    """Keeps the first of those that differ only in their paths."""
+    found: dict[tuple[Value, int, int, int], Configuration] = {}
+    for each in configurations:
+        found.setdefault((each.state, each.done, each.free, each.spent), each)
+    return found.values()
 
 
 def unfold(path: Path) -> list[Action]:

@@ -11,7 +11,13 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import Final
 
-from raftstorm.checkers.linearizability.actions import APPEND, Action, Value, required_values
+from raftstorm.checkers.linearizability.actions import (
+    Action,
+    Value,
+    all_required_values,
+    has_appends,
+    required_values,
+)
 
 UNOBSERVED: Final = ("nobody-cares",)
 """The state that stands for all values that are never observed. It equals no canonical value."""
@@ -21,8 +27,8 @@ class LiveValues:
     """The values required by actions that have not returned."""
 
     def __init__(self, actions: Sequence[Action]) -> None:
-        self._count = Counter(value for action in actions for value in required_values(action))
-        appends = any(action.kind == APPEND for action in actions)
+        self._count = Counter(all_required_values(actions))
+        appends = has_appends(actions)
         self._strings: list[str] | None = sorted(v for v in self._count if isinstance(v, str)) if appends else None
 
     def normalize(self, state: Value) -> Value:
@@ -35,7 +41,7 @@ class LiveValues:
         for value in required_values(action):
             self._count[value] -= 1
             if not self._count[value]:
-                del self._count[value]
+                self._count.pop(value)
                 if self._strings is not None and isinstance(value, str):
                     del self._strings[bisect_left(self._strings, value)]
 

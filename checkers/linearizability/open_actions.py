@@ -4,18 +4,20 @@ from __future__ import annotations
 
 from bisect import insort
 from collections.abc import Iterable, Iterator
+from operator import attrgetter, itemgetter
 
 from raftstorm.checkers.linearizability.actions import CAS, IMPOSSIBLE, READ, WRITE, Action, Value
 
 Event = tuple[int, bool, Action]
 """(event index, is it the return, action)"""
+_ORDER = attrgetter("returned", "invoked")
 
 
 def events(actions: Iterable[Action]) -> list[Event]:
     """Returns the invocations and returns in recorded order."""
     found = [(action.invoked, False, action) for action in actions]
     found += [(action.returned, True, action) for action in actions if action.certain]
-    found.sort(key=lambda event: event[0])
+    found.sort(key=itemgetter(0))
     return found
 
 
@@ -41,10 +43,6 @@ def slots(events: Iterable[Event]) -> dict[int, int]:
     return slot
 
 
-def _order(action: Action) -> tuple[int, int]:
-    return action.returned, action.invoked
-
-
 class OpenActions:
     """The actions that are invoked and have not returned."""
 
@@ -68,7 +66,7 @@ class OpenActions:
             self.reads[action.value] = self.reads.get(action.value, 0) | bit
             self.all_reads |= bit
         elif action.kind != IMPOSSIBLE:
-            insort(self._twins(action), action, key=_order)
+            insort(self._twins(action), action, key=_ORDER)
             if action.certain and action.kind != CAS:
                 self.blind |= bit
 

@@ -11,7 +11,16 @@ from collections.abc import Iterable, Sequence
 import msgspec
 
 from raftstorm.checkers.history import PENDING
-from raftstorm.checkers.linearizability.actions import APPEND, IMPOSSIBLE, READ, WRITE, Action, Value, required_values
+from raftstorm.checkers.linearizability.actions import (
+    APPEND,
+    IMPOSSIBLE,
+    READ,
+    WRITE,
+    Action,
+    Value,
+    all_required_values,
+    required_values,
+)
 from raftstorm.checkers.linearizability.live_values import UNOBSERVED
 
 
@@ -20,7 +29,7 @@ def weaken(action: Action) -> Action | None:
     if action.kind in (READ, IMPOSSIBLE):
         return None
     kind = APPEND if action.kind == APPEND else WRITE
-    return msgspec.structs.replace(action, kind=kind, expected=None, certain=False, returned=PENDING)
+    return Action(kind, action.value, None, False, action.invoked, PENDING)
 
 
 def observing_unique_values(actions: Sequence[Action], starts: Sequence[Value]) -> list[Action]:
@@ -42,13 +51,13 @@ def suffix_from(actions: Iterable[Action], cut: int) -> list[Action]:
 
     Actions that had returned are removed, and those that were open are weakened.
     """
-    found = (a if a.invoked >= cut or not a.certain else weaken(a) for a in actions if a.returned > cut)
+    found = [a if a.invoked >= cut or not a.certain else weaken(a) for a in actions if a.returned > cut]
     return [action for action in found if action is not None]
 
 
 def possible_starts(actions: Sequence[Action]) -> Sequence[Value]:
     """Returns a finite set of initial values that covers the behaviour of every possible one."""
-    needed = dict.fromkeys(value for action in actions for value in required_values(action))
+    needed = dict.fromkeys(all_required_values(actions))
     texts = {str(action.value) for action in actions if action.kind == APPEND}
     todo = [value for value in needed if isinstance(value, str)] if texts else []
     while todo:

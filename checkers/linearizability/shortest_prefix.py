@@ -22,13 +22,11 @@ Found = TypeVar("Found")
 
 def prefix_until(actions: Sequence[Action], end: int) -> list[Action]:
     """Returns the prefix up to event `end`, in which operations still open are indeterminate."""
-    found = (_until(action, end) for action in actions)
+    found = [_until(action, end) for action in actions if action.invoked <= end]
     return [action for action in found if action is not None]
 
 
 def _until(action: Action, end: int) -> Action | None:
-    if action.invoked > end:
-        return None
     if action.returned <= end or not action.certain:
         return action
     if action.kind in (READ, IMPOSSIBLE):

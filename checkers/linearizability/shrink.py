@@ -49,7 +49,7 @@ class Counterexample(counterexample.Counterexample[Action]):
 def with_context(all_actions: Sequence[Action], core: Sequence[Action]) -> list[Action]:
     """Returns the core actions together with the relevant optional writes, in invocation order."""
     kept = {action.invoked: action for action in core}
-    found = (kept.get(action.invoked) or weaken(action) for action in all_actions)
+    found = [kept.get(action.invoked) or weaken(action) for action in all_actions]
     return drop_unobserved([action for action in found if action is not None])
 
 
@@ -137,11 +137,23 @@ def _self_contained(
     if cut is None:
         return None
     left = suffix_from(all_actions, cut)
-    late = replace(shrink(left, prefix_until(left, last.returned), from_any_state), cut=cut)
+    late = replace(_shrink_suffix(left, cut, last, from_any_state), cut=cut)
     with suppress(OutOfTime):
         if is_violation(with_context(all_actions, late.core)):
             return shrink(all_actions, late.core, is_violation)
     return late
+
+
+def _shrink_suffix(suffix: Sequence[Action], cut: int, last: Action, is_violation: ViolationTest) -> Counterexample:
+    """Shrinks the shortest invalid suffix, which ends with the return of `last`.
+
+    Most violations are a stale read, for which the two ends of that suffix suffice. They are then minimal, because from
+    any state, a single read or update is valid."""
+    ends = [action for action in suffix if action.invoked in (cut, last.invoked)]
+    with suppress(OutOfTime):
+        if len(ends) == 2 and is_violation(actions := with_context(suffix, ends)):
+            return Counterexample(ends, [action for action in actions if action not in ends], True)
+    return shrink(suffix, prefix_until(suffix, last.returned), is_violation)
 
 
 def shrink_from_states(
