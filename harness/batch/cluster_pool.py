@@ -14,8 +14,9 @@ import time
 from collections import deque
 from collections.abc import Callable, Iterator
 from concurrent.futures import CancelledError
-from contextlib import AbstractContextManager, suppress
+from contextlib import AbstractContextManager, ExitStack, suppress
 from dataclasses import dataclass, field
+from functools import cached_property
 from itertools import count
 from pathlib import Path
 from statistics import fmean
@@ -81,7 +82,7 @@ class ClusterPool(Pool[T, R]):
         self._cache = cache
         self._is_brief = is_brief
         self._open_display = open_display
-        self._directory = TemporaryDirectory(prefix="raftstorm-pool-")
+        self._cleanup = ExitStack()
         self._numbers = count()
         self._postponed: deque[T] = deque()
         self._has_had_cluster = executor.is_remote  # each of those machines builds its own images
@@ -92,7 +93,7 @@ class ClusterPool(Pool[T, R]):
         return self
 
     def __exit__(self, error_type: type[BaseException] | None, *_: object) -> None:
-        with self._directory:
+        with self._cleanup:
             try:
                 if error_type is not KeyboardInterrupt:
                     self._end_tasks(Order.ABORT if self.executor.is_remote else Order.STOP)
@@ -144,13 +145,18 @@ class ClusterPool(Pool[T, R]):
         elif self.executor.is_remote:  # it has files and an engine of its own
             function = ClusterCall(self._function, is_brief=self._is_brief)
         else:
-            mailbox = Mailbox(Path(self._directory.name), str(next(self._numbers)))
+            mailbox = Mailbox(self._mailbox_directory, str(next(self._numbers)))
             cache = None if self._cache is None else dict(self._cache)
             function = ClusterCall(self._function, mailbox, cache, self._is_brief)
         job = ClusterJob(task, self.executor.submit(function, task), mailbox=mailbox)
         self.jobs.append(job)
         self._has_had_cluster |= task.experiment.simulated
         return job
+
+    @cached_property
+    def _mailbox_directory(self) -> Path:
+        """Only worker processes need it, so a single run that is killed leaves none behind."""
+        return Path(self._cleanup.enter_context(TemporaryDirectory(prefix="raftstorm-pool-")))
 
     def _execute_here(self, task: T) -> Finished[R]:
         assert self._open_display is not None

@@ -108,7 +108,9 @@ def own_node(options: Mapping[str, Any], folder: Path) -> dict[str, Any]:
     if installed is None:
         return {}
     own = (repository_root(folder) or folder.resolve()) / installed.name
-    if own.resolve() == installed.resolve() or not any(own.glob("*.py")):
+    # A project may have a package of the same name that is no copy.
+    modules = (each.relative_to(installed) for each in installed.rglob("*.py") if each.name != "__init__.py")
+    if own.resolve() == installed.resolve() or not any((own / each).exists() for each in modules):
         return {}
     return {"node-source": os.path.relpath(own)}
 

@@ -302,9 +302,10 @@ class DockerCluster(Cluster):
             raise _exited_error(self.client, container, name)
         self._add_routes(container, spec.aliases)
         if has_bridge(network["NetworkID"]):  # a node's container is never restarted, so it keeps its address
-            for port in spec.client_ports:
+            for port in (SSH_PORT, *spec.client_ports):
                 self._direct_routes[self._host, published_port(container, port)] = network["IPAddress"], port
-        endpoint = Endpoint(name, self._host, published_port(container, SSH_PORT), (host_key,), (client_key,))
+        ssh_address = self._host, published_port(container, SSH_PORT)
+        endpoint = Endpoint(name, *self._direct_routes.get(ssh_address, ssh_address), (host_key,), (client_key,))
         self._controls[name] = SshControl(endpoint, threads=CONTROL_CHANNELS, reuse_shells=self.runs_only_own_commands)
         return Node(
             name=name,
