@@ -93,13 +93,14 @@ def _event(number: int, rest: str, values: dict[str, Any]) -> dict[str, Any]:
     match = _REST.fullmatch(rest)
     if match is None:
         raise HistoryError(number, f"{short_repr(rest)} is not '{LINE_FORMAT}'")
-    process, type_, f, value, error = match.groups()
+    process, type_, f, text, error = match.groups()
+    value: Any = text
     if process != ":nemesis" and type_ == "info":  # its value repeats the argument, or is the error in old logs
-        value, error = None, error or value.removeprefix(":")
+        value, error = None, error or text.removeprefix(":")
     elif process != ":nemesis":
-        if value not in values:
-            values[value] = _value(number, value)
-        value = values[value]
+        if text not in values:
+            values[text] = _value(number, text)
+        value = values[text]
     return {
         "process": NEMESIS if process == ":nemesis" else int(process),
         "type": type_,

@@ -145,6 +145,6 @@ def all_required_values(actions: Iterable[Action]) -> list[Value]:
     return [action.value if action.kind == READ else action.expected for action in actions if action.kind in _OBSERVING]
 
 
-def required_values(action: Action) -> Sequence[Value]:
+def required_values(action: Action) -> tuple[Value, ...]:
     """Returns the value that the register must hold for the action, if any."""
-    return all_required_values((action,))
+    return tuple(all_required_values((action,)))
