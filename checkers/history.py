@@ -130,7 +130,7 @@ class History:
     def restricted(self, is_selected: Callable[[Operation], bool]) -> History:
         """Returns the selected operations and the nemesis's events. Event indexes do not change.
 
-        `is_selected` may depend on the key, the name and the read mode of an operation, and a transaction's steps."""
+        `is_selected` may depend only on the key, the name and the read mode (see `select_by_request`)."""
         return self.with_only(select_by_request(self.operations, is_selected))
 
     def with_only(self, operations: Sequence[Operation]) -> History:

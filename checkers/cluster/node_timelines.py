@@ -174,7 +174,7 @@ SLACK_NS: Final = 300_000_000_000
 
 
 def timelines_from_traces(
-    traces: Mapping[str, Sequence[Mapping[str, Any]]], run: Mapping[str, Any], end: int
+    traces: Mapping[str, Iterable[Mapping[str, Any]]], run: Mapping[str, Any], end: int
 ) -> dict[str, NodeTimeline]:
     """Builds timelines from traces. Returns none unless all traces use the monotonic clock that run.json records."""
     base, wall_base = _integer(run.get("mono_base_ns")), _integer(run.get("wall_base_ns"))

@@ -10,10 +10,10 @@ from collections.abc import Iterator, Sequence
 from functools import cached_property
 from math import ceil, floor
 from operator import attrgetter
-from typing import Any, Final
+from typing import Any, NamedTuple
 
 import numpy as np
-from numpy.typing import ArrayLike
+from numpy.typing import ArrayLike, NDArray
 
 from raftstorm.checkers.checker import Recording, derived_once
 from raftstorm.checkers.cluster.responses import has_stored, is_plain_write, is_served, is_write
@@ -22,23 +22,56 @@ from raftstorm.checkers.operations.event_columns import Column, Mask
 from raftstorm.checkers.operations.operation import Operation, Question
 from raftstorm.checkers.operations.operation_columns import Operations
 
-_COLUMNS: Final = ("_rows", "invoked", "returned", "called", "done", "node", "served", "writes", "probes")
+
+class _Whole(NamedTuple):
+    """What all subsets of one list of operations share."""
+
+    table: Operations
+    served: Mask
+    writes: Mask
+    probes: Mask
+    node: NDArray[np.int32]
+
+    @classmethod
+    def of(cls, table: Operations, nodes: Sequence[str | None]) -> _Whole:
+        numbers = {node: number for number, node in enumerate(nodes)}
+        return cls(
+            table,
+            served=table.answers(is_served),
+            writes=table.answers(is_write),
+            probes=table.answers(attrgetter("invoke.probe")),
+            node=table.answers(lambda op: numbers[op.node], np.int32),
+        )
+
+
+def _column(name: str) -> cached_property[NDArray[Any]]:
+    """A subset copies a column on first use, since most need only a few."""
+
+    def gather(self: ServiceColumns) -> NDArray[Any]:
+        column: NDArray[Any] = attrgetter(name)(self._whole)
+        return column if self._is_whole else column[self._rows]
+
+    return cached_property(gather)
 
 
 class ServiceColumns(Sequence[Operation]):
     """`called` and `done` are times, `invoked` and `returned` are event indexes, and `node` indexes `nodes`."""
 
+    invoked = _column("table.invoked")
+    returned = _column("table.returned")
+    called = _column("table.called")
+    done = _column("table.done")
+    served = _column("served")
+    writes = _column("writes")
+    probes = _column("probes")
+    node = _column("node")
+
     def __init__(self, operations: Sequence[Operation]) -> None:
-        self._table = table = Operations.of(operations)
-        self._rows = np.arange(len(table))
-        self.invoked, self.returned = table.invoked, table.returned
-        self.called, self.done = table.called, table.done
-        self.served: Mask = table.answers(is_served)
-        self.writes: Mask = table.answers(is_write)
-        self.probes: Mask = table.answers(attrgetter("invoke.probe"))
+        table = Operations.of(operations)
         self.nodes: list[str | None] = [*table.tally(attrgetter("node"))]
-        numbers = {node: number for number, node in enumerate(self.nodes)}
-        self.node = table.answers(lambda op: numbers[op.node], np.int32)
+        self._whole = _Whole.of(table, self.nodes)
+        self._rows = np.arange(len(table))
+        self._is_whole = True
 
     @classmethod
     def of(cls, operations: Sequence[Operation]) -> ServiceColumns:
@@ -46,16 +79,13 @@ class ServiceColumns(Sequence[Operation]):
 
     def take(self, rows: ArrayLike) -> ServiceColumns:
         """Selects operations by a mask, or by their rows in any order."""
-        rows = np.asarray(rows)
-        if rows.dtype == np.bool_:  # numpy would search the mask again for each column
-            rows = np.flatnonzero(rows)
         taken = object.__new__(ServiceColumns)
-        vars(taken).update({name: vars(self)[name][rows] for name in _COLUMNS}, nodes=self.nodes, _table=self._table)
+        vars(taken).update(nodes=self.nodes, _whole=self._whole, _rows=self._rows[np.asarray(rows)], _is_whole=False)
         return taken
 
     @property
     def operations(self) -> Operations:
-        return self._table.take(self._rows)
+        return self._whole.table.take(self._rows)
 
     def answers(self, question: Question[object]) -> Mask:
         """Returns the rows for which the answer is true. See operations/selection.py for what may be asked."""
@@ -97,7 +127,9 @@ class ServiceColumns(Sequence[Operation]):
         return iter(self.operations)
 
     def __getitem__(self, at: Any) -> Any:
-        return self.take(np.arange(*at.indices(len(self)))) if isinstance(at, slice) else self._table[self._rows[at]]
+        return (
+            self.take(np.arange(*at.indices(len(self)))) if isinstance(at, slice) else self._whole.table[self._rows[at]]
+        )
 
 
 @derived_once

@@ -21,8 +21,8 @@ from raftstorm.checkers.events import Event, EventType
 Column = npt.NDArray[np.int64]
 Mask = npt.NDArray[np.bool_]
 
-CHUNK_EVENTS: Final = 4096
-"""Events are converted in parts of this size, which bounds the temporary objects."""
+CHUNK_EVENTS: Final = 1024
+"""Events are converted in parts of this size, so that each pass over a part finds it in the CPU cache."""
 INVOKE, OK, FAIL, INFO = range(4)
 """The codes of event types."""
 NULL, SCALAR, ABSENT, OTHER = range(-(2**63), -(2**63) + 4)

@@ -195,6 +195,9 @@ class Table(Sequence[Operation]):
     def tally(self, question: Question[H]) -> Counter[H]: ...
 
     @abstractmethod
+    def in_flight(self, begin_ns: float, end_ns: float) -> Table: ...
+
+    @abstractmethod
     def position_of_index(self, index: int) -> int: ...
 
     @abstractmethod

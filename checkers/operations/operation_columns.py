@@ -83,6 +83,18 @@ class NonIntegerValue(Exception):
     """Some value is not an integer, null, or a pair of these."""
 
 
+class _Columns(NamedTuple):
+    """The columns of all operations of a source. `Operations` describes them."""
+
+    f: Column
+    key: Column
+    outcome: Column
+    invoked: Column
+    returned: Column
+    fs: Interner
+    keys: Interner
+
+
 class Operations(Table):
     """A columnar table of operations in invocation order, whose Operation objects are created on demand.
 
@@ -90,13 +102,34 @@ class Operations(Table):
     indexes. An operation's *position* is its row in the table of the whole history, which is what the source knows.
     """
 
-    def __init__(
-        self, source: _Source, rows: Column | None, columns: Sequence[Column], fs: Interner, keys: Interner
-    ) -> None:
+    def __init__(self, source: _Source, positions: Column | None = None) -> None:
+        """`positions` selects some of the source's operations. Their columns are copied on first use."""
         self._source = source
-        self._rows = rows
-        self.f, self.key, self.outcome, self.invoked, self.returned = columns
-        self.fs, self.keys = fs, keys
+        self._rows = positions
+        self.fs, self.keys = source.whole.fs, source.whole.keys
+
+    @cached_property
+    def f(self) -> Column:
+        return self._own(self._source.whole.f)
+
+    @cached_property
+    def key(self) -> Column:
+        return self._own(self._source.whole.key)
+
+    @cached_property
+    def outcome(self) -> Column:
+        return self._own(self._source.whole.outcome)
+
+    @cached_property
+    def invoked(self) -> Column:
+        return self._own(self._source.whole.invoked)
+
+    @cached_property
+    def returned(self) -> Column:
+        return self._own(self._source.whole.returned)
+
+    def _own(self, column: Column) -> Column:
+        return column if self._rows is None else column[self._rows]
 
     @classmethod
     def paired(cls, events: Sequence[Event]) -> Operations:
@@ -108,15 +141,16 @@ class Operations(Table):
             raise PairingError
         outcome = np.where(has, columns.type[completion], INFO)
         returned = np.where(outcome == INFO, PENDING, columns.index[completion])
-        source = _Events(events, columns, invoke, completion)
-        rows = (
-            f[invoke].astype(np.int64),
-            key[invoke].astype(np.int64),
-            outcome.astype(np.int64),
-            columns.index[invoke],
-            returned,
+        whole = _Columns(
+            f=f[invoke].astype(np.int64),
+            key=key[invoke].astype(np.int64),
+            outcome=outcome.astype(np.int64),
+            invoked=columns.index[invoke],
+            returned=returned,
+            fs=columns.fs,
+            keys=columns.keys,
         )
-        return cls(source, None, rows, columns.fs, columns.keys)
+        return cls(_Events(whole, events, columns, invoke, completion))
 
     @classmethod
     def of(cls, operations: Sequence[Operation]) -> Operations:
@@ -124,19 +158,20 @@ class Operations(Table):
         if isinstance(operations, Operations):
             return operations
         fs, keys = Interner(), Interner()
-        columns = (
-            fs.numbers(map(_F, operations)),
-            keys.numbers(map(_KEY, operations)),
-            codes(map(_OUTCOME, operations), len(operations)),
-            np.fromiter(map(_INVOKED, operations), np.int64, len(operations)),
-            np.fromiter(map(_RETURNED, operations), np.int64, len(operations)),
+        whole = _Columns(
+            f=fs.numbers(map(_F, operations)),
+            key=keys.numbers(map(_KEY, operations)),
+            outcome=codes(map(_OUTCOME, operations), len(operations)),
+            invoked=np.fromiter(map(_INVOKED, operations), np.int64, len(operations)),
+            returned=np.fromiter(map(_RETURNED, operations), np.int64, len(operations)),
+            fs=fs,
+            keys=keys,
         )
-        return cls(_Objects(operations), None, columns, fs, keys)
+        return cls(_Objects(whole, operations))
 
     def take(self, rows: Column) -> Operations:
         """Selects the given rows, which must be distinct. Searching by index or time needs them in order."""
-        columns = [column[rows] for column in (self.f, self.key, self.outcome, self.invoked, self.returned)]
-        return Operations(self._source, self._positions(rows), columns, self.fs, self.keys)
+        return Operations(self._source, self._positions(rows))
 
     @cached_property
     def called(self) -> Column:
@@ -154,6 +189,9 @@ class Operations(Table):
     def position_of_time(self, time_ns: float) -> int:
         # numpy would convert the whole column in order to compare it with a float.
         return int(self.called.searchsorted(ceil(min(time_ns, MAX_TIME_NS + 1))))
+
+    def in_flight(self, begin_ns: float, end_ns: float) -> Operations:
+        return self.where((self.called <= end_ns) & (self.done >= begin_ns))
 
     def answers(self, question: Question[object], dtype: npt.DTypeLike = np.bool_) -> npt.NDArray[Any]:
         """Returns a question's answer for each row."""
@@ -262,7 +300,7 @@ class Operations(Table):
         return self._source.processes(self._positions(rows))
 
     def __len__(self) -> int:
-        return len(self.invoked)
+        return len(self.invoked if self._rows is None else self._rows)
 
     def __reversed__(self) -> Iterator[Operation]:
         return reversed(self._source.operations(self._all_positions()))
@@ -318,7 +356,10 @@ class _Groups(NamedTuple):
 class _Events:
     """Operations that are created from events on demand. Each is created once, so they can be compared by identity."""
 
-    def __init__(self, events: Sequence[Event], columns: EventColumns, invoke: Column, completion: Column) -> None:
+    def __init__(
+        self, whole: _Columns, events: Sequence[Event], columns: EventColumns, invoke: Column, completion: Column
+    ) -> None:
+        self.whole = whole
         self._events = events
         self._columns = columns
         self._invoke = invoke
@@ -360,19 +401,23 @@ class _Events:
     def by_shape(self) -> _Groups:
         shape, shapes = self._columns.shape, len(self._columns.shapes)
         of_completion = np.where(self._completion == NONE, shapes, shape[self._completion])
-        return self._grouped(shape[self._invoke].astype(np.int64) * (shapes + 1) + of_completion)
+        labels = shape[self._invoke].astype(np.int64) * (shapes + 1) + of_completion
+        labels[self._transactions] = self._transactions - len(labels)  # negative and distinct
+        return _Groups.of(labels)
 
     @cached_property
     def by_request(self) -> _Groups:
         columns, invoke = self._columns, self._invoke
-        parts = columns.key[invoke], columns.f[invoke], columns.read[invoke]
-        return self._grouped(np.ravel_multi_index(parts, (len(columns.keys), len(columns.fs), len(columns.reads))))
+        key = columns.key[invoke].astype(np.int64)
+        keyless = self._transactions[np.isin(key[self._transactions], columns.keys.known([None]))]
+        first_keys = Interner()
+        key[keyless] = len(columns.keys) + first_keys.numbers(map(_first_key, columns.values.at(invoke[keyless])))
+        sizes = len(columns.keys) + len(first_keys), len(columns.fs), len(columns.reads)
+        return _Groups.of(np.ravel_multi_index((key, columns.f[invoke], columns.read[invoke]), sizes))
 
-    def _grouped(self, labels: Column) -> _Groups:
-        """Groups operations by labels, from 0 up. A transaction's meaning is in its steps: it is alone."""
-        transactions = np.flatnonzero(np.isin(self._columns.f[self._invoke], self._columns.fs.known(["txn"])))
-        labels[transactions] = transactions - len(labels)
-        return _Groups.of(labels)
+    @cached_property
+    def _transactions(self) -> Column:
+        return np.flatnonzero(np.isin(self._columns.f[self._invoke], self._columns.fs.known(["txn"])))
 
     def called(self, positions: Column) -> Column:
         return self._columns.time[self._invoke[positions]]
@@ -418,6 +463,13 @@ class _Events:
         return list(map(names.__getitem__, self._columns.process[self._invoke[positions]].tolist()))
 
 
+def _first_key(steps: Any) -> str | None:
+    match steps:
+        case [[_, key, *_], *_]:
+            return repr(key)
+    return None
+
+
 def _integers(values: Values, rows: Column) -> tuple[Column, Column]:
     first = values.first[rows]
     if (first == OTHER).any():
@@ -428,7 +480,8 @@ def _integers(values: Values, rows: Column) -> tuple[Column, Column]:
 class _Objects:
     """A table backed by existing Operation objects."""
 
-    def __init__(self, operations: Sequence[Operation]) -> None:
+    def __init__(self, whole: _Columns, operations: Sequence[Operation]) -> None:
+        self.whole = whole
         self._operations = operations
         self.operation: Callable[[int], Operation] = operations.__getitem__
         self.by_shape = self.by_request = _Groups(np.arange(len(operations)), np.arange(len(operations)))

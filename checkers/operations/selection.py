@@ -32,7 +32,9 @@ def select(operations: Iterable[Operation], question: Question[object]) -> Seque
 
 
 def select_by_request(operations: Iterable[Operation], question: Question[object]) -> Sequence[Operation]:
-    """Like `select`, for a question about the key, the name and the read mode alone, such as a workload's `owns`."""
+    """Like `select`, for a question about the key, the name and the read mode alone, such as a workload's `owns`.
+
+    The key of a transaction is that of its first step."""
     if isinstance(operations, Table):
         return operations.select_by_request(question)
     return [*filter(question, operations)]
@@ -74,3 +76,10 @@ def position_of_time(operations: Sequence[Operation], time_ns: float) -> int:
 def sent_between(operations: Sequence[Operation], begin_ns: float, end_ns: float) -> Sequence[Operation]:
     """Returns the operations that were invoked from `begin_ns` on, and before `end_ns`."""
     return operations[position_of_time(operations, begin_ns) : position_of_time(operations, end_ns)]
+
+
+def in_flight(operations: Sequence[Operation], begin_ns: float, end_ns: float) -> Sequence[Operation]:
+    """Returns the operations that were invoked by `end_ns`, and not done before `begin_ns`."""
+    if isinstance(operations, Table):
+        return operations.in_flight(begin_ns, end_ns)
+    return [op for op in operations if op.invoke.time <= end_ns and op.done_ns >= begin_ns]

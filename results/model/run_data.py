@@ -6,7 +6,7 @@ describes the rest.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property, partial
 from pathlib import Path
@@ -105,13 +105,16 @@ def load_run(path: Path, recording: Recording | None = None, *, is_running: bool
     history = _history(folder, missing, recording)
     run = _or_note(folder.info, RunInfo(), missing)
     verdict = _or_note(folder.verdict, None, missing)
+    traces: Mapping[str, Iterable[Mapping[str, Any]]]
+    statuses: Sequence[Mapping[str, Any]]
     if recording is None:
-        recording = Recording(
-            history, _or_note(folder.traces, {}, missing), statuses=_or_note(folder.statuses, [], missing)
-        )
+        traces = _or_note(folder.trace_streams, {}, missing)
+        statuses = _or_note(folder.statuses, [], missing)
+    else:
+        traces, statuses = recording.traces, recording.statuses
     data = RunData(
         name=folder.name,
-        model=_with_sorted_sets(RunModel.of(history, recording.traces, run, recording.statuses)),
+        model=_with_sorted_sets(RunModel.of(history, traces, run, statuses)),
         verdict=None if verdict is None else decode_verdict(verdict),
         logs=_or_note(partial(_logs, folder), [], missing),
         missing=missing,

@@ -51,7 +51,7 @@ class RunModel:
     nemesis: Sequence[Event] = ()
     end_ns: int = 0
     """When the last event was recorded."""
-    traces: Mapping[str, Sequence[Mapping[str, Any]]] = field(default_factory=dict)
+    traces: Mapping[str, Iterable[Mapping[str, Any]]] = field(default_factory=dict)
     info: RunInfo = field(default_factory=RunInfo)
     """The content of run.json, which is empty for a standalone history."""
     statuses: Sequence[Mapping[str, Any]] = ()
@@ -66,7 +66,7 @@ class RunModel:
     def of(
         cls,
         history: History,
-        traces: Mapping[str, Sequence[Mapping[str, Any]]] | None = None,
+        traces: Mapping[str, Iterable[Mapping[str, Any]]] | None = None,
         run: RunInfo | None = None,
         statuses: Sequence[Mapping[str, Any]] = (),
         logs: Mapping[str, str] | None = None,

@@ -24,7 +24,7 @@ from __future__ import annotations
 import fcntl
 import os
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -188,8 +188,11 @@ class RunFolder:
 
     def traces(self) -> dict[str, list[dict[str, Any]]]:
         """Returns each node's trace records in the order written, without incomplete lines."""
-        files = sorted(self.path.glob("nodes/*/trace.jsonl"))
-        return {file.parent.name: list(_read_lines(file)) for file in files}
+        return {node: list(records) for node, records in self.trace_streams().items()}
+
+    def trace_streams(self) -> dict[str, Iterable[dict[str, Any]]]:
+        """Like `traces`, but each pass reads the file again, and keeps nothing in memory. Raises OSError."""
+        return {file.parent.name: _Records(file) for file in sorted(self.path.glob("nodes/*/trace.jsonl"))}
 
     def logs(self) -> dict[str, str]:
         """Maps each node to the text of its server log."""
@@ -401,6 +404,16 @@ def _read_object(path: Path) -> dict[str, Any]:
         raise StoreError(f"{path} cannot be read: {error.strerror}.") from error
     except msgspec.MsgspecError as error:
         raise StoreError(f"{path} is malformed: {error}.") from error
+
+
+class _Records:
+    def __init__(self, path: Path) -> None:
+        self._path = path
+        if path.exists():
+            path.open("rb").close()  # so that an unreadable file is reported now, and not in the middle of a pass
+
+    def __iter__(self) -> Iterator[dict[str, Any]]:
+        return _read_lines(self._path)
 
 
 def _read_lines(path: Path) -> Iterator[dict[str, Any]]:

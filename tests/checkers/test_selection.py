@@ -32,6 +32,8 @@ REQUESTS = [
     {"f": "dequeue", "value": None, "probe": True},
     {"f": "txn", "value": [["r", "x", None]]},
     {"f": "txn", "value": [["w", "x", 1]]},
+    {"f": "txn", "value": [["w", "a", 1]], "key": None},
+    {"f": "txn", "value": [["w", "x", 1]], "key": None},
 ]
 SUCCESS = {"type": EventType.OK}
 RESPONSES = [
@@ -65,7 +67,7 @@ def table_and_list(seed, requests=REQUESTS):
             if fields["f"] in ("read", "dequeue"):
                 fields["value"] = rng.choice([None, 1, 2])
         else:
-            pending[process] = rng.choice(requests) | {"key": rng.choice("abcdef")}
+            pending[process] = {"key": rng.choice("abcdef")} | rng.choice(requests)
             fields = pending[process] | {"type": EventType.INVOKE}
         events.append(Event(index=index, time=index // 2 * 10, process=process, **fields))
     data = b"".join(map(encode, events))
@@ -79,11 +81,15 @@ def test_selections_and_counts(seed):
         for question in QUESTIONS:
             assert [*selection.select(table, question)] == [*filter(question, plain)]
             assert [*selection.tally(table, question).items()] == [*selection.tally(plain, question).items()]
-        for question in (lambda op: op.key < "c", lambda op: op.f != "read" or op.invoke.read == "stale"):
+        for question in (
+            lambda op: (op.key or op.invoke.value[0][1]) < "c",
+            lambda op: op.f != "read" or op.invoke.read == "stale",
+        ):
             assert [*selection.select_by_request(table, question)] == [*filter(question, plain)]
         assert [*selection.last_of_each_key(table)] == selection.last_of_each_key(plain)
         for begin, end in [(0, inf), (100, 200), (100.5, 200.5), (inf, inf)]:
             assert [*selection.sent_between(table, begin, end)] == [op for op in plain if begin <= op.invoke.time < end]
+            assert [*selection.in_flight(table, begin, end)] == selection.in_flight(plain, begin, end)
         assert selection.position_of_index(table, 50) == sum(op.invoked < 50 for op in plain)
 
 

@@ -23,6 +23,7 @@ from raftstorm.checkers.faults.effects import Effect
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.history import History, Operation
 from raftstorm.checkers.operations.operation import is_read_only
+from raftstorm.checkers.operations.selection import select, tally
 from raftstorm.checkers.runner import run_checker
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.results.analysis.cause.evidence import Evidence
@@ -122,7 +123,7 @@ class _KeySearch:
     ) -> None:
         self._operations = evidence.on_key(key)
         self._budget = budget
-        self._refusals = Counter(_error(op) for op in evidence.operations if op.outcome is EventType.FAIL)
+        self._refusals = tally(select(evidence.operations, lambda op: op.outcome is EventType.FAIL), _error)
         self._client_faults = [fault for fault in evidence.faults if Effect.CUTS_CLIENTS in fault.effects]
         self._checkers = checkers
         self._mentioned = {*anomaly.operations, *map(int, listing(anomaly.details.get("also_told_of")))}

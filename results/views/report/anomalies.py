@@ -6,12 +6,14 @@ from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from functools import partial
 from itertools import chain
 from typing import Any, Final
 
 from raftstorm.checkers.cluster.node_timelines import RolePeriod
 from raftstorm.checkers.faults.effects import Effect
 from raftstorm.checkers.history import Operation
+from raftstorm.checkers.operations.selection import in_flight
 from raftstorm.checkers.raft.catalog import INVARIANTS
 from raftstorm.checkers.units import NS
 from raftstorm.results.analysis.cause.evidence import Evidence
@@ -201,7 +203,7 @@ def _describe(position: int, number: int, data: RunData, context: DiagramContext
     faults = faults_within(context, begin_ns, end_ns)
     return replace(
         view,
-        drawing=draw(operations, _neighbours(operations, model), context, moments) if drawn else None,
+        drawing=draw(operations, partial(_neighbours, operations, model), context, moments) if drawn else None,
         faults=faults,
         clock_offsets=_clock_offsets(model, faults, begin_ns, end_ns),
         leaders=leaders_within(context, begin_ns, end_ns)[:MAX_LEADERS],
@@ -229,10 +231,11 @@ def _term_boundaries(details: Mapping[str, Any], context: DiagramContext) -> lis
     return sorted({moment for span in spans for moment in (span.begin_ns, span.end_ns)})
 
 
-def _neighbours(operations: Sequence[Operation], model: RunModel) -> Iterable[Operation]:
+def _neighbours(operations: Sequence[Operation], model: RunModel, begin_ns: int, end_ns: int) -> Iterable[Operation]:
     """Returns the other operations on the anomaly's key or, if several keys are involved, by the same processes."""
     keys = {operation.key for operation in operations}
     if len(keys) == 1:
         return model.on_key(keys.pop())
     processes = {operation.process for operation in operations}
-    return (operation for operation in model.operations if operation.process in processes)
+    during = in_flight(model.operations, begin_ns, end_ns) if processes else ()
+    return (operation for operation in during if operation.process in processes)

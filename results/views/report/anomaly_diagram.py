@@ -8,7 +8,7 @@ the right if no response arrived. Each drawing step adds its rows at `Drawing.he
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import pairwise
 from typing import Final
@@ -153,13 +153,13 @@ class DiagramContext:
 
 def draw(
     operations: Sequence[Operation],
-    neighbours: Iterable[Operation],
+    neighbours: Callable[[int, int], Iterable[Operation]],
     context: DiagramContext,
     moments: Sequence[int] = (),
 ) -> Drawing:
     """Lays out an anomaly's `operations`, given in invocation order, and further relevant `moments` in nanoseconds.
 
-    At least one of the two must be non-empty.
+    At least one of the two must be non-empty. `neighbours` returns the other operations to draw in a period.
     """
     drawn = operations[:MAX_OPERATIONS]
     scale = _scale(drawn, moments)
@@ -167,7 +167,7 @@ def draw(
     picture.width = picture.right + 8
     draw_faults(picture, context, scale)
     row_tops = _draw_operations(picture, drawn, scale)
-    _draw_neighbours(picture, _nearest(neighbours, drawn, scale), scale, row_tops)
+    _draw_neighbours(picture, _nearest(neighbours(scale.begin_ns, scale.end_ns), drawn, scale), scale, row_tops)
     _draw_leaders(picture, context, scale)
     draw_axis(picture, drawn, scale)
     return picture

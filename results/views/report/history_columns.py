@@ -12,12 +12,14 @@ from itertools import pairwise
 from operator import attrgetter
 from typing import Any, Final
 
-from raftstorm.checkers.events import Event, EventType
+from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
 from raftstorm.results.model.fault_intervals import Fault
 from raftstorm.results.storage.untrusted_values import LARGEST_INTEGER, microseconds, plain
 from raftstorm.results.views.formatting import value_text
 
+CHUNK: Final = 500
+"""Operations are encoded in parts of this size, so that each pass over a part finds it in the CPU cache."""
 NO_COMPLETION: Final = 3
 OUTCOMES: Final = {EventType.OK: 0, EventType.FAIL: 1, EventType.INFO: 2}
 OUTCOME_NAMES: Final = ("ok", "fail", "info", "open")
@@ -50,25 +52,34 @@ class StringTable:
 def columns(operations: Sequence[Operation]) -> dict[str, Any]:
     """Encodes the operations as parallel lists in invocation order. `words` contains the string tables."""
     words = {name: StringTable() for name in ("f", "key", "node", "error", "read", "session")}
+    found = _columns_of((), words)
+    for start in range(0, len(operations), CHUNK):
+        for name, values in _columns_of(operations[start : start + CHUNK], words).items():
+            found[name] += values
+    for name in ("index", "call"):
+        found[name] = delta_encode(found[name])
+    return {"count": len(operations), **found, "words": {name: numbered.listed for name, numbered in words.items()}}
+
+
+def _columns_of(operations: Sequence[Operation], words: Mapping[str, StringTable]) -> dict[str, list[Any]]:
+    completions = [op.completion for op in operations]
     called_us = _microseconds([op.invoke.time for op in operations])
     done_us = _microseconds([(op.completion or op.invoke).time for op in operations])
-    spans = zip(operations, called_us, done_us, strict=True)
+    spans = zip(completions, called_us, done_us, strict=True)
     return {
-        "count": len(operations),
         "process": [operation.process for operation in operations],
-        "index": delta_encode([operation.invoked for operation in operations]),
+        "index": [operation.invoked for operation in operations],
         "completed": [-1 if op.completion is None else op.completion.index - op.invoked for op in operations],
-        "call": delta_encode(called_us),
-        "took": [-1 if op.completion is None else max(0, done - called) for op, called, done in spans],
+        "call": called_us,
+        "took": [-1 if completion is None else max(0, done - called) for completion, called, done in spans],
         "outcome": [NO_COMPLETION if op.completion is None else OUTCOMES[op.outcome] for op in operations],
-        "value": [value_text(operation) for operation in operations],
-        "log": [_number(operation.completion, "log_index") for operation in operations],
-        "min": [_number(operation.completion, "min_index") for operation in operations],
+        "value": [*map(value_text, operations)],
+        "log": _numbers([None if each is None else each.log_index for each in completions]),
+        "min": _numbers([None if each is None else each.min_index for each in completions]),
         "f": words["f"].number_all([operation.f for operation in operations]),
         "key": words["key"].number_all([operation.key for operation in operations]),
         "node": words["node"].number_all([operation.node for operation in operations]),
         **{name: words[name].number_all(_field(operations, name)) for name in ("error", "read", "session")},
-        "words": {name: numbered.listed for name, numbered in words.items()},
     }
 
 
@@ -82,9 +93,8 @@ def _microseconds(times_ns: Sequence[int]) -> list[int]:
     return [*map(microseconds, times_ns)] if needs_clamping else [time_ns // 1000 for time_ns in times_ns]
 
 
-def _number(event: Event | None, name: str) -> int:
-    value = None if event is None else getattr(event, name)
-    return -1 if value is None else min(value, LARGEST_INTEGER)
+def _numbers(indexes: Sequence[int | None]) -> list[int]:
+    return [-1 if index is None else min(index, LARGEST_INTEGER) for index in indexes]
 
 
 def _field(operations: Sequence[Operation], name: str) -> list[str | None]:
