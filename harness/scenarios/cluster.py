@@ -31,6 +31,8 @@ CONCURRENT_REQUESTS: Final = 12
 RETRY_S: Final = 0.05
 WAKE_UP_S: Final = 2.0
 """Nodes that have been without a leader for this long, and for three elections, get requests."""
+LONG_WAIT_S: Final = 10.0
+LONG_WAIT_ELECTIONS: Final = 10
 OVERLOADED_LIMITS: Final = 4
 """On an overloaded machine, a wait for progress takes up to this many times its limit."""
 MIN_STALL_S: Final = 0.15
@@ -89,6 +91,8 @@ class Cluster:
     meter: LoadMeter
     rng: Random
     narrate: Callable[[Step], None]
+    on_long_wait: Callable[[float, float], object]
+    """Shows for how many seconds a required progress has been awaited, and its limit."""
     edit_sweep: Callable[[], AbstractContextManager[Sweep]]
     """Locks the steps of the current scenario, which other clusters may play too."""
     snapshot_index: Callable[[str, int], Awaitable[int]] | None
@@ -216,6 +220,8 @@ class Cluster:
     def is_overdue(self, since_ns: int, limit_s: float) -> bool:
         """Returns True once a wait for progress should end. It goes on while overload may be the reason."""
         waited_s = (self.world.now() - since_ns) / 1e9
+        if waited_s > max(LONG_WAIT_S, LONG_WAIT_ELECTIONS * self.election_s):
+            self.on_long_wait(waited_s, limit_s)
         if waited_s <= limit_s:
             return False
         return waited_s > OVERLOADED_LIMITS * limit_s or not self.meter.overload_since(since_ns, limit_s=limit_s)

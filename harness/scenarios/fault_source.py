@@ -8,8 +8,10 @@ from collections.abc import Mapping
 from msgspec.structs import replace
 
 from raftstorm.checkers.events import LOAD, NEMESIS, EventType
+from raftstorm.checkers.promises import RECOVERY_LIMIT
 from raftstorm.checkers.raft.scenario_log import Play, Step
 from raftstorm.harness.driver.main_phase import FaultSource, MainPhase
+from raftstorm.harness.driver.recovery.recovery_wait import START_LIMIT, recovery_terms
 from raftstorm.harness.options.experiment import Experiment
 from raftstorm.harness.plugins.fault import FaultKind
 from raftstorm.harness.scenarios.player import ScenarioPlayer
@@ -37,7 +39,9 @@ class ScenarioList(FaultSource):
         self.player = create_player(main, main.parts.plan.kinds)
         self.player.on_step = self._show_step
         self.player.on_end = self._show_outcome
+        self.player.on_long_wait = self._show_wait
         self.log = self.player.log
+        self._has_explained_wait = False
 
     async def before_load(self) -> None:
         self._record_load(0)
@@ -67,6 +71,18 @@ class ScenarioList(FaultSource):
     def _show_step(self, play: Play, step: Step) -> None:
         log.info("%s: %s", play.name, step.text)
         self._environment.show_activity(plain(f"{play.name}: {step.text}", 200))
+
+    def _show_wait(self, play: Play, waited_s: float, limit_s: float) -> None:
+        self._environment.show_activity(f"{play.name}: no progress for {waited_s:.0f} s, of at most {limit_s:g} s")
+        if self._has_explained_wait:
+            return
+        self._has_explained_wait = True
+        terms = recovery_terms(self.main.parts.plan, self.main.recovery_s)
+        if terms.has_class and terms.limit_source == START_LIMIT:
+            self._environment.echo(
+                f"A scenario waits up to {terms.limit_s:g} s for progress, which is as long as a server may take to "
+                f"start. If your cluster recovers sooner, shorten the wait with {RECOVERY_LIMIT} in your client."
+            )
 
     def _show_outcome(self, play: Play) -> None:
         self._environment.show_activity("")

@@ -36,6 +36,7 @@ from raftstorm.checkers.verdict import Anomaly
 from raftstorm.harness import plugins
 from raftstorm.harness.driver.main_phase import ViolationFound
 from raftstorm.harness.driver.parts import Parts
+from raftstorm.harness.driver.raft_polls import CHECK_SHARE
 from raftstorm.harness.driver.recovery.recovery_wait import recovery_terms
 from raftstorm.harness.errors import PluginError
 from raftstorm.harness.options.stated_promises import withdrawals
@@ -122,6 +123,7 @@ class ScenarioPlayer:
         self.log = ScenarioLog([self._new_play(name) for name in plan.experiment.scenario])
         self.on_step: Callable[[Play, Step], object] = lambda play, step: None
         self.on_end: Callable[[Play], object] = lambda play: None
+        self.on_long_wait: Callable[[Play, float, float], object] = lambda play, waited_s, limit_s: None
         self.exits: Callable[[], Sequence[Mapping[str, Any]]] = tuple
         self.has_crashed: Callable[[], bool] = bool
         self._play = Play("", Ending.NOT_PLAYED)
@@ -162,6 +164,7 @@ class ScenarioPlayer:
             meter=parts.meter,
             rng=self._world.random("scenarios"),
             narrate=self._narrate,
+            on_long_wait=lambda waited_s, limit_s: self.on_long_wait(self._play, waited_s, limit_s),
             edit_sweep=self._edit_sweep,
             snapshot_index=self._snapshot_index if has_snapshots or isinstance(parts.system, ReportsLog) else None,
             keeps_entry=lambda node, index: self._poller.keeps_entry(self._nodes[node], index),
@@ -330,6 +333,7 @@ class ScenarioPlayer:
         if not play.is_unsupported:
             play.lacks = []
         self._exchange_lessons()
+        self._end_snapshot_trial(play)
         if not self._cluster.is_helping:
             with self._learnt() as learnt:
                 learnt.sweeps.pop(play.name, None)
@@ -492,13 +496,35 @@ class ScenarioPlayer:
         self._observer.limit_s = max(step_s, stage.recovery_s) if is_patient else step_s
 
         if needs.SNAPSHOTS in scenario.needs:  # find out before a node is left hundreds of entries behind
-            leader = await stage.elect()
-            if not await stage.has_compacted(leader, 1):
-                await stage.compact(stage.nodes, 0)
+            await self._require_snapshots(play)
         if needs.MEMBER_CHANGES in needs.with_implied(scenario.needs):
             await stage.elect()
             if not await stage.within(stage.election_s, stage.all_vote):
                 raise Unsupported("voters that lists the names of all nodes", "Report the nodes' names in status().")
+
+    async def _require_snapshots(self, play: Play) -> None:
+        """It takes hundreds of writes to find that a server takes none, so only one cluster of a command tries."""
+        stage = self._stage
+
+        def is_own_turn() -> bool:
+            with self._learnt() as learnt:
+                if learnt.snapshot_trial is None:
+                    learnt.snapshot_trial = play.name
+                return learnt.snapshot_trial in ("", play.name)
+
+        if not is_own_turn():
+            await self._observer.within(stage.recovery_s, is_own_turn)
+            self._exchange_lessons()
+            stage.needs(needs.SNAPSHOTS)
+        leader = await stage.elect()
+        if not await stage.has_compacted(leader, 1):
+            await stage.compact(stage.nodes, 0)
+        self._end_snapshot_trial(play)
+
+    def _end_snapshot_trial(self, play: Play) -> None:
+        with self._learnt() as learnt:
+            if learnt.snapshot_trial == play.name:
+                learnt.snapshot_trial = ""
 
     async def _play_steps(self, scenario: Scenario) -> Witness:
         """Makes all nodes voters again afterwards, if the steps may have changed the members."""
@@ -654,7 +680,8 @@ class ScenarioPlayer:
         play.tolerated = [each.failure.rule for each in self._tolerated]
         if ending:
             self._end_at(ending)
-        self._next_check_ns = self._world.now() + CHECK_INTERVAL_NS
+        cost_ns = self._world.now() - began_ns
+        self._next_check_ns = self._world.now() + max(CHECK_INTERVAL_NS, round(cost_ns / CHECK_SHARE))
 
     def _end_at(self, finding: Finding) -> NoReturn:
         play = self._play

@@ -27,6 +27,8 @@ class Learnt(msgspec.Struct):
     starts_alone: bool = True
     no_snapshots: str = ""
     """What the set-up lacks for snapshots."""
+    snapshot_trial: str | None = None
+    """The scenario that is finding that out. It is None before that, and empty afterwards."""
     listed: dict[str, str] = {}
     """By the id of each violated invariant, the first scenario that showed it."""
     sweeps: dict[str, Sweep] = {}

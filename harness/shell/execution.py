@@ -1,15 +1,13 @@
-"""Helpers that run fault commands and the programs in harness/on_nodes on nodes, and collect their evidence."""
+"""Helpers that run fault commands and scripts on nodes, and collect their evidence."""
 
 from __future__ import annotations
 
-import json
 import shlex
-from collections.abc import Awaitable, Callable, Iterable, Mapping
-from typing import Any, Final
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from typing import Any, Final, Protocol, runtime_checkable
 
 from raftstorm.checkers.cluster.fault_intervals import LAPSED, TOOK_EFFECT
 from raftstorm.checkers.faults.outcomes import Done, Obstacle
-from raftstorm.harness.on_nodes.archive import archive
 from raftstorm.harness.plugins.node import CommandResult, Node
 from raftstorm.harness.plugins.node.capabilities import Evidence
 from raftstorm.harness.plugins.system import System
@@ -37,7 +35,10 @@ class FaultError(Exception):
 
 async def run(node: Node, command: str, *, input: bytes = b"", timeout_s: float = 10.0) -> str:
     """Returns a command's stdout. Raises FaultError if it fails, and ControlError if the node is unreachable."""
-    result = await node.control.run(command, input=input, timeout_s=timeout_s)
+    return _output(node, await node.control.run(command, input=input, timeout_s=timeout_s))
+
+
+def _output(node: Node, result: CommandResult) -> str:
     if result.exit_code != 0:
         raise FaultError(f"{node.name}: {reason(result)}")
     return result.stdout
@@ -47,6 +48,25 @@ def python_command(node: Node, source: str, *arguments: str) -> str:
     """Returns a command that runs a standard-library script with minimal start-up time."""
     # -I keeps the working directory, which for a local node is the user's, off sys.path.
     return shlex.join([node.layout.python, "-S", "-I", "-c", source, *arguments])
+
+
+@runtime_checkable
+class RunsPython(Protocol):
+    """A `Control` that runs a script sooner than a new interpreter would."""
+
+    async def run_python(
+        self, python: str, source: str, arguments: Sequence[str], *, imports: Sequence[str], timeout_s: float
+    ) -> CommandResult: ...
+
+
+async def run_python(
+    node: Node, source: str, *arguments: str, imports: Sequence[str] = (), timeout_s: float = 10.0
+) -> str:
+    """Like `run`, for a script that leaves no process behind. `imports` are the slow modules that it needs."""
+    if not isinstance(node.control, RunsPython):
+        return await run(node, python_command(node, source, *arguments), timeout_s=timeout_s)
+    python = node.layout.python
+    return _output(node, await node.control.run_python(python, source, arguments, imports=imports, timeout_s=timeout_s))
 
 
 def reason(result: CommandResult) -> str:
@@ -115,20 +135,3 @@ def atomic_write_command(path: str, size_bytes: int, *, mode: int = 0o644) -> st
         f"cat > {scratch} && [ $(wc -c < {scratch}) -eq {size_bytes} ] && chmod {mode:o} {scratch} "
         f"&& mv -f {scratch} {target}"
     )
-
-
-async def run_program(
-    node: Node, program: str, command: str, arguments: Mapping[str, Any], *, before: str = "", after: str = ""
-) -> tuple[dict[str, Any], str]:
-    """Runs a program between the shell commands `before` and `after`. Returns its JSON result and any later output."""
-    file, program_bytes = f"{node.layout.state}/{program}.pyz", archive(program)
-    steps = (
-        atomic_write_command(file, len(program_bytes)),
-        before,
-        shlex.join([node.layout.python, "-S", "-E", file, command, json.dumps(arguments)]),
-        after,
-    )
-    output = await run(node, " && ".join(step for step in steps if step), input=program_bytes, timeout_s=TIMEOUT_S)
-    first_line, _, rest = output.partition("\n")
-    response: dict[str, Any] = json.loads(first_line)
-    return response, rest

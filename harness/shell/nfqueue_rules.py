@@ -6,14 +6,17 @@ change.
 
 from __future__ import annotations
 
+import json
+import shlex
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 
+from raftstorm.harness.on_nodes.archive import archive
 from raftstorm.harness.on_nodes.link_impairment import Impairment
 from raftstorm.harness.on_nodes.packets.nfqueue import DEFAULT_QUEUE_NUMBER
 from raftstorm.harness.plugins.node import Node
-from raftstorm.harness.shell.execution import Details, FaultError, run, run_program
+from raftstorm.harness.shell.execution import TIMEOUT_S, Details, FaultError, atomic_write_command, run, run_python
 from raftstorm.harness.shell.firewall import (
     PREROUTING_CHAIN,
     BuiltInChain,
@@ -27,6 +30,8 @@ from raftstorm.harness.shell.ipv6 import Ipv6Addresses
 from raftstorm.harness.shell.reachability_probe import ProbePorts, peer_host_and_port
 
 PROGRAM: Final = "packets"
+_RUN_ARCHIVE: Final = "import runpy, sys; del sys.argv[0]; runpy.run_path(sys.argv[0], run_name='__main__')"
+_PROGRAM_IMPORTS: Final = ("dataclasses", "ipaddress", "json", "pathlib", "pkgutil", "random", "runpy", "socket")
 _SELF_TEST: Final = "try"
 UNUSED_ADDRESS: Final = "192.0.2.1"
 """An address that is reserved for examples (RFC 5737)."""
@@ -50,6 +55,7 @@ class Queueing:
         self._ipv6 = Ipv6Addresses()
         self._names: dict[str, dict[str, str]] = {}
         """For each node, the peer behind each address that its agent may report."""
+        self._have_program: set[str] = set()
 
     @property
     def probes(self) -> ProbePorts:
@@ -127,10 +133,30 @@ class Queueing:
         return {"packets": _named_counts(response["counts"], names), "kernel": response["kernel"]}, rest
 
     async def _call(
-        self, node: Node, impairments: Mapping[str, Mapping[str, Any]], **around: str
+        self, node: Node, impairments: Mapping[str, Mapping[str, Any]], *, before: str = "", after: str = ""
     ) -> tuple[dict[str, Any], str]:
+        """Sets the impairments between two shell commands. Returns the agent's response, and any later output."""
         request = {"path": _socket(node), "impairments": impairments, "number": self._number}
-        return await run_program(node, PROGRAM, "impair", request, **around)
+        impair = shlex.join([node.layout.python, "-S", "-E", await self._program(node), "impair", json.dumps(request)])
+        output = await run(node, " && ".join(filter(None, (before, impair, after))), timeout_s=TIMEOUT_S)
+        response, _, rest = output.partition("\n")
+        return json.loads(response), rest
+
+    async def measure(self, name: str, request: Mapping[str, Any]) -> dict[str, Any]:
+        """Pings from a node, and returns the statistics by address. Raises FaultError or ControlError."""
+        node = self._nodes[name]
+        arguments = await self._program(node), "measure", json.dumps(request)
+        output = await run_python(node, _RUN_ARCHIVE, *arguments, imports=_PROGRAM_IMPORTS, timeout_s=TIMEOUT_S)
+        return dict(json.loads(output))
+
+    async def _program(self, node: Node) -> str:
+        """Returns the path of the agent's program on a node, and copies it there at first."""
+        path = f"{node.layout.state}/{PROGRAM}.pyz"
+        if node.name not in self._have_program:
+            content = archive(PROGRAM)
+            await run(node, atomic_write_command(path, len(content)), input=content, timeout_s=TIMEOUT_S)
+            self._have_program.add(node.name)
+        return path
 
     def _address(self, name: str) -> str:
         return peer_host_and_port(self._nodes[name])[0]

@@ -33,10 +33,9 @@ from raftstorm.harness.shell.execution import (
     evidence,
     on_each,
     run,
-    run_program,
     took_effect,
 )
-from raftstorm.harness.shell.nfqueue_rules import PROGRAM, Queueing, held_count
+from raftstorm.harness.shell.nfqueue_rules import Queueing, held_count
 from raftstorm.harness.shell.partitions import affected_evidence, by_link
 from raftstorm.harness.shell.reachability_probe import SILENT, peer_host_and_port, probe
 from raftstorm.harness.world import World
@@ -115,8 +114,7 @@ class _LinkMeter:
                 "links": {address_of[link]: [expected[link].as_dict(), total[link].as_dict()] for link in links},
                 "seconds": min(MAX_MEASURE_S, MEASURE_S + 3 * max_delay_s),
             }
-            stats_by_address, _ = await run_program(self._nodes[source], PROGRAM, "measure", request)
-            return dict(stats_by_address)
+            return await self._queue.measure(source, request)
 
         sources = sorted({link.source for link in expected})
         stats = await gather(self._world, {source: ping_from(source) for source in sources}, name="measure")

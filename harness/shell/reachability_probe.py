@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 
 from raftstorm.harness.on_nodes.link_impairment import FIRST_PROBE_PORT
 from raftstorm.harness.plugins.node import Node
-from raftstorm.harness.shell.execution import python_command, run
+from raftstorm.harness.shell.execution import run_python
 
 SILENT: Final = "silent"
 """The outcome of a probe without a response, and the only one that a cut allows."""
@@ -57,6 +57,7 @@ while dialing:
 for name, _ in dialing.values():
     print(name, "silent")
 """
+_IMPORTS: Final = ("select", "_socket")
 
 
 PORT_COUNT: Final = 1 << 16
@@ -115,5 +116,5 @@ async def probe_addresses(
 ) -> dict[str, str]:
     """Like `probe`, for hosts and ports of either address family."""
     arguments = [f"{name},{host},{port}" for name, (host, port) in addresses.items()]
-    output = await run(source, python_command(source, _SCRIPT, str(timeout_s), *map(str, ports), *arguments))
+    output = await run_python(source, _SCRIPT, str(timeout_s), *map(str, ports), *arguments, imports=_IMPORTS)
     return {name: outcome for name, _, outcome in (line.partition(" ") for line in output.splitlines())}

@@ -72,8 +72,6 @@ class ComposeCluster(DockerCluster):
 
     `image` is the node image, which the holders run. Unlike in other backends, `up` also starts the servers."""
 
-    runs_only_own_commands = True
-
     def __init__(
         self,
         name: str,

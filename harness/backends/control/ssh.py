@@ -17,7 +17,7 @@ import math
 import shlex
 import threading
 import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from dataclasses import replace
@@ -34,7 +34,7 @@ from raftstorm.harness.backends.control.ssh_login import (
     connect_and_log_in,
     seconds_left,
 )
-from raftstorm.harness.backends.control.ssh_shell import ReusableShell
+from raftstorm.harness.backends.control.ssh_shell import OpenProgram, Request, python_request, shell_request
 from raftstorm.harness.errors import ControlError
 from raftstorm.harness.plugins.node import CommandResult
 from raftstorm.harness.shell.execution import atomic_write_command
@@ -58,15 +58,11 @@ logging.getLogger(LOG).setLevel(logging.CRITICAL)
 
 
 class SshControl:
-    """A `Control` over SSH. It connects on first use.
+    """A `Control` over SSH, with a channel for each command. It connects on first use."""
 
-    `reuse_shells` makes commands without input cheaper, but restricts them (ssh_shell.py)."""
-
-    def __init__(self, endpoint: Endpoint, *, threads: int = THREADS, reuse_shells: bool = False) -> None:
+    def __init__(self, endpoint: Endpoint, *, threads: int = THREADS) -> None:
         self._endpoint = endpoint
         self._created_s = time.monotonic()
-        self._reuse_shells = reuse_shells
-        self._idle_shells: list[ReusableShell] = []
         self._threads = ThreadPoolExecutor(threads, thread_name_prefix=f"ssh-{endpoint.name}")
         self._channel_openers = ThreadPoolExecutor(THREADS, thread_name_prefix=f"ssh-open-{endpoint.name}")
         """A separate pool for opening channels, which cannot be cancelled."""
@@ -86,8 +82,7 @@ class SshControl:
         await self._in_thread(lambda: self._connect_until(time.monotonic() + timeout_s))
 
     async def run(self, command: str, *, input: bytes = b"", timeout_s: float = 10.0) -> CommandResult:
-        code, stdout, stderr = await self._execute(command, input, timeout_s)
-        return CommandResult(code, stdout.decode(errors="replace"), stderr.decode(errors="replace"))
+        return _result(*await self._execute(command, input, timeout_s))
 
     async def read_file(self, path: str) -> bytes:
         timeout_s = max(FILE_TIMEOUT_S, (time.monotonic() - self._created_s) / 10)  # logs grow with the run
@@ -148,8 +143,6 @@ class SshControl:
     def _execute_blocking(self, command: str, data: bytes, timeout_s: float) -> tuple[int, bytes, bytes]:
         deadline = time.monotonic() + timeout_s
         try:
-            if self._reuse_shells and not data:
-                return self._run_in_shell(command, deadline)
             with self._channel(deadline) as channel:
                 channel.exec_command(self._command_line(command, data))
                 if data:
@@ -158,29 +151,10 @@ class SshControl:
                 stderr = b"".join(_read(channel.recv_stderr))
                 return _exit_code(channel), _without_greeting(stdout), _without_greeting(stderr)
         except TimeoutError as error:
-            raise self._error(f"`{_short(command)}` timed out after {timeout_s:g} s") from error
+            raise self._timed_out(command, timeout_s) from error
 
-    def _run_in_shell(self, command: str, deadline: float) -> tuple[int, bytes, bytes]:
-        shell = self._take_idle_shell() or ReusableShell(self._open_channel(deadline))
-        try:
-            with abort_at_deadline(lambda: _close(shell.channel), deadline):
-                result = shell.run(command)
-        except BaseException:
-            _close(shell.channel)
-            raise
-        self._idle_shells.append(shell)
-        return result
-
-    def _take_idle_shell(self) -> ReusableShell | None:
-        """Takes a shell that no other thread is using, if there is one. Those of a broken connection are dropped."""
-        while True:
-            try:
-                shell = self._idle_shells.pop()  # atomic, unlike a test for emptiness followed by a pop
-            except IndexError:
-                return None
-            if shell.is_open:
-                return shell
-            _close(shell.channel)
+    def _timed_out(self, command: str, timeout_s: float) -> ControlError:
+        return self._error(f"`{_short(command)}` timed out after {timeout_s:g} s")
 
     def _command_line(self, command: str, data: bytes) -> str:
         """Returns what sshd executes. `Endpoint.through` is an `env` prefix, which also sets the tags."""
@@ -260,6 +234,59 @@ class SshControl:
             transport.close()
         self._threads.shutdown(wait=True, cancel_futures=True)
         self._channel_openers.shutdown(wait=True, cancel_futures=True)
+
+
+class ContainerControl(SshControl):
+    """Keeps channels open for further commands and scripts (ssh_shell.py). Only our own sshd is sure to allow that."""
+
+    def __init__(self, endpoint: Endpoint, *, threads: int = THREADS) -> None:
+        super().__init__(endpoint, threads=threads)
+        self._idle: dict[str, list[OpenProgram]] = {}
+        """By the command that has started them."""
+
+    async def run_python(
+        self, python: str, source: str, arguments: Sequence[str], *, imports: Sequence[str], timeout_s: float
+    ) -> CommandResult:
+        request = python_request(python, source, arguments, imports)
+        description = shlex.join([python, *arguments])
+        return _result(*await self._in_thread(lambda: self._send(request, description, timeout_s)))
+
+    def _execute_blocking(self, command: str, data: bytes, timeout_s: float) -> tuple[int, bytes, bytes]:
+        if data:
+            return super()._execute_blocking(command, data, timeout_s)
+        return self._send(shell_request(command), command, timeout_s)
+
+    def _send(self, request: Request, description: str, timeout_s: float) -> tuple[int, bytes, bytes]:
+        deadline = time.monotonic() + timeout_s
+        idle = self._idle.setdefault(request.program, [])
+        try:
+            program = _take_open(idle) or OpenProgram(self._open_channel(deadline))
+            try:
+                with abort_at_deadline(lambda: _close(program.channel), deadline):
+                    result = program.run(request)
+            except BaseException:
+                _close(program.channel)
+                raise
+        except TimeoutError as error:
+            raise self._timed_out(description, timeout_s) from error
+        idle.append(program)
+        return result
+
+
+def _take_open(idle: list[OpenProgram]) -> OpenProgram | None:
+    """Takes a program that no other thread is using, if there is one. Those of a broken connection are dropped."""
+    while True:
+        try:
+            program = idle.pop()  # atomic, unlike a test for emptiness followed by a pop
+        except IndexError:
+            return None
+        if program.is_open:
+            return program
+        _close(program.channel)
+
+
+def _result(code: int, stdout: bytes, stderr: bytes) -> CommandResult:
+    return CommandResult(code, stdout.decode(errors="replace"), stderr.decode(errors="replace"))
 
 
 def _script(command: str, data: bytes) -> str:

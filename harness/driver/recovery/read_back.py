@@ -13,7 +13,9 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import Final
 
 import msgspec
+from msgspec.structs import replace
 
+from raftstorm.checkers.cluster.responses import ResponseClass, classify
 from raftstorm.checkers.events import NEMESIS, Event, EventType
 from raftstorm.checkers.operations.key_access import Key, read_keys, written_keys
 from raftstorm.checkers.units import NS
@@ -27,6 +29,7 @@ from raftstorm.harness.plugins.generator import PENDING, Context, Generator, Ste
 from raftstorm.harness.world import World
 
 ROUND_PAUSE_S: Final = 0.5
+MAX_REDIRECTS: Final = 2
 
 
 class ReadBack:
@@ -108,17 +111,22 @@ class ReadBack:
 
 
 class Round(msgspec.Struct, frozen=True):
-    """Issues reads until all have succeeded or every thread has failed once. `failed` is a mask of threads."""
+    """Issues reads until all have succeeded or every thread has failed. `failed` is a mask of threads.
+
+    A few redirects are no failure, because the client then asks the leader. Otherwise only the leader's own clients
+    would be left to read."""
 
     waiting: tuple[Invocation, ...]
     in_flight: Mapping[int | str, Invocation] = {}
     failed: int = 0
+    redirects: Mapping[int, int] = {}
+    """How often in a row each thread has been redirected."""
 
     def next(self, context: Context) -> Step:
         usable = context.narrow(~self.failed)
         if self.waiting and usable.free:
             read = fill(self.waiting[0], usable)
-            return read, Round(self.waiting[1:], {**self.in_flight, read.process: read}, self.failed)
+            return read, replace(self, waiting=self.waiting[1:], in_flight={**self.in_flight, read.process: read})
         return PENDING if self.in_flight or (self.waiting and usable.all) else None
 
     def update(self, context: Context, event: Event) -> Generator:
@@ -126,6 +134,10 @@ class Round(msgspec.Struct, frozen=True):
             return self
         others = dict(self.in_flight)
         read = others.pop(event.process)
+        thread = context.thread_of(event.process)
         if event.type is EventType.OK:
-            return Round(self.waiting, others, self.failed)
-        return Round((*self.waiting, read), others, self.failed | 1 << context.thread_of(event.process))
+            return Round(self.waiting, others, self.failed, {**self.redirects, thread: 0})
+        redirects = self.redirects.get(thread, 0) + 1
+        may_go_on = classify(event) is ResponseClass.REDIRECTED and redirects <= MAX_REDIRECTS
+        failed = self.failed if may_go_on else self.failed | 1 << thread
+        return Round((*self.waiting, read), others, failed, {**self.redirects, thread: redirects})

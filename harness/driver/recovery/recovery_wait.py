@@ -40,6 +40,7 @@ from raftstorm.harness.world import World
 
 T = TypeVar("T")
 
+START_LIMIT: Final = "startup_timeout_s"
 FINAL_CALL_TIMEOUT_S: Final = 3.0
 """Final reads on real nodes get at least the default timeout. They may be large, and the verdict needs every one."""
 SHORT_TIMEOUTS_S: Final = 5.0
@@ -66,7 +67,7 @@ def recovery_terms(plan: Plan, min_limit_s: float) -> RecoveryTerms:
     its server after a failover."""
     system, declared = plan.system, traits(plan.system)
     limits = {
-        "startup_timeout_s": 0 if plan.loses_setup else declared.startup_timeout_s or 0,
+        START_LIMIT: 0 if plan.loses_setup else declared.startup_timeout_s or 0,
         "convergence_timeout_s": getattr(system, "convergence_timeout_s", 0),
         "--max-recovery": plan.experiment.max_recovery or 0,
         "the default": min_limit_s,

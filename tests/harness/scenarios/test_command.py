@@ -7,9 +7,11 @@ import time
 import pytest
 
 from benchmarks.raft_invariants.textbook import Raft
+from raftstorm.harness import plugins
 from raftstorm.harness.driver import raft_polls
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.scenarios.catalog import SCENARIOS
+from raftstorm.harness.scenarios.player import ScenarioPlayer
 from raftstorm.harness.scenarios.scenario import Witness
 from raftstorm.harness.steering.controller import Controller
 from tests import virtual_time
@@ -304,3 +306,32 @@ def test_a_failure_of_two_clusters_is_described_once():
     arguments = "--scenario=short-log-campaigns,old-log-campaigns", "--param=mistake=no-back-up", "--runs=1"
     out = command_output("run", *CLUSTER, *arguments)[1]
     assert (out.count("INVALID"), out.count("\nAnomaly ")) == (1, 1)
+
+
+def test_a_cluster_waits_for_another_to_find_that_there_are_no_snapshots(monkeypatch):
+    require_snapshots = ScenarioPlayer._require_snapshots
+
+    async def while_another_tries(player, play):
+        with player._learnt() as learnt:
+            learnt.snapshot_trial = "another"
+
+        def end_trial():
+            with player._learnt() as learnt:
+                learnt.no_snapshots = "what the other has found"
+                learnt.snapshot_trial = ""
+
+        asyncio.get_running_loop().call_later(2, end_trial)
+        await require_snapshots(player, play)
+
+    monkeypatch.setattr(ScenarioPlayer, "_require_snapshots", while_another_tries)
+    [play] = run("crash-around-snapshot")["scenarios"]
+    assert play["text"] == "needs what the other has found"
+
+
+@pytest.mark.parametrize("stated_s", [None, 15])
+def test_a_long_wait_says_how_to_shorten_a_limit_that_was_not_stated(monkeypatch, stated_s):
+    system = plugins.load("system", plugins.register_system(virtual_textbook.__file__))
+    monkeypatch.setattr(system.client, "recovery_timeout_s", stated_s)
+    options = "--scenario=healthy-cluster-commits", "--param=mistake=ignore-acks", "--runs=1"
+    _, _, err = command_output("run", *CLUSTER, *options)
+    assert ("waits up to 60 s for progress" in " ".join(err.split())) == (stated_s is None)

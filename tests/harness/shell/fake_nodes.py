@@ -115,6 +115,8 @@ class Machine:
     def _packets(self, command: str) -> str:
         """Handle a command of the packet agent, or a check for leftovers."""
         words = shlex.split(command)
+        if command.startswith("cat > "):
+            return ""
         if ".pyz" not in command:
             return self._queue_listing()
         if "measure" in words:

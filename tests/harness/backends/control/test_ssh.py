@@ -22,14 +22,19 @@ Use = Callable[[SshControl], Awaitable[None]]
 
 
 @pytest.mark.docker
-def test_reusable_shells(node_image: str, monkeypatch) -> None:
-    monkeypatch.setattr(DockerCluster, "runs_only_own_commands", True)
-
+def test_reusable_shells(node_image: str) -> None:
     async def main() -> None:
         cluster = DockerCluster(f"test-{uuid4().hex[:8]}", ["n1"], image=node_image)
         try:
             await cluster.up()
-            for use in (commands_in_one_shell, files, time_limits, broken_connection, closing):
+            for use in (
+                commands_in_one_shell,
+                scripts_in_one_interpreter,
+                files,
+                time_limits,
+                broken_connection,
+                closing,
+            ):
                 await use(cluster.nodes[0].control)
         finally:
             await cluster.down()
@@ -38,7 +43,7 @@ def test_reusable_shells(node_image: str, monkeypatch) -> None:
 
 
 async def commands_in_one_shell(control: SshControl) -> None:
-    shell = await control.run("echo $$")
+    shell = await control.run("echo $PPID")
     for command, finished in (
         ("echo out; echo err >&2; exit 3", CommandResult(3, "out\n", "err\n")),
         ("printf 1; printf 2 >&2; exec false", CommandResult(1, "1", "2")),
@@ -49,10 +54,26 @@ async def commands_in_one_shell(control: SshControl) -> None:
     ):
         assert await control.run(command) == finished, command
     assert (await control.run("echo 'unfinished")).exit_code == 2
-    assert await control.run("echo $$") == shell
+    assert await control.run("echo $PPID") == shell
     with pytest.raises(ControlError, match="broke"):
-        await control.run("kill -9 $$")
-    assert await control.run("echo $$") != shell
+        await control.run("kill -9 $PPID")
+    assert await control.run("echo $PPID") != shell
+
+
+async def scripts_in_one_interpreter(control) -> None:
+    async def run(source, *arguments, timeout_s=10):
+        return await control.run_python("python3", source, arguments, imports=["json"], timeout_s=timeout_s)
+
+    parent = await run("import os; print(os.getppid())")
+    assert await run("import sys; print(sys.argv[1:])", "é\n", "'") == CommandResult(0, repr(["é\n", "'"]) + "\n", "")
+    assert await run("import sys, json; json.mark = 1; sys.exit('no')") == CommandResult(1, "", "no\n")
+    assert await run("import sys, json; print(hasattr(json, 'mark'), sys.stdin.read())") == (0, "False \n", "")
+    assert (await run("1 / 0")).stderr.endswith("ZeroDivisionError: division by zero\n")
+    assert (await run("import os; os.kill(os.getpid(), 9)")).exit_code == 137
+    assert await run("import os; print(os.getppid())") == parent
+    with pytest.raises(ControlError, match="timed out"):
+        await run("import time; time.sleep(30)", timeout_s=0.2)
+    assert (await run("print(1)")).stdout == "1\n"
 
 
 @pytest.mark.docker
@@ -65,6 +86,7 @@ def test_control(node_image: str) -> None:
             await cluster.up()
             [node] = cluster.nodes
             assert isinstance(node.control, SshControl)
+            control = node.control.second_connection()  # with a channel for each command
             for use in (
                 commands,
                 files,
@@ -77,7 +99,7 @@ def test_control(node_image: str) -> None:
                 clocks,
                 closing,
             ):
-                await use(node.control)
+                await use(control)
         finally:
             await cluster.down()
 

@@ -6,6 +6,7 @@ import pytest
 
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.coverage.unread_writes import unread_writes
+from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.history import decode
 from raftstorm.checkers.runner import run_checker
 from raftstorm.checkers.verdict import Verdict
@@ -13,8 +14,10 @@ from raftstorm.harness import plugins
 from raftstorm.harness.driver.load.interpreter import Interpreter
 from raftstorm.harness.driver.load.workload_mix import WorkloadMix
 from raftstorm.harness.driver.recorder import MemoryRecorder
-from raftstorm.harness.driver.recovery.read_back import ReadBack
+from raftstorm.harness.driver.recovery.read_back import ReadBack, Round
 from raftstorm.harness.options.experiment import Experiment
+from raftstorm.harness.plugins.client import Invocation
+from raftstorm.harness.plugins.generator import Context, Rng
 from raftstorm.harness.plugins.system import Definite, Traits
 from raftstorm.harness.world.virtual import VirtualWorld
 from tests.workloads.memory_system import MemorySession, MemorySystem, make_nodes
@@ -92,3 +95,21 @@ def test_each_workload_reads_its_own_keys(monkeypatch):
 
 def test_a_single_process_tries_every_node(monkeypatch):
     assert Run(monkeypatch, ["register"], lambda node, seconds: node == "n3", concurrency="1").unread == {}
+
+
+def test_a_redirected_process_goes_on_reading_at_the_leader():
+    reads = tuple(Invocation(f="read", key=f"r{number}") for number in range(9))
+    context = Context(0, free=1, all=1, processes=(0,), concurrency=1, rng=Rng(0, 0))
+
+    def is_asked_again(*errors):
+        generator = Round(reads)
+        for error in errors:
+            _, generator = generator.next(context)
+            outcome = EventType.FAIL if error else EventType.OK
+            event = Event(index=0, time=0, process=0, type=outcome, f="read", value=None, error=error)
+            generator = generator.update(context, event)
+        return generator.next(context) is not None
+
+    assert is_asked_again("not-leader", "not-leader", None, "not-leader")
+    assert not is_asked_again("not-leader", "not-leader", "not-leader")
+    assert not is_asked_again("timeout")
