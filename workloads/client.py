@@ -12,8 +12,9 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Awaitable, Callable, Hashable, Sequence
+from functools import cache
 from itertools import chain, count
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
@@ -51,11 +52,14 @@ HOME_PAUSE_NS: Final = 200_000_000
 """Of each operation, a follower gets one in HOME_EVERY of its own clients' requests, at least this far apart."""
 
 
-class _RequestKind(msgspec.Struct, frozen=True):
+class _RequestKind(NamedTuple):
     """A system may serve some kinds of request on any node, and others only on its leader."""
 
     read_only: bool
     read_mode: str | None
+
+
+_kind: Final = cache(_RequestKind)
 
 
 async def registers(session: Registers, invocation: Invocation, min_index: int) -> Response:
@@ -142,7 +146,7 @@ class SessionClient:
         return msgspec.structs.replace(completion, back_off_s=min(BACK_OFF_S, invocation.timeout_s / 4))
 
     async def _invoke(self, invocation: Invocation) -> Completion:
-        kind = _RequestKind(is_read_only(invocation.f, invocation.value, invocation.read), invocation.read)
+        kind = _kind(is_read_only(invocation.f, invocation.value, invocation.read), invocation.read)
         node = self._choose_node(invocation, kind)
         self.writes |= not kind.read_only
         # Stored simulations were recorded without this, and a script's sessions wait for each other by design.
@@ -162,9 +166,10 @@ class SessionClient:
         finally:
             if self in self._search.waits:
                 self._search.waits[self] = None
-        self._search.tried(node, kind, invocation.f, self._world.now(), answered=True)
+        now_ns = self._world.now()
+        self._search.tried(node, kind, invocation.f, now_ns, answered=True)
         if response.matched:  # even a follower may see that a comparison fails
-            self._search.served(node, kind, self._world.now())
+            self._search.served(node, kind, now_ns)
         if invocation.f == "acquire":
             self._holders[invocation.key] = self._session_names[node.name]
         self._highest_index = max(self._highest_index, response.log_index or 0)

@@ -137,7 +137,7 @@ class MainPhase:
         """Its length, if it went on for the kinds of fault that were missing."""
         self._commands: Queue[Any] = Queue(self._world)
         self._schedule_switch = _ScheduleSwitch(self._plan.experiment.rate, self._commands.put)
-        parts.recorder.subscribe(self._forward_to_load)
+        parts.recorder.subscribe_to_nemesis(self._forward_to_load)
         self.source = create_source(self)
 
     async def run(self) -> None:

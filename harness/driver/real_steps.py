@@ -33,9 +33,12 @@ from raftstorm.harness.nemesis.schedule import ScheduledCommand
 from raftstorm.harness.plugins.node.capabilities import SeesRetransmissions
 from raftstorm.harness.plugins.system import PreparesFinalReads, traits
 from raftstorm.harness.schedules import Script
+from raftstorm.harness.world.one_cpu import use_one_cpu_while_busy
 from raftstorm.results.storage.untrusted_values import mapping
 
 BEFORE_HOOK_S: Final = 5.0
+BATCH_S: Final = 0.05
+"""How late the observers of the history may learn of the load's routine events."""
 MISSING_KIND_S: Final = 30.0
 """The main phase is extended by at most this much for each kind of fault that has not taken effect."""
 
@@ -93,15 +96,27 @@ class RealSteps:
             await self.recovery.without_load(trials)
 
     async def apply_load(self, main: MainPhase) -> None:
-        watcher = self._world.spawn(self._end_at_outage(main), name="outage")
+        watchers = [
+            self._world.spawn(self._end_at_outage(main), name="outage"),
+            self._world.spawn(self._deliver_batches(), name="observers"),
+            self._world.spawn(use_one_cpu_while_busy(self._world), name="cpu"),
+        ]
+        self._parts.monitor.before_sample = self._parts.recorder.catch_up
         try:
-            await self._interpreter.run(None if main.is_stopped() else main.operations())
+            with self._parts.recorder.batches():
+                await self._interpreter.run(None if main.is_stopped() else main.operations())
         finally:
-            watcher.cancel()
+            for watcher in watchers:
+                watcher.cancel()
         if main.player is not None and main.player.is_holding:
             await self.recovery.without_load(partial(main.player.finish, main.is_stopped))
         if main.may_add_faults() and await self._try_missing_faults(self._parts.nemesis):
             main.extended_to_s = main.elapsed_s
+
+    async def _deliver_batches(self) -> None:
+        while True:
+            await self._world.sleep(BATCH_S)
+            self._parts.recorder.catch_up()
 
     async def _end_at_outage(self, main: MainPhase) -> None:
         """An outage beyond the limit decides the run. A schedule with conditions looks for that by itself."""

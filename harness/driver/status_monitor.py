@@ -84,6 +84,8 @@ class Monitor:
         self._behind_proxy = servers if len(servers) > 1 else {}
         self.unawaited: set[str] = set()
         """The nodes that do not promise to catch up."""
+        self.before_sample: Callable[[], object] = bool
+        """Is called before `samples` changes, so that the events before a poll can be observed before it."""
         self._write = write
         self._wall_base_ns = wall_base_ns
         self._tasks: list[Task[None]] = []
@@ -324,6 +326,7 @@ class Monitor:
         replica = (own.role, own.position) if own else (None, None)
         if self._behind_proxy:
             line[REPLICA] = replica
+        self.before_sample()
         before = self._samples.get(node.name)
         if before is None or before.sent <= sent:  # otherwise a later request completed first
             self._samples[node.name] = StatusSample(

@@ -74,7 +74,7 @@ class ClientStats:
 
     def _move_to(self, now_ns: int) -> None:
         second = now_ns // NS
-        if second == self._current.at_s:
+        if second <= self._current.at_s:  # events come in batches, and so may be a little late
             return
         self._close()
         first = max(self._current.at_s + 1, second - KEPT_S)

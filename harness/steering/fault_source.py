@@ -55,7 +55,7 @@ def steer(main: MainPhase) -> Controller:
         controller.scenario_player = _refuse_scenarios
         if isinstance(main.source, UserFaults):
             controller.scenario_player = main.source.scenario_player
-    parts.recorder.subscribe(controller.observe)
+    parts.recorder.subscribe(controller.observe, in_batches=True)
     main.steering = controller
     return controller
 

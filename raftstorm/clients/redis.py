@@ -570,10 +570,11 @@ def _only(reply: Any) -> Any:
 
 def _number(reply: Any) -> Any:
     """Anything but an integer stays as it is, for the checkers to report."""
-    with suppress(TypeError, ValueError):
-        if float(reply).is_integer():
-            return int(float(reply))
-    return reply
+    try:
+        number = float(reply)
+    except (TypeError, ValueError):
+        return reply
+    return int(number) if number.is_integer() else reply
 
 
 def _is_replica(info: dict[str, str]) -> bool:

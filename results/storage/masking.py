@@ -173,10 +173,19 @@ class Secrets:
         return os.environ.get(name, "") if looks_secret(name) else ""
 
 
-def _replace(data: bytes, masks: Mapping[bytes, bytes], *, keep_length: bool = False) -> bytes:
-    if found := b"|".join(re.escape(key) for key in masks if key in data):
-        return re.sub(found, lambda match: b"*" * len(match[0]) if keep_length else masks[match[0]], data)
-    return data
+def _replace(data: bytes, masks: dict[bytes, bytes], *, keep_length: bool = False) -> bytes:
+    """The keys of `masks` are ordered longest first. A request or a response is often shorter than most of them."""
+    found = []
+    size = len(data)
+    for key in reversed(masks):
+        if len(key) > size:
+            break
+        if data.find(key) >= 0:  # `in` first tries to read the key as an integer, which takes longer than the search
+            found.append(re.escape(key))
+    if not found:
+        return data
+    pattern = b"|".join(reversed(found))
+    return re.sub(pattern, lambda match: b"*" * len(match[0]) if keep_length else masks[match[0]], data)
 
 
 def _mask_whole_values(text: str, found_values: dict[str, str]) -> str:

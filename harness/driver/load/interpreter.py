@@ -36,6 +36,7 @@ from raftstorm.harness.plugins.generator import Context, Generator, Rng, Source,
 from raftstorm.harness.plugins.generator.base import new_context
 from raftstorm.harness.plugins.generator.timing import TimeLimit
 from raftstorm.harness.world import Future, Task, World
+from raftstorm.results.storage.masking import mask
 
 Log = Callable[[str, BaseException | None], None]
 """Writes a line to the harness's log, with the exception that was raised."""
@@ -256,7 +257,11 @@ class Interpreter:
         self._issued += 1
         for key in keys_of(invocation.f, invocation.key, invocation.value):
             self._keys[key] = None
-        event = self._recorder.record(
+        is_probe = invocation.process in self.interjected
+        index, time = self._recorder.stamp()
+        event = Event(
+            index=index,
+            time=time,
             process=invocation.process,
             type=EventType.INVOKE,
             f=invocation.f,
@@ -264,10 +269,10 @@ class Interpreter:
             value=invocation.value,
             read=invocation.read,
             final=invocation.final,
-            probe=invocation.process in self.interjected,
-            defer=True,
+            probe=is_probe,
         )
-        if invocation.process not in self.interjected:
+        self._recorder.append(event, defer=True)
+        if not is_probe:
             self._generator = self._generator.update(self._context(), event)
         if self._forms is not None:
             thread.call = Call(self._forms, self._issued, self._forms.pins.get(invocation.process), invocation)
@@ -311,7 +316,10 @@ class Interpreter:
     def completed(self, invocation: Invocation, completion: Completion, call: Call | None = None) -> None:
         """Records the outcome of an invocation. The thread stays busy until `freed` is called."""
         value = invocation.value if completion.value is None else completion.value
-        event = self._recorder.record(
+        index, time = self._recorder.stamp()
+        event = Event(
+            index=index,
+            time=time,
             process=invocation.process,
             type=completion.type,
             f=invocation.f,
@@ -319,7 +327,7 @@ class Interpreter:
             value=None if value is NULL else value,
             actual=completion.actual,
             node=completion.node,
-            error=completion.error and " ".join(completion.error.splitlines()),  # messages quote it within a line
+            error=completion.error and _as_stored(completion.error),
             log_index=completion.log_index,
             min_index=completion.min_index,
             session=completion.session,
@@ -328,13 +336,13 @@ class Interpreter:
             final=invocation.final,
             refused=completion.refused,
             probe=invocation.process in self.interjected,
-            call=call,
-            defer=completion.type is EventType.OK and not completion.back_off_s,
         )
-        if completion.type is EventType.OK:
+        is_ok = completion.type is EventType.OK
+        self._recorder.append(event, call, defer=is_ok and not completion.back_off_s)
+        if is_ok and len(self._succeeded) < 2:
             self._succeeded.add(is_read_only(invocation.f, invocation.value, invocation.read))
         # A server that is fixed may have to abort the only transaction of a script that uses some form.
-        if call is not None and (completion.type is EventType.OK or (completion.refused and invocation.parts)):
+        if call is not None and (is_ok or (completion.refused and invocation.parts)):
             call.chooser.tested.update(call.forms)
         if invocation.process in self.interjected:
             self.interjected.remove(invocation.process)
@@ -503,6 +511,11 @@ class _Thread:
         if completion.back_off_s and not self._interpreter.backs_off_first:
             await self._world.sleep(completion.back_off_s)
         self._interpreter.freed(self.number)
+
+
+def _as_stored(error: str) -> str:
+    """Messages quote an error within a line."""
+    return mask(" ".join(error.splitlines()), foreign=True)
 
 
 def outcome_without_response(invocation: Invocation) -> EventType:

@@ -89,7 +89,7 @@ class Convergence:
         self._healed = inf
         self._quiet_reads: dict[Key, list[Operation]] = defaultdict(list)
         """The reads not marked as final since the index `_healed`, at which the healing or the final restart ended."""
-        recorder.subscribe(self._observe)
+        recorder.subscribe(self._observe, in_batches=True)
 
     @property
     def diverged(self) -> bool:

@@ -44,7 +44,7 @@ class OldSnapshots:
         self._invocations: dict[int | str, Event] = {}
         self._restart = inf
         if self._checks:
-            recorder.subscribe(self._observe)
+            recorder.subscribe(self._observe, in_batches=True)
 
     async def wait(self) -> None:
         """Ends once each key is complete or has been read for the limit. Reads that fail get as long again."""

@@ -74,6 +74,7 @@ class Probes:
         self, plan: Plan, world: World, recorder: Recorder, interpreter: Interpreter, mix: WorkloadMix
     ) -> None:
         self._world, self._interpreter, self._mix = world, interpreter, mix
+        self._recorder = recorder
         self._nodes = plan.topology.client_nodes
         self._workloads = {workload.name: workload for workload in plan.workloads}
         self._seed, self._draws = plan.experiment.seed or 0, count()
@@ -88,7 +89,7 @@ class Probes:
         """The integers that any update of each key has used."""
         self._workload_of: dict[Key, str] = {}
         self._updates = 0
-        recorder.subscribe(self._observe)
+        recorder.subscribe(self._observe, in_batches=True)
 
     def use_new_keys(self, *routes: Route) -> None:
         for route in routes or self.routes:
@@ -121,6 +122,7 @@ class Probes:
         """Calls `probe` until it returns False. Probes go before the load, which may leave no process free."""
 
         async def one_round() -> bool:
+            self._recorder.catch_up()
             self._awaited.clear()
             goes_on = await probe()
             self._interpreter.reserve(self._awaited)

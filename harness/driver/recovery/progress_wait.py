@@ -87,11 +87,11 @@ class ProgressWait:
         # The first polls count twice, so that the leader is compared with every follower while they are still idle.
         self.observe_polls()
         self._polled_ns.clear()
-        recorder.subscribe(self._observe_in_order)
+        recorder.subscribe(self._observe_in_order, in_batches=True)
         if terms.work_limit_s is not None:
-            recorder.subscribe(self.backlog.observe)
-            recorder.subscribe(self._observe_addition)
-            recorder.subscribe(self._observe_load)
+            recorder.subscribe(self.backlog.observe, in_batches=True)
+            recorder.subscribe(self._observe_addition, in_batches=True)
+            recorder.subscribe_to_nemesis(self._observe_load)
 
     def _observe_in_order(self, event: Event) -> None:
         self.observe_polls()

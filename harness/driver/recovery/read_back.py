@@ -46,7 +46,7 @@ class ReadBack:
         self._reading: dict[int | str, Sequence[Key]] = {}
         """The keys that the current operation of each process reads."""
         self._last_read_ns = 0
-        recorder.subscribe(self._observe)
+        recorder.subscribe(self._observe, in_batches=True)
 
     async def run(
         self,

@@ -142,7 +142,7 @@ class RecoveryWait:
         self._ready_ns = 0
         """When a wait last saw a leader."""
         self._observe_polls()
-        recorder.subscribe(self._observe)
+        recorder.subscribe(self._observe, in_batches=True)
 
     async def before_faults(self, is_stopped: Callable[[], bool]) -> None:
         """Tries each kind of operation through each node, in rounds, until every workload's updates keep working."""

@@ -96,12 +96,12 @@ class HistoryRecording:
         run, servers = self._run, self._servers
         world, cluster = servers.world, servers.cluster
         with closing(Recorder(run.folder.history_path, world.now)) as recorder:
-            recorder.subscribe(run.display.progress.observe)
-            recorder.subscribe(servers.observe)
-            recorder.subscribe(servers.watcher.observe)
-            recorder.subscribe(servers.monitor.leadership.observe)
-            recorder.subscribe(servers.monitor.observe)
-            recorder.subscribe(servers.settings.observe)
+            recorder.subscribe(run.display.progress.observe, in_batches=True)
+            recorder.subscribe(servers.observe, in_batches=True)
+            recorder.subscribe_to_nemesis(servers.watcher.observe)
+            recorder.subscribe(servers.monitor.leadership.observe, in_batches=True)
+            recorder.subscribe_to_nemesis(servers.monitor.observe)
+            recorder.subscribe_to_nemesis(servers.settings.observe)
             cluster_capabilities = cluster.capabilities(world, run.system).without(run.plan.limitations)
             async with client_paths(world, run.plan, cluster.nodes, cluster_capabilities) as (nodes, capabilities):
                 environment = Environment(
@@ -150,7 +150,7 @@ class HistoryRecording:
         self._run.file.save(recovery=msgspec.to_builtins(coordinator.recovery_terms))
         assert isinstance(coordinator.backend_steps, RealSteps)
         coordinator.backend_steps.on_probed = servers.on_probed
-        recorder.subscribe(partial(self._save_scenarios, coordinator))
+        recorder.subscribe_to_nemesis(partial(self._save_scenarios, coordinator))
         self._run.steering = steer(coordinator.main)
         self._run.steering.listen(self._run.control.publish)
         self._run.steering.read_log = servers.read_log

@@ -181,8 +181,8 @@ def _is_recordable(value: object, *, text: bool) -> bool:
 
     Non-JSON values and undecoded numbers cannot, because a checker would report them as values that were never
     written."""
+    if value is None or isinstance(value, (int, float)):
+        return True
     if isinstance(value, list | tuple | dict):
         return all(_is_recordable(item, text=text) for item in (value.values() if isinstance(value, dict) else value))
-    if isinstance(value, str):
-        return text or not value.lstrip("-").isdecimal()
-    return value is None or isinstance(value, int | float)
+    return isinstance(value, str) and (text or not value.lstrip("-").isdecimal())

@@ -6,7 +6,7 @@ import asyncio
 import logging
 import sys
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import Future
 from dataclasses import dataclass, field
 from math import inf
@@ -147,7 +147,7 @@ class ClientSession:
         def invoke(client: Any) -> Any:
             client._resolved, self._last_caller = frozenset(), client
             result = getattr(client, method)(*arguments, **keywords)
-            return list(result) if isinstance(result, Iterator) else result  # a lazy result may block
+            return list(result) if hasattr(result, "__next__") else result  # a lazy result may block
 
         self._last_caller = None
         return await self._call(method, invoke)

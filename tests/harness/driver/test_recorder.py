@@ -10,10 +10,11 @@ from pathlib import Path
 
 import pytest
 
-from raftstorm.checkers.events import NEMESIS, Event, EventType
-from raftstorm.checkers.history import decode
-from raftstorm.harness.driver.recorder import Recorder
+from raftstorm.checkers.events import NEMESIS, Event, EventType, EventWithRequests, Request
+from raftstorm.checkers.history import decode, encode
+from raftstorm.harness.driver.recorder import MemoryRecorder, Recorder
 from raftstorm.harness.errors import CannotRun
+from raftstorm.harness.plugins.forms import Call, FormChooser
 
 
 def test_events_get_index_and_time_and_are_on_disk_at_once(tmp_path: Path) -> None:
@@ -89,3 +90,36 @@ def test_what_was_recorded_survives_a_kill(tmp_path: Path) -> None:
     history = decode(path.read_bytes())
     assert [event.value for event in history.events] == list(range(1000))
     assert not history.cut
+
+
+def test_only_routine_events_wait_for_their_batch():
+    recorder = MemoryRecorder(lambda: 0)
+    prompt, batched, faults = [], [], []
+    recorder.subscribe(lambda event: prompt.append(event.index))
+    recorder.subscribe(lambda event: batched.append(event.index), in_batches=True)
+    recorder.subscribe_to_nemesis(lambda event: faults.append((event.index, len(batched))))
+
+    def delivered_after(process, outcome, **fields):
+        event = recorder.record(process=process, type=outcome, f="read", **fields)
+        assert prompt[-1] == event.index
+        return len(batched)
+
+    assert delivered_after(0, EventType.INVOKE) == 1
+    with recorder.batches():
+        assert delivered_after(0, EventType.OK) == 1
+        assert delivered_after(0, EventType.INVOKE) == 1
+        assert delivered_after(0, EventType.FAIL) == 4
+        assert delivered_after(0, EventType.INVOKE, probe=True) == 5
+        assert delivered_after(1, EventType.INVOKE) == 5
+        assert delivered_after(NEMESIS, EventType.INVOKE) == 7
+        assert delivered_after(1, EventType.OK) == 7
+    assert batched == prompt == [*range(8)]
+    assert faults == [(6, 7)]
+
+
+def test_requests_are_stored_as_fields_of_their_event():
+    recorder = MemoryRecorder(lambda: 0)
+    fields = {"index": 0, "time": 0, "process": 0, "type": EventType.OK, "f": "read", "value": {"a": "}"}}
+    requests = [Request(1, "GET k", "}\n")]
+    recorder.append(Event(**fields), Call(FormChooser(), forms={"plain": None}, requests=requests))
+    assert recorder.lines == [encode(EventWithRequests(**fields, forms=("plain",), requests=tuple(requests)))]

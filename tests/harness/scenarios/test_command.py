@@ -7,7 +7,6 @@ import time
 import pytest
 
 from benchmarks.raft_invariants.textbook import Raft
-from raftstorm.harness import plugins
 from raftstorm.harness.driver import raft_polls
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.scenarios.catalog import SCENARIOS
@@ -329,9 +328,13 @@ def test_a_cluster_waits_for_another_to_find_that_there_are_no_snapshots(monkeyp
 
 
 @pytest.mark.parametrize("stated_s", [None, 15])
-def test_a_long_wait_says_how_to_shorten_a_limit_that_was_not_stated(monkeypatch, stated_s):
-    system = plugins.load("system", plugins.register_system(virtual_textbook.__file__))
-    monkeypatch.setattr(system.client, "recovery_timeout_s", stated_s)
-    options = "--scenario=healthy-cluster-commits", "--param=mistake=ignore-acks", "--runs=1"
-    _, _, err = command_output("run", *CLUSTER, *options)
+def test_a_long_wait_says_how_to_shorten_a_limit_that_was_not_stated(tmp_path, stated_s):
+    client = tmp_path / "client.py"
+    client.write_text(
+        "from tests.harness.scenarios import virtual_textbook as book\n"
+        f"class Own(book.Textbook): recovery_timeout_s = {stated_s}\n"
+        "SYSTEM = book.TextbookSystem(Own)\n"
+    )
+    options = "--scenario=short-log-campaigns", "--param=mistake=no-back-up", "--runs=1"
+    _, _, err = command_output("run", "--system", str(client), "--cluster=local", "--nodes=3", *options)
     assert ("waits up to 60 s for progress" in " ".join(err.split())) == (stated_s is None)

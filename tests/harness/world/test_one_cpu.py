@@ -1,0 +1,48 @@
+"""Each case has a process of its own, since it changes how that is scheduled."""
+
+import os
+import subprocess
+
+import pytest
+
+from raftstorm.python_child import python_argv
+
+PROGRAM = """
+import asyncio, os, subprocess, sys, threading
+from raftstorm.harness.world import one_cpu
+from raftstorm.harness.world.real import RealWorld
+
+one_cpu.PERIOD_S = 0.01
+done = threading.Event()
+other = threading.Thread(target=done.wait, daemon=True)
+other.start()
+
+def settings():
+    return {(len(os.sched_getaffinity(each)), os.sched_getscheduler(each)) for each in (0, other.native_id)}
+
+async def become(is_busy):
+    one_cpu.BUSY_SHARE = 0 if is_busy else 100
+    while settings() != ({(1, os.SCHED_BATCH)} if is_busy else usual):
+        await asyncio.sleep(0.01)
+
+async def main():
+    task = asyncio.create_task(one_cpu.use_one_cpu_while_busy(RealWorld(0)))
+    await become(True)
+    await become(False)
+    await become(True)
+    child = "import os; print({(len(os.sched_getaffinity(0)), os.sched_getscheduler(0))})"
+    assert subprocess.check_output([sys.executable, "-S", "-c", child], text=True).strip() == str(usual)
+    await become(True)
+    task.cancel()
+    await asyncio.wait([task])
+    assert settings() == usual
+
+usual = settings()
+asyncio.run(main())
+"""
+
+
+@pytest.mark.processes
+@pytest.mark.skipif(os.sched_getscheduler(0) != os.SCHED_OTHER, reason="a policy that the user has chosen is kept")
+def test_only_a_busy_harness_is_restricted_and_never_its_children():
+    subprocess.run(python_argv("-c", PROGRAM), check=True, timeout=120)
