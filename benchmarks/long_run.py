@@ -63,7 +63,7 @@ async def observe(folder: RunFolder) -> None:
     recorder, watcher = MemoryRecorder(world.now), ExitWatcher(world, plan.system, environment.nodes, monitor)
     coordinator = Coordinator(plan, environment, monitor, recorder, nullcontext, create_fault_source, {})
     steering = steer(coordinator.main)
-    observers = [Progress().observe, watcher.observe, monitor.leadership.observe, *recorder._observers]
+    observers = [Progress().observe, watcher.observe, monitor.leadership.observe, *recorder._nemesis_observers]
     polls, exits = deque(folder.statuses()), deque(msgspec.convert(folder.run()["exits"], list[ServerExit]))
 
     async def on_crash(crash: ServerExit) -> None:

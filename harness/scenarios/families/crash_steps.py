@@ -86,6 +86,15 @@ async def crash_at_each_vote_step(stage: Stage) -> Witness:
     """A node loses power while it stores a new term and a vote, which may be two writes (hashicorp/raft 661)."""
 
     async def vote(calls: int) -> bool:
+        # A node that wins stores its term and its vote together, and so may have fewer steps than one that only votes.
+        for _ in range(3):
+            was_at_disk_call, has_won = await take_part(calls)
+            if was_at_disk_call or not has_won:
+                break
+            await stage.settle()
+        return was_at_disk_call
+
+    async def take_part(calls: int) -> tuple[bool, bool]:
         # An earlier round may have shown that it is missing. A node with links is told its term, and may vote again.
         stage.needs("status without a majority")
         old_leader = await stage.elect()
@@ -99,13 +108,14 @@ async def crash_at_each_vote_step(stage: Stage) -> Witness:
         crash = await stage.crash_after_disk_calls(voter, calls)
         await stage.connect([voter, *partners])
         await stage.confirm(crash)
+        has_won = stage[voter].is_leader
         after = await stage.restart_with_log(crash, before)
         if after.term < before.term:
             raise Suspicious(f"{voter} came back in term {after.term} from term {before.term}")
         if after.term > leading.term and leading.vote and after.vote == leading.vote:
             what = f"{voter} came back with a vote for {old_leader} in term {after.term}, in which that had not asked"
             raise Suspicious(what, "Vote persistence")
-        return crash.was_at_disk_call
+        return crash.was_at_disk_call, has_won
 
     steps = await stage.sweep(vote)
     return _passed(stage, steps, "took part in an election")
