@@ -77,7 +77,9 @@ def _schedule_threads(cpus: set[int], policy: int) -> None:
 
 
 async def use_one_cpu_while_busy(world: World) -> None:
-    """Runs until it is cancelled."""
+    """Runs until it is cancelled, except on a system without CPU affinity, such as macOS."""
+    if not hasattr(os, "sched_setaffinity"):
+        return
     threads = None
     try:
         while True:

@@ -1,10 +1,13 @@
-"""Each case has a process of its own, since it changes how that is scheduled."""
+"""A case that changes how a process is scheduled has a process of its own."""
 
+import asyncio
 import os
 import subprocess
 
 import pytest
 
+from raftstorm.harness.world import one_cpu
+from raftstorm.harness.world.real import RealWorld
 from raftstorm.python_child import python_argv
 
 PROGRAM = """
@@ -46,3 +49,15 @@ asyncio.run(main())
 @pytest.mark.skipif(os.sched_getscheduler(0) != os.SCHED_OTHER, reason="a policy that the user has chosen is kept")
 def test_only_a_busy_harness_is_restricted_and_never_its_children():
     subprocess.run(python_argv("-c", PROGRAM), check=True, timeout=120)
+
+
+def test_a_system_without_cpu_affinity_is_left_alone(monkeypatch):
+    monkeypatch.setattr(one_cpu, "PERIOD_S", 0.001)
+    monkeypatch.setattr(one_cpu, "BUSY_SHARE", 0)
+    for name in ("sched_getaffinity", "sched_setaffinity", "sched_getscheduler"):  # as on macOS
+        monkeypatch.delattr(os, name)
+
+    async def main():
+        await asyncio.wait_for(one_cpu.use_one_cpu_while_busy(RealWorld(0)), timeout=10)
+
+    asyncio.run(main())
