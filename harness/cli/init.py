@@ -31,6 +31,7 @@ from raftstorm.harness.errors import BadInput
 from raftstorm.harness.plugins import unknown
 from raftstorm.harness.plugins.node.layout import DeclaredPorts
 from raftstorm.harness.plugins.topology import Selector, Topology, TopologyNode
+from raftstorm.harness.provenance.run_description import repository_root
 from raftstorm.results.storage.untrusted_values import plain
 
 CLIENT: Final = '''\
@@ -307,6 +308,11 @@ def _init_node() -> None:
             "directory for a copy of the bundled node."
         )
     node = init_node.NODE_DIRECTORY
+    root = repository_root(Path.cwd())
+    if root is not None and not root.samefile("."):  # a night would test the installed node instead, and pass
+        raise BadInput(
+            f"Runs look for {node}/ at the top of a git repository: run init in {root}, or run `git init` here first."
+        )
     if os.path.lexists(node) and os.path.lexists("night.toml"):
         raise BadInput(f"{node}/ and night.toml already exist: remove them to start again.")
     if os.path.lexists(node):

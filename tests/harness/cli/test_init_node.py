@@ -34,6 +34,17 @@ def test_each_cell_but_the_canary_tests_the_copy():
     assert {Path(cell.experiment.node_source).resolve() for cell in cells[1:]} == {Path("node_image").resolve()}
 
 
+@pytest.mark.processes
+def test_a_copy_that_nights_would_not_find_is_refused(monkeypatch):
+    subprocess.run(["git", "init", "-q"], check=True)
+    Path("raft").mkdir()
+    monkeypatch.chdir("raft")
+    code, _, err = command_output("init")
+    assert (code, "at the top" in err, names()) == (3, True, [])
+    monkeypatch.chdir("..")
+    assert command_output("init")[0] == 0
+
+
 def test_nothing_is_overwritten():
     Path("node_image").mkdir()
     Path(".gitignore").write_text("mine\n")
