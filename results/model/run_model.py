@@ -107,7 +107,14 @@ class RunModel:
 
     def on_key(self, key: str | None) -> Sequence[Operation]:
         """Returns the operations on a key in invocation order."""
-        return list(self._by_key.get(key, ()))
+        if key not in self._listed_by_key:
+            self._listed_by_key[key] = list(self._by_key.get(key, ()))
+        return self._listed_by_key[key]
+
+    @cached_property
+    def _listed_by_key(self) -> dict[str | None, Sequence[Operation]]:
+        """The cache of `on_key`. In a long run, the operations of the other keys are never created."""
+        return {}
 
     @cached_property
     def set_keys(self) -> Set[str | None]:

@@ -13,6 +13,7 @@ from raftstorm.checkers.formatting.operation_text import is_delete, observed_val
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.operations.operation import ADDITIONS, BLIND_WRITES
+from raftstorm.checkers.operations.selection import position_of_index
 from raftstorm.results.analysis.cause.direct_violations import OLD_INDEX_KINDS
 from raftstorm.results.analysis.cause.disruptions import (
     LOCAL_READS,
@@ -109,7 +110,8 @@ def possible_servers(operation: Operation, evidence: Evidence) -> list[str]:
 def last_served_ns(node: str | None, wrong: Operation, evidence: Evidence) -> int:
     """Returns when a node last showed a key's data. A read that it may have forwarded does not count."""
     on_key = evidence.on_key(wrong.key)
-    for op in reversed(on_key):
+    for position in reversed(range(position_of_index(on_key, wrong.invoked))):
+        op = on_key[position]
         shows_data = op.outcome is EventType.OK and op.f not in BLIND_WRITES
         if shows_data and op.returned < wrong.invoked and final_server(op, evidence) == node:
             return op.invoke.time
