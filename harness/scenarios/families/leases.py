@@ -164,6 +164,8 @@ async def slow_clock_leads(stage: Stage) -> Witness:
     async with stage.cutting(followers):
         successor = await stage.elect(*followers)
         succession = await _overwrite_and_read(stage, old_leader, successor, key)
+    if succession.successor.term > before.term + 1:
+        raise LostRace(f"{successor} won only a second election, by which time even too long a lease may have ended")
     return _read_as_leader(before, succession, "after it was cut off with a slow clock")
 
 

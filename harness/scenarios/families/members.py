@@ -102,8 +102,8 @@ async def snapshot_during_change(stage: Stage) -> Witness:
             await stage.finish(writes, 2 * stage.election_s)
     if stage.attempt % 2:  # the successor's first commit may compact the entry that is to replace the removal
         await stage.elect(*followers)
-        cut_off = stage[old_leader]
-        is_in_time = cut_off.reached > before.reached and cut_off.snapshot_index != earlier_snapshot
+        has_committed = stage[old_leader].reached > before.reached
+        is_in_time = has_committed and await stage.snapshot_index(old_leader) > earlier_snapshot
         stage.require(is_in_time, LostRace(f"{old_leader} may have taken its snapshot only after it lost the removal"))
         await stage.connect(stage.nodes)
     await stage.commit(*followers)

@@ -189,7 +189,7 @@ async def _send_most_of_snapshot(stage: Stage, *, round_trips_left: float) -> Tr
     part_s = whole_s - max(round_trips_left * slow.round_trip_s, 0.1 * whole_s)
     if part_s <= 0:
         advice = "Give the server a `safe` parameter for small chunks, or set max_value_bytes in your client."
-        raise NotReached(f"a snapshot took only {whole_s:.2f} s on a slow link", is_final=True, advice=advice)
+        raise NotReached(f"a snapshot took only {max(0, whole_s):.2f} s on a slow link", is_final=True, advice=advice)
     index = await _begin_transfer(stage, receiver)
     await stage.sleep(part_s)
     progress = f"after {part_s:.2f} s of a wait for a snapshot that had taken {whole_s:.2f} s before"
