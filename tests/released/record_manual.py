@@ -20,8 +20,18 @@ import click
 
 from raftstorm.harness import plugins
 from raftstorm.harness.cli.app import cli
+from raftstorm.harness.cli.manual import with_tables
 
 PLUGIN_GROUPS = ("raftstorm.backends", "raftstorm.faults", "raftstorm.systems", "raftstorm.workloads")
+FORMAT_PAGES = (
+    "internals/*-format.md",
+    "internals/*-protocol.md",
+    "guides/client-programs.md",
+    "reference/nightly-reference.md",
+)
+"""The pages with stored formats and protocols, which are promises wherever the manual has them."""
+FIELD = re.compile(r"""`([a-z][\w-]*)`|"([a-z][\w-]*)" ?:|^\| ([a-z][\w-]*) \|""", re.MULTILINE)
+"""A name in code font, a key in an example of JSON, or a single word in the first column of a table."""
 IMPORT = re.compile(r"^ *from (raftstorm[\w.]*) import (.+)$", re.MULTILINE)
 MENTION = re.compile(r"`(raftstorm(?:\.\w+)+)")
 API_DIRECTIVE = re.compile(r"^::: (\S+)$", re.MULTILINE)
@@ -42,6 +52,19 @@ def command_words(command: click.Command = cli, name: str = "raftstorm") -> dict
 def plugin_words() -> dict[str, list[str]]:
     """Maps each entry point group to the names in it."""
     return {group: sorted(entry_points(group=group).names) for group in PLUGIN_GROUPS}
+
+
+def format_pages(docs: Path) -> list[Path]:
+    return sorted(path for pattern in FORMAT_PAGES for path in docs.glob(pattern))
+
+
+def format_words(docs: Path) -> dict[str, list[str]]:
+    """Maps each page with a format or a protocol to its fields and values, including those of generated tables."""
+    words = {}
+    for path in format_pages(docs):
+        matches = FIELD.finditer(with_tables(path.read_text()))
+        words[path.stem] = sorted({match[match.lastindex] for match in matches})
+    return words
 
 
 def python_words(name: str) -> list[str]:
@@ -104,7 +127,9 @@ def _is_complete(source: str) -> bool:
 
 def record(checkout: Path) -> dict[str, Any]:
     docs = checkout / "docs"
-    pages = [checkout / "README.md", *sorted(docs.glob("guides/*.md")), *sorted(docs.glob("reference/*.md"))]
+    pages = sorted(
+        {checkout / "README.md", *docs.glob("guides/*.md"), *docs.glob("reference/*.md"), *format_pages(docs)}
+    )
     files = {path: path.read_text() for path in (*pages, *sorted(docs.glob("examples/**/*.py")))}
     names = sorted(_shown_names("\n".join(files.values())))
     examples = {}
@@ -113,7 +138,11 @@ def record(checkout: Path) -> dict[str, Any]:
             if IMPORT.search(source) and _is_complete(source):
                 examples[f"{path.relative_to(checkout)}, {number}"] = source
     words = command_words() | plugin_words() | {name: python_words(name) for name in names}
-    return {"words": {name: " ".join(each) for name, each in words.items()}, "examples": examples}
+    return {
+        "words": {name: " ".join(each) for name, each in words.items()},
+        "formats": {page: " ".join(each) for page, each in format_words(docs).items()},
+        "examples": examples,
+    }
 
 
 if __name__ == "__main__":

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.paths import manual_page
-from tests.released.record_manual import command_words, load_example, plugin_words, python_words
+from tests.paths import DOCS, manual_page
+from tests.released.record_manual import command_words, format_words, load_example, plugin_words, python_words
 
 MANUAL = json.loads(Path(__file__).with_name("manual.json").read_text())
 
@@ -44,3 +44,13 @@ def test_what_the_manual_showed_still_works(tmp_path: Path) -> None:
         except Exception as error:
             broken.append(f"the example in {name} raises {error!r}")
     assert not broken, "\n".join(broken)
+
+
+def test_formats_and_protocols_keep_their_fields() -> None:
+    announced = announced_removals()
+    current = format_words(DOCS)
+    lost = {}
+    for page, shown in MANUAL["formats"].items():
+        if missing := set(shown.split()).difference(current.get(page, ()), announced):
+            lost[page] = sorted(missing)
+    assert lost == {}
