@@ -2,10 +2,10 @@
 //! `--unguarded` drops the two workarounds in `step`, to show the panics of docs/internals/findings.md.
 use base64::prelude::*;
 use protobuf::Message as _;
-use raft::{prelude::*, storage::MemStorage, GetEntriesContext, StateRole, StorageError};
-use serde_json::{json, Value};
+use raft::{GetEntriesContext, StateRole, StorageError, prelude::*, storage::MemStorage};
+use serde_json::{Value, json};
 use std::collections::BTreeMap;
-use std::io::{stdin, stdout, Write};
+use std::io::{Write, stdin, stdout};
 
 /// An in-memory log that serves the simulator's snapshots. `MemStorage` would invent empty ones.
 #[derive(Default)]
