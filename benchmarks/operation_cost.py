@@ -9,8 +9,6 @@ containers. The two versions take turns at going first, and each figure is the m
 CPU time comes from /proc, over a part of the main phase: that of the harness with its clients, and that of Docker's
 proxies for the run's containers. The harness is then suspended, and as many threads as it had clients send the recorded
 requests to the same containers, at the same rate and through the same driver. They keep their results in a list.
-
-The last case is `raftstorm check` of a run with faults. The check of a run without load counts as its start-up.
 """
 
 import argparse
@@ -206,29 +204,6 @@ def compare_runs(options, checkouts):
     print(tabulate(rows, headers="keys", tablefmt="github"))
 
 
-def check_cpu_s(checkout, run):
-    before = sum(os.times()[2:4])
-    start(checkout, run.parent, "check", run, "--jobs", 1).communicate()
-    return sum(os.times()[2:4]) - before
-
-
-def compare_checks(options, checkouts):
-    """The other version records the runs, so that both can read them."""
-    with tempfile.TemporaryDirectory() as directory:
-        common = [*run_options("redis", options.redis, directory), "--nemesis", "kill", "--seed", 1]
-        loads = {"large": ["--rate", 0, "--time-limit", 40], "small": ["--rate", 10, "--time-limit", 10]}
-        for name, load in loads.items():
-            start(options.against, directory, *common, *load, "--name", name).communicate()
-        large, small = (Path(directory, name) for name in loads)
-        operations = (large / "history.jsonl").read_bytes().count(b'"invoke"')
-        seconds = defaultdict(list)
-        for turn in range(options.rounds):
-            for checkout in checkouts[:: -1 if turn % 2 else 1]:
-                seconds[checkout].append(check_cpu_s(checkout, large) - check_cpu_s(checkout, small))
-        other, this = (operations / median(seconds[checkout]) for checkout in checkouts)
-        print(f"check of {operations:,} operations, per CPU second: other {other:,.0f}, this {this:,.0f}")
-
-
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     for name in ("--against", "--redis", "--postgres"):
@@ -237,11 +212,8 @@ def main():
     parser.add_argument("--rates", type=int, nargs="*", default=[200, 0])
     parser.add_argument("--seconds", type=float, default=8)
     parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--no-check", action="store_true")
     options = parser.parse_args()
     compare_runs(options, [options.against, HERE])
-    if not options.no_check:
-        compare_checks(options, [options.against, HERE])
     print(f"load average over five minutes: {os.getloadavg()[1]:.1f} on {os.cpu_count()} cores")
 
 

@@ -1,10 +1,11 @@
 """Times `raftstorm run --scenario all` beside another version of raftstorm, and counts the scenarios that each reached.
 
-    python -m benchmarks.scenario_list OTHER [SETUP ...] [--rounds 1] [--scenario all] [--jobs N] [--busy 0]
+    python -m benchmarks.scenario_list OTHER [SETUP ...] [--rounds 1] [--scenario all] [--same] [--jobs N] [--busy 0]
 
 OTHER is a commit, or a checkout. A SETUP is `textbook` (raft_invariants/textbook.py of this checkout), `etcd`, or a
 folder with a raftstorm.toml. The first two are the default, and run in containers. Each round runs both versions in
 turn with one seed, after a short run has built their images. `--jobs` is for this version. `--busy` adds busy loops.
+With `--same`, this version plays only the scenarios that the other has.
 The table also has the median time of a change of partition.
 """
 
@@ -23,6 +24,8 @@ from tempfile import TemporaryDirectory, mkdtemp
 from typing import NamedTuple
 
 from tabulate import tabulate
+
+from raftstorm.harness.scenarios.catalog import SCENARIOS
 
 ROOT = Path(__file__).resolve().parents[1]
 COLUMNS = ("set-up", "version", "seconds", "ratio", "change, ms", "reached", "runs", "verdict", "no longer reached")
@@ -88,8 +91,11 @@ def compare(setup: str, other: Path, results: Path, given: argparse.Namespace) -
     for checkout, _ in versions.values():
         measure(checkout, setup, results, ["--nemesis=none", "--time-limit=1"])
     for seed in range(100, 100 * given.rounds + 1, 100):  # further clusters take the following seeds
+        scenarios = given.scenario
         for name, (checkout, jobs) in versions.items():
-            each = measure(checkout, setup, results, [f"--scenario={given.scenario}", f"--seed={seed}", *jobs])
+            each = measure(checkout, setup, results, [f"--scenario={scenarios}", f"--seed={seed}", *jobs])
+            if given.same:
+                scenarios = ",".join(scenario for scenario in SCENARIOS if scenario in each.outcomes)
             measured[name].append(each)
             print(setup, name, f"{each.seconds:.0f} s", each.verdict, f"{len(each.reached)} reached", flush=True)
     before = measured[given.other]
@@ -114,6 +120,7 @@ def main() -> None:
     parser.add_argument("setups", nargs="*", default=[*BUILT_IN])
     parser.add_argument("--rounds", type=int, default=1)
     parser.add_argument("--scenario", default="all")
+    parser.add_argument("--same", action="store_true")
     parser.add_argument("--jobs", type=int)
     parser.add_argument("--busy", type=int, default=0)
     given = parser.parse_intermixed_args()
