@@ -137,6 +137,7 @@ class Probes:
         """Finds a free process for the route's next probe. Returns False if there is none, or it is too early.
 
         It is one of the node's own processes, because a guarantee may hold only within one connection."""
+        self._recorder.catch_up()  # or the process's last response to the load would be taken for the probe's
         if route.process in self._in_flight or self._world.now() < route.due_ns or not self.can_reach(route):
             return False
         threads = self._mix.threads(route.workload)
