@@ -32,10 +32,7 @@ from raftstorm.checkers.operations.canonical_json import canonical, comparable
 from raftstorm.checkers.operations.key_access import Key, is_own_full_read, written_keys
 from raftstorm.checkers.operations.operation import PENDING, READS, REGISTER_UPDATES, Operation
 from raftstorm.checkers.operations.operation_columns import Operations
-from raftstorm.checkers.operations.selection import (
-    position_of_index,
-    select,
-)
+from raftstorm.checkers.operations.selection import position_of_index, select
 from raftstorm.checkers.operations.transaction_conditions import without_conditions
 from raftstorm.checkers.promises import CATALOGUE, CONVERGENCE, DURABILITY, UNCLEAR
 from raftstorm.checkers.transactions import ListAppend, RwRegister

@@ -19,7 +19,7 @@ import msgspec
 from raftstorm.checkers.errors import HistoryError, describe_validation_error
 from raftstorm.checkers.events import NEMESIS, Event, EventType
 from raftstorm.checkers.operations.operation import PENDING, READS, Operation, Table, is_irregular, operation
-from raftstorm.checkers.operations.selection import select_by_request
+from raftstorm.checkers.operations.selection import matching
 
 if TYPE_CHECKING:
     from raftstorm.checkers.operations.lazy_events import Bytes, LazyEvents
@@ -128,10 +128,8 @@ class History:
         return replace(self, events=[by_index.get(event.index, event) for event in self.events]) if by_index else self
 
     def restricted(self, is_selected: Callable[[Operation], bool]) -> History:
-        """Returns the selected operations and the nemesis's events. Event indexes do not change.
-
-        `is_selected` may depend only on the key, the name and the read mode (see `select_by_request`)."""
-        return self.with_only(select_by_request(self.operations, is_selected))
+        """Returns the selected operations and the nemesis's events. Event indexes do not change."""
+        return self.with_only(matching(self.operations, is_selected))
 
     def with_only(self, operations: Sequence[Operation]) -> History:
         """Returns the history of some of this one's operations, with the nemesis's events."""

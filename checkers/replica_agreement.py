@@ -25,10 +25,7 @@ from raftstorm.checkers.history import History, Operation
 from raftstorm.checkers.invariants.findings import Description, Findings, listing
 from raftstorm.checkers.operations.canonical_json import canonical, comparable
 from raftstorm.checkers.operations.per_key import by_key
-from raftstorm.checkers.operations.selection import (
-    position_of_index,
-    select,
-)
+from raftstorm.checkers.operations.selection import position_of_index, select
 from raftstorm.checkers.promises import CONVERGENCE
 from raftstorm.checkers.verdict import Result
 

@@ -14,6 +14,7 @@ from typing import ClassVar, Final
 from raftstorm.checkers.checker import Checker
 from raftstorm.checkers.coverage.stats import Statistics
 from raftstorm.checkers.history import Operation
+from raftstorm.checkers.operations.operation import about_request
 from raftstorm.harness.plugins.client import ClientFactory
 from raftstorm.harness.plugins.generator import Generator
 from raftstorm.harness.plugins.node import Node
@@ -56,6 +57,7 @@ class FollowerReadsWorkload:
         """Generates the final reads, in which each process reads the newest keys from every node in turn."""
         return final_reads(PREFIX, _mode(options), keys, in_use=options.keys)
 
+    @about_request
     def owns(self, operation: Operation) -> bool:
         return is_key(PREFIX, operation.key)
 

@@ -16,6 +16,7 @@ from raftstorm.checkers.checker import Budget, Checker, Recording
 from raftstorm.checkers.consistency import ReadConsistency
 from raftstorm.checkers.history import History
 from raftstorm.checkers.linearizability import Linearizability
+from raftstorm.checkers.operations.operation import about_request
 from raftstorm.checkers.replica_agreement import settled_reads
 from raftstorm.checkers.sequential import LinearizableByIndex, SequentialByIndex, SequentialByValue, StaleByIndex
 from raftstorm.checkers.verdict import Result
@@ -88,7 +89,7 @@ class WithoutReads(CheckerWrapper):
 
 def without_reads(history: History) -> History:
     """Returns the history without its reads. Event indexes do not change."""
-    return history.restricted(lambda op: op.f != "read")
+    return history.restricted(about_request(lambda op: op.f != "read"))
 
 
 def final_readers(nodes: Sequence[str], mode: str) -> int:

@@ -20,6 +20,7 @@ from raftstorm.checkers.checker import Checker
 from raftstorm.checkers.coverage.stats import Statistics
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.history import Operation
+from raftstorm.checkers.operations.operation import about_request
 from raftstorm.harness.plugins import generator as gen
 from raftstorm.harness.plugins.client import ClientFactory, Invocation
 from raftstorm.harness.plugins.generator import PENDING, Context, Generator, Step, fill
@@ -104,6 +105,7 @@ class LeaseReadsWorkload:
         mode = _mode(options)
         return final_reads(PREFIX, mode, keys, in_use=1, nodes=final_readers(options.nodes, mode))
 
+    @about_request
     def owns(self, operation: Operation) -> bool:
         return is_key(PREFIX, operation.key)
 

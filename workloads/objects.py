@@ -15,6 +15,7 @@ from typing import Final
 from raftstorm.checkers.checker import Checker
 from raftstorm.checkers.coverage.stats import Statistics
 from raftstorm.checkers.history import Operation
+from raftstorm.checkers.operations.operation import about_request
 from raftstorm.harness.plugins import generator as gen
 from raftstorm.harness.plugins.client import ClientFactory, Invocation, keys_of
 from raftstorm.harness.plugins.generator import Generator, Source
@@ -90,6 +91,7 @@ class KeyedWorkload(_Checks):
     def final_generator(self, options: WorkloadOptions, processes: int, keys: Sequence[str]) -> Generator | None:
         return gen.lift(self.final_operations(options, [key for key in keys if is_key(self.prefix, key)]))
 
+    @about_request
     def owns(self, operation: Operation) -> bool:
         keys = keys_of(operation.f, operation.key, operation.invoke.value)
         return bool(keys) and is_key(self.prefix, keys[0])

@@ -15,6 +15,7 @@ from typing import ClassVar, Final
 from raftstorm.checkers.checker import Checker
 from raftstorm.checkers.coverage.stats import Statistics
 from raftstorm.checkers.history import Operation
+from raftstorm.checkers.operations.operation import about_request
 from raftstorm.harness.plugins import generator as gen
 from raftstorm.harness.plugins.client import ClientFactory, Invocation
 from raftstorm.harness.plugins.generator import Generator
@@ -88,6 +89,7 @@ class RegisterWorkload:
         cold = final_reads(self.deletable_prefix, mode, keys, in_use=cold_registers.LIVE_KEYS, nodes=nodes)
         return gen.lift([busy, cold])
 
+    @about_request
     def owns(self, operation: Operation) -> bool:
         return is_key(self.prefix, operation.key) or is_key(self.deletable_prefix, operation.key)
 

@@ -28,10 +28,7 @@ from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.faults.effects import Effect, Effects, declared_effects, effects_of
 from raftstorm.checkers.faults.outcomes import DEVIATION, Deviation, deviation_of
 from raftstorm.checkers.operations.operation import Operation
-from raftstorm.checkers.operations.selection import (
-    select,
-    sent_between,
-)
+from raftstorm.checkers.operations.selection import select, sent_between
 
 TOOK_EFFECT: Final = "took_effect_ns"
 """The evidence key of the two times between which an injection or a healing acted, on one node or on all."""

@@ -12,9 +12,7 @@ from raftstorm.checkers.consistency.levels import WEAKER, Level, LevelResult, st
 from raftstorm.checkers.consistency.staleness import ReportedIndexes, reported_indexes, stale_reads, statistics, summary
 from raftstorm.checkers.faults.effects import Effect, declaration_advice, declared_effects, effects_of
 from raftstorm.checkers.history import History
-from raftstorm.checkers.operations.selection import (
-    tally,
-)
+from raftstorm.checkers.operations.selection import tally
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict, merge
 
 Guarantees = Mapping[str | None, Collection[Level]]

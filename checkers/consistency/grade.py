@@ -26,11 +26,8 @@ from raftstorm.checkers.faults.effects import CRASHES, Effect, effects_of
 from raftstorm.checkers.history import READS, History, Operation
 from raftstorm.checkers.linearizability import Linearizability
 from raftstorm.checkers.linearizability.register import ZONES
-from raftstorm.checkers.operations.operation import REGISTER_UPDATES
-from raftstorm.checkers.operations.selection import (
-    select,
-    select_by_request,
-)
+from raftstorm.checkers.operations.operation import REGISTER_UPDATES, about_request
+from raftstorm.checkers.operations.selection import matching, select
 from raftstorm.checkers.sequential.steps import INITIAL, Step, encode, steps
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.checkers.written_values import invented_value
@@ -57,7 +54,7 @@ class Sources:
 
     def known_count(self) -> int:
         """Returns the number of plain reads whose source is known."""
-        others = select_by_request(self.operations, lambda op: op.key not in self.unambiguous_keys)
+        others = matching(self.operations, about_request(lambda op: op.key not in self.unambiguous_keys))
         resolved = self._resolve(others) if self.unambiguous_keys else self.reads_from
         of_others = sum(not is_write(resolved.steps[number]) for number in resolved.source)
         return len(successful_reads(self.operations)) - len(successful_reads(others)) + of_others

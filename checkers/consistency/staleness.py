@@ -27,9 +27,7 @@ from raftstorm.checkers.consistency.reads_from import INITIAL, ReadsFrom, is_wri
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.formatting.operation_text import with_key
 from raftstorm.checkers.history import PENDING, Operation
-from raftstorm.checkers.operations.selection import (
-    select,
-)
+from raftstorm.checkers.operations.selection import select
 
 BUCKETS_MS: Final = (1, 2, 5, 10, 20, 50, 100, 200, 500, 1_000, 2_000, 5_000, 10_000, 20_000, 50_000, 100_000)
 """Upper ends of the histogram's buckets; there is one more for larger values."""

@@ -44,11 +44,7 @@ from raftstorm.checkers.liveness.final_recovery import track_silences
 from raftstorm.checkers.liveness.outages import longest_gap
 from raftstorm.checkers.liveness.recovery_time import load_pauses
 from raftstorm.checkers.operations.key_access import read_keys, written_keys
-from raftstorm.checkers.operations.selection import (
-    select,
-    sent_between,
-    tally,
-)
+from raftstorm.checkers.operations.selection import select, sent_between, tally
 from raftstorm.checkers.overload import LATE_TIMERS, overload
 from raftstorm.checkers.promises import CONVERGENCE, FAILOVER, NODE_RECOVERY, is_promised, withdrawal_line
 from raftstorm.checkers.replica_agreement import convergence_time_s

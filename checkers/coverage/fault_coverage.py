@@ -23,10 +23,7 @@ from raftstorm.checkers.faults.effects import CHILD
 from raftstorm.checkers.faults.outcomes import NO_EFFECT as NO_EFFECT
 from raftstorm.checkers.faults.outcomes import OBSTACLE, Done, Obstacle, deviation_of, was_unseen
 from raftstorm.checkers.history import History
-from raftstorm.checkers.operations.selection import (
-    select,
-    sent_between,
-)
+from raftstorm.checkers.operations.selection import select, sent_between
 from raftstorm.checkers.verdict import Result, Verdict
 
 BYPASS: Final = "bypass"

@@ -29,13 +29,7 @@ from raftstorm.checkers.liveness.final_recovery import track_silences
 from raftstorm.checkers.operations.key_access import Key, read_keys, written_keys
 from raftstorm.checkers.operations.operation import REMOVALS
 from raftstorm.checkers.operations.per_key import by_key
-from raftstorm.checkers.operations.selection import (
-    last_of_each_key,
-    select,
-    select_by_request,
-    sent_between,
-    successful,
-)
+from raftstorm.checkers.operations.selection import last_of_each_key, matching, select, sent_between, successful
 from raftstorm.checkers.promises import IGNORED, UNCLEAR, Witness, is_promised
 from raftstorm.checkers.raft.catalog import invariant_title
 from raftstorm.checkers.replica_agreement import settled_reads
@@ -85,7 +79,7 @@ def consistency(checked: CheckedRun, name: str) -> Witness | str:
     owns = checked.run.owners.get(name)
     operations = checked.recording.history.operations
     if owns:
-        operations = select_by_request(operations, owns)
+        operations = matching(operations, owns)
     count = len(successful(operations))
     caveat = NOT_PROVEN if any(each.details.get("proven") is False for each in results) else ""
     if owns and (faults := injected_faults(checked.recording.history.nemesis)):

@@ -13,9 +13,7 @@ from typing import Any, Final
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.invariants.findings import Findings, times
-from raftstorm.checkers.operations.selection import (
-    select,
-)
+from raftstorm.checkers.operations.selection import select
 from raftstorm.checkers.verdict import Result
 
 GUARANTEE: Final = "Clients report the outcome of each operation without raising exceptions."

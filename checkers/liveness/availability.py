@@ -79,7 +79,7 @@ class Availability:
             return served_row(name, part, width_s(end_ns), end_ns, pauses, recovery.faults)
 
         findings = Findings()
-        by_workload = {name: with_probes.operations.answers_by_request(owns) for name, owns in self.workloads.items()}
+        by_workload = {name: with_probes.operations.matches(owns) for name, owns in self.workloads.items()}
         workload_rows = rows(by_workload or {ALL: np.ones_like(is_load)})
         for row in workload_rows:
             self._check_limits(findings, row["name"], row, end_ns)

@@ -169,6 +169,21 @@ T = TypeVar("T")
 H = TypeVar("H", bound=Hashable)
 Question: TypeAlias = Callable[[Operation], T]
 """A function whose answer is the same for all operations of one shape. selection.py defines that."""
+Predicate: TypeAlias = Callable[[Operation], object]
+"""Unlike a question, it may look at anything."""
+F = TypeVar("F", bound=Callable[..., object])
+
+
+def about_request(predicate: F) -> F:
+    """Marks a predicate that depends on the key, the name and the read mode alone, so that a table asks it less often.
+
+    The key of a transaction is that of its first step. A method that overrides a marked one is not marked."""
+    vars(predicate)["is_about_request"] = True
+    return predicate
+
+
+def is_about_request(predicate: Predicate) -> bool:
+    return hasattr(predicate, "is_about_request")
 
 
 class Table(Sequence[Operation]):
@@ -186,7 +201,7 @@ class Table(Sequence[Operation]):
     def select(self, question: Question[object]) -> Table: ...
 
     @abstractmethod
-    def select_by_request(self, question: Question[object]) -> Table: ...
+    def matching(self, predicate: Predicate) -> Table: ...
 
     @abstractmethod
     def last_of_each_key(self) -> Table: ...

@@ -45,9 +45,11 @@ from raftstorm.checkers.operations.operation import (
     QUERIES,
     READS,
     Operation,
+    Predicate,
     Question,
     Table,
     has_same_steps,
+    is_about_request,
     is_irregular,
     operation,
 )
@@ -197,8 +199,11 @@ class Operations(Table):
         """Returns a question's answer for each row."""
         return self._answers(question, self._source.by_shape, dtype)
 
-    def answers_by_request(self, question: Question[object]) -> Mask:
-        return self._answers(question, self._source.by_request, np.bool_)
+    def matches(self, predicate: Predicate) -> Mask:
+        """Returns a mask of the rows for which any function is true."""
+        if is_about_request(predicate):
+            return self._answers(predicate, self._source.by_request, np.bool_)
+        return np.fromiter(map(predicate, self), np.bool_, len(self))
 
     def _answers(self, question: Question[object], groups: _Groups, dtype: npt.DTypeLike) -> npt.NDArray[Any]:
         group = groups.group[self._all_positions()]
@@ -210,8 +215,8 @@ class Operations(Table):
     def select(self, question: Question[object]) -> Operations:
         return self.where(self.answers(question))
 
-    def select_by_request(self, question: Question[object]) -> Operations:
-        return self.where(self.answers_by_request(question))
+    def matching(self, predicate: Predicate) -> Operations:
+        return self.where(self.matches(predicate))
 
     def where(self, mask: Mask) -> Operations:
         return self if mask.all() else self.take(np.flatnonzero(mask))

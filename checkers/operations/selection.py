@@ -19,7 +19,7 @@ from operator import attrgetter
 from typing import TypeVar
 
 from raftstorm.checkers.events import EventType
-from raftstorm.checkers.operations.operation import Operation, Question, Table
+from raftstorm.checkers.operations.operation import Operation, Predicate, Question, Table
 
 H = TypeVar("H", bound=Hashable)
 
@@ -31,13 +31,11 @@ def select(operations: Iterable[Operation], question: Question[object]) -> Seque
     return [*filter(question, operations)]
 
 
-def select_by_request(operations: Iterable[Operation], question: Question[object]) -> Sequence[Operation]:
-    """Like `select`, for a question about the key, the name and the read mode alone, such as a workload's `owns`.
-
-    The key of a transaction is that of its first step."""
+def matching(operations: Iterable[Operation], predicate: Predicate) -> Sequence[Operation]:
+    """Like `select`, for any function, such as a plug-in's `owns`. Only one that is `about_request` is fast."""
     if isinstance(operations, Table):
-        return operations.select_by_request(question)
-    return [*filter(question, operations)]
+        return operations.matching(predicate)
+    return [*filter(predicate, operations)]
 
 
 def tally(operations: Iterable[Operation], question: Question[H]) -> Counter[H]:

@@ -30,10 +30,7 @@ from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.formatting.operation_text import with_key
 from raftstorm.checkers.history import READS, Operation
-from raftstorm.checkers.operations.selection import (
-    select,
-    successful,
-)
+from raftstorm.checkers.operations.selection import select, successful
 from raftstorm.checkers.sequential.explain import false_mismatches
 from raftstorm.checkers.sequential.steps import INITIAL, Step, steps
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict

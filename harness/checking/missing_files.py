@@ -11,9 +11,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Final
 
 from raftstorm.checkers.checker import Recording
-from raftstorm.checkers.operations.selection import (
-    select,
-)
+from raftstorm.checkers.operations.selection import select
 from raftstorm.checkers.units import NS
 from raftstorm.checkers.verdict import Result, Verdict
 from raftstorm.harness.errors import BadInput

@@ -33,9 +33,7 @@ from raftstorm.checkers.events import FINAL_RESTART, Event
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.history import History
 from raftstorm.checkers.liveness.final_recovery import track_silences
-from raftstorm.checkers.operations.selection import (
-    select,
-)
+from raftstorm.checkers.operations.selection import select
 from raftstorm.checkers.promises import ACCEPTED_WORK, REPLICATION
 from raftstorm.checkers.replica_agreement import is_final
 from raftstorm.checkers.units import NS

@@ -42,10 +42,7 @@ from raftstorm.checkers.liveness.final_recovery import (
     check_final_recovery,
     without_endless_recoveries,
 )
-from raftstorm.checkers.operations.selection import (
-    select,
-    select_by_request,
-)
+from raftstorm.checkers.operations.selection import matching, select
 from raftstorm.checkers.promises import CONVERGENCE, DURABILITY, NO_CRASHES, RAFT_INVARIANTS, is_promised, own_promise
 from raftstorm.checkers.raft.polled_invariants import PolledInvariants
 from raftstorm.checkers.raft.scenario_log import Ending, Play, ScenarioLog, check_plays, judged
@@ -274,7 +271,7 @@ def _check_durability(
     declared, is_required = traits(experiment.select_system()), not terms or DURABILITY not in terms.withdrawn
     for workload in (plugins.load("workload", name) for name in experiment.workload):
         check = Durability(workload.checkers(experiment.workload_options(declared)), stored.convergence_s)
-        check.observe_all(select_by_request(history.operations, workload.owns), restart)
+        check.observe_all(matching(history.operations, workload.owns), restart)
         promise, doubts = own_promise(workload.name), check.result()
         if is_required:
             yield from _after_restart(workload.name, doubts, check, stored)

@@ -26,11 +26,7 @@ from raftstorm.checkers.cluster.replication_groups import groups_of_operation, k
 from raftstorm.checkers.events import FINAL_RESTART, Event, EventType
 from raftstorm.checkers.history import History, Operation
 from raftstorm.checkers.operations.per_key import by_key
-from raftstorm.checkers.operations.selection import (
-    last_of_each_key,
-    position_of_index,
-    select,
-)
+from raftstorm.checkers.operations.selection import last_of_each_key, position_of_index, select
 from raftstorm.results.model.fault_intervals import Fault
 from raftstorm.results.model.isolation import Isolation, find_isolation
 from raftstorm.results.model.logs.clocks import Clock, node_clock

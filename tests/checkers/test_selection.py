@@ -12,12 +12,14 @@ from raftstorm.checkers.cluster.service_columns import ServiceColumns
 from raftstorm.checkers.consistency import ReadConsistency
 from raftstorm.checkers.durability import Durability
 from raftstorm.checkers.events import Event, EventType
-from raftstorm.checkers.history import encode, pair
+from raftstorm.checkers.history import LONG, History, encode, pair
 from raftstorm.checkers.operations import selection
 from raftstorm.checkers.operations.key_access import written_keys
 from raftstorm.checkers.operations.lazy_events import LazyEvents
+from raftstorm.checkers.operations.operation import about_request, is_about_request
 from raftstorm.checkers.operations.operation_columns import Operations
 from raftstorm.checkers.replica_agreement import is_final
+from raftstorm.workloads.objects import KeyedWorkload
 
 REGISTER_REQUESTS = [
     {"f": "read", "value": None, "read": "linearizable"},
@@ -85,7 +87,7 @@ def test_selections_and_counts(seed):
             lambda op: (op.key or op.invoke.value[0][1]) < "c",
             lambda op: op.f != "read" or op.invoke.read == "stale",
         ):
-            assert [*selection.select_by_request(table, question)] == [*filter(question, plain)]
+            assert [*selection.matching(table, about_request(question))] == [*filter(question, plain)]
         assert [*selection.last_of_each_key(table)] == selection.last_of_each_key(plain)
         for begin, end in [(0, inf), (100, 200), (100.5, 200.5), (inf, inf)]:
             assert [*selection.sent_between(table, begin, end)] == [op for op in plain if begin <= op.invoke.time < end]
@@ -117,3 +119,20 @@ def test_durability_needs_only_the_last_states_of_strong_registers(seed):
         every.observe(op, is_after_crash=op.invoked >= crash)
     last.observe_all(table, crash)
     assert [*last.doubts().items()] == [*every.doubts().items()]
+
+
+def test_a_plug_in_may_own_operations_by_anything():
+    class OddValues(KeyedWorkload):
+        def owns(self, operation):
+            return super().owns(operation) and operation.value % 2
+
+    events = []
+    for value in range(LONG):
+        for event_type in (EventType.INVOKE, EventType.OK):
+            index = len(events)
+            events.append(Event(index=index, time=index, process=0, type=event_type, f="add", key="s0", value=value))
+    history = History(events)
+    built_in = KeyedWorkload(name="odd", prefix="s", needs=(), call=None, operations=None, checkers=None)
+    own = OddValues(name="odd", prefix="s", needs=(), call=None, operations=None, checkers=None)
+    assert [op.value for op in history.restricted(own.owns).operations] == [*range(1, LONG, 2)]
+    assert is_about_request(built_in.owns)

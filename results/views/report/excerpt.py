@@ -7,10 +7,7 @@ from operator import attrgetter
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.operations.selection import (
-    position_of_index,
-    position_of_time,
-)
+from raftstorm.checkers.operations.selection import position_of_index, position_of_time
 from raftstorm.results.analysis.read_consistency import modes
 from raftstorm.results.model.fault_intervals import Fault
 from raftstorm.results.model.run_data import RunData
