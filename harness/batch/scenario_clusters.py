@@ -173,3 +173,5 @@ class ScenarioClusters:
         with self._list.edit() as state:
             state.owners = {name: owner for name, owner in state.owners.items() if owner != run}
             state.owners.update({play.name: run for play in played})
+            if state.learnt.snapshot_trial and state.learnt.snapshot_trial not in state.owners:
+                state.learnt.snapshot_trial = None  # the other clusters must not wait for a run that has died

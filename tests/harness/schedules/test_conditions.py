@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from raftstorm.checkers.cluster.fault_intervals import FaultInterval, fault_intervals
-from raftstorm.checkers.liveness.outages import is_served, is_write
+from raftstorm.checkers.cluster.responses import is_served, is_write
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.schedule import Condition
 from raftstorm.harness.schedules import Bounds, Script, ScriptedFault, read_script, write_script
