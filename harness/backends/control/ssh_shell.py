@@ -31,8 +31,14 @@ for line in sys.stdin.buffer:
     if not (child := os.fork()):
         os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
         sys.argv[1:] = arguments
-        exec(compiled[source], {"__name__": "__main__"})
-        break
+        try:
+            exec(compiled[source], {"__name__": "__main__"})
+        except SystemExit as exit:
+            if exit.code:
+                raise
+        sys.stdout.flush()
+        sys.stderr.flush()
+        os._exit(0)  # an orderly exit would take longer than most scripts
     code = os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])
     os.write(2, b"%03d" % (code if code >= 0 else 128 - code) + end)
     os.write(1, end)
