@@ -86,13 +86,15 @@ async def crash_at_each_vote_step(stage: Stage) -> Witness:
     """A node loses power while it stores a new term and a vote, which may be two writes (hashicorp/raft 661)."""
 
     async def vote(calls: int) -> bool:
-        # A node that wins stores its term and its vote together, and so may have fewer steps than one that only votes.
+        # A candidate stores its term and its vote together, so its later calls are not those of a node that votes.
+        is_step = False
         for _ in range(3):
-            was_at_disk_call, has_won = await take_part(calls)
-            if was_at_disk_call or not has_won:
+            was_at_disk_call, was_candidate = await take_part(calls)
+            is_step |= was_at_disk_call
+            if not was_candidate:
                 break
             await stage.settle()
-        return was_at_disk_call
+        return is_step
 
     async def take_part(calls: int) -> tuple[bool, bool]:
         # An earlier round may have shown that it is missing. A node with links is told its term, and may vote again.
@@ -115,7 +117,8 @@ async def crash_at_each_vote_step(stage: Stage) -> Witness:
         if after.term > leading.term and leading.vote and after.vote == leading.vote:
             what = f"{voter} came back with a vote for {old_leader} in term {after.term}, in which that had not asked"
             raise Suspicious(what, "Vote persistence")
-        return crash.was_at_disk_call, has_won
+        has_voted_for_itself = after.term > before.term and after.vote == voter
+        return crash.was_at_disk_call, has_won or has_voted_for_itself
 
     steps = await stage.sweep(vote)
     return _passed(stage, steps, "took part in an election")
