@@ -61,7 +61,7 @@ NOTIFY_TIMEOUT_S: Final = 60
     "cells",
     metavar="PREFIX",
     multiple=True,
-    help="Run only the cells whose names begin with this, such as kv or kv/kill. Can be repeated.",
+    help="Run only the cells whose names begin with this, such as kv or kv/kill, and the canary. Can be repeated.",
 )
 @click.option("--budget", help="Time limit, such as 30m.  [default: from the configuration]")
 @click.option(
