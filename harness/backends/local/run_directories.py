@@ -67,8 +67,9 @@ def remove(folder: Path) -> list[int]:
     """Kills a run's processes, deletes its directory, and returns the pids. Raises CannotRun."""
     try:
         killed = kill_all(str(folder))
-        if folder.exists():
-            shutil.rmtree(folder)
+        while folder.exists():
+            with suppress(FileNotFoundError):  # another command may be removing the same crashed run
+                shutil.rmtree(folder)
     except (OSError, TimeoutError) as error:
         raise CannotRun(f"The local cluster in {folder} could not be removed: {error}.") from error
     return killed
