@@ -22,7 +22,7 @@ from raftstorm.harness.nightly.journal_entries import RunResult, error_entry, ve
 from raftstorm.harness.nightly.plan import PlannedRun
 from raftstorm.harness.nightly.run_entries import entry_without_verdict, stored_entry, watch_load
 from raftstorm.harness.nightly.search_entries import FURTHER_RUNS
-from raftstorm.harness.nightly.search_run import execute_search
+from raftstorm.harness.nightly.search_run import execute_search, salvage_search
 from raftstorm.harness.options.experiment import changed_options, run_command
 from raftstorm.harness.options.plan import create_plan
 from raftstorm.harness.progress import Display, Progress, quiet_display
@@ -44,8 +44,17 @@ def execute_real_run(run: PlannedRun, display: Display) -> RunResult:
     except OutOfCapacity:
         raise  # the pool tries again with fewer clusters
     except Exception as error:
-        result = RunResult(_unexpected_error_entry(run, error))
+        result = _salvage(run, _unexpected_error_entry(run, error))
     return _finish(run, result, started_s)
+
+
+def result_of_lost_run(run: PlannedRun, reason: str) -> RunResult:
+    """The night calls this if a worker has timed out or died. The run's directory may show why."""
+    return _keep_or_remove(run, _salvage(run, error_entry(run, reason)))
+
+
+def _salvage(run: PlannedRun, entry: JournalEntry) -> RunResult:
+    return salvage_search(run, run.search, entry) if run.search else RunResult(entry)
 
 
 def simulate_run(run: PlannedRun) -> RunResult:
@@ -71,7 +80,12 @@ def _unexpected_error_entry(run: PlannedRun, error: Exception) -> JournalEntry:
 
 
 def _finish(run: PlannedRun, result: RunResult, started_s: float) -> RunResult:
-    """Removes the run's directory unless it is to be kept, and adds that and the duration to its entry."""
+    result = _keep_or_remove(run, result)
+    return result._replace(entry=msgspec.structs.replace(result.entry, seconds=round(time.monotonic() - started_s, 3)))
+
+
+def _keep_or_remove(run: PlannedRun, result: RunResult) -> RunResult:
+    """Removes the run's directory unless it is to be kept, and adds that to its entry."""
     is_kept = run.keep_valid if result.entry.outcome is Outcome.VALID else run.keep_failing
     if run.is_simulated:
         is_kept = _is_worth_storing(run, result.entry)
@@ -80,8 +94,7 @@ def _finish(run: PlannedRun, result: RunResult, started_s: float) -> RunResult:
     if not is_kept and not result.further:
         remove_unless_commented(run.folder)
     stored = run.relative_folder if run.folder.exists() else None
-    entry = msgspec.structs.replace(result.entry, run=stored, seconds=round(time.monotonic() - started_s, 3))
-    return result._replace(entry=entry)
+    return result._replace(entry=msgspec.structs.replace(result.entry, run=stored))
 
 
 def _execute_stored(run: PlannedRun, display: Display) -> RunResult:

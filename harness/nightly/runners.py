@@ -17,7 +17,8 @@ from raftstorm.harness.batch.mailbox import Aborted
 from raftstorm.harness.batch.pool import Pool
 from raftstorm.harness.batch.progress import BatchProgress
 from raftstorm.harness.errors import BadInput, OutOfCapacity, RaftstormError
-from raftstorm.harness.nightly.cell_run import execute_real_run, simulate_run
+from raftstorm.harness.interrupts import interrupt_count
+from raftstorm.harness.nightly.cell_run import execute_real_run, result_of_lost_run, simulate_run
 from raftstorm.harness.nightly.journal_entries import RunResult, build_failure_entry, error_entry
 from raftstorm.harness.nightly.plan import PlannedRun
 from raftstorm.harness.nightly.search_entries import FURTHER_RUNS
@@ -59,6 +60,9 @@ class Runners:
         batch = self._simulated.run(runs, self._tick) if simulated else self._run_real(runs)
         for run, result in batch:
             if result.was_interrupted and not (result.entry.failures or result.further):
+                if not interrupt_count():  # this session goes on, so no other would repeat it
+                    stopped = error_entry(run, "The run timed out, or was stopped by a signal to its worker.")
+                    yield run, with_local_paths(run, stopped)
                 continue
             further = []
             if result.further and not (run.search and run.search.is_for_bisection):
@@ -134,5 +138,5 @@ def _handle_error(run: PlannedRun, error: RaftstormError) -> RunResult:
     if isinstance(error, BadInput):  # the worker could not load the node source
         return RunResult(build_failure_entry(run, str(error)))
     if isinstance(error, WorkerDied | Aborted | OutOfCapacity):
-        return RunResult(error_entry(run, str(error)))
+        return result_of_lost_run(run, str(error))
     raise error

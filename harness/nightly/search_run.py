@@ -15,6 +15,7 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from itertools import chain
+from pathlib import Path
 from typing import Any
 
 import msgspec
@@ -43,7 +44,7 @@ from raftstorm.harness.search.explorer import Explorer
 from raftstorm.harness.search.real import run_search
 from raftstorm.harness.search.real.survey_results import survey_table
 from raftstorm.harness.search.search_page import render_search_page
-from raftstorm.harness.search.search_store import SearchSettings, SearchStore, create_search
+from raftstorm.harness.search.search_store import SearchSettings, SearchStore, create_search, open_search
 from raftstorm.harness.trials import trial
 from raftstorm.harness.trials.space import read_space
 from raftstorm.harness.trials.totals import SearchTotals
@@ -57,23 +58,38 @@ from raftstorm.results.views.survey_table import SurveyTable
 
 
 def execute_search(run: PlannedRun, search: Search, display: Display) -> RunResult:
+    """If it does not return, it leaves its directory for `salvage_search`."""
     store = _create_store(run, search)
-    try:
-        with watch_load() as was_overloaded:
-            try:
-                tested, was_interrupted = _search(run, search, store, display)
-            except RaftstormError as error:
-                _keep_first_run(run, store)
-                failed = entry_without_verdict(run, error, was_overloaded=was_overloaded())
-                return RunResult(failed, outcomes=_new_outcomes(search, store), search_page=_search_page(store))
-        outcomes = _new_outcomes(search, store)
+    with watch_load() as was_overloaded:
         try:
-            first, *further = _entries(with_recorded_version(run, tested), search, store, outcomes)
-        except (OSError, msgspec.MsgspecError, StoreError, BadInput) as error:
-            first, further = error_entry(run, f"the search cannot be read: {error}"), []
-        return RunResult(first, outcomes, _search_page(store), tuple(further), was_interrupted)
+            tested, was_interrupted = _search(run, search, store, display)
+        except RaftstormError as error:
+            _keep_first_run(run, store)
+            return salvage_search(run, search, entry_without_verdict(run, error, was_overloaded=was_overloaded()))
+    outcomes = _new_outcomes(search, store)
+    try:
+        first, *further = _entries(with_recorded_version(run, tested), search, store, outcomes)
+    except (OSError, msgspec.MsgspecError, StoreError, BadInput) as error:
+        first, further = error_entry(run, f"the search cannot be read: {error}"), []
+    page = _search_page(store)
+    shutil.rmtree(store.folder, ignore_errors=True)
+    return RunResult(first, outcomes, page, tuple(further), was_interrupted)
+
+
+def salvage_search(run: PlannedRun, search: Search, entry: JournalEntry) -> RunResult:
+    """Adds what a search had recorded to the entry of its error, so that the next one need not start over."""
+    folder = _search_folder(run)
+    try:
+        store = open_search(folder)
+        return RunResult(entry, _new_outcomes(search, store), _search_page(store))
+    except RaftstormError:  # it had not begun, or its directory is on another machine
+        return RunResult(entry)
     finally:
-        shutil.rmtree(store.folder, ignore_errors=True)
+        shutil.rmtree(folder, ignore_errors=True)
+
+
+def _search_folder(run: PlannedRun) -> Path:
+    return run.folder.with_name(f"{run.folder.name}-search")
 
 
 def _create_store(run: PlannedRun, search: Search) -> SearchStore:
@@ -81,7 +97,7 @@ def _create_store(run: PlannedRun, search: Search) -> SearchStore:
     settings = SearchSettings(options=options, first_seed=run.seed, real=True, version=run.tested.raftstorm)
     known = [schedule.of_system("") for schedule in search.known]  # a search's failures name no system
     reductions = [Reduction(source=CARRIED_OVER, failure=schedule.failure, schedule=schedule) for schedule in known]
-    return create_search(run.folder.with_name(f"{run.folder.name}-search"), settings, search.record or (), reductions)
+    return create_search(_search_folder(run), settings, search.record or (), reductions)
 
 
 def _search(run: PlannedRun, search: Search, store: SearchStore, display: Display) -> tuple[Mapping[str, Any], bool]:

@@ -1,0 +1,92 @@
+"""A night keeps what a worker had recorded before it timed out, was killed, or got a signal of its own."""
+
+import shutil
+from pathlib import Path
+
+import pytest
+
+from raftstorm.checkers.verdict import Verdict
+from raftstorm.harness.batch.executors import InlineExecutor, ProcessExecutor, WorkerDied
+from raftstorm.harness.nightly import cell_run
+from raftstorm.harness.run import execute
+from raftstorm.harness.search.real import run_search
+from raftstorm.harness.trials.trial import OUTCOME_LINES, TrialOutcome
+from raftstorm.results.nightly.journal_entry import Outcome
+from raftstorm.results.nightly.reader import ENTRY_LINES, read_entries
+from tests.command import command_output
+from tests.harness.search.real import fake_sets
+
+pytestmark = pytest.mark.virtual_time
+LATEST = Path("results/nights/latest")
+CELL = """
+[[cell]]
+name = "it"
+system = "system.py"
+cluster = "local"
+nodes = 1
+rate = 20
+workload = "set"
+nemesis = "none"
+time-limit = 1
+"""
+
+
+class Killed(BaseException):
+    """Nothing in the worker handles it."""
+
+
+@pytest.fixture(autouse=True)
+def workers_can_die(monkeypatch, _virtual_time):
+    submit = ProcessExecutor.submit
+
+    def die(task):
+        raise WorkerDied("A worker process died.")
+
+    def submit_or_die(executor, function, task):
+        try:
+            return submit(executor, function, task)
+        except Killed:
+            return InlineExecutor().submit(die, task)
+
+    monkeypatch.setattr(ProcessExecutor, "submit", submit_or_die)
+
+
+def night(setting):
+    shutil.copy(fake_sets.__file__, "system.py")
+    Path("night.toml").write_text(f"{CELL}{setting}\n")
+    command_output("nightly", "night.toml")
+    return read_entries(LATEST / "journal.jsonl", ENTRY_LINES)
+
+
+@pytest.mark.parametrize("ending", [KeyboardInterrupt, Killed], ids=["timed out", "killed"])
+def test_the_next_night_continues_a_search_that_did_not_end(monkeypatch, ending):
+    def search(space, store, *_, **__):
+        with store.journal as journal:
+            number = len([*journal.read()])
+            journal.append(TrialOutcome(number=number, seed=number, verdict=Verdict.VALID))
+        raise ending
+
+    monkeypatch.setattr(run_search, "run_search", search)
+    [entry] = night('explore = "1m"')
+    assert (entry.outcome, entry.tries) == (Outcome.HARNESS, 2)
+    assert [len(read_entries(path, OUTCOME_LINES)) for path in LATEST.glob("search-*.jsonl")] == [2]
+    assert (LATEST / entry.search_page).exists()
+    assert not [*LATEST.glob("runs/*-search")]
+
+
+@pytest.mark.parametrize("ending", [KeyboardInterrupt, Killed], ids=["timed out", "killed"])
+def test_the_directory_of_a_run_that_did_not_end_is_kept(monkeypatch, ending):
+    def end():
+        raise ending
+
+    monkeypatch.setattr(execute, "_raise_if_aborted", end)
+    [entry] = night("runs = 1")
+    assert (entry.outcome, entry.run is not None) == (Outcome.HARNESS, True)
+    assert (LATEST / entry.run / "history.jsonl").exists()
+
+
+def test_a_run_that_was_stopped_without_the_night_has_an_entry(monkeypatch):
+    execute_stored = cell_run._execute_stored
+    monkeypatch.setattr(cell_run, "_execute_stored", lambda *each: execute_stored(*each)._replace(was_interrupted=True))
+    [entry] = night("runs = 1")
+    assert (entry.outcome, entry.tries) == (Outcome.HARNESS, 2)
