@@ -14,7 +14,7 @@ import time
 from collections import deque
 from collections.abc import Callable, Iterator
 from concurrent.futures import CancelledError
-from contextlib import AbstractContextManager, ExitStack, suppress
+from contextlib import AbstractContextManager, ExitStack
 from dataclasses import dataclass, field
 from functools import cached_property
 from itertools import count
@@ -23,6 +23,8 @@ from statistics import fmean
 from tempfile import TemporaryDirectory
 from typing import Any, Self
 
+import msgspec
+
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.harness.backends.search_cache import shared_between_runs
 from raftstorm.harness.backends.selection import load_backend
@@ -30,7 +32,7 @@ from raftstorm.harness.batch.executors import Executor, R, T, WorkerDied
 from raftstorm.harness.batch.machine_load import ClusterLimit, CpuMeter
 from raftstorm.harness.batch.mailbox import Aborted, ClusterCall, Finished, Mailbox, Order, TaskStatus
 from raftstorm.harness.batch.pool import Job, Pool
-from raftstorm.harness.errors import CannotRun, OutOfCapacity, RaftstormError, warning
+from raftstorm.harness.errors import OutOfCapacity, RaftstormError, warning
 from raftstorm.harness.interrupts import Echo, cleaning_up, interrupt_count
 from raftstorm.harness.options.experiment import Experiment
 from raftstorm.harness.progress import CHECKING, MAIN, Display
@@ -236,9 +238,14 @@ class ClusterPool(Pool[T, R]):
     def _remove_cluster_if_dead(self, job: ClusterJob[T]) -> None:
         has_died = job.future.done() and not job.future.cancelled() and isinstance(job.future.exception(), WorkerDied)
         if has_died and not self.executor.is_remote:
-            remove_crashed_clusters(job.task.experiment)
+            for note in remove_crashed_clusters(job.task.experiment):
+                self.show(note)
 
 
-def remove_crashed_clusters(experiment: Experiment) -> None:
-    with suppress(CannotRun):  # the next run tries again, and `raftstorm clean` says what is wrong
-        load_backend(experiment.cluster, experiment.compose).remove_crashed()
+def remove_crashed_clusters(experiment: Experiment) -> list[str]:
+    """Returns what the user must know, such as where a service's data has been moved."""
+    try:
+        backend = load_backend(experiment.cluster, experiment.compose)
+        return backend.remove_crashed(msgspec.to_builtins(experiment)).warnings
+    except RaftstormError:  # the next run tries again, and `raftstorm clean` says what is wrong
+        return []

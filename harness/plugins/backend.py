@@ -283,8 +283,11 @@ class Backend:
         return ()
 
     @classmethod
-    def remove_crashed(cls) -> None:
-        """Removes the clusters whose process was killed, except for those of `--keep`. Raises CannotRun."""
+    def remove_crashed(cls, options: Mapping[str, Any]) -> Cleanup:
+        """Removes the clusters whose process was killed, except for those of `--keep`. Raises CannotRun.
+
+        It looks where a run with these options has its nodes."""
+        return Cleanup()
 
     @classmethod
     def clean(cls, *, force: bool, images: bool, inventory: str | None) -> Cleanup:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import closing
 from functools import partial
-from typing import ClassVar
+from typing import Any, ClassVar
 
 from raftstorm.harness.backends.docker import fuse_check
 from raftstorm.harness.plugins.backend import DISK_CAPABILITIES, Backend, Cleanup, Cluster, ClusterSpec, Row
@@ -74,12 +74,13 @@ class DockerBackend(Backend):
         return diagnose()
 
     @classmethod
-    def remove_crashed(cls) -> None:
+    def remove_crashed(cls, options: Mapping[str, Any]) -> Cleanup:
         from raftstorm.harness.backends.docker.cleanup import clean_crashed
         from raftstorm.harness.backends.docker.engine import connect
 
         with closing(connect()) as client:
             clean_crashed(client)
+        return Cleanup()
 
     @classmethod
     def clean(cls, *, force: bool, images: bool, inventory: str | None) -> Cleanup:

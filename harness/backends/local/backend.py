@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Collection, Iterator, Mapping
+from typing import Any
 
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.harness.backends.clock_setup import choose_method, clock_setup
@@ -61,8 +62,9 @@ class LocalBackend(Backend):
         yield leftovers_row("local leftovers", [folder.name for folder in run_directories.abandoned()])
 
     @classmethod
-    def remove_crashed(cls) -> None:
+    def remove_crashed(cls, options: Mapping[str, Any]) -> Cleanup:
         run_directories.remove_all(run_directories.crashed())
+        return Cleanup()
 
     @classmethod
     def clean(cls, *, force: bool, images: bool, inventory: str | None) -> Cleanup:

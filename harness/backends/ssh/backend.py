@@ -83,6 +83,13 @@ class SshBackend(Backend):
         )
 
     @classmethod
+    def remove_crashed(cls, options: Mapping[str, Any]) -> Cleanup:
+        from raftstorm.harness.backends.ssh.cleanup import clean_hosts
+        from raftstorm.harness.backends.ssh.inventory import read_inventory
+
+        return clean_hosts(read_inventory(options["inventory"]).first(options["nodes"]), spare_kept=True)
+
+    @classmethod
     def clean(cls, *, force: bool, images: bool, inventory: str | None) -> Cleanup:
         from raftstorm.harness.backends.ssh.cleanup import clean_hosts
         from raftstorm.harness.backends.ssh.inventory import read_inventory

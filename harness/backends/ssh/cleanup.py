@@ -1,4 +1,4 @@
-"""Removes the leftovers of runs from the hosts of an inventory, for `raftstorm clean --inventory`.
+"""Removes the leftovers of runs from the hosts of an inventory, for `raftstorm clean` or after a worker has died.
 
 Only the resources that a claim lists are touched. Unless `force` is set, a host is skipped if its owner is alive, or
 if another user has kept it. An owner on another machine always counts as alive.
@@ -18,23 +18,26 @@ from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.plugins.backend import Cleanup
 
 
-def clean_hosts(inventory: Inventory, *, force: bool = False) -> Cleanup:
+def clean_hosts(inventory: Inventory, *, force: bool = False, spare_kept: bool = False) -> Cleanup:
     """Cleans every host, even if some are unreachable. Raises CannotRun if no login key is available."""
-    return asyncio.run(_clean(inventory, force))
+    return asyncio.run(_clean(inventory, force, spare_kept))
 
 
-async def _clean(inventory: Inventory, force: bool) -> Cleanup:
+async def _clean(inventory: Inventory, force: bool, spare_kept: bool) -> Cleanup:
     connections, cleaned = HostConnections(inventory.hosts), Cleanup()
     try:
         await asyncio.gather(
-            *(_clean_host(connections.controls[host.name], host, force, cleaned) for host in inventory.hosts)
+            *(
+                _clean_host(connections.controls[host.name], host, force, spare_kept, cleaned)
+                for host in inventory.hosts
+            )
         )
     finally:
         await connections.close()
     return cleaned
 
 
-async def _clean_host(control: SshControl, host: Host, force: bool, cleaned: Cleanup) -> None:
+async def _clean_host(control: SshControl, host: Host, force: bool, spare_kept: bool, cleaned: Cleanup) -> None:
     try:
         base = base_directory(await query_host(control, host), host)
         text = await current_claim(control, base)
@@ -45,7 +48,7 @@ async def _clean_host(control: SshControl, host: Host, force: bool, cleaned: Cle
             cleaned.errors.append(
                 f"{host.name} has a lock file in {base} that raftstorm did not write: inspect and remove it manually."
             )
-        elif not (claim.abandoned or force):
+        elif not (claim.abandoned or force) or (claim.keep and spare_kept):
             cleaned.in_use.append(f"{host.name}, by {claim.description}")
         elif claim.is_kept_by_other and not force:
             cleaned.kept_by_others.append(f"{host.name}, by {claim.description}")

@@ -19,6 +19,7 @@ from raftstorm.harness.batch.mailbox import Aborted, ClusterCall, Finished, Mail
 from raftstorm.harness.errors import CannotRun, NameTaken, OutOfCapacity, PluginError
 from raftstorm.harness.interrupts import interrupt_count, interruptible
 from raftstorm.harness.options.experiment import Experiment
+from raftstorm.harness.plugins.backend import Cleanup
 from raftstorm.harness.trials.trial import Trial
 from tests.harness.batch.fake_workers import FakeWorkers
 
@@ -142,10 +143,9 @@ def test_a_second_interrupt_aborts_the_tasks():
 
 
 def test_the_cluster_of_a_dead_worker_is_removed(monkeypatch):
-    removals = []
-    monkeypatch.setattr(LocalBackend, "remove_crashed", lambda: removals.append(True))
-    results = Workers(lambda task: "done" if task.number else WorkerDied("It died.")).run(2)
-    assert (results, removals) == ({0: "It died.", 1: "done"}, [True])
+    monkeypatch.setattr(LocalBackend, "remove_crashed", lambda _: Cleanup(warnings=["Its data is in /aside."]))
+    workers = Workers(lambda task: "done" if task.number else WorkerDied("It died."))
+    assert (workers.run(2), workers.lines) == ({0: "It died.", 1: "done"}, ["Its data is in /aside."])
 
 
 @pytest.mark.parametrize(("is_building", "result"), [(False, "The run timed out after 100 s."), (True, "Aborted.")])

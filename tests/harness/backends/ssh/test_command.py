@@ -4,11 +4,17 @@ from __future__ import annotations
 
 import re
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import pytest
 
+from raftstorm.harness.backends import owner_process
 from raftstorm.harness.backends.control.ssh_keys import generate, private_text, public_text
+from raftstorm.harness.backends.ssh import cleanup
+from raftstorm.harness.backends.ssh.host_lock import new_claim
+from raftstorm.harness.batch.cluster_pool import remove_crashed_clusters
 from raftstorm.harness.errors import BadInput
+from raftstorm.harness.options.experiment import Experiment
 from raftstorm.harness.run.planning import build_experiment, read_plan
 from tests.command import command
 
@@ -109,3 +115,19 @@ def test_clean_visits_every_host(capsys: pytest.CaptureFixture[str]) -> None:
     assert command("clean", "--inventory", "hosts.toml") == 3
     output = capsys.readouterr().err
     assert re.findall(r"Node (h\d) could not be controlled", output) == ["h1", "h2", "h3"]
+
+
+@pytest.mark.parametrize(
+    ("is_alive", "keep", "released"), [(False, False, ["h1", "h2"]), (False, True, []), (True, False, [])]
+)
+def test_the_pool_releases_only_the_hosts_of_a_dead_worker(
+    monkeypatch: pytest.MonkeyPatch, is_alive: bool, keep: bool, released: list[str]
+) -> None:
+    write()
+    monkeypatch.setattr(owner_process, "alive", lambda _: is_alive)
+    monkeypatch.setattr(cleanup, "query_host", AsyncMock())
+    monkeypatch.setattr(cleanup, "base_directory", lambda *_: "/base")
+    monkeypatch.setattr(cleanup, "current_claim", AsyncMock(return_value=new_claim("it", "/base", keep=keep).text()))
+    monkeypatch.setattr(cleanup, "release", AsyncMock(return_value={"processes": [], "notes": ["data was moved."]}))
+    notes = remove_crashed_clusters(Experiment(cluster="ssh", inventory="hosts.toml", nodes=2))
+    assert notes == [f"On {name}, data was moved." for name in released]
