@@ -26,16 +26,22 @@ from raftstorm.harness.world import World
 PERIOD_S: Final = 0.2
 BUSY_SHARE: Final = 0.8
 """The share of one CPU from which the harness counts as busy."""
-NEW_PROCESS_EVENTS: Final = frozenset({"subprocess.Popen", "os.fork", "os.posix_spawn", "os.system"})
+NEW_PROCESS_EVENTS: Final = frozenset(
+    {"subprocess.Popen", "os.fork", "os.forkpty", "os.posix_spawn", "os.system", "_posixsubprocess.fork_exec"}
+)
 
 
 class _Threads:
-    """The threads of this process. A new process would inherit their restriction, so starting one ends it."""
+    """The threads of this process. A new process would inherit their restriction, so starting one ends it.
+
+    Native code starts processes without an audit event, and so does multiprocessing before Python 3.14. Those are
+    released with the threads, which happens as soon as they compete for the CPU."""
 
     def __init__(self) -> None:
         self._lock = Lock()
         self._all_cpus: set[int] | None = None
         """What the threads could use before they were restricted, or None if they are not."""
+        self._own_cpu: set[int] = set()
         self._has_started_process = False
         sys.addaudithook(self._on_audit_event)
 
@@ -50,13 +56,23 @@ class _Threads:
                 self._has_started_process = False
             elif self._all_cpus is None and os.sched_getscheduler(0) == os.SCHED_OTHER:
                 self._all_cpus = os.sched_getaffinity(0)
-                _schedule_threads({psutil.Process().cpu_num()}, os.SCHED_BATCH)
+                self._own_cpu = {psutil.Process().cpu_num()}
+                _schedule_threads(os.getpid(), self._own_cpu, os.SCHED_BATCH)
 
     def release(self) -> None:
         with self._lock:
             if self._all_cpus is not None:
-                _schedule_threads(self._all_cpus, os.SCHED_OTHER)
+                _schedule_threads(os.getpid(), self._all_cpus, os.SCHED_OTHER)
+                self._release_descendants(self._all_cpus)
                 self._all_cpus = None
+
+    def _release_descendants(self, cpus: set[int]) -> None:
+        """One that a user or a fault has restricted has another policy, and stays as it is."""
+        for child in psutil.Process().children(recursive=True):
+            with suppress(OSError):  # it has ended
+                has_policy = os.sched_getscheduler(child.pid) == os.SCHED_BATCH
+                if has_policy and os.sched_getaffinity(child.pid) == self._own_cpu:
+                    _schedule_threads(child.pid, cpus, os.SCHED_OTHER)
 
 
 @cache
@@ -65,10 +81,10 @@ def _threads() -> _Threads:
     return _Threads()
 
 
-def _schedule_threads(cpus: set[int], policy: int) -> None:
+def _schedule_threads(pid: int, cpus: set[int], policy: int) -> None:
     """A thread that starts meanwhile inherits the former settings, so this goes on until it finds no new one."""
     done: set[int] = set()
-    while threads := set(map(int, os.listdir("/proc/self/task"))) - done:
+    while threads := set(map(int, os.listdir(f"/proc/{pid}/task"))) - done:
         done |= threads
         for thread in threads:
             with suppress(OSError):  # it has ended, or a sandbox forbids this

@@ -11,7 +11,7 @@ from raftstorm.harness.world.real import RealWorld
 from raftstorm.python_child import python_argv
 
 PROGRAM = """
-import asyncio, os, subprocess, sys, threading
+import asyncio, multiprocessing, os, subprocess, sys, threading, time
 from raftstorm.harness.world import one_cpu
 from raftstorm.harness.world.real import RealWorld
 
@@ -35,6 +35,11 @@ async def main():
     await become(True)
     child = "import os; print({(len(os.sched_getaffinity(0)), os.sched_getscheduler(0))})"
     assert subprocess.check_output([sys.executable, "-S", "-c", child], text=True).strip() == str(usual)
+    await become(True)
+    unannounced = multiprocessing.get_context("spawn").Process(target=time.sleep, args=[100], daemon=True)
+    unannounced.start()
+    await become(False)
+    assert {(len(os.sched_getaffinity(unannounced.pid)), os.sched_getscheduler(unannounced.pid))} == usual
     await become(True)
     task.cancel()
     await asyncio.wait([task])
