@@ -86,6 +86,7 @@ async def stale_log_follows_snapshot(stage: Stage) -> Witness:
             break
     else:
         raise NotReached(f"{old_leader} took no snapshot when one was expected")
+    covered = await stage.snapshot_index(old_leader)
     await stage.refresh(old_leader)
     before = stage[old_leader]
 
@@ -104,10 +105,12 @@ async def stale_log_follows_snapshot(stage: Stage) -> Witness:
     await stage.settle()
 
     stage.require(stage.must_catch_up(old_leader), f"{old_leader} does not promise to catch up")
+    reason = f"the snapshot of {old_leader} is known to cover entry {covered}, but its log went on to {before.end}"
+    advice = "If the server keeps older entries in its log, report snapshot_index in its status."
+    stage.require(covered >= before.end, NotReached(reason, is_final=stage.attempt > 0, advice=advice))
     text = f"{old_leader} took a snapshot when its log ended at entry {before.end}"
     text += f", appended up to {stale.end} while it was cut off, restarted, and caught up"
-    is_exact = before.snapshot_index == before.end  # or else the snapshot may lack the last entry
-    return Witness(old_leader, text, [before, stale, stage[old_leader]], may_be_luck=not is_exact)
+    return Witness(old_leader, text, [before, stale, stage[old_leader]])
 
 
 @scenario("Catch-up by snapshot", needs=["packets", "pause", "snapshots"])

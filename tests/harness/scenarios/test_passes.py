@@ -11,7 +11,7 @@ from raftstorm.harness.scenarios.catalog import SCENARIOS
 from raftstorm.harness.scenarios.player import ScenarioPlayer
 from tests.command import command_output
 from tests.harness.scenarios.matrix import CLAIMS, options, play, sample
-from tests.harness.scenarios.varied_raft import VariedRaft
+from tests.harness.scenarios.varied_raft import NO_OP, VariedRaft
 from tests.harness.scenarios.virtual_textbook import Links
 from tests.sampling import slow_after
 
@@ -69,6 +69,7 @@ def test_a_small_sample_of_the_matrix(scenario):
         ("late-acknowledgement", "keep-match", "eager", ""),
         ("leader-dies-after-pre-votes", "one-pre-vote-a-term", "step-down", ""),
         ("stale-log-follows-snapshot", "previous-only-in-log", "eager", ""),
+        ("stale-log-follows-snapshot", "previous-only-in-log", "eager", "snapshot_index"),
         ("frozen-leader-loses-time", "lease-on-wall-clock", "leases", ""),
         ("cut-off-leader-loses-time", "lease-on-wall-clock", "leases pre-vote step-down", ""),
         ("late-response-to-read", "lease-from-response", "leases", ""),
@@ -115,6 +116,21 @@ def test_a_cut_without_effect_is_no_witness(scenario, monkeypatch):
     monkeypatch.setattr(ScenarioPlayer, "_prepare", prepare)
     played = play(scenario, 1, "none", (3, ["eager"], []))
     assert played.outcome is not Ending.PASSED, played.text
+
+
+@pytest.mark.heavy
+def test_a_snapshot_that_a_committed_entry_follows_is_no_witness(monkeypatch):
+    """The leaders then share an entry that is in the log, so the mistake cannot show."""
+
+    def apply(raft, apply=VariedRaft.apply):
+        base = raft.base
+        apply(raft)
+        if raft.role == "leader" and raft.base > base:
+            raft.store(entries=[[raft.term, NO_OP]])
+
+    monkeypatch.setattr(VariedRaft, "apply", apply)
+    played = play("stale-log-follows-snapshot", 1, "previous-only-in-log", (3, ["eager"], []))
+    assert played.outcome is Ending.NOT_REACHED, played.text
 
 
 @pytest.mark.heavy
