@@ -87,6 +87,8 @@ class History:
     events: Sequence[Event]
     cut: bool = False
     """The last line was incomplete (the recorder was killed while writing) and was left out."""
+    open_line: int | None = None
+    """The last line, if nothing shows that its last value is complete. A final 4 may be the start of 42."""
     lines: Sequence[int] = ()
     """The line number of each event. Empty if event i is on line i + 1."""
     timed: bool = True
@@ -252,6 +254,8 @@ def decode(data: bytes) -> History:
 def _decode(data: bytes, decode_all: Callable[[bytes, int], Sequence[Event] | None]) -> History:
     data = data.removeprefix(codecs.BOM_UTF8)
     end, cut = complete_lines(data)
+    open_line: int | None = None
+    """The last line, if nothing shows that its last value is complete. A final 4 may be the start of 42."""
     lines: Sequence[int] = ()
     events = decode_all(data, end)
     if events is None:

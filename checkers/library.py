@@ -75,6 +75,13 @@ class UnknownLevel(BadOption):
     """The isolation level does not exist, or the model has no levels."""
 
 
+class CheckResult(Result, kw_only=True):
+    """It is true only if the history is valid, so that `assert check(...)` cannot pass by mistake."""
+
+    def __bool__(self) -> bool:
+        return self.verdict is Verdict.VALID
+
+
 def checker_for(model: AnyModel, *, initial: Any = DEFAULT, expect: str | None = None) -> Checker:
     """Creates a model's checker. Raises UnknownModel, UnknownLevel and BadInitial."""
     model = resolve_model(model)
@@ -110,7 +117,7 @@ def check(
     expect: str | None = None,
     budget: Budget | None = None,
     clock: Callable[[], float] = lambda: 0.0,
-) -> Result:
+) -> CheckResult:
     """Checks a history against a model.
 
     `expect` is the isolation level for transactions; the default is strict serializability. Without a `budget` there is
@@ -127,7 +134,7 @@ def check(
         result.details["map"] = history.mapping
     if history.remark:
         result.details["remark"] = f"{history.remark} {result.details.get('remark', '')}".strip()
-    return result
+    return CheckResult(**msgspec.structs.asdict(result))
 
 
 def check_all(
@@ -188,6 +195,8 @@ def check_all(
     remarks = unused_input_remarks(history) if _is_builtin(model) else []
     if zero is not None:
         remarks.append(f"Nothing wrote {zero!r}, so a read of it counts as a read of a missing key.")
+    if history.open_line and any(result.verdict is Verdict.INVALID for result in results):
+        remarks.append(f"Line {history.open_line} has no line break: if the file was cut there, remove that line.")
     if remarks:
         results[0].details["remark"] = " ".join([results[0].details.get("remark", ""), *remarks]).strip()
     return results
@@ -322,7 +331,7 @@ def check_bytes(
     expect: str | None = None,
     budget: Budget | None = None,
     clock: Callable[[], float] = lambda: 0.0,
-) -> Result:
+) -> CheckResult:
     """Combines `load` and `check`, and infers the model if it is None. Anomalies refer to events by index, from 0."""
     history, _ = load(data, model, format=format, ignore_nil_reads=ignore_nil_reads, keyed=keyed, order=order, map=map)
     if model is None:
@@ -337,6 +346,7 @@ __all__ = [
     "MODELS",
     "BadInitial",
     "BadOption",
+    "CheckResult",
     "HistoryError",
     "Model",
     "UnknownFormat",

@@ -22,8 +22,7 @@ from typing import TYPE_CHECKING, Any
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from raftstorm.checkers.library import AnyModel
-    from raftstorm.checkers.verdict import Result
+    from raftstorm.checkers.library import AnyModel, CheckResult
     from raftstorm.harness.run.record import RunRecord
     from raftstorm.results.storage.store import RunFolder
 
@@ -32,8 +31,8 @@ _observers: list[Callable[[RunFolder], object]] = []
 """They get each result of `run`. The pytest plug-in adds one during a test."""
 
 
-def check(history: str | PathLike[str] | bytes, model: AnyModel | Path | None = None, **options: Any) -> Result:
-    """Checks a history against a model, like `raftstorm check`.
+def check(history: str | PathLike[str] | bytes, model: AnyModel | Path | None = None, **options: Any) -> CheckResult:
+    """Checks a history against a model, like `raftstorm check`. The result is true only if the history is valid.
 
     `history` is a file, a store directory, or the bytes of a file. `model` is a built-in model's name, an object with
     `initial` and `step(state, op)`, or the path of a Python file that defines them; by default it is inferred.

@@ -50,7 +50,10 @@ def read_format(format: str, data: bytes, **options: Unpack[ReadOptions]) -> His
         json_lines = transcode_large(data)
         if json_lines is not None:
             return _read_json_lines(format, json_lines, given, options)
-    return read_table(format, decode_table(format, data, given, verbatim), **options)
+    history = read_table(format, decode_table(format, data, given, verbatim), **options)
+    if format == "csv" and data[-1:].isalnum():  # many programs end a complete file like that too
+        return history.annotated(open_line=data.count(b"\n") + 1)
+    return history
 
 
 def _read_own_format(data: bytes, given: FieldMap, options: ReadOptions) -> History:

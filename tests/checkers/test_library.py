@@ -146,3 +146,20 @@ def test_a_timeout_recorded_as_a_word_is_accepted_among_batches():
     ]
     lines = [json.dumps(dict(zip(("process", "type", "f", "value"), row, strict=True))) for row in rows]
     assert check_bytes("\n".join(lines).encode(), "total-queue").verdict is Verdict.VALID
+
+
+CSV_START = b"process,f,start,end,value\n0,write,1,2,42\n1,read,3,4,42\n1,read,5,6,"
+
+
+@pytest.mark.parametrize(("read", "is_true"), [(b"42\n", True), (b"7\n", False)])
+def test_a_result_is_true_only_if_it_is_valid(read, is_true):
+    assert bool(check_bytes(CSV_START + read)) is is_true
+
+
+def test_an_unknown_result_is_false():
+    assert not library.CheckResult(checker="linearizable", verdict=Verdict.UNKNOWN)
+
+
+@pytest.mark.parametrize(("read", "is_named"), [(b"4", True), (b"4\n", False), (b'"4"', False), (b"42", False)])
+def test_an_invalid_csv_file_that_may_have_been_cut_says_so(read, is_named):
+    assert ("Line 4 has no line break" in check_bytes(CSV_START + read).details["remark"]) is is_named
