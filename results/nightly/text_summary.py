@@ -68,7 +68,8 @@ def render_text(result: NightlyResult, comparison: Comparison) -> str:
         *_truncate(regressions, MAX_OTHER_ROWS),
         *map(reproduction_row, result.reproductions()),
     ]
-    lines = [f"{headline(result, comparison)}. {format_counts(result.runs)}."]
+    canary = " The canary was found." if result.canary_found else ""
+    lines = [f"{headline(result, comparison)}. {format_counts(result.runs)}.{canary}"]
     if gaps := result.coverage_gaps():
         more = [f"{len(gaps) - MAX_OTHER_ROWS} more in index.html"] if len(gaps) > MAX_OTHER_ROWS else []
         lines.append(f"Not fully checked: {'; '.join(gaps[:MAX_OTHER_ROWS] + more)}.")

@@ -103,7 +103,10 @@ def test_result_without_failures(tmp_path: Path) -> None:
         "Inconclusive. 5 runs: 5 valid.\nNot fully checked: the canary was not found."
     )
     change(folder, 0, outcome=Outcome.INVALID)
-    assert write_outputs(folder, [], []) == "No failures. 5 runs: 5 valid.\nTested: raft (commit 0000001)."
+    assert (
+        write_outputs(folder, [], [])
+        == "No failures. 5 runs: 5 valid. The canary was found.\nTested: raft (commit 0000001)."
+    )
 
 
 def test_many_failures_fit_on_one_screen(tmp_path: Path) -> None:
