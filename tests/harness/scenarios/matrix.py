@@ -165,7 +165,7 @@ def options(nodes, variations, left_out, mistake):
     settings = [f"--param={name}={value}" for name, value in parameters.items()]
     settings += ["--failover-timeout=5"] * ("promises-failover" in variations)
     settings += ["--not-promised=half-cannot-commit"] * ("states-half-commits" in variations)
-    return ["--system", system.__file__, "--cluster=local", f"--nodes={nodes}", *settings, *member_settings]
+    return [f"--system={system.__file__}", "--cluster=local", f"--nodes={nodes}", *settings, *member_settings]
 
 
 def play(scenario, seed, mistake="none", combination=None):

@@ -18,15 +18,14 @@ from typing import NamedTuple
 import pytest
 
 from tests.command import command_output
-from tests.harness.scenarios import varied_textbook
-from tests.harness.scenarios.matrix import CLAIMS
-from tests.harness.scenarios.virtual_textbook import use_textbook_backend
+from tests.harness.scenarios import lease_raft, lease_textbook, member_raft, member_textbook
+from tests.harness.scenarios.matrix import CLAIMS, REQUIRED, options
+from tests.harness.scenarios.virtual_textbook import use_textbook_backend, with_failing_disks
 from tests.virtual_time import use_virtual_time
 
 NEVER_HARMFUL = {"commit-past-match", "commit-without-bound", "keep-match", "count-old-acks"}
 """On three nodes of this server."""
 MISTAKES = sorted({each for mistakes in CLAIMS.values() for each in mistakes} - NEVER_HARMFUL)
-VARIATIONS = "variations=heartbeat-reads+eager"
 
 
 class Listing(NamedTuple):
@@ -36,16 +35,53 @@ class Listing(NamedTuple):
     """The failure of each violated scenario."""
 
 
+def draw_pair(seed):
+    """No variation of the server has both a lease and changes of members, so such a pair is drawn again."""
+    rng = Random(seed)
+    while True:
+        pair = rng.sample(MISTAKES, 2)
+        if not {"clocks", "on-append"} <= {*variations_for(pair)}:
+            return pair
+
+
+def variations_for(pair):
+    """Returns the variations of a server on which both mistakes can be made, and their scenarios can be played."""
+    variations = ["heartbeat-reads", "eager"]
+    for mistake in pair:
+        scenario = next(name for name, claimed in CLAIMS.items() if mistake in claimed)
+        variations += REQUIRED.get(mistake, [])
+        variations += REQUIRED.get(scenario, [])
+        if mistake in lease_raft.MISTAKES:
+            variations.append("clocks")
+        if mistake in member_raft.MISTAKES:
+            variations.append("on-append")
+    return tuple(dict.fromkeys(variations))
+
+
+@contextlib.contextmanager
+def prepared_backend(variations):
+    """Enters an empty directory, and gives the backend the capabilities that the variations need."""
+    with contextlib.ExitStack() as stack:
+        folder = stack.enter_context(tempfile.TemporaryDirectory())
+        stack.enter_context(contextlib.chdir(folder))
+        if "disks" in variations:
+            stack.enter_context(with_failing_disks())
+        if "on-append" in variations:
+            stack.enter_context(member_textbook.with_member_changes())
+        if "clocks" in variations:
+            stack.enter_context(lease_textbook.with_clocks(drift="drift" in variations))
+        yield
+
+
 def _failures(run):
     return json.loads(Path(run, "verdict.json").read_text()).get("failures", [])
 
 
 @cache
-def listing(mistakes, scenarios="all"):
-    options = f"--system={varied_textbook.__file__}", "--cluster=local", "--nodes=3", f"--scenario={scenarios}"
-    settings = f"--param=mistake={mistakes}", f"--param={VARIATIONS}", "--seed=1", "--runs=1"
-    with tempfile.TemporaryDirectory() as folder, contextlib.chdir(folder):
-        _, out, summary = command_output("run", *options, *settings, "--json")
+def listing(mistakes, variations, scenarios="all"):
+    arguments = *options(3, variations, [], mistakes), f"--scenario={scenarios}", "--seed=1", "--runs=1"
+    with prepared_backend(variations):
+        _, out, summary = command_output("run", *arguments, "--json")
         runs = [line.split()[-1] for line in summary.splitlines() if line.startswith("✗ INVALID")]
         listed = [_failures(run) for run in runs]
     violated = [each["text"] for each in json.loads(out)["scenarios"] if each["outcome"] == "violated"]
@@ -59,25 +95,33 @@ def _ids(runs):
     return [*dict.fromkeys(each["id"] for failures in runs for each in failures)]
 
 
-def night(mistakes, expected, scenarios="all"):
+def night(mistakes, variations, expected, scenarios="all"):
     """Returns the exit code."""
     patterns = [each.replace(":", ": ").replace("-", " ") if ":" in each else each for each in expected]
-    cell = f'name = "raft"\nsystem = "{varied_textbook.__file__}"\ncluster = "local"\nnodes = 3\nruns = 1\n'
-    cell += f"scenario = {scenarios.split(',')}\nparam = {[f'mistake={mistakes}', VARIATIONS]}\n"
-    with tempfile.TemporaryDirectory() as folder, contextlib.chdir(folder):
-        Path("night.toml").write_text(f'budget = "60m"\nexpected = {patterns}\n[[cell]]\n{cell}')
+    cell = {"name": "raft", "runs": 1, "scenario": scenarios.split(",")}
+    for argument in options(3, variations, [], mistakes):
+        name, value = argument.removeprefix("--").split("=", 1)
+        if name in ("param", "not-promised"):
+            cell.setdefault(name, []).append(value)
+        else:
+            cell[name] = int(value) if value.isdigit() else value
+    settings = "".join(f"{name} = {json.dumps(value)}\n" for name, value in cell.items())
+    with prepared_backend(variations):
+        Path("night.toml").write_text(f'budget = "60m"\nexpected = {patterns}\n[[cell]]\n{settings}')
         return command_output("nightly", "night.toml")[0]
 
 
 def judge(first, second, scenarios="all"):
-    one, other = ({*listing(each, scenarios).summaries} for each in (first, second))
-    both = listing(f"{first}+{second}", scenarios)
+    variations = variations_for((first, second))
+    one, other = ({*listing(each, variations, scenarios).summaries} for each in (first, second))
+    both = listing(f"{first}+{second}", variations, scenarios)
     return {
+        "each shows alone": bool(one and other),
         "can be told apart": bool(one - other and other - one),
         "lists each": all(own & {*both.summaries} for own in (one - other or one, other - one or other)),
         "lists none twice": len(both.summaries) == len({*both.summaries}),
-        "a night reports the second": night(f"{first}+{second}", sorted(one), scenarios) == 1,
-        "a night with only the first passes": night(first, sorted(one), scenarios) == 0,
+        "a night reports the second": night(f"{first}+{second}", variations, sorted(one), scenarios) == 1,
+        "a night with only the first passes": night(first, variations, sorted(one), scenarios) == 0,
     }
 
 
@@ -89,15 +133,13 @@ def main():
     use_virtual_time(patches)
     use_textbook_backend(patches)
     for seed in range(given.first, given.first + given.count):
-        first, second = Random(seed).sample(MISTAKES, 2)
+        first, second = draw_pair(seed)
         result = judge(first, second)
         totals.update(name for name, holds in result.items() if holds)
         print(f"{first} and {second}: {', '.join(f'NOT {name}' for name in result if not result[name]) or 'right'}")
         for mistakes in (first, second, f"{first}+{second}"):
-            print(
-                f"  {mistakes}: {listing(mistakes, 'all').summaries}, {Counter(listing(mistakes, 'all').violated)}",
-                flush=True,
-            )
+            listed = listing(mistakes, variations_for((first, second)), "all")
+            print(f"  {mistakes}: {listed.summaries}, {Counter(listed.violated)}", flush=True)
     print(f"of {given.count} pairs: {dict(totals)}")
 
 
