@@ -21,7 +21,8 @@ from raftstorm.harness.errors import BadInput
 from raftstorm.harness.node_loader import load_node_source
 from raftstorm.harness.options.experiment import Experiment
 from raftstorm.harness.run.planning import build_experiment
-from raftstorm.harness.trials.trial import DEFAULTS, Finding, Trial, TrialOutcome, run_trial
+from raftstorm.harness.trials.trial import DEFAULTS, Trial, TrialOutcome, run_trial
+from raftstorm.results.analysis.failure_signature import Failure, ObservedFailure
 
 RUN_CPU_LIMIT_S: Final = 25.0
 """About ten times the cost of an average run."""
@@ -69,7 +70,7 @@ def _search(root: Path, mutant: Mutant, seeds: Sequence[int]) -> MutantResult:
     reasons = [reason[-300:] for each in outcomes[1:] for reason in filter(None, [each.error, *each.reasons[:1]])]
     if outcomes and outcomes[-1].findings:
         last, first = outcomes[-1], outcomes[-1].findings[0]
-        rule = first.rule or first.checker
+        rule = first.failure.rule or first.failure.qualified_checker
         return MutantResult(mutant, "found", len(outcomes) - 1, cpu_s, last.seed, rule, first.text[:300], reasons)
     if len(outcomes) < len(experiments):
         return MutantResult(mutant, "hang", len(outcomes), cpu_s, experiments[len(outcomes)].seed)
@@ -100,7 +101,7 @@ def _run_until_finding(source: Path, experiments: Sequence[Experiment], results:
         try:
             outcome = run_trial(Trial(experiment))
         except BadInput as error:  # the mutant refuses valid settings, which also ends `raftstorm explore`
-            refusal = Finding("settings", "refused", str(error))
+            refusal = ObservedFailure(Failure("", "", "settings", "refused"), str(error))
             outcome = TrialOutcome(seed=experiment.seed or 0, verdict=Verdict.INVALID, findings=(refusal,))
         results.send(outcome)
         if outcome.findings:

@@ -203,7 +203,7 @@ def _row(result: BugResult) -> list[str]:
     return [
         result.name,
         FOUND_LABELS[result.verdict],
-        ", ".join(sorted({finding.checker for finding in result.findings})),
+        ", ".join(sorted({finding.failure.qualified_checker for finding in result.findings})),
         str(result.runs),
         str(result.unknown or ""),
         *(f"{seconds:.0f} s" if seconds else "" for seconds in (result.virtual_s, result.wall_s, result.cpu_s)),

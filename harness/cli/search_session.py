@@ -37,7 +37,7 @@ from raftstorm.harness.search.real.survey_results import survey_table
 from raftstorm.harness.search.search_store import SearchStore
 from raftstorm.harness.search.strategy import with_choices
 from raftstorm.harness.trials.space import SearchSpace
-from raftstorm.harness.trials.trial import Trial, TrialOutcome, store_simulation, trial_runner
+from raftstorm.harness.trials.trial import Trial, TrialOutcome, findings_json, store_simulation, trial_runner
 from raftstorm.results.analysis.expected_patterns import no_fault_warning
 from raftstorm.results.analysis.triggers import describe
 from raftstorm.results.storage.errors import StoreError
@@ -230,7 +230,7 @@ class Session(ABC):
             "seed": outcome.seed,
             "fork": outcome.fork,
             "digest": outcome.digest,
-            "anomalies": msgspec.to_builtins(outcome.findings),
+            "anomalies": findings_json(outcome.findings),
             "run": str(path) if path else None,
             "command": self._run_command(outcome),
         }

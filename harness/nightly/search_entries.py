@@ -71,10 +71,7 @@ def _runs_of_expected_failures(store: SearchStore, outcomes: Sequence[TrialOutco
     kept = []
     covered: set[tuple[str, str]] = set()
     for outcome in outcomes:
-        shown = set()
-        for finding in outcome.expected:
-            pattern = finding.expected
-            shown |= {(pattern, narrowest(circumstances)) for circumstances in finding.after}
+        shown = {(each.failure.pattern, narrowest(each.after)) for each in outcome.expected if each.after}
         has_new_pair = not shown.issubset(covered)
         if has_new_pair and store.kept_run(store.run_name(outcome)):
             kept.append(KeptRun(store.run_path(outcome)))

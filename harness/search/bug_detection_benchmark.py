@@ -19,7 +19,8 @@ from raftstorm.harness.errors import BadInput, CannotRun
 from raftstorm.harness.options.experiment import Experiment
 from raftstorm.harness.search.strategy import Strategy
 from raftstorm.harness.trials.totals import SearchTotals
-from raftstorm.harness.trials.trial import Finding, TrialOutcome, TrialRunner
+from raftstorm.harness.trials.trial import TrialOutcome, TrialRunner, findings_json
+from raftstorm.results.analysis.failure_signature import ObservedFailure
 from raftstorm.results.storage.journal_lines import LineFormat
 from raftstorm.results.storage.migration import searches
 
@@ -66,7 +67,7 @@ class BugResult(SearchTotals):
         return self.failures[0] if self.failures else None
 
     @property
-    def findings(self) -> Sequence[Finding]:
+    def findings(self) -> Sequence[ObservedFailure]:
         return self.found.findings if self.found else ()
 
 
@@ -163,8 +164,8 @@ def result_json(result: BugResult, command: str | None) -> Mapping[str, Any]:
         "bug": result.bug,
         "found": result.found is not None,
         "inconclusive": None if result.found else result.inconclusive_reason,
-        "checkers": sorted({finding.checker for finding in result.findings}),
-        "anomalies": msgspec.to_builtins(result.findings),
+        "checkers": sorted({finding.failure.qualified_checker for finding in result.findings}),
+        "anomalies": findings_json(result.findings),
         "runs": result.runs,
         "unknown": result.unknown,
         "virtual_s": round(result.virtual_s, 3),

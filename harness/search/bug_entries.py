@@ -109,7 +109,10 @@ class BugEntry(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def group(self) -> FailureGroup:
         is_established = not self.schedule.unconfirmed if self.schedule else self.preceded_all_faults
-        return FailureGroup(self.evidence).with_suspected_trigger(not is_established)
+        first, *others = self.evidence
+        if self.schedule:
+            first = replace(first, kept_forms=self.schedule.forms)
+        return FailureGroup((first, *others)).with_suspected_trigger(not is_established)
 
     @property
     def also_as(self) -> str:

@@ -12,9 +12,10 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from raftstorm.harness.trials.trial import Finding, TrialOutcome
+from raftstorm.harness.trials.trial import TrialOutcome
 from raftstorm.results.analysis.expected_patterns import matching_pattern
-from raftstorm.results.analysis.failure_signature import failure_title
+from raftstorm.results.analysis.failure_signature import FailureGroup, failure_title
+from raftstorm.results.analysis.same_failure import restore_groups
 from raftstorm.results.analysis.triggers import narrowest
 
 
@@ -40,9 +41,8 @@ class ExpectedCount(NamedTuple):
         Runs without circumstances, such as simulated ones, are under the empty string."""
         runs: dict[str, list[TrialOutcome]] = {}
         for outcome in self.outcomes:
-            circumstances = []
-            for finding in _covered_findings(outcome, self.pattern):
-                circumstances += [narrowest(after) for after in finding.after] or [""]
+            symptoms = _covered_symptoms(outcome, self.pattern)
+            circumstances = [narrowest(each.after) for symptom in symptoms for each in symptom.evidence]
             for circumstance in dict.fromkeys(circumstances):
                 runs.setdefault(circumstance, []).append(outcome)
         return runs
@@ -56,7 +56,7 @@ class _FailureKey(NamedTuple):
 
 def count_expected(patterns: Sequence[str], outcomes: Sequence[TrialOutcome], system: str) -> Iterator[ExpectedCount]:
     for pattern in dict.fromkeys(patterns):
-        covered = [outcome for outcome in outcomes if _covered_findings(outcome, pattern)]
+        covered = [outcome for outcome in outcomes if _covered_symptoms(outcome, pattern)]
         yield ExpectedCount(pattern, covered, _covered_failures(covered, pattern, system))
 
 
@@ -65,24 +65,25 @@ def _covered_failures(outcomes: Sequence[TrialOutcome], pattern: str, system: st
     runs: Counter[_FailureKey] = Counter()
     first_text: dict[_FailureKey, str] = {}
     for outcome in outcomes:
-        findings = {_key_of(finding, pattern, system): finding for finding in _covered_findings(outcome, pattern)}
-        for key, finding in findings.items():
+        symptoms = {_key_of(symptom, pattern, system): symptom for symptom in _covered_symptoms(outcome, pattern)}
+        for key, symptom in symptoms.items():
             runs[key] += 1
-            first_text.setdefault(key, finding.text)
+            first_text.setdefault(key, symptom.text)
     failures = [CoveredFailure(key.id, key.title, key.matched, runs[key], first_text[key]) for key in runs]
     return sorted(failures, key=lambda failure: failure.matched, reverse=True)
 
 
-def _covered_findings(outcome: TrialOutcome, pattern: str) -> list[Finding]:
-    """Returns the first symptom of each failure that a pattern has covered in a run, the last failure first."""
-    first_symptoms: dict[int, Finding] = {}
-    for finding in outcome.expected:
-        first_symptoms.setdefault(finding.group, finding)  # the symptoms of one failure have the same group
-    return [finding for finding in reversed(first_symptoms.values()) if finding.expected == pattern]
+def _covered_symptoms(outcome: TrialOutcome, pattern: str) -> list[FailureGroup]:
+    """Returns the failures that a pattern has covered in a run, the last first, each with only its first symptom."""
+    return [
+        FailureGroup(tuple(each for each in group.evidence if each.failure == group.primary))
+        for group in reversed(restore_groups(outcome.expected))
+        if group.primary.pattern == pattern
+    ]
 
 
-def _key_of(finding: Finding, pattern: str, system: str) -> _FailureKey:
-    after = {circumstance for circumstances in finding.after for circumstance in circumstances}
-    forms = {name for _, used in finding.forms for name in used}
-    match = matching_pattern(replace(finding.failure, system=system), finding.text, [pattern], after, forms)
-    return _FailureKey(finding.id, failure_title(finding.failure), matched=bool(match))
+def _key_of(symptom: FailureGroup, pattern: str, system: str) -> _FailureKey:
+    after = {circumstance for each in symptom.evidence for circumstance in each.after}
+    forms = {name for each in symptom.evidence for name in each.forms}
+    match = matching_pattern(replace(symptom.primary, system=system), symptom.text, [pattern], after, forms)
+    return _FailureKey(symptom.primary.id, failure_title(symptom.primary), matched=bool(match))

@@ -61,7 +61,7 @@ def render_search_page(store: SearchStore, run_page: str | None = PAGE) -> str:
     rows = sorted(zip(outcomes, novelty, strict=True), key=lambda row: not row[0].findings)  # failures first
     runs_by_pattern: Counter[str] = Counter()
     for outcome in totals.expected:
-        runs_by_pattern.update({finding.expected for finding in outcome.expected})
+        runs_by_pattern.update({finding.failure.pattern for finding in outcome.expected})
     runs_per_bar = ceil(len(novelty) / MAX_BARS) or 1
     return environment.get_template("search_page.html.j2").render(
         store=store,

@@ -201,15 +201,14 @@ def _group_by_bug(symptoms: Sequence[Occurrences], bugs: Sequence[FailureGroup])
 
 
 def _searched_bugs(store: RunStore, report: Callable[[str], object]) -> list[SearchedBug]:
-    """Returns the bugs of the latest searches. Those with the same system, `group_key` and forms share a row."""
+    """Returns the bugs of the latest searches. Those with the same system and key share a row."""
     bugs: dict[tuple[str, ...], SearchedBug] = {}
     for folder in list_searches(store.searches)[:MAX_RESULTS]:
         with contained(f"the search {folder.name}", report), suppress(BadInput):
             search = open_search(folder)
             system = str(search.settings.options.get("system") or "raft")
             for entry in bug_entries(search, [*search.journal.read()]):
-                forms = entry.schedule.forms if entry.schedule else ()
-                row = bugs.setdefault((system, *entry.group.primary.group_key, *forms), SearchedBug(system, []))
+                row = bugs.setdefault((system, *entry.group.key), SearchedBug(system, []))
                 row.searches.append((folder.name, entry))
     return sorted(
         bugs.values(), key=lambda bug: (bool(bug.entry.limit), rank(bug.entry.group.primary, bug.entry.schedule))

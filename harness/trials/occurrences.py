@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from raftstorm.checkers.raft.polled_invariants import NAME as RAFT_POLLS
-from raftstorm.harness.trials.trial import TrialOutcome, groups_of
+from raftstorm.harness.trials.trial import TrialOutcome
 from raftstorm.results.analysis import triggers
 from raftstorm.results.analysis.failure_signature import DELETED_VALUE as DELETED_VALUE
 from raftstorm.results.analysis.failure_signature import (
@@ -18,6 +18,7 @@ from raftstorm.results.analysis.failure_signature import (
     ObservedFailure,
     harm_of,
 )
+from raftstorm.results.analysis.same_failure import restore_groups
 
 
 class Key(NamedTuple):
@@ -112,7 +113,7 @@ class Occurrence(NamedTuple):
 def occurrences_in(outcomes: Iterable[TrialOutcome], *, expected: bool = False) -> Iterator[Occurrence]:
     """Yields the unexpected failures of some runs, or with `expected`, those that `--expected` covers."""
     for outcome in outcomes:
-        for group in groups_of(outcome.expected if expected else outcome.findings):
+        for group in restore_groups(outcome.expected if expected else outcome.findings):
             # The other symptoms of a violation that polls have shown are its consequences, and must not name it.
             own = [each for each in group.evidence if each.failure == group.primary]
             for after in dict.fromkeys(each.after for each in own):

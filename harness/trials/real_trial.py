@@ -244,7 +244,7 @@ def _classify(trial: RealTrial, verdict: Mapping[str, Any], folder: RunFolder) -
     if not trial.is_for_shrinker:  # a search says what none of its runs has reached
         results = [each for each in results if each.checker != SCENARIOS]
     findings = real_findings(trial.script, verdict, results) if verdict["verdict"] == Verdict.INVALID else []
-    unexpected = tuple(finding for finding in findings if not finding.expected)
+    unexpected = tuple(finding for finding in findings if not finding.failure.pattern)
     reasons, missing_counts = _why_unknown(verdict, results)
     reach = None if trial.is_for_shrinker or plays else _measure(trial, verdict, folder)  # it guides only episodes
     if reach and not findings and (stall := _describe_stall(reach)):
@@ -261,7 +261,7 @@ def _classify(trial: RealTrial, verdict: Mapping[str, Any], folder: RunFolder) -
     return trial.outcome(
         verdict=search_verdict,
         findings=unexpected,
-        expected=tuple(finding for finding in findings if finding.expected),
+        expected=tuple(finding for finding in findings if finding.failure.pattern),
         reasons=reasons,
         counts=coverage_counts(results),
         shortfalls=missing_counts if search_verdict is Verdict.UNKNOWN else {},

@@ -20,7 +20,6 @@ from raftstorm.checkers.coverage.fault_coverage import FaultCoverage
 from raftstorm.checkers.coverage.form_coverage import FormCoverage
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import History, decode
-from raftstorm.checkers.limits import Limit
 from raftstorm.checkers.raft.scenario_log import Play
 from raftstorm.checkers.verdict import Result, Verdict, merge
 from raftstorm.harness.batch.executors import Executor, WorkerDied
@@ -34,15 +33,14 @@ from raftstorm.harness.provenance.fingerprint import Fingerprint
 from raftstorm.harness.run.in_memory_check import check_simulated, explained
 from raftstorm.harness.schedules import Script
 from raftstorm.harness.trials.reach import Reach
-from raftstorm.results.analysis.failure_signature import Failure, FailureGroup, ObservedFailure
+from raftstorm.results.analysis.failure_signature import FailureGroup, ObservedFailure
 from raftstorm.results.analysis.fix_evidence import Witness
-from raftstorm.results.analysis.same_failure import failure, failure_groups, flatten_groups, restore_groups
-from raftstorm.results.analysis.triggers import classes_in
+from raftstorm.results.analysis.same_failure import failure_groups, flatten_groups, restore_groups
 from raftstorm.results.storage.journal_lines import LineFormat
 from raftstorm.results.storage.migration import searches
 from raftstorm.results.storage.run_info import RunInfo
 from raftstorm.results.storage.store import create
-from raftstorm.results.storage.stored_verdict import StoredAnomaly, decode_verdict
+from raftstorm.results.storage.stored_verdict import decode_verdict
 
 if TYPE_CHECKING:
     from raftstorm.harness.simulation.simulate import Simulated
@@ -64,79 +62,6 @@ class Trial:
     """True to collect the cluster states that the run reaches."""
     choices: Mapping[str, Any] = field(default_factory=dict)
     """The options of `experiment` that the search chose for this trial."""
-
-
-class Suspect(NamedTuple):
-    """The episode that those anomalies of a symptom followed which have the circumstances `after`."""
-
-    after: tuple[str, ...]
-    episode: int
-    is_alone: bool
-    """True if one of them has no related fault outside that episode."""
-
-
-class Finding(msgspec.Struct, frozen=True, omit_defaults=True):
-    """How a journal and `--json` store a run's `ObservedFailure`s with one signature, and the clearest one's text."""
-
-    checker: str
-    kind: str
-    text: str
-    rule: str = ""
-    """The id of the violated invariant, if the root cause is known."""
-    group: int = 0
-    """Symptoms of the same bug in a run share this number."""
-    expected: str = ""
-    """The `--expected` pattern that covers it."""
-    id: str = ""
-    """Derived from the other fields, so that the journal and `--json` have it."""
-    site: str = ""
-    """The error and the location of a crash."""
-    cannot_restart: bool = False
-    returned: bool = False
-    """True if the value that the anomaly calls lost was read again."""
-    after: tuple[tuple[str, ...], ...] = ()
-    """On real nodes, the different circumstances of its anomalies (results/analysis/triggers.py)."""
-    suspects: tuple[Suspect, ...] = ()
-    hides_others: bool = False
-    """True if it kept the run from showing other failures."""
-    has_leader: bool | None = None
-    lost: bool = False
-    errors: tuple[str, ...] | None = None
-    forms: tuple[tuple[tuple[str, ...], tuple[str, ...]], ...] = ()
-    """If the client has forms: the different pairs of an anomaly's circumstances and the forms that it used."""
-    limits: tuple[tuple[tuple[str, ...], Limit], ...] = ()
-    """The circumstances under which a limit of the servers' settings explains it, each with that limit."""
-
-    def observed(self) -> Iterator[ObservedFailure]:
-        """Yields a record for each of its circumstances and sets of forms. A simulated failure has neither."""
-        for after in self.after or [()]:
-            suspect = next((each for each in self.suspects if each.after == after), None)
-            for forms in [used for circumstances, used in self.forms if circumstances == after] or [()]:
-                yield ObservedFailure(
-                    self.failure,
-                    self.text,
-                    self.group,
-                    returned=self.returned,
-                    after=after,
-                    classes=classes_in(after),
-                    has_leader=self.has_leader,
-                    forms=forms,
-                    errors=self.errors,
-                    names_forms=bool(self.forms),
-                    episode=suspect.episode if suspect else None,
-                    has_one_suspect=bool(suspect and suspect.is_alone),
-                    hides_others=self.hides_others,
-                    limit=dict(self.limits).get(after),
-                )
-
-    def __post_init__(self) -> None:
-        msgspec.structs.force_setattr(self, "id", self.failure.id)
-
-    @property
-    def failure(self) -> Failure:
-        anomaly = StoredAnomaly(self.kind, self.text, self.checker, expected=self.expected)
-        signature = failure("", anomaly, self.rule)  # the failures of a search name no system
-        return msgspec.structs.replace(signature, site=self.site, cannot_restart=self.cannot_restart, lost=self.lost)
 
 
 class _Count(NamedTuple):
@@ -187,8 +112,9 @@ class TrialOutcome(msgspec.Struct, frozen=True, kw_only=True):
     choices: dict[str, Any] = {}
     """The options that the search chose for this trial."""
     verdict: Verdict
-    findings: tuple[Finding, ...] = ()
-    expected: tuple[Finding, ...] = ()
+    findings: tuple[ObservedFailure, ...] = ()
+    """On real nodes, a symptom has a record for each of its circumstances and sets of forms."""
+    expected: tuple[ObservedFailure, ...] = ()
     """The findings that `--expected` covers. They do not make the verdict invalid."""
     reasons: tuple[str, ...] = ()
     """Why the verdict is unknown."""
@@ -223,18 +149,10 @@ class TrialOutcome(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def groups(self) -> list[FailureGroup]:
-        return groups_of(self.findings)
+        return restore_groups(self.findings)
 
 
 OUTCOME_LINES: Final = LineFormat[TrialOutcome](TrialOutcome, searches.OUTCOME_STEPS)
-
-
-def groups_of(findings: Iterable[Finding]) -> list[FailureGroup]:
-    records = {(each.group, each.failure): [*each.observed()] for each in findings}
-    return [
-        FailureGroup(tuple(each for first in group.evidence for each in records[first.group, first.failure]))
-        for group in restore_groups(own[0] for own in records.values())
-    ]
 
 
 TrialRunner = Pool[Trial, TrialOutcome]
@@ -280,7 +198,7 @@ def _simulate(trial: Trial, seed: int) -> TrialOutcome:
     results = check_simulated(simulated, history)
     verdict, reasons = merge(result.verdict for result in results), unknown_reasons(results)
     findings = first_findings(results, simulated, history) if verdict is Verdict.INVALID else ()
-    if findings and all(finding.expected for finding in findings):  # expected failures do not make a trial invalid
+    if findings and all(finding.failure.pattern for finding in findings):  # expected failures leave a trial valid
         if not any(phase["name"] == FINAL_READS for phase in simulated.phases):
             reasons = (ENDED_EARLY,)
         verdict = Verdict.UNKNOWN if reasons else Verdict.VALID
@@ -288,8 +206,8 @@ def _simulate(trial: Trial, seed: int) -> TrialOutcome:
     return TrialOutcome(
         seed=seed,
         verdict=verdict,
-        findings=tuple(finding for finding in findings if not finding.expected),
-        expected=tuple(finding for finding in findings if finding.expected),
+        findings=tuple(finding for finding in findings if not finding.failure.pattern),
+        expected=tuple(finding for finding in findings if finding.failure.pattern),
         reasons=reasons,
         counts=coverage_counts(results),
         shortfalls=shortfalls(results) if is_unknown_to_checkers else {},
@@ -305,32 +223,37 @@ def unknown_reasons(results: Iterable[Result]) -> tuple[str, ...]:
     return tuple(f"{result.checker}: {result.reason}" for result in results if result.verdict is Verdict.UNKNOWN)
 
 
-def first_findings(results: Iterable[Result], simulated: Simulated, history: History) -> tuple[Finding, ...]:
+def first_findings(results: Iterable[Result], simulated: Simulated, history: History) -> tuple[ObservedFailure, ...]:
     """Returns the findings of an invalid simulated run, after tracing its anomalies to their causes."""
     verdict = {"verdict": Verdict.INVALID.value, "anomalies": serialize_anomalies(results)}
     return findings_in(explained(verdict, simulated, history))
 
 
-def findings_in(verdict: Mapping[str, Any]) -> tuple[Finding, ...]:
-    """Returns the findings in the content of a verdict.json."""
-    return tuple(map(_finding_of, flatten_groups(failure_groups(RunInfo(), decode_verdict(verdict)))))
+def findings_in(verdict: Mapping[str, Any]) -> tuple[ObservedFailure, ...]:
+    """Returns a record for each symptom in the content of a verdict.json, with the text of its clearest anomaly.
 
-
-def _finding_of(observed: ObservedFailure) -> Finding:
-    signature = observed.failure
-    return Finding(
-        checker=": ".join(filter(None, (signature.workload, signature.checker))),
-        kind=signature.kind,
-        text=observed.text,
-        rule=signature.rule,
-        group=observed.group,
-        expected=signature.pattern,
-        site=signature.site,
-        cannot_restart=signature.cannot_restart,
-        returned=observed.returned,
-        lost=signature.lost,
-        errors=observed.errors,
+    A search has many runs, so its journal leaves their causes to the run directories. Its failures name no system."""
+    return tuple(
+        ObservedFailure(
+            msgspec.structs.replace(symptom.failure, system=""),
+            symptom.text,
+            symptom.group,
+            returned=symptom.returned,
+            errors=symptom.errors,
+        )
+        for symptom in flatten_groups(failure_groups(RunInfo(), decode_verdict(verdict)))
     )
+
+
+def findings_json(findings: Iterable[ObservedFailure]) -> list[dict[str, Any]]:
+    """Returns each symptom of a run once, as `--json` shows it."""
+    texts = {(each.group, each.failure): each.text for each in findings}
+    symptoms = []
+    for (group, failure), text in texts.items():
+        members = {"id": failure.id, "checker": failure.qualified_checker, "kind": failure.kind, "text": text}
+        members |= {"rule": failure.rule, "site": failure.site}
+        symptoms.append({name: value for name, value in members.items() if value} | {"group": group})
+    return symptoms
 
 
 def _count_effective_faults(history: History) -> Counter[str]:

@@ -4,8 +4,7 @@ An `ObservedFailure` is one symptom in one run. It has a signature, `Failure`, w
 can be compared across runs. One bug usually trips several checkers, and a `FailureGroup` lists their records.
 
 Runs, searches, nights, replays and the shrinker all work with that record. same_failure.py reads it from a verdict.
-Two stored forms are more compact: a search's journal has `Finding`s (trials/trial.py), and reproducers and their
-journals have only the record's `sighting`.
+Reproducers and their journals store only its `sighting`.
 """
 
 from __future__ import annotations
@@ -108,6 +107,11 @@ class Failure(msgspec.Struct, frozen=True, order=True):
         msgspec.structs.force_setattr(self, "id", self.rule or ":".join(filter(None, (self.workload, self.kind))))
 
     @property
+    def qualified_checker(self) -> str:
+        """The checker's name in a verdict, such as "register: linearizable"."""
+        return ": ".join(filter(None, (self.workload, self.checker)))
+
+    @property
     def certain_site(self) -> str:
         """The site without a last log line, which may be unrelated to the exit."""
         return LAST_WORDS.sub(r"\1 without an error message", self.site)
@@ -139,7 +143,7 @@ class Failure(msgspec.Struct, frozen=True, order=True):
 
     @property
     def group_key(self) -> tuple[str, ...]:
-        """Identifies a bug. An expected failure never has the key of an unexpected one."""
+        """The part that tells bugs apart. An expected failure never has the key of an unexpected one."""
         return (*self.name, *filter(None, (self.site, self.trigger, *self.forms, self.pattern)))
 
     def __str__(self) -> str:
@@ -219,6 +223,8 @@ class ObservedFailure(msgspec.Struct, frozen=True, omit_defaults=True):
     """True if it kept its run from showing other failures."""
     limit: Limit | None = None
     """The limit of the servers' settings that explains it."""
+    kept_forms: tuple[str, ...] = ()
+    """For a bug that a search has reduced, the forms that its schedule still uses. It may not need them."""
 
     @property
     def sighting(self) -> ObservedFailure:
@@ -286,6 +292,11 @@ class FailureGroup:
     @property
     def primary(self) -> Failure:
         return self.evidence[0].failure
+
+    @property
+    def key(self) -> tuple[str, ...]:
+        """Identifies a bug. A search may have told apart two with the same signature, by the forms that they kept."""
+        return *self.primary.group_key, *self.evidence[0].kept_forms
 
     @property
     def symptoms(self) -> tuple[Failure, ...]:

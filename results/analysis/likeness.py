@@ -10,7 +10,7 @@ Nothing but an experiment can show that two failures are one bug, so each use er
 What it takes to be the same depends on what the second run `Repeats` of the first:
 
     NOTHING    The name is equal, and no known detail differs. Where all details are known, as within a search or a
-               night, that is equality of `group_key`.
+               night, that is equality of `FailureGroup.key`.
     TEST       The harm is equal, and came after the same class of fault. Chance decides which workload shows it.
     SCENARIO   The same steps were played. So the class of fault tells no two violations of a rule apart, and chance
                decides whether a checker can name the wrong request.
@@ -137,7 +137,7 @@ def _triggers_agree(one: str, other: str) -> bool:
 def _is_same_group(known: FailureGroup, seen: FailureGroup) -> bool:
     one, other = known.primary, seen.primary
     if one.trigger or other.trigger:  # it comes from a search, which has already separated its bugs
-        return one.group_key == other.group_key
+        return known.key == seen.key
     differs_in_fate = one.id == other.id and one.lost != other.lost
     return one.pattern == other.pattern and not differs_in_fate and _share_a_symptom(known, seen)
 

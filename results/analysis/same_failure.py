@@ -345,7 +345,7 @@ def merge_groups(groups: Iterable[FailureGroup]) -> list[FailureGroup]:
     A group without a violated invariant is dropped if another makes it redundant."""
     by_key: dict[tuple[str, ...], list[FailureGroup]] = {}
     for group in groups:
-        by_key.setdefault(group.primary.group_key, []).append(group)
+        by_key.setdefault(group.key, []).append(group)
     merged = [*map(combine_groups, by_key.values())]
     for group in [group for group in reversed(merged) if not group.primary.rule]:
         if any(_makes_redundant(other, group) for other in merged if other is not group):

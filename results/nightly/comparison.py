@@ -12,7 +12,7 @@ Its *period* is the runs since it began or last came back. `compare_results` tak
    If the test that showed it has been changed or removed, it is an `UntestedFailure` instead.
 
 Across nights, a failure that may be the same counts as a recurrence, because nights differ in what they know of a
-cause. Within a night, it must be the same. An example needs an equal `group_key`, so that it fits the title.
+cause. Within a night, it must be the same. An example needs an equal `key`, so that it fits the title.
 A *short schedule* is the schedule to which a failure on real nodes was reduced, and which later nights replay.
 """
 
@@ -431,9 +431,8 @@ def _examples(group: FailureGroup, failing: Sequence[JournalEntry]) -> list[tupl
     """Returns the runs that show this failure under the same name, each with its own group for it.
 
     Stored runs come first, and among those the shrunk ones."""
-    key = group.primary.group_key
     runs = sorted(failing, key=lambda run: (run.run is None, run.shrunk_size is None))
-    return [(run, own) for run in runs for own in run.groups if own.primary.group_key == key]
+    return [(run, own) for run in runs for own in run.groups if own.key == group.key]
 
 
 def _count_failing_runs(group: FailureGroup, runs: Sequence[JournalEntry]) -> tuple[int, int]:

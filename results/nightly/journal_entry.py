@@ -125,7 +125,8 @@ class ShortSchedule(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def group(self) -> FailureGroup:
         target_symptom = replace(self.specific or self.failure, trigger=self.trigger)
-        return FailureGroup((ObservedFailure(target_symptom, text=""),))
+        kept_forms = self.forms if self.recipe else ()  # only a search separates bugs by them
+        return FailureGroup((ObservedFailure(target_symptom, text="", kept_forms=kept_forms),))
 
     @property
     def forms(self) -> tuple[str, ...]:

@@ -41,9 +41,10 @@ from raftstorm.harness.shrink.replay.planning import stored_schedule
 from raftstorm.harness.trials.real_trial import RealTrial
 from raftstorm.harness.trials.real_trials import RealTrials
 from raftstorm.harness.trials.space import SearchSpace
-from raftstorm.harness.trials.trial import TrialOutcome, groups_of
+from raftstorm.harness.trials.trial import TrialOutcome
 from raftstorm.results.analysis.expected_patterns import matching_pattern
 from raftstorm.results.analysis.fix_evidence import Fix, Witness, missing_evidence
+from raftstorm.results.analysis.same_failure import restore_groups
 from raftstorm.results.analysis.sent_requests import describe_forms
 from raftstorm.results.analysis.transcript import Standalone, standalone_of
 from raftstorm.results.nightly.journal_entry import ShortSchedule
@@ -177,7 +178,7 @@ class Retrial:
         """Adds a trial to the reproducer's journal. Returns the evidence if its failure is now known to be gone."""
         if outcome.witness is None or outcome.fingerprint is None:
             return None
-        groups = groups_of((*outcome.findings, *outcome.expected))
+        groups = restore_groups((*outcome.findings, *outcome.expected))
         sightings = [each.sighting for group in groups for each in group.evidence]
         done = msgspec.structs.asdict(outcome.witness)
         attempts = [Attempt(**done, fingerprint=outcome.fingerprint, sightings=sightings)]

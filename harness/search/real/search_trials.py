@@ -163,7 +163,7 @@ class SearchTrials(RealTrials):
 
     def _discard_unless_needed(self, outcome: TrialOutcome) -> None:
         """Removes a run's directory, unless it needs a closer look or is the first example of an expected failure."""
-        examples = {(finding.expected, narrowest(after)) for finding in outcome.expected for after in finding.after}
+        examples = {(each.failure.pattern, narrowest(each.after)) for each in outcome.expected if each.after}
         path = self._store.run_path(outcome)
         if examples - self._kept_expected:
             self._kept_expected |= examples

@@ -30,7 +30,7 @@ class _Attempt(NamedTuple):
     @property
     def has_failed(self) -> bool:
         findings = (*self.run.findings, *self.run.expected)
-        return any(suspect.episode == self.position for finding in findings for suspect in finding.suspects)
+        return any(finding.episode == self.position for finding in findings)
 
     @property
     def has_passed(self) -> bool:

@@ -25,13 +25,14 @@ from raftstorm.harness.shrink.real.recording import Recording
 from raftstorm.harness.shrink.replay.attempts import journal_of
 from raftstorm.harness.shrink.replay.confirmation import MAX_RUNS, Baseline, baseline_of
 from raftstorm.harness.trials.occurrences import Occurrence, occurrences_in
-from raftstorm.harness.trials.trial import TrialOutcome, groups_of
+from raftstorm.harness.trials.trial import TrialOutcome
 from raftstorm.results.analysis.failure_signature import ObservedFailure
 from raftstorm.results.analysis.likeness import (
     Repeats,
     is_same,
 )
 from raftstorm.results.analysis.rates import Rate
+from raftstorm.results.analysis.same_failure import restore_groups
 from raftstorm.results.analysis.transcript import PROGRAM, STANDALONE, Standalone
 from raftstorm.results.nightly.artifacts import REPRODUCER, portable_path, repeat_command
 from raftstorm.results.nightly.bug_report import write_bug_report
@@ -54,7 +55,7 @@ class Target(NamedTuple):
 
     def reproductions(self, outcome: TrialOutcome) -> list[Occurrence]:
         """Returns the symptoms of a trial that are the same failure, the most similar first."""
-        groups = [*groups_of(outcome.findings), *groups_of(outcome.expected)]
+        groups = [*restore_groups(outcome.findings), *restore_groups(outcome.expected)]
         shown = [Occurrence(outcome, group, observed) for group in groups for observed in group.evidence]
         repeats = Repeats.SCENARIO if self.is_scenario else Repeats.TEST
         same = [each for each in shown if is_same(self.sighting, each.sighting, repeats)]

@@ -42,13 +42,12 @@ from raftstorm.harness.shrink.simulated.scripted_run import ScriptedRun, restric
 from raftstorm.harness.trials.totals import SearchTotals
 from raftstorm.harness.trials.trial import (
     FINAL_READS,
-    Finding,
     TrialOutcome,
     first_findings,
     outcome_of_dead_worker,
     unknown_reasons,
 )
-from raftstorm.results.analysis.failure_signature import Failure
+from raftstorm.results.analysis.failure_signature import Failure, ObservedFailure
 from raftstorm.results.analysis.likeness import (
     is_same,
 )
@@ -313,11 +312,12 @@ class Shrinker:
                 prefix = worthwhile_prefix(base.script, scripted.script)
             yield Candidate(scripted.experiment, index, scripted.script, goal=self.goal, shared=prefix)
 
-    def is_original(self, finding: Finding) -> bool:
+    def is_original(self, finding: ObservedFailure) -> bool:
         """Returns True if a finding is one of the symptoms of the original run.
 
         An unexpected crash must not turn into an expected one, although both have the same name."""
-        return any(is_same(finding.failure, each) and finding.expected == each.pattern for each in self.failures)
+        seen = finding.failure
+        return any(is_same(seen, each) and seen.pattern == each.pattern for each in self.failures)
 
 
 def _fingerprint(experiment: Experiment, script: Script | None) -> bytes:

@@ -21,7 +21,8 @@ from raftstorm.harness.schedules import write_script
 from raftstorm.harness.shrink.result import NotReproduced, create_result
 from raftstorm.harness.shrink.simulated.scripted_run import RunSize, ScriptedRun
 from raftstorm.harness.shrink.simulated.search import Shrinker, candidate_runner, capture_failing_run
-from raftstorm.harness.trials.trial import Finding, findings_in
+from raftstorm.harness.trials.trial import findings_in
+from raftstorm.results.analysis.failure_signature import ObservedFailure
 from raftstorm.results.nightly.artifacts import portable_path
 from raftstorm.results.storage.store import RunFolder
 
@@ -30,7 +31,7 @@ from raftstorm.results.storage.store import RunFolder
 class ShrunkSimulation:
     folder: RunFolder
     verdict: dict[str, Any]
-    finding: Finding
+    finding: ObservedFailure
     """The failure that was kept."""
     before: RunSize
     after: RunSize

@@ -6,7 +6,7 @@ as those were when the records were written, so that a later change of a rule do
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from typing import Any, Final
 
 from raftstorm.results.storage.migration.options import rename_options
@@ -78,16 +78,28 @@ def _sighting_of(schedule: Record) -> Record:
     circumstances = set(map(str, listing(schedule.get("circumstances"))))
     if not circumstances:
         return {"failure": failure | {"trigger": mapping(schedule.get("failure")).get("trigger", "")}}
-    trigger = next((each for each in _CLASSES if each in circumstances), _NETWORK_OR_PROCESS)
-    kinds = circumstances - _GENERAL_TERMS
+    return {"failure": failure | {"trigger": _harshest_class(circumstances)}, "classes": classes_of(circumstances)}
+
+
+def _harshest_class(circumstances: Collection[str]) -> str:
+    return next((each for each in _CLASSES if each in circumstances), _NETWORK_OR_PROCESS)
+
+
+def classes_of(circumstances: Collection[str]) -> list[str]:
+    """Returns the classes of the faults that are related to an anomaly with these circumstances."""
+    if not circumstances:
+        return []
+    named = set(circumstances)
+    trigger = _harshest_class(named)
+    kinds = named - _GENERAL_TERMS
     has_other_kinds = len(kinds) > 1 and kinds != {"power", "final-restart"}
     may_be_mild = has_other_kinds if trigger in _HARSH_CLASSES else trigger != NO_FAULT
     if may_be_mild:
-        circumstances.add(_NETWORK_OR_PROCESS)
-    return {"failure": failure | {"trigger": trigger}, "classes": [each for each in _CLASSES if each in circumstances]}
+        named.add(_NETWORK_OR_PROCESS)
+    return [each for each in _CLASSES if each in named]
 
 
-def regroup(symptoms: Any, signature_of: Callable[[Record], Record]) -> Any:
+def regroup(symptoms: Any) -> Any:
     """Gives the symptoms of one bug in a run the same `group`.
 
     0.1 stored no groups, so there each signature is a bug. Before 0.3, the stalls and failed final checks that follow
@@ -98,7 +110,7 @@ def regroup(symptoms: Any, signature_of: Callable[[Record], Record]) -> Any:
     primaries: dict[int, Record] = {}
     numbered = []
     for symptom in symptoms:
-        signature = signature_of(symptom)
+        signature = mapping(symptom.get("failure"))
         number = whole(symptom.get("group")) or numbers.setdefault(_identity(signature), len(numbers) + 1)
         primaries.setdefault(number, signature)
         numbered.append(symptom | {"group": number})

@@ -48,7 +48,7 @@ def _convert_entry(entry: Record) -> Record:
     )
     entry["simulated"] = entry.get("place") == "sim"
     for name in {"failures", "expected", "tolerated"} & entry.keys():
-        entry[name] = regroup(entry[name], lambda observed: mapping(observed.get("failure")))
+        entry[name] = regroup(entry[name])
     if not entry.get("schedule") and (failures := listing(entry.get("failures"))):
         entry["failures"] = [_with_suspected_trigger(mapping(failures[0])), *failures[1:]]
     if str(entry.get("command")).startswith("raftstorm run "):

@@ -6,13 +6,16 @@ A resumed search appends to the journals of the release that began it, so since 
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import partial
 from typing import Any, Final
+
+import msgspec
 
 from raftstorm.results.storage.migration.chain import apply_steps
 from raftstorm.results.storage.migration.failures import (
     Record,
+    classes_of,
     convert_members,
     convert_observed,
     convert_short_schedule,
@@ -23,7 +26,9 @@ from raftstorm.results.storage.migration.options import rename_options
 from raftstorm.results.storage.migration.runs import Writer
 from raftstorm.results.storage.migration.simulations import SIMULATOR_VERSION, migrate_simulator_options
 from raftstorm.results.storage.migration.verdicts import rule_from_text
-from raftstorm.results.storage.untrusted_values import listing, mapping
+from raftstorm.results.storage.untrusted_values import mapping, plain
+
+_Words = tuple[str, ...]
 
 _BEFORE_LOG_QUOTE: Final = re.compile(r"(?<=\scontaining\s).*(?:It logged|Its log ends with): (?=\S)")
 
@@ -64,26 +69,78 @@ def _with_shorter_patterns(options: Record) -> Record:
     return options | {"expected": [_BEFORE_LOG_QUOTE.sub("", str(pattern)) for pattern in patterns]}
 
 
-def _convert_finding(finding: Record) -> Record:
-    finding = _renamed(finding, "spoils", "hides_others")
-    if finding.get("checker") == "simulation" and not finding.get("rule"):  # as in 0.1
-        finding["rule"] = rule_from_text(str(finding.get("text")))
-    episode = finding.pop("episode", None)
-    if episode is not None and not finding.get("suspects"):  # at first, all its circumstances had one suspect
-        finding["suspects"] = [[after, episode, False] for after in listing(finding.get("after")) or [[]]]
-    return finding
+class _Finding(msgspec.Struct, frozen=True):
+    """Up to 0.15, a journal had one of these for all anomalies of a run that have the same signature."""
 
+    checker: str
+    kind: str
+    text: str
+    rule: str = ""
+    group: int = 0
+    expected: str = ""
+    site: str = ""
+    cannot_restart: bool = False
+    returned: bool = False
+    lost: bool = False
+    spoils: bool = False
+    has_leader: bool | None = None
+    errors: _Words | None = None
+    after: tuple[_Words, ...] = ()
+    """The different circumstances of the anomalies. Each item of `suspects`, `forms` and `limits` begins with one."""
+    suspects: tuple[tuple[_Words, int, bool], ...] = ()
+    forms: tuple[tuple[_Words, _Words], ...] = ()
+    limits: tuple[tuple[_Words, Any], ...] = ()
+    episode: int | None = None
+    """At first, all circumstances had this one suspect."""
 
-def _signature_of(finding: Record) -> Record:
-    workload, _, checker = str(finding.get("checker")).rpartition(": ")
-    return finding | {"workload": workload, "checker": checker, "pattern": finding.get("expected", "")}
+    def records(self) -> Iterator[Record]:
+        """Yields one of today's records for each set of circumstances and of forms."""
+        suspects = {after: (episode, is_alone) for after, episode, is_alone in self.suspects}
+        default_episode = None if suspects else self.episode
+        for after in self.after or [()]:
+            episode, has_one_suspect = suspects.get(after, (default_episode, False))
+            for forms in [used for circumstances, used in self.forms if circumstances == after] or [()]:
+                yield {
+                    "failure": self._signature(),
+                    "text": self.text,
+                    "group": self.group,
+                    "returned": self.returned,
+                    "after": after,
+                    "classes": classes_of(after),
+                    "has_leader": self.has_leader,
+                    "forms": forms,
+                    "errors": self.errors,
+                    "names_forms": bool(self.forms),
+                    "episode": episode,
+                    "has_one_suspect": has_one_suspect,
+                    "hides_others": self.spoils,
+                    "limit": dict(self.limits).get(after),
+                }
+
+    def _signature(self) -> Record:
+        workload, _, checker = plain(self.checker, 200).rpartition(": ")
+        rule = self.rule
+        if self.checker == "simulation" and not rule:  # as in 0.1
+            rule = rule_from_text(self.text)
+        return {
+            "system": "",
+            "workload": workload,
+            "checker": checker,
+            "kind": plain(self.kind or "invalid", 80),
+            "rule": plain(rule, 80),
+            "pattern": self.expected,
+            "site": self.site,
+            "cannot_restart": self.cannot_restart,
+            "lost": self.lost,
+        }
 
 
 def _convert_outcome(outcome: Record) -> Record:
     outcome = _renamed(outcome, "trouble", "error")
-    outcome = convert_members(outcome, choices=rename_options, findings=_convert_finding, expected=_convert_finding)
+    outcome = convert_members(outcome, choices=rename_options)
     for name in {"findings", "expected"} & outcome.keys():
-        outcome[name] = regroup(outcome[name], _signature_of)
+        findings = msgspec.convert(outcome[name], list[_Finding])
+        outcome[name] = regroup([record for finding in findings for record in finding.records()])
     return outcome
 
 

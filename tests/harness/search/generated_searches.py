@@ -85,13 +85,13 @@ def _verdict(anomalies, patterns):
 
 def _outcome(number, verdict):
     findings = real_findings(Script(), verdict, [])
-    unexpected = tuple(each for each in findings if not each.expected)
+    unexpected = tuple(each for each in findings if not each.failure.pattern)
     return TrialOutcome(
         number=number,
         seed=number,
         verdict=Verdict.INVALID if unexpected else Verdict.VALID,
         findings=unexpected,
-        expected=tuple(each for each in findings if each.expected),
+        expected=tuple(each for each in findings if each.failure.pattern),
     )
 
 

@@ -7,13 +7,14 @@ from typing import Any, Final
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.options.experiment import Experiment
 from raftstorm.harness.run.planning import build_experiment
-from raftstorm.harness.trials.trial import DEFAULTS, Finding, Trial, TrialOutcome, run_trial
+from raftstorm.harness.trials.trial import DEFAULTS, Trial, TrialOutcome, run_trial
+from tests.harness.trials.findings import finding_of
 
 BUGGY: Final = {"bug": "short-majority"}
 """Two votes out of five elect a leader, which most seeds expose."""
 MAX_SEEDS: Final = 30
 
-FOUND: Final = Finding("simulation", "safety", "at 1.000 s: election safety: n1 and n2 both lead term 3")
+FOUND: Final = finding_of("simulation", "safety", "at 1.000 s: election safety: n1 and n2 both lead term 3")
 
 
 def experiment(**options: Any) -> Experiment:

@@ -21,7 +21,7 @@ from raftstorm.harness.search.search_page import render_search_page, write_searc
 from raftstorm.harness.search.search_store import EarlierBug, SearchSettings, create_search, open_search
 from raftstorm.harness.serve.failure_pages import _searched_bugs
 from raftstorm.harness.trials.occurrences import occurrences_in
-from raftstorm.harness.trials.trial import Finding, Suspect, TrialOutcome
+from raftstorm.harness.trials.trial import TrialOutcome
 from raftstorm.results.analysis.expected_patterns import matching_pattern
 from raftstorm.results.analysis.failure_signature import DELETED_VALUE, ObservedFailure
 from raftstorm.results.analysis.triggers import UNKNOWN, class_of, classes_in, harshest_class
@@ -31,6 +31,7 @@ from raftstorm.results.nightly.journal_entry import JournalEntry, Revision, Shor
 from raftstorm.results.nightly.reader import NightlyResult
 from raftstorm.results.nightly.text_summary import headings, render_text
 from tests.browser import opened
+from tests.harness.trials.findings import finding_of
 from tests.paths import ROOT
 
 CRASH = {"checker": "server-exits", "kind": "node-failed", "rule": "nodes-keep-running"}
@@ -58,22 +59,32 @@ AFTER = {
 SHORT = {"no fault": "none", "network or process fault": "net", "power failure": "power", "disk fault": "disk"}
 
 
-def finding(name, *afters, episode=None, **more):
-    after = tuple(AFTER[each] for each in afters)
-    if episode is not None:
-        more["suspects"] = tuple(Suspect(each, episode, is_alone=False) for each in after)
-    return Finding(text=name, after=after, **SYMPTOMS[name], **more)
+def finding(name, after=None, **more):
+    return finding_of(text=name, after=AFTER[after] if after else (), **SYMPTOMS[name], **more)
 
 
-def outcome(number, findings):
-    grouped = tuple(msgspec.structs.replace(each, group=at + 1) for at, each in enumerate(findings))
-    return TrialOutcome(number=number, seed=number, verdict=Verdict.INVALID, findings=grouped)
+def under(name, *afters, **more):
+    """Returns the records of one symptom under several circumstances."""
+    return [finding(name, after, **more) for after in afters]
+
+
+def as_deleted_value(record):
+    return msgspec.structs.replace(record, failure=msgspec.structs.replace(record.failure, kind=DELETED_VALUE))
+
+
+def outcome(number, failures):
+    """Each failure is a record, or a list of records."""
+    findings = []
+    for group, failure in enumerate(failures, start=1):
+        records = failure if isinstance(failure, list) else [failure]
+        findings += [msgspec.structs.replace(each, group=group) for each in records]
+    return TrialOutcome(number=number, seed=number, verdict=Verdict.INVALID, findings=tuple(findings))
 
 
 def runs(*descriptions):
     """Each run is written as its failures, such as "lost/cut stale/power". Each has a suspect episode of its own."""
     return [
-        outcome(number, [finding(*word.split("/"), episode=at) for at, word in enumerate(text.split())])
+        outcome(number, [under(*word.split("/"), episode=at) for at, word in enumerate(text.split())])
         for number, text in enumerate(descriptions)
     ]
 
@@ -146,7 +157,7 @@ def test_a_run_counts_for_the_scenario_that_was_measured_for_it():
 
 def test_a_deleted_value_that_returns_is_a_symptom_of_its_own():
     stale, other = runs("stale/cut", "stale/cut")
-    deleted = msgspec.structs.replace(other.findings[0], kind=DELETED_VALUE)
+    deleted = as_deleted_value(other.findings[0])
     bugs = list_bugs([stale, msgspec.structs.replace(other, findings=(*other.findings, deleted))])
     assert [bug.failure.kind for bug in bugs] == [DELETED_VALUE, "stale-read"]
 
@@ -198,7 +209,7 @@ def random_journals(seed):
     rng = Random(seed)
     names, afters = rng.sample([*SYMPTOMS], rng.randint(2, 6)), [*AFTER]
     outcomes = [
-        outcome(number, [finding(name, *rng.sample(afters, rng.randint(1, 2))) for name in rng.sample(names, 2)])
+        outcome(number, [under(name, *rng.sample(afters, rng.randint(1, 2))) for name in rng.sample(names, 2)])
         for number in range(rng.randint(1, 8))
     ]
     reductions = []
@@ -219,7 +230,7 @@ def stored(folder, outcomes, reductions):
         (store.folder / name).mkdir(parents=True)
         (store.folder / name / "verdict.json").write_text("{}")
     for journal, records in ((store.journal, outcomes), (store.reductions, reductions)):
-        journal.path.write_bytes(msgspec.json.Encoder().encode_lines(records))
+        journal.path.write_bytes(b"".join(map(journal.line_format.encode, records)))
     return store
 
 
@@ -431,16 +442,16 @@ def test_a_reproducer_is_remembered_until_a_search_has_tried_it(tmp_path, passed
 
 
 def test_a_polled_violation_is_listed_as_itself_and_not_as_its_consequence():
-    shared = {"rule": "logs-match", "after": (AFTER["cut"],), "group": 1}
-    violation = Finding(text="violation", checker="raft-polls", kind="different-entries", **shared)
-    loss = Finding(text="loss", **SYMPTOMS["lost"], **shared)
+    shared = {"rule": "logs-match", "after": AFTER["cut"], "group": 1}
+    violation = finding_of(text="violation", checker="raft-polls", kind="different-entries", **shared)
+    loss = finding_of(text="loss", **SYMPTOMS["lost"], **shared)
     (occurrence,) = occurrences_in([msgspec.structs.replace(outcome(0, ()), findings=(violation, loss))])
     assert occurrence.failure == violation.failure
 
 
 def test_a_failure_that_a_limit_explains_is_listed_and_reduced_last():
     limit = Limit("There is no log.", ("set",), ("power failure",))
-    explained = finding("lost", "power", "cut", limits=((AFTER["power"], limit),))
+    explained = [finding("lost", "power", limit=limit), finding("lost", "cut")]
     outcomes = [outcome(0, [explained]), outcome(1, [finding("stuck", "disk")])]
     outcomes = msgspec.json.decode(msgspec.json.encode(outcomes), type=list[TrialOutcome])
     bugs = [(bug.failure.kind, SHORT[bug.failure.trigger], bug.limit) for bug in list_bugs(outcomes)]

@@ -48,7 +48,9 @@ def test_every_view_lists_the_failures_of_any_search(seed, tmp_path, capsys, con
     night = store_night(store)
     text = write_outputs(night, [], store.settings.options["expected"])
     found = [each for each in json.loads((night / "night.json").read_text())["found"] if not each["expected"]]
-    assert bool(found) == any(bug["run"] for bug in bugs)
+    of_search = [(bug["id"], bug["class"] or "", bug["needed_forms"], bug["patterns"]) for bug in bugs if bug["run"]]
+    of_night = [(*(each["failure"][name] for name in ("id", "trigger", "forms")), each["patterns"]) for each in found]
+    assert sorted(of_night) == sorted(of_search)
     for view in (text, (night / "summary.md").read_text(), (night / "index.html").read_text()):
         assert (f"{len(found)} unexpected failure" in view) == bool(found)
     cases = ElementTree.parse(night / "junit.xml").findall("*/testcase[failure]")

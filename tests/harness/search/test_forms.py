@@ -71,7 +71,7 @@ def test_failures_that_need_different_forms_are_different_bugs(reductions, bugs,
     def used(occurrences):
         return "".join(name for each in occurrences for name in each.forms)
 
-    runs = [outcome(0, [finding("gone", "kill", forms=tuple((AFTER["kill"], (name,)) for name in "ab"))])]
+    runs = [outcome(0, [[finding("gone", "kill", forms=(name,)) for name in "ab"]])]
     assert {"".join(bug.failure.forms): used(bug.occurrences) for bug in list_bugs(runs, reductions)} == bugs
     assert used(waiting_for_reduction(runs, reductions)) == waiting
 
@@ -115,6 +115,6 @@ def test_the_reproducer_of_the_last_search_is_not_run_if_its_form_is_now_left_ou
 def test_a_failure_of_forms_without_any_fault_is_reduced_first():
     runs = [
         outcome(0, [finding("lost", "kill")]),
-        outcome(1, [finding("stale", "none", forms=((AFTER["none"], ("a",)),))]),
+        outcome(1, [finding("stale", "none", forms=("a",))]),
     ]
     assert [each.outcome.number for each in waiting_for_reduction(runs, [])] == [1, 0]

@@ -11,7 +11,7 @@ import pytest
 from raftstorm.harness.search.search_page import render_search_page, write_search_page
 from raftstorm.harness.search.search_store import open_search
 from raftstorm.harness.serve.run_store import RunStore
-from raftstorm.harness.trials.trial import findings_in
+from raftstorm.harness.trials.trial import OUTCOME_LINES, findings_in
 from raftstorm.results.storage.store import RunFolder
 from tests.command import command
 from tests.harness.serve.serving import served
@@ -36,7 +36,7 @@ def search_with_a_run() -> Path:
     run.save_verdict(verdict | {"cause": verdict["cause"] | claim | {"claims": [claim]}})
     *passed, failed = open_search(search).journal.read()
     failed = msgspec.structs.replace(failed, findings=findings_in(run.verdict()))
-    (search / "trials.jsonl").write_bytes(msgspec.json.Encoder().encode_lines([*passed, failed]))
+    (search / "trials.jsonl").write_bytes(b"".join(map(OUTCOME_LINES.encode, [*passed, failed])))
     return search
 
 

@@ -145,8 +145,7 @@ def test_an_outcome_has_the_plan_and_the_corrected_services_and_a_reduction_meas
 def test_a_finding_points_to_the_first_suspect_episode(execute, suspects, episode):
     stale = lost(after=["restart"], suspect="f2") | {"checker": "lock: fencing", "kind": "stale"}
     outcome, _ = execute(verdict_of(*(lost(after=["fault", "kill"], suspect=each) for each in suspects), stale))
-    [finding] = [each for each in outcome.findings if each.kind == "lost"]
-    [observed] = finding.observed()
+    [observed] = [each for each in outcome.findings if each.failure.kind == "lost"]
     assert (observed.episode, observed.after) == (episode, ("fault", "kill"))
 
 
@@ -155,12 +154,12 @@ def test_a_finding_points_to_the_first_suspect_episode(execute, suspects, episod
 )
 def test_a_finding_says_whether_faults_outside_its_episode_are_suspect(execute, candidates, has_others):
     outcome, _ = execute(verdict_of(lost(suspect="f2", **{triggers.CANDIDATES: candidates})))
-    assert [suspect.is_alone for suspect in outcome.findings[0].suspects] == [not has_others]
+    assert [each.has_one_suspect for each in outcome.findings] == [not has_others]
 
 
 def test_one_symptom_has_a_suspect_for_each_of_its_circumstances(execute):
     outcome, _ = execute(verdict_of(lost(after=["kill"], suspect="f2"), lost(after=["power"], suspect="f4")))
-    assert [(each.after, each.episode) for each in outcome.findings[0].suspects] == [(("kill",), 0), (("power",), 1)]
+    assert [(each.after, each.episode) for each in outcome.findings] == [(("kill",), 0), (("power",), 1)]
 
 
 def cause(position, count):
@@ -194,4 +193,4 @@ def test_a_limit_excuses_a_symptom_only_if_it_explains_each_anomaly(unexplained)
     excused = lost(**{SETTINGS_LIMIT: {"text": "fsync is off."}})
     trial = RealTrial(None, {}, 0, {}, SCRIPT)
     [finding] = real_findings(trial.script, verdict_of(excused, *[lost()] * unexplained), [])
-    assert bool(finding.limits) == (not unexplained)
+    assert bool(finding.limit) == (not unexplained)

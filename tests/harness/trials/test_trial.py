@@ -19,7 +19,7 @@ from tests.harness.search.helpers import BUGGY, experiment, first_finding
 def test_failure_is_deterministic() -> None:
     tried, outcome = first_finding(**BUGGY)
     assert outcome.verdict is Verdict.INVALID
-    assert any(found.checker == "simulation" and found.kind == "safety" for found in outcome.findings)
+    assert any(found.failure.checker == "simulation" and found.failure.kind == "safety" for found in outcome.findings)
     again = run_trial(Trial(tried, coverage=True))
     assert (again.digest, again.findings) == (outcome.digest, outcome.findings)
     assert again.states

@@ -37,12 +37,13 @@ from raftstorm.harness.trials.reach import Played, Reach
 from raftstorm.harness.trials.real_trial import plan_trial
 from raftstorm.harness.trials.situations import CATCH_UP, ELECTION, OUTAGE, START_UP, STEADY
 from raftstorm.harness.trials.space import read_space
-from raftstorm.harness.trials.trial import Finding, Suspect, TrialOutcome
+from raftstorm.harness.trials.trial import OUTCOME_LINES, TrialOutcome
 from raftstorm.results.storage.store import RunFolder
 from tests.command import command
 from tests.harness.search.real import compacting
 from tests.harness.search.real.contexts import cluster
 from tests.harness.search.real.fake_cluster import EVENTS, FakeRun, search
+from tests.harness.trials.findings import finding_of
 
 pytestmark = pytest.mark.skipif("power" in LocalBackend.unavailable(), reason="this machine has no faulty disks")
 RENAMED = "disk sync .; unsynced: renaming tmp to db"
@@ -388,7 +389,7 @@ def test_the_summary_stays_short_and_the_page_accounts_for_the_time(tmp_path):
     reach = msgspec.structs.replace(last.reach, armed=(("log <never>", "kill"),))
     outcomes += [msgspec.structs.replace(last, reach=reach, verdict=last.verdict.UNKNOWN, reasons=("slow",))] * 20
     store = create_search(tmp_path / "search", SearchSettings(options={}, first_seed=1, real=True, version="1"))
-    (store.folder / "trials.jsonl").write_bytes(msgspec.json.Encoder().encode_lines(outcomes))
+    (store.folder / "trials.jsonl").write_bytes(b"".join(map(OUTCOME_LINES.encode, outcomes)))
     space = space_of(system="etcd", expected=["stale read", "lease expired late", "missed at compaction"])
     explorer = SimpleNamespace(totals=totals_of(outcomes), journal_error="", keep_going=False)
     lines = [*RealSession(space.plan.experiment, store, explorer, space, None, None, False).summary()]
@@ -564,10 +565,7 @@ def test_a_background_needs_an_episode():
 @pytest.mark.parametrize(("number", "avoided"), [(1, ("power off all nodes",)), (11, ())])
 def test_the_episode_that_a_crash_followed_is_avoided_in_most_runs(number, avoided):
     calibration = long_search()[1][0]
-    suspect = Suspect(("restart",), episode=1, is_alone=False)
-    crash = Finding(
-        "server-exits", "node-failed", "panic", after=(suspect.after,), suspects=(suspect,), hides_others=True
-    )
+    crash = finding_of("server-exits", "node-failed", "panic", after=("restart",), episode=1, hides_others=True)
     failed = msgspec.structs.replace(calibration, verdict=Verdict.INVALID, findings=(crash,))
     assert RealStrategy(space_of(), [failed]).trial(number, 1).avoided == avoided
 

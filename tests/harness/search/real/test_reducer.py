@@ -21,7 +21,7 @@ from raftstorm.harness.shrink.real.recording import Recording
 from raftstorm.harness.shrink.real.search import Rate
 from raftstorm.harness.shrink.real.trials import FinishedTrial
 from raftstorm.harness.trials.occurrences import occurrences_in
-from raftstorm.harness.trials.trial import Finding, TrialOutcome
+from raftstorm.harness.trials.trial import TrialOutcome
 from raftstorm.results.analysis.failure_signature import ObservedFailure
 from raftstorm.results.analysis.likeness import (
     Repeats,
@@ -31,6 +31,7 @@ from raftstorm.results.analysis.triggers import classes_in
 from raftstorm.results.nightly.journal_entry import ShortSchedule
 from raftstorm.results.storage.store import RunFolder
 from tests.harness.search.real.contexts import cluster
+from tests.harness.trials.findings import finding_of
 
 OVERHEAD_S = 8
 """With this, a round takes 20 s."""
@@ -38,11 +39,11 @@ KILL, POWER = ("fault", "kill", "restart"), ("fault", "power", "power failure", 
 
 
 def lost(workload="set", after=KILL):
-    return Finding(f"{workload}: checker", "lost", "7 is gone", after=(after,))
+    return finding_of(f"{workload}: checker", "lost", "7 is gone", after=after)
 
 
 def crash(after, **fields):
-    return Finding("server-exits", "node-failed", "panic", "nodes-keep-running", after=(after,), **fields)
+    return finding_of("server-exits", "node-failed", "panic", "nodes-keep-running", after=after, **fields)
 
 
 def runs_with(*findings):
@@ -254,7 +255,7 @@ def test_bugs_take_turns_and_a_scenario_that_passes_its_first_trials_waits_for_t
     ],
 )
 def test_in_a_scenario_a_vague_anomaly_and_a_clear_one_are_the_same_failure(target, shown, is_scenario, counts):
-    findings = (Finding(f"{workload}: checker", kind, "") for workload, kind in map(str.split, (target, shown)))
+    findings = (finding_of(f"{workload}: checker", kind, "") for workload, kind in map(str.split, (target, shown)))
     source, trial = runs_with(*findings)
     [occurrence] = occurrences_in([source])
     same = trials.Target(occurrence.sighting, is_scenario).reproductions(trial)

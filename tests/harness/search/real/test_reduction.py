@@ -21,9 +21,11 @@ from raftstorm.harness.search.search_store import SearchSettings, create_search
 from raftstorm.harness.shrink.real.episodes import split_episodes
 from raftstorm.harness.shrink.real.recording import Recording
 from raftstorm.harness.trials.occurrences import occurrences_in
-from raftstorm.harness.trials.trial import Finding, Suspect, TrialOutcome
+from raftstorm.harness.trials.trial import TrialOutcome
+from raftstorm.results.analysis.triggers import classes_in
 from tests.harness.search.real.fake_cluster import FakeRun
 from tests.harness.search.real.test_planner import space_of
+from tests.harness.trials.findings import finding_of
 from tests.sampling import sizes
 
 pytestmark = [
@@ -33,7 +35,7 @@ pytestmark = [
 
 
 class Planted(NamedTuple):
-    symptoms: tuple[Finding, ...]
+    symptoms: tuple
     is_triggered: object
     """Takes an episode of a schedule."""
     after: tuple[str, ...]
@@ -41,11 +43,11 @@ class Planted(NamedTuple):
 
 
 def data(workload, kind, **more):
-    return Finding(f"{workload}: checker", kind, kind, **more)
+    return finding_of(f"{workload}: checker", kind, kind, **more)
 
 
 def crash(site, **more):
-    return Finding("server-exits", "node-failed", site, "nodes-keep-running", site=site, hides_others=True, **more)
+    return finding_of("server-exits", "node-failed", site, "nodes-keep-running", site=site, hides_others=True, **more)
 
 
 def isolates_leader(episode):
@@ -108,13 +110,14 @@ class Search(Reducer):
                     for symptom in bug.symptoms:
                         after = bug.after if trial.script.faults else ("no fault",)
                         fields = {
-                            "after": (after,),
-                            "suspects": () if position is None else (Suspect(after, position, is_alone=False),),
+                            "after": after,
+                            "classes": classes_in(after),
+                            "episode": position,
                             "group": len(findings) + 1,
                         }
                         findings.setdefault(symptom, msgspec.structs.replace(symptom, **fields))
-        expected = tuple(each for each in findings.values() if each.expected)
-        unexpected = tuple(each for each in findings.values() if not each.expected)
+        expected = tuple(each for each in findings.values() if each.failure.pattern)
+        unexpected = tuple(each for each in findings.values() if not each.failure.pattern)
         verdict = Verdict.INVALID if unexpected else Verdict.VALID
         return msgspec.structs.replace(outcome, verdict=verdict, findings=unexpected, expected=expected)
 
@@ -155,7 +158,7 @@ def test_three_bugs_are_three_entries_worst_first_each_with_its_schedule(tmp_pat
     ("after", "variants"), [(("failover", "fault"), set()), (("fault", "kill", "restart"), {"all"})]
 )
 def test_wrong_data_is_tried_with_a_crash_of_all_nodes_only_if_it_came_after_a_restart(after, variants):
-    lost = data("register", "lost-write", after=(after,))
+    lost = data("register", "lost-write", after=after)
     [occurrence] = occurrences_in([TrialOutcome(seed=1, verdict=Verdict.INVALID, findings=(lost,))])
     reducer = Reducer(space_of(), store=None, trials=None, progress=BatchProgress(), reductions=[])
     assert {*reducer._harsher_crashes(occurrence, Recording(faults=(), length_s=30)).values()} == variants
@@ -172,7 +175,7 @@ def test_what_hides_other_failures_is_avoided_ever_more_widely_and_also_after_re
 
 
 def test_an_expected_failure_is_avoided_without_being_reduced(tmp_path):
-    known = GHOST_LEADER._replace(symptoms=(data("register", "stale-read", hides_others=True, expected="stale read"),))
+    known = GHOST_LEADER._replace(symptoms=(data("register", "stale-read", hides_others=True, pattern="stale read"),))
     search = Search(tmp_path / "search", [known], minutes=10, expected=["stale read"])
     assert (search.entries, search.reducing_s) == ([], 0)
     assert 0 < sum(hiding(search.outcomes)) < len(search.outcomes) / 3
@@ -254,7 +257,7 @@ def test_a_failure_that_only_a_trial_has_shown_is_listed(tmp_path):
     worn_out = Planted((crash("worn out"),), is_repeated, ("failover", "fault"))
     search = Counting(tmp_path / "search", [FAILED_WRITE, worn_out], minutes=12)
     [kept] = [each for each in search.outcomes if each.reach is None]
-    assert "worn out" in [finding.site for finding in kept.findings]
+    assert "worn out" in [finding.failure.site for finding in kept.findings]
     assert len({each.number for each in search.outcomes}) == len(search.outcomes)
     assert any("worn out" in entry.group.title + entry.also_as for entry in search.entries)
 

@@ -15,8 +15,8 @@ from raftstorm.harness.search.real.search_trials import SearchTrials
 from raftstorm.harness.search.search_store import SearchSettings, create_search
 from raftstorm.harness.trials.reach import Played, Reach
 from raftstorm.harness.trials.real_trial import RealTrial, TrialResult
-from raftstorm.harness.trials.trial import Finding
 from tests.harness.batch.fake_workers import FakeWorkers
+from tests.harness.trials.findings import finding_of
 
 KILL = Script((ScriptedFault(1, 2, "kill", "all"),))
 
@@ -73,7 +73,7 @@ def test_a_run_gets_its_directory_and_a_schedule_if_it_has_faults(tmp_path):
 def test_of_the_runs_with_an_expected_failure_one_is_kept_for_each_circumstance(tmp_path):
     def behavior(each):
         after = {1: "failover", 2: "failover", 3: "no fault"}.get(each.number)
-        expected = (Finding("set: set-full", "lost", "", expected="lost", after=((after,),)),) if after else ()
+        expected = (finding_of("set: set-full", "lost", "", pattern="lost", after=(after,)),) if after else ()
         return TrialResult(
             each.outcome(verdict=Verdict.UNKNOWN if each.number == 4 else Verdict.VALID, expected=expected)
         )

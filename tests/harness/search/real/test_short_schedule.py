@@ -11,7 +11,6 @@ from raftstorm.harness.shrink.real.search import Rate, Shrunk
 from raftstorm.harness.shrink.real.trials import FinishedTrial
 from raftstorm.harness.trials.occurrences import occurrences_in
 from raftstorm.harness.trials.reach import Played, Reach
-from raftstorm.harness.trials.trial import Suspect
 from tests.harness.search.real.test_reducer import KILL, POWER, crash, lost, runs_with
 
 UNKNOWN = (*POWER, "kill")
@@ -43,7 +42,7 @@ def test_only_the_most_frequent_known_class_of_trigger_counts(trials, shares):
     [(["b"], REACH, {"b": 1}), (["new"], REACH, {"a": 1}), ([], REACH, {}), (["b"], None, {})],
 )
 def test_the_labels_to_avoid_are_those_of_its_episode_or_else_of_the_suspect(episodes, reach, labels):
-    finding = crash(KILL, hides_others=True, suspects=(Suspect(KILL, episode=0, is_alone=False),))
+    finding = crash(KILL, hides_others=True, episode=0)
     assert recorded(finding, episodes=episodes, reach=reach).labels == labels
 
 

@@ -9,11 +9,12 @@ from raftstorm.harness.search.real import summary
 from raftstorm.harness.search.real.summary import FamilyTotal, add_up, describe_run, item_rows
 from raftstorm.harness.trials.reach import Played, Reach
 from raftstorm.harness.trials.situations import ELECTION, STEADY
-from raftstorm.harness.trials.trial import Finding, TrialOutcome
+from raftstorm.harness.trials.trial import TrialOutcome
 from tests.harness.search.real.contexts import cluster
 from tests.harness.search.real.test_strategy import space_of
+from tests.harness.trials.findings import finding_of
 
-LOST = (Finding("set: set-full", "lost", "7 is gone"),)
+LOST = (finding_of("set: set-full", "lost", "7 is gone"),)
 AT_RISK = "disk sync wal; unsynced: new data of snap"
 
 

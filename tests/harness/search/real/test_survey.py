@@ -31,11 +31,12 @@ from raftstorm.harness.search.search_store import SearchSettings, create_search
 from raftstorm.harness.trials.occurrences import Occurrence
 from raftstorm.harness.trials.reach import Cell, Played, Reach, WriteOutage
 from raftstorm.harness.trials.situations import CATCH_UP, START_UP, STEADY
-from raftstorm.harness.trials.trial import Finding, Suspect, TrialOutcome
+from raftstorm.harness.trials.trial import OUTCOME_LINES, TrialOutcome
 from raftstorm.results.analysis.failure_signature import ObservedFailure
 from raftstorm.results.views.survey_table import THE_LEADER
 from tests.harness.search.real.contexts import TIMING, Overridden, application, cluster
 from tests.harness.search.real.fake_cluster import FakeRun, search
+from tests.harness.trials.findings import finding_of
 
 PLAIN = ("partition", "power", "kill", "terminate", "pause")
 CLUSTER_WORDS = re.compile("leader|follower|deposed|election|failover|majorit|minorit|replica|snapshot")
@@ -202,8 +203,8 @@ def test_a_reduction_waits_for_the_survey_unless_no_run_is_left_or_a_form_fails_
 
 
 CELLS = (Cell("<db>", "kill", "kill db", target="the leader"), Cell("api", "reset", "reset", "<db>", is_required=False))
-LOST = Finding("set: set-full", "lost", "7 is gone", suspects=(Suspect((), 0, is_alone=True),))
-ELSEWHERE = msgspec.structs.replace(LOST, suspects=())
+LOST = finding_of("set: set-full", "lost", "7 is gone", episode=0, has_one_suspect=True)
+ELSEWHERE = msgspec.structs.replace(LOST, episode=None, has_one_suspect=False)
 
 
 def run_with(*outage, complete=True, name="kill db", **fields):
@@ -229,7 +230,7 @@ def store(tmp_path):
         ([run_with(complete=False)], "not tried", 1),
         ([run_with(complete=False)] * 2, "not tried", 0),
         ([run_with(1, False, number=1), run_with(findings=(LOST,))], "failure 1", 0),
-        ([run_with(findings=(msgspec.structs.replace(LOST, suspects=(Suspect((), 0, False),)),))], "failure 1?", 0),
+        ([run_with(findings=(msgspec.structs.replace(LOST, has_one_suspect=False),))], "failure 1?", 0),
         ([run_with(expected=(LOST,))], "expected failure", 0),
         ([run_with(1, False, findings=(ELSEWHERE,))], "1.0 s*", 0),
         ([run_with(1, False, findings=(ELSEWHERE,)), run_with(2, False)], "2.0 s", 0),
@@ -243,7 +244,7 @@ def test_what_a_cell_says(store, runs, text, pending):
 
 def test_the_terminal_the_page_and_the_json_have_the_table_and_say_that_it_is_incomplete(store):
     outcomes, space = [run_with()], cluster().space
-    (store.folder / "trials.jsonl").write_bytes(msgspec.json.Encoder().encode_lines(outcomes))
+    (store.folder / "trials.jsonl").write_bytes(b"".join(map(OUTCOME_LINES.encode, outcomes)))
     explorer = SimpleNamespace(totals=totals_of(outcomes), journal_error="", keep_going=False)
     session = RealSession(space.plan.experiment, store, explorer, space, None, None, False)
     verdict, _, *lines = session.summary()

@@ -32,9 +32,9 @@ from raftstorm.harness.shrink.real.timeline_search import TimelineCandidates
 from raftstorm.harness.shrink.real.trials import FinishedTrial, Target, _option_lines
 from raftstorm.harness.trials.real_trial import RealTrial
 from raftstorm.harness.trials.trial import TrialOutcome
-from raftstorm.results.analysis.failure_signature import DELETED_VALUE, ObservedFailure
+from raftstorm.results.analysis.failure_signature import ObservedFailure
 from raftstorm.results.analysis.triggers import CLASSES, NETWORK_OR_PROCESS
-from tests.harness.search.test_bugs import finding, outcome, runs
+from tests.harness.search.test_bugs import as_deleted_value, finding, outcome, runs
 from tests.sampling import slow_after
 
 STARTUP_S = 15
@@ -432,7 +432,7 @@ def test_a_schedule_names_its_faults_and_episodes_get_time_for_their_waits(has_e
 
 def test_a_stale_read_does_not_reproduce_a_deleted_value():
     stale = finding("stale", "cut")
-    deleted = msgspec.structs.replace(stale, kind=DELETED_VALUE)
+    deleted = as_deleted_value(stale)
     target = Target(ObservedFailure(deleted.failure))
     assert [len(target.reproductions(outcome(0, each))) for each in ([stale], [stale, deleted])] == [0, 1]
 

@@ -18,7 +18,7 @@ from raftstorm.results.analysis.likeness import (
     is_same,
 )
 from raftstorm.results.analysis.rates import Rate
-from tests.harness.search.test_bugs import finding, outcome
+from tests.harness.search.test_bugs import finding, outcome, under
 from tests.harness.shrink.real.test_search import RUN, VALID, Cluster, longest_s, needs, recorded
 from tests.results.test_same_failure import sighting
 
@@ -38,7 +38,7 @@ def run(bugs, schedule, rng):
         bug for bug in bugs for each in schedule.script.faults if each.kind == bug.fault and rng.random() < bug.chance
     ]
     symptoms = dict.fromkeys(bug.symptom for bug in hits)
-    findings = [finding(name, *sorted({bug.fault for bug in hits if bug.symptom == name})) for name in symptoms]
+    findings = [under(name, *sorted({bug.fault for bug in hits if bug.symptom == name})) for name in symptoms]
     return outcome(0, findings) if hits else VALID
 
 

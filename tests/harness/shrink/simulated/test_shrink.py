@@ -29,10 +29,11 @@ from raftstorm.harness.shrink.simulated.search import (
 from raftstorm.harness.shrink.stored_plan import load_simulation_plan
 from raftstorm.harness.simulation.simulate import Simulated, simulate
 from raftstorm.harness.systems.raft import RaftSystem
-from raftstorm.harness.trials.trial import Finding, Trial, TrialOutcome, run_command, run_trial
+from raftstorm.harness.trials.trial import Trial, TrialOutcome, run_command, run_trial
 from raftstorm.results.storage.store import RunFolder
 from tests.command import command
 from tests.harness.search.helpers import BUGGY, FOUND, MAX_SEEDS, experiment, first_finding, outcome
+from tests.harness.trials.findings import finding_of
 from tests.sampling import slow_after
 
 SECOND = 1_000_000_000
@@ -143,7 +144,7 @@ def test_script_repeats_a_random_run(seed: int) -> None:
 
 
 def test_different_failure_does_not_count() -> None:
-    other = Finding("register: linearizable", "stale-read", "text")
+    other = finding_of("register: linearizable", "stale-read", "text")
     assert not shrinker(lambda trial, script: True).is_original(other)
     assert shrinker(lambda trial, script: True).is_original(FOUND)
 

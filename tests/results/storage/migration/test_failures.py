@@ -78,4 +78,5 @@ def test_a_schedule_without_a_sighting_has_the_classes_of_its_circumstances():
     ],
 )
 def test_the_symptoms_of_one_bug_share_a_group(stored, today):
-    assert [(each["kind"], each["group"]) for each in regroup(stored, dict)] == today
+    symptoms = [{"failure": each, "group": each.get("group")} for each in stored]
+    assert [(each["failure"]["kind"], each["group"]) for each in regroup(symptoms)] == today

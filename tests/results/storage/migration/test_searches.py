@@ -46,8 +46,8 @@ def test_todays_settings_are_unchanged():
 )
 def test_one_suspect_episode_applies_to_all_circumstances(members, episodes):
     line = OLD_LINE | {"findings": [FINDING | {"after": [["kill"], ["pause"]]} | members]}
-    [finding] = OUTCOME_LINES.decode(json.dumps(line).encode(), "trials.jsonl").findings
-    assert [each.episode for each in finding.observed()] == episodes
+    findings = OUTCOME_LINES.decode(json.dumps(line).encode(), "trials.jsonl").findings
+    assert [each.episode for each in findings] == episodes
 
 
 def journal_with(tmp_path, line):
@@ -64,7 +64,7 @@ def test_a_resumed_journal_has_lines_of_both_formats(tmp_path):
     old, new = journal.read()
     assert (old.error, old.choices, new) == ("a traceback", {"check-timeout": 10}, added)
     [finding] = old.findings
-    assert (finding.id, finding.group, finding.hides_others) == ("# voted twice in term #", 1, True)
+    assert (finding.failure.id, finding.group, finding.hides_others) == ("# voted twice in term #", 1, True)
     assert json.loads(journal.path.read_text().removeprefix(before))["format"] == FORMAT
 
 
