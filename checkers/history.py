@@ -254,8 +254,6 @@ def decode(data: bytes) -> History:
 def _decode(data: bytes, decode_all: Callable[[bytes, int], Sequence[Event] | None]) -> History:
     data = data.removeprefix(codecs.BOM_UTF8)
     end, cut = complete_lines(data)
-    open_line: int | None = None
-    """The last line, if nothing shows that its last value is complete. A final 4 may be the start of 42."""
     lines: Sequence[int] = ()
     events = decode_all(data, end)
     if events is None:
