@@ -20,12 +20,12 @@ from functools import cached_property
 from itertools import count
 from pathlib import Path
 from statistics import fmean
-from tempfile import TemporaryDirectory
 from typing import Any, Self
 
 import msgspec
 
 from raftstorm.checkers.formatting.plural import plural
+from raftstorm.harness.backends.scratch import scratch_directory
 from raftstorm.harness.backends.search_cache import shared_between_runs
 from raftstorm.harness.backends.selection import load_backend
 from raftstorm.harness.batch.executors import Executor, R, T, WorkerDied
@@ -158,7 +158,7 @@ class ClusterPool(Pool[T, R]):
     @cached_property
     def _mailbox_directory(self) -> Path:
         """Only worker processes need it, so a single run that is killed leaves none behind."""
-        return Path(self._cleanup.enter_context(TemporaryDirectory(prefix="raftstorm-pool-")))
+        return self._cleanup.enter_context(scratch_directory())
 
     def _execute_here(self, task: T) -> Finished[R]:
         assert self._open_display is not None

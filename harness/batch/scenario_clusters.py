@@ -8,12 +8,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from pathlib import Path
-from tempfile import NamedTemporaryFile
 from typing import Final
 
 from raftstorm.checkers.raft.scenario_log import Ending, Play
 from raftstorm.checkers.verdict import Verdict
+from raftstorm.harness.backends.scratch import scratch_directory
 from raftstorm.harness.batch.cluster_pool import ClusterPool
 from raftstorm.harness.batch.machine_load import ClusterLimit
 from raftstorm.harness.batch.series import Series, SeriesRun
@@ -99,11 +98,12 @@ class ScenarioClusters:
     def _play(self) -> None:
         at_once = max(1, min(self._limit.most, len(self._names) // max(self._min_share, 1)))
         with (
-            NamedTemporaryFile(prefix="raftstorm-scenarios-") as file,
+            scratch_directory() as scratch,
             self._series.open_pool(self._limit, at_once, self._handle_error) as (pool, refresh),
         ):
             self._pool: ClusterPool[SeriesRun, RunRecord] = pool
-            self._list = SharedList(Path(file.name))
+            self._list = SharedList(scratch / "scenarios.json")
+            self._list.path.touch()
 
             def tick() -> None:
                 self._dismiss_surplus()

@@ -11,6 +11,7 @@ from tabulate import tabulate
 
 from raftstorm.harness import plugins
 from raftstorm.harness.backends.docker.image import build
+from raftstorm.harness.backends.scratch import remove_abandoned_scratch
 from raftstorm.harness.backends.selection import installed_backends
 from raftstorm.harness.cli.doctor import can_run, examine
 from raftstorm.harness.cli.options import debug_option, json_option
@@ -49,6 +50,8 @@ def clean(force: bool, images: bool, inventory: str | None) -> None:
     # With --inventory, only the backends that take an inventory are cleaned, and without it, only the others.
     has_inventory = inventory is not None
     backends = [backend for backend in installed_backends() if ("inventory" in backend.accepts) == has_inventory]
+    if not has_inventory:
+        remove_abandoned_scratch()
     lines, errors = [], []
     for backend in backends:
         cleaned = backend.clean(force=force, images=images, inventory=inventory)

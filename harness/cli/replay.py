@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from functools import partial
 from pathlib import Path
-from tempfile import TemporaryDirectory
 from typing import Any, Final
 
 import click
 
+from raftstorm.harness.backends.scratch import scratch_directory
 from raftstorm.harness.cli.batch_options import require_positive
 from raftstorm.harness.cli.options import debug_option, json_option, verbose_option
 from raftstorm.harness.cli.output import echo
@@ -53,10 +53,10 @@ def replay(reference: str, jobs: int | None, verbose: bool, as_json: bool, **fla
     """
     require_positive(jobs=jobs)
     overrides = given_options(flags)
-    with TemporaryDirectory(prefix="raftstorm-replay-") as scratch:
-        source = locate_run(reference, Path(overrides.get("results", DEFAULT_ROOT)), Path(scratch))
+    with scratch_directory() as scratch:
+        source = locate_run(reference, Path(overrides.get("results", DEFAULT_ROOT)), scratch)
         recorded_run, recorded_verdict = source.folder.info(), source.folder.verdict() or {}
-        planner = partial(plan_replay, source.folder, scratch=Path(scratch))
+        planner = partial(plan_replay, source.folder, scratch=scratch)
         plan, notice = planner(overrides)
         baselines = [] if plan.backend.simulated else baselines_of(source.folder)
         echo(f"replaying {source.path}\n{notice}".strip(), err=True)

@@ -12,13 +12,13 @@ from dataclasses import dataclass
 from importlib.metadata import version
 from itertools import count
 from pathlib import Path
-from tempfile import TemporaryDirectory
 from typing import Any, Final
 
 import msgspec
 
 from raftstorm.checkers.history import History
 from raftstorm.checkers.units import NS
+from raftstorm.harness.backends.scratch import scratch_directory
 from raftstorm.harness.batch.executors import Executor
 from raftstorm.harness.batch.pool import Pool
 from raftstorm.harness.batch.progress import BatchProgress
@@ -74,8 +74,8 @@ def load_failed_run(folder: RunFolder, overrides: Mapping[str, Any]) -> FailedRu
 @contextmanager
 def response_directory() -> Iterator[Path]:
     """Provides the directory for the responses of replays. Its disappearance tells them to stop."""
-    with TemporaryDirectory(prefix="raftstorm-", ignore_cleanup_errors=True) as scratch:
-        directory = Path(scratch, "responses")
+    with scratch_directory() as scratch:
+        directory = scratch / "responses"
         directory.mkdir()
         try:
             yield directory
