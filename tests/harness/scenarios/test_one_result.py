@@ -12,6 +12,7 @@ import pytest
 from playwright.sync_api import expect
 
 from raftstorm.checkers.verdict import NOT_PROVEN
+from raftstorm.harness.backends.local.backend import LocalBackend
 from raftstorm.harness.batch.scenario_clusters import _combine
 from raftstorm.harness.control_socket.client import select_run
 from raftstorm.harness.control_socket.server import ControlServer
@@ -110,6 +111,23 @@ def test_a_list_on_one_cluster_is_an_ordinary_run(textbook):
     folder = RunFolder(Path(verdict["run"]))
     assert (folder.is_list, folder.verdict(), bool(folder.history().operations)) == (False, verdict, True)
     assert folder.path.parent == LIST.parent
+
+
+@pytest.mark.parametrize(("mistake", "clusters"), [("none", ["list"]), ("commit-old-terms", ["list", "list-2"])])
+def test_keep_leaves_each_cluster_under_the_name_of_the_list(textbook, monkeypatch, mistake, clusters):
+    async def create(backend, spec, create=LocalBackend.create):
+        created.append((spec.name, spec.keep))
+        return await create(backend, spec)
+
+    created = []
+    monkeypatch.setattr(LocalBackend, "create", create)
+    scenarios = "--scenario=figure-8,short-stale-log"
+    _, out, _ = command_output(
+        "run", *CLUSTER, scenarios, f"--param=mistake={mistake}", "--keep", "--name=list", "--json"
+    )
+    assert created == [(name, True) for name in clusters], "no further cluster measures a reproducer"
+    assert json.loads(out)["verdict"] == ("valid" if mistake == "none" else "invalid")
+    assert len(RunFolder(LIST).parts()) == len(clusters), "the files of kept servers stay where they are"
 
 
 def test_a_failure_in_the_final_restart_is_not_put_down_to_the_last_scenario(textbook):
