@@ -30,6 +30,7 @@ from raftstorm.harness.plugins.node.trigger_steps import FOCUSES, PROTOCOLS
 from raftstorm.harness.search.bug_entries import BugEntry, bug_entries, list_lines, not_seen_again
 from raftstorm.harness.search.expected_counts import ExpectedCount, count_expected
 from raftstorm.harness.search.explorer import Explorer
+from raftstorm.harness.search.findings_json import findings_json
 from raftstorm.harness.search.real.run_search import Clusters, run_search
 from raftstorm.harness.search.real.scenario_runs import checklist
 from raftstorm.harness.search.real.summary import add_up, avoided_in, warnings
@@ -37,7 +38,7 @@ from raftstorm.harness.search.real.survey_results import survey_table
 from raftstorm.harness.search.search_store import SearchStore
 from raftstorm.harness.search.strategy import with_choices
 from raftstorm.harness.trials.space import SearchSpace
-from raftstorm.harness.trials.trial import Trial, TrialOutcome, findings_json, store_simulation, trial_runner
+from raftstorm.harness.trials.trial import Trial, TrialOutcome, store_simulation, trial_runner
 from raftstorm.results.analysis.expected_patterns import no_fault_warning
 from raftstorm.results.analysis.triggers import describe
 from raftstorm.results.storage.errors import StoreError

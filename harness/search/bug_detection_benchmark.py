@@ -17,9 +17,10 @@ from raftstorm.harness.batch.journal import Journal
 from raftstorm.harness.batch.progress import BatchProgress
 from raftstorm.harness.errors import BadInput, CannotRun
 from raftstorm.harness.options.experiment import Experiment
+from raftstorm.harness.search.findings_json import findings_json
 from raftstorm.harness.search.strategy import Strategy
 from raftstorm.harness.trials.totals import SearchTotals
-from raftstorm.harness.trials.trial import TrialOutcome, TrialRunner, findings_json
+from raftstorm.harness.trials.trial import TrialOutcome, TrialRunner
 from raftstorm.results.analysis.failure_signature import ObservedFailure
 from raftstorm.results.storage.journal_lines import LineFormat
 from raftstorm.results.storage.migration import searches

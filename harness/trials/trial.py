@@ -245,17 +245,6 @@ def findings_in(verdict: Mapping[str, Any]) -> tuple[ObservedFailure, ...]:
     )
 
 
-def findings_json(findings: Iterable[ObservedFailure]) -> list[dict[str, Any]]:
-    """Returns each symptom of a run once, as `--json` shows it."""
-    texts = {(each.group, each.failure): each.text for each in findings}
-    symptoms = []
-    for (group, failure), text in texts.items():
-        members = {"id": failure.id, "checker": failure.qualified_checker, "kind": failure.kind, "text": text}
-        members |= {"rule": failure.rule, "site": failure.site}
-        symptoms.append({name: value for name, value in members.items() if value} | {"group": group})
-    return symptoms
-
-
 def _count_effective_faults(history: History) -> Counter[str]:
     return Counter(
         event.f
