@@ -36,8 +36,8 @@ from raftstorm.results.views.report.time_scale import Scale, fit
 
 MAX_MESSAGES: Final = 12
 MAX_NODES: Final = 9
-MAX_WIDTH: Final = 1130.0
-"""The pixels available at the top of the page. The oldest messages are dropped to fit."""
+MAX_WIDTH: Final = 960.0
+"""Scaled down, this fits beside the timeline on a screen of 1,440 pixels. The oldest messages are dropped to fit."""
 MIN_MESSAGES: Final = 4
 ROW: Final = 44.0
 FEW_NODES: Final = 3

@@ -78,7 +78,8 @@ def drawn(path: Path, rule: str, lines: list[dict[str, Any]], **details: Any) ->
         ),
     ],
 )
-def test_messages_are_selected_by_invariant(rule: str, texts: list[str], tmp_path: Path) -> None:
+def test_messages_are_selected_by_invariant(rule: str, texts: list[str], tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setattr("raftstorm.results.views.report.violation_diagram.MAX_WIDTH", 2000)  # room for all
     picture = drawn(tmp_path, rule, STORY, term=1)
     assert picture is not None
     assert [arrow.text for arrow in picture.arrows if arrow.text] == texts
