@@ -1,5 +1,7 @@
+# In this directory:
 # micromamba create -y -p "$PWD/conda" --relocate-prefix /opt/rabbitmq -c conda-forge rabbitmq-server=4.2.5
 # docker build -t raftstorm-example/rabbitmq .
+# With --build-arg BASE=IMAGE, any image that has glibc and a shell can be the base.
 ARG BASE=debian:bookworm-slim
 FROM $BASE
 COPY conda /opt/rabbitmq
