@@ -59,6 +59,8 @@ class Progress:
     """What a series has printed so far, if it gives each run only one line and repeats no notice."""
     is_building: bool = False
     """True while images are built or pulled."""
+    long_waits_s: float = 0.0
+    """How much longer than usual the run may wait for a system that has a long recovery limit."""
     is_out_of_time: bool = False
     """Set by a search, to end the main phase as its time limit would."""
     on_refresh: Callable[[], object] = bool

@@ -50,6 +50,10 @@ class ClusterJob(Job[T]):
     """How many tasks were running at each look. Its CPU measurement covers them all."""
 
     @property
+    def limit_s(self) -> float:
+        return super().limit_s + self.status.long_waits_s
+
+    @property
     def mean_running(self) -> float:
         return fmean(self.concurrency_samples or [1])
 

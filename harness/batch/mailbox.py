@@ -50,6 +50,7 @@ class TaskStatus(msgspec.Struct, omit_defaults=True):
     notices: list[str] = []
     is_building: bool = False
     detail: str = ""
+    long_waits_s: float = 0.0
 
     def __str__(self) -> str:
         return self.detail or self.phase
@@ -114,7 +115,8 @@ class _RecordingDisplay:
             self.notices.append(mask(str(text)))  # the pool may not know this process's secrets
 
     def status(self) -> TaskStatus:
-        return TaskStatus(self.progress.phase, [*self.notices], self.progress.is_building, self.progress.detail)
+        progress = self.progress
+        return TaskStatus(progress.phase, [*self.notices], progress.is_building, progress.detail, progress.long_waits_s)
 
 
 @dataclass(frozen=True)

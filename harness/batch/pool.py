@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, Final, Generic
 
+from raftstorm.checkers.checker import CHECK_TIME_LIMIT_S
 from raftstorm.harness.batch import executors
 from raftstorm.harness.batch.executors import Executor, R, T, Task, WorkerDied
 from raftstorm.harness.errors import RaftstormError
@@ -19,6 +20,8 @@ MARGIN_S: Final = 900.0
 REAL_FACTOR: Final = 2
 SIMULATED_FACTOR: Final = 20
 """A virtual second under heavy load can take many real ones."""
+SLOW_CHECKERS: Final = 4
+"""This many checkers of a run may use up a limit that the user has raised."""
 
 
 def time_limit_s(task: Task) -> float:
@@ -26,7 +29,8 @@ def time_limit_s(task: Task) -> float:
     experiment = task.experiment
     main_phase_s = experiment.time_limit * (SIMULATED_FACTOR if experiment.simulated else REAL_FACTOR)
     extra_s: float = getattr(task, "extra_s", 0.0)
-    return MARGIN_S + main_phase_s + experiment.untimed_s + extra_s
+    checking_s = SLOW_CHECKERS * max(0.0, experiment.check_timeout - CHECK_TIME_LIMIT_S)
+    return MARGIN_S + main_phase_s + experiment.untimed_s + checking_s + extra_s
 
 
 @dataclass(eq=False)
@@ -37,6 +41,10 @@ class Job(Generic[T]):
     future: Future[Any]
     started_s: float = field(default_factory=lambda: time.monotonic())
     has_timed_out: bool = False
+
+    @property
+    def limit_s(self) -> float:
+        return time_limit_s(self.task)
 
 
 class Pool(Generic[T, R]):
@@ -83,7 +91,7 @@ class Pool(Generic[T, R]):
 
     def _watch(self, running: list[Job[T]]) -> None:
         for job in running:
-            if not job.future.done() and time.monotonic() - job.started_s > time_limit_s(job.task):
+            if not job.future.done() and time.monotonic() - job.started_s > job.limit_s:
                 job.has_timed_out = True
                 self._abandon(job)
 
@@ -99,7 +107,7 @@ class Pool(Generic[T, R]):
 
     def _result_of(self, job: Job[T]) -> Any:
         if job.has_timed_out and job.future.exception():
-            raise WorkerDied(f"The run timed out after {time_limit_s(job.task):.0f} s.")
+            raise WorkerDied(f"The run timed out after {job.limit_s:.0f} s.")
         return job.future.result()
 
     def _handle_error(self, task: T, error: RaftstormError) -> R:

@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Coroutine, Iterator
 from contextlib import AsyncExitStack, closing, contextmanager, suppress
-from typing import Any, BinaryIO
+from typing import Any, BinaryIO, Final
 
 import msgspec
 
@@ -16,6 +16,8 @@ from raftstorm.harness import plugins
 from raftstorm.harness.checking.missing_files import HISTORY, file_sizes
 from raftstorm.harness.checking.recorded_system import record_system
 from raftstorm.harness.control_socket.server import ControlServer
+from raftstorm.harness.driver.coordinator import LEADER_AFTER_HEAL_S
+from raftstorm.harness.driver.recovery.recovery_wait import recovery_terms
 from raftstorm.harness.driver.status_monitor import Monitor
 from raftstorm.harness.errors import (
     ServerEnded,
@@ -51,6 +53,9 @@ from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.masking import mask
 from raftstorm.results.storage.store import DATA, RunFolder
 
+RECOVERY_WAITS: Final = 8
+"""A run, and each of its scenarios, may use up the recovery limit this often."""
+
 
 class RealTestbed(Testbed):
     """It updates the progress display, and publishes events on the control socket."""
@@ -69,6 +74,7 @@ class RealTestbed(Testbed):
 
     def deploy(self) -> None:
         run = self._run
+        self.display.progress.long_waits_s = _long_waits_s(run.plan)
         if run.plan.script is not None:
             run.folder.save_schedule(write_script(run.plan.script))
         described = describe_run(run.plan, run.folder.name)
@@ -262,6 +268,12 @@ class RealTestbed(Testbed):
             await self._resources.__aexit__(asyncio.CancelledError, asyncio.CancelledError(), None)
         else:
             await self._resources.__aexit__(type(error), error, error.__traceback__)
+
+
+def _long_waits_s(plan: Plan) -> float:
+    """A pool must not take a run to hang while it waits for the limit that would show an outage."""
+    excess_s = max(0.0, recovery_terms(plan, LEADER_AFTER_HEAL_S).limit_s - LEADER_AFTER_HEAL_S)
+    return RECOVERY_WAITS * excess_s * (1 + len(plan.experiment.scenario))
 
 
 def _node_metadata(node: Node) -> dict[str, Any]:
