@@ -178,7 +178,7 @@ class ClusterCall(Generic[T, R]):
 
 @contextmanager
 def _portable_errors() -> Iterator[None]:
-    """Replaces errors by ones that another process can rebuild."""
+    """Replaces errors by ones that another process can rebuild, without the secrets that it may not know."""
     try:
         yield
     except KeyboardInterrupt:
@@ -186,10 +186,10 @@ def _portable_errors() -> Iterator[None]:
     except (OutOfCapacity, StoreError):
         raise
     except BadInput as error:
-        raise BadInput(str(error)) from None
+        raise BadInput(mask(str(error))) from None
     except RaftstormError as error:
-        raise CannotRun(str(error)) from None
+        raise CannotRun(mask(str(error))) from None
     except Exception as error:
         if not plugins.raised_by_plugin(error):  # only the traceback shows that, and it is lost on the way
             raise
-        raise PluginError(f"Error in a plug-in: {plugins.describe(error)}.") from None
+        raise PluginError(mask(f"Error in a plug-in: {plugins.describe(error)}.")) from None

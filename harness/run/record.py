@@ -39,4 +39,4 @@ class RunRecord:
     def masked(self) -> RunRecord:
         """Returns the record for another process, which does not know the secrets that this one has come across."""
         content = msgspec.json.decode(mask(to_json(self.content)))
-        return replace(self, content=content | {"run": self.content["run"]})
+        return replace(self, content=content | {"run": self.content.get("run")})

@@ -146,7 +146,7 @@ def _execute(trial: RealTrial, display: Display, cache: dict[str, Any]) -> Trial
     display.progress.on_refresh = early_end.refresh if early_end else bool
 
     try:
-        record = execute.execute_run(plan, folder, display)
+        record = execute.execute_run(plan, folder, display).masked()
     except KeyboardInterrupt:
         folder.discard()
         return TrialResult(None)

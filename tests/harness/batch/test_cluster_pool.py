@@ -16,11 +16,13 @@ from raftstorm.harness.batch.cluster_pool import ClusterPool
 from raftstorm.harness.batch.executors import WorkerDied
 from raftstorm.harness.batch.machine_load import ClusterLimit
 from raftstorm.harness.batch.mailbox import Aborted, ClusterCall, Finished, Mailbox, Order, TaskStatus
-from raftstorm.harness.errors import CannotRun, NameTaken, OutOfCapacity, PluginError
+from raftstorm.harness.errors import BadInput, CannotRun, NameTaken, OutOfCapacity, PluginError, RaftstormError
 from raftstorm.harness.interrupts import interrupt_count, interruptible
 from raftstorm.harness.options.experiment import Experiment
 from raftstorm.harness.plugins.backend import Cleanup
 from raftstorm.harness.trials.trial import Trial
+from raftstorm.results.storage import masking
+from raftstorm.results.storage.masking import Secrets
 from tests.harness.batch.fake_workers import FakeWorkers
 
 LOCAL = Experiment(cluster="local")
@@ -206,3 +208,18 @@ def test_an_error_reaches_the_pool_in_a_form_that_it_can_rebuild(monkeypatch, er
     with pytest.raises(raised) as caught:
         ClusterCall(fail)(Trial(LOCAL))
     assert caught.type is raised
+
+
+@pytest.mark.parametrize("error_type", [BadInput, CannotRun, KeyError])
+def test_an_error_has_no_secret_that_only_the_worker_knows(monkeypatch, error_type):
+    """A client may `conceal` a value, which the pool's own process then cannot mask."""
+
+    def fail(task, display):
+        secrets.add_variables({"DB_PASSWORD": "opensesame77"})
+        raise error_type("cannot log in with opensesame77")
+
+    secrets = Secrets()
+    monkeypatch.setattr(masking, "known_secrets", lambda: secrets)
+    monkeypatch.setattr(plugins, "raised_by_plugin", lambda _: True)
+    with pytest.raises(RaftstormError, match=r"with \[masked DB_PASSWORD\]"):
+        ClusterCall(fail)(Trial(LOCAL))

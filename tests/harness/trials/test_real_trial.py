@@ -16,6 +16,7 @@ from raftstorm.harness.trials.real_findings import real_findings
 from raftstorm.harness.trials.real_trial import RealTrial
 from raftstorm.results.analysis import triggers
 from raftstorm.results.analysis.same_failure import SETTINGS_LIMIT
+from raftstorm.results.storage import masking
 from tests.harness.search.real.test_strategy import space_of
 
 SCRIPT = Script(
@@ -108,6 +109,14 @@ def test_a_stopped_run_counts_if_it_has_a_verdict_or_overran_the_time_limit(exec
 def test_a_run_that_latency_kept_from_serving_is_inconclusive(execute, monkeypatch, stalled_s, verdict):
     monkeypatch.setattr(worker, "measure", lambda *_: Reach(seconds=10, stalled_s=stalled_s))
     assert execute(verdict_of(), has_latency=True)[0].verdict is verdict
+
+
+def test_an_outcome_has_no_secret_that_only_the_worker_knows(execute, monkeypatch):
+    secrets = masking.Secrets()
+    secrets.add_variables({"DB_PASSWORD": "opensesame77"})
+    monkeypatch.setattr(masking, "known_secrets", lambda: secrets)
+    outcome, _ = execute(verdict_of(checkers=[UNDECIDED | {"reason": "opensesame77"}]))
+    assert "[masked DB_PASSWORD]" in outcome.reasons[0]
 
 
 def test_a_run_that_mostly_served_no_write_without_a_fault_is_inconclusive(execute, monkeypatch):
