@@ -69,6 +69,7 @@ def list_verdict(folder: RunFolder, unsaved: Mapping[RunFolder, Json] | None = N
             "operations": _sum((each["operations"] for each in verdicts), ("total", "ok", "fail", "info")),
             "faults": _faults(verdicts),
             "interrupted": next(filter(None, (each.get("interrupted") for each in verdicts)), None),
+            "history_cut": any(each.get("history_cut") for each in verdicts),
             "run": str(folder.path),
             "seed": run.seed,
             "seconds": round(sum(each.get("seconds", 0) for each in verdicts), 3),
