@@ -250,6 +250,7 @@ def remove_crashed_clusters(experiment: Experiment) -> list[str]:
     """Returns what the user must know, such as where a service's data has been moved."""
     try:
         backend = load_backend(experiment.cluster, experiment.compose)
-        return backend.remove_crashed(msgspec.to_builtins(experiment)).warnings
+        cleanup = backend.remove_crashed(msgspec.to_builtins(experiment))
     except RaftstormError:  # the next run tries again, and `raftstorm clean` says what is wrong
         return []
+    return [*cleanup.warnings, *cleanup.errors]
