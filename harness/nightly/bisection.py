@@ -94,6 +94,7 @@ def _create_search(
     run, seeds = _probe(result, failure, template, risk)
     state = Bisection(
         failure=failure.failure,
+        kept_forms=failure.group.kept_forms,
         good=good,
         bad=bad,
         candidates=previous.candidates if previous else commits,

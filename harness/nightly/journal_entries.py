@@ -170,7 +170,7 @@ def _merge_symptoms_of_bug(
     if not bug_groups or has_its_name:
         return groups
     example = next((group for group in bug_groups if is_same(group.primary, bug)), bug_groups[0])
-    kept_forms = schedule.group.evidence[0].kept_forms
+    kept_forms = schedule.group.kept_forms
     merged = FailureGroup((msgspec.structs.replace(example.evidence[0], failure=bug, kept_forms=kept_forms),))
     return [merged] + [group for group in groups if group not in bug_groups]
 

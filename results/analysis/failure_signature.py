@@ -296,7 +296,11 @@ class FailureGroup:
     @property
     def key(self) -> tuple[str, ...]:
         """Identifies a bug. A search may have told apart two with the same signature, by the forms that they kept."""
-        return *self.primary.group_key, *self.evidence[0].kept_forms
+        return *self.primary.group_key, *self.kept_forms
+
+    @property
+    def kept_forms(self) -> tuple[str, ...]:
+        return self.evidence[0].kept_forms
 
     @property
     def symptoms(self) -> tuple[Failure, ...]:

@@ -21,6 +21,7 @@ Runs differ in what they know, so two details *agree* if they are equal or one i
 from __future__ import annotations
 
 import re
+from collections.abc import Collection
 from enum import Enum, IntEnum, auto
 from operator import attrgetter
 from typing import Final, TypeAlias
@@ -64,7 +65,7 @@ def compare(known: Record, seen: Record, repeats: Repeats = Repeats.NOTHING) -> 
     if is_same(known, seen, repeats):
         return Likeness.SAME
     if isinstance(known, FailureGroup) and isinstance(seen, FailureGroup):
-        may_be = _share_a_symptom(known, seen)
+        may_be = _share_a_symptom(known, seen) and forms_overlap(known.kept_forms, seen.kept_forms)
     else:
         may_be = _may_show_as(_observed(known), _observed(seen))
     return Likeness.MAYBE if may_be else Likeness.DIFFERENT
@@ -92,6 +93,11 @@ def has_symptom(group: FailureGroup, symptom: Failure) -> bool:
         return True
     # Whether a stale read counts as a loss depends on timing.
     return any(_has_same_name(replace(symptom, lost=False), replace(each, lost=False)) for each in candidates)
+
+
+def forms_overlap(one: Collection[str], other: Collection[str]) -> bool:
+    """Returns False if two schedules use forms, and none in common. The forms that one keeps vary between searches."""
+    return not one or not other or not set(one).isdisjoint(other)
 
 
 def is_obscured_by(known: ObservedFailure, seen: ObservedFailure) -> bool:

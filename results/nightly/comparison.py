@@ -29,6 +29,7 @@ from raftstorm.checkers.verdict import Verdict
 from raftstorm.results.analysis.expected_patterns import narrowest_pattern
 from raftstorm.results.analysis.failure_signature import Failure, FailureGroup, ObservedFailure, Severity, severity
 from raftstorm.results.analysis.likeness import (
+    forms_overlap,
     has_symptom,
     is_same,
     may_be_same,
@@ -197,6 +198,17 @@ def groups_in(runs: Iterable[JournalEntry]) -> list[FailureGroup]:
     return merge_groups(group for run in runs for group in run.groups)
 
 
+def groups_of_nights(runs: Iterable[JournalEntry]) -> list[FailureGroup]:
+    """Returns the distinct failures of several nights, which may have reduced one bug differently or not at all."""
+    groups = groups_in(runs)
+    distinct: list[FailureGroup] = []
+    for group in sorted(groups, key=lambda group: not group.kept_forms):
+        alike = (other for other in distinct if other.primary.group_key == group.primary.group_key)
+        if not any(may_be_same(other, group) for other in alike):
+            distinct.append(group)
+    return [group for group in groups if group in distinct]
+
+
 def compare_results(current: NightlyResult, earlier: Sequence[NightlyResult], expected: Sequence[str]) -> Comparison:
     """The `earlier` results are in chronological order. `expected` has the patterns of known failures."""
     earlier = _with_other_options(current, earlier)
@@ -275,7 +287,7 @@ def merge_by_first_bad_commit(
         bisection = latest_bisection(group, results)
         cause: Hashable = group  # without a first bad commit, the failure stays alone
         if bisection is not None and bisection.found_first_bad_commit:
-            cause = (bisection.bad, group.primary.system, group.primary.pattern, group in expected)
+            cause = (bisection.bad, group.primary.system, group.primary.pattern, group.kept_forms, group in expected)
         by_cause.setdefault(cause, []).append(group)
     steps = [step for result in results for step in result.bisections]
     return [_merge_under_best_name(same_cause, steps) for same_cause in by_cause.values()]
@@ -294,7 +306,8 @@ def latest_bisection(group: FailureGroup, results: Sequence[NightlyResult]) -> B
 
 def _is_about(step: Bisection, group: FailureGroup) -> bool:
     """Returns whether a bisection concerns a failure."""
-    return is_same(step.failure, group.primary) and step.failure.pattern == group.primary.pattern
+    has_its_name = is_same(step.failure, group.primary) and step.failure.pattern == group.primary.pattern
+    return has_its_name and forms_overlap(step.kept_forms, group.kept_forms)
 
 
 def _merge_under_best_name(groups: Sequence[FailureGroup], steps: Sequence[Bisection]) -> FailureGroup:
@@ -533,7 +546,7 @@ def _open_periods(
     expected: Sequence[str],
 ) -> Iterator[FailurePeriod]:
     """Yields the failures in `nights` that have neither recurred in `current` nor been proved fixed before it."""
-    earlier_groups = groups_in(run for night in nights for run in night)
+    earlier_groups = groups_of_nights(run for night in nights for run in night)
     current_groups = groups_in(current.conclusive)
     for group in merge_by_first_bad_commit(earlier_groups, earlier, expected_groups(earlier_groups, expected)):
         if any(may_be_same(group, current_group) for current_group in current_groups):

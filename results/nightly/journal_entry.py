@@ -320,6 +320,8 @@ class Bisection(msgspec.Struct, frozen=True, kw_only=True):
     files: tuple[str, ...] = ()
     """The first of the `file_count` files that the first bad commit changes."""
     file_count: int = 0
+    kept_forms: tuple[str, ...] = ()
+    """They tell the failure from another with the same signature."""
 
     @property
     def is_finished(self) -> bool:

@@ -20,7 +20,7 @@ from raftstorm.results.analysis.likeness import (
     may_be_same,
 )
 from raftstorm.results.nightly import text_summary
-from raftstorm.results.nightly.comparison import Comparison, CurrentFailure, groups_in
+from raftstorm.results.nightly.comparison import Comparison, CurrentFailure, groups_in, groups_of_nights
 from raftstorm.results.nightly.journal_entry import JournalEntry, format_counts, is_checked, is_conclusive
 from raftstorm.results.nightly.reader import NO_WORKLOAD, NightlyResult
 from raftstorm.results.nightly.reproductions import Reproduction
@@ -53,7 +53,8 @@ def render_junit(result: NightlyResult, earlier: Sequence[NightlyResult], compar
     for cell, runs in (result.by_cell() or {"nightly": []}).items():
         current = [failure for failure in comparison.failures if cell in failure.cells]
         _add_runs_case(suite, cell, runs, [each.group.title for each in current if not each.expected])
-        _add_failure_cases(suite, cell, runs, current, groups_in(run for run in past if run.cell == cell), untested)
+        past_failures = groups_of_nights(run for run in past if run.cell == cell)
+        _add_failure_cases(suite, cell, runs, current, past_failures, untested)
         _add_scenario_cases(suite, cell, runs, current)
     for reproduction in result.reproductions():
         _add_reproduction_case(suite, reproduction)

@@ -197,7 +197,9 @@ def render_issues(result: NightlyResult, earlier: Sequence[NightlyResult], compa
         first = next((earlier_group for earlier_group in earlier_groups if is_same(earlier_group, group)), group)
         name = f"raftstorm-{sha256(repr(first.primary.group_key).encode()).hexdigest()[:10]}"
         title = " ".join(text_summary.title(group.primary, comparison).split())
-        files.setdefault(f"{ISSUES}/{state}/{name}.md", [f"# {title} [{name}]"]).extend(blocks)
+        is_open = f"{ISSUES}/open/{name}.md" in files  # two bugs with one signature share an issue until both are gone
+        folder = "open" if is_open else state
+        files.setdefault(f"{ISSUES}/{folder}/{name}.md", [f"# {title} [{name}]"]).extend(blocks)
     return {path: encode(blocks) for path, blocks in files.items()}
 
 
