@@ -490,7 +490,10 @@ def escape(text: str) -> str:
     parts = []
     for has_markup, words in groupby(text.split(), key=lambda word: bool(_MARKUP.search(word))):
         part = " ".join(words)
-        parts.append(code_span(part) if has_markup else part)
+        if has_markup:
+            code = part.rstrip(",;.:")  # punctuation belongs to the sentence
+            part = code_span(code) + part.removeprefix(code)
+        parts.append(part)
     return " ".join(parts)
 
 

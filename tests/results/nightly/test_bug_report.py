@@ -212,3 +212,7 @@ def test_the_steps_have_the_cold_data_and_maintenance_that_was_still_running(rep
     text = report(loads=[reindex], cold_data={"first": [{"part": "the table t", "expected": 5000}]})
     assert re.search(r"2\. Load cold data.* 5,000 entries", text)
     assert re.search(r"\d\. At 5\.5 s, .*reindex", text)
+
+
+def test_punctuation_stays_outside_a_code_span():
+    assert escape("read as [], then as [7]: T2") == "read as `[]`, then as `[7]`: T2"

@@ -62,7 +62,7 @@ def test_assertions_that_held_in_no_run(nights: tuple[Path, Path]) -> None:
     change(folder, 1, assertions={'sometimes "once"': True, 'sometimes "<never>"': False})
     change(folder, 2, assertions={'sometimes "once"': False})
     assert 'Coverage: 1 of 2 assertions never held: sometimes "<never>".' in write_outputs(folder, [], [])
-    assert 'never held: sometimes `"<never>".`' in (folder / "summary.md").read_text()
+    assert 'never held: sometimes `"<never>"`.' in (folder / "summary.md").read_text()
     assert "&lt;never&gt;" in (folder / "index.html").read_text()
     assert list(json.loads((folder / "night.json").read_text())["assertions"].values()) == [True, False]
 
