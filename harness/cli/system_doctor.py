@@ -52,7 +52,8 @@ def check_system(options: Mapping[str, Any], *, as_json: bool) -> bool:
 
     table = format_topology(plan.topology, plan.backend.other_services())
     echo(table + "\n", err=as_json)
-    echo(f"Starting {', '.join(plan.node_names)}; missing images are built first.", err=True)
+    images = "; missing images are built first" if isinstance(plan.backend, ComposeBackend) else ""
+    echo(f"Starting {', '.join(plan.node_names)}{images}.", err=True)
     with TemporaryDirectory() as directory, capture_client_log(Path(directory)):
         try:
             deployment = asyncio.run(main())
