@@ -8,7 +8,6 @@ from collections.abc import Sequence
 from contextlib import AsyncExitStack, closing, nullcontext, suppress
 from secrets import token_hex
 from subprocess import DEVNULL, PIPE
-from types import SimpleNamespace
 from typing import Any, Final, NamedTuple
 
 import msgspec
@@ -34,7 +33,7 @@ from raftstorm.harness.plugins import generator as gen
 from raftstorm.harness.plugins.client import keys_of
 from raftstorm.harness.plugins.forms import FormChooser, select_forms
 from raftstorm.harness.plugins.system import Definite, Indefinite, traits
-from raftstorm.harness.progress import REFRESH_S
+from raftstorm.harness.progress import REFRESH_S, Progress, quiet_display
 from raftstorm.harness.run.real.client_paths import client_paths
 from raftstorm.harness.run.real.deploy import Deployment, deploy_cluster
 from raftstorm.harness.run.real.exit_watcher import ExitWatcher
@@ -115,7 +114,7 @@ class _Cluster:
 
     async def start(self, stack: AsyncExitStack) -> None:
         stack.callback(asyncio.create_task(self._show_progress()).cancel)
-        display: Any = SimpleNamespace(echo=lambda _: None, refresh=lambda: None)  # runs show the same notices
+        display = quiet_display(Progress())  # runs show the same notices
         deployment = Deployment(self._plan, f"requests-{token_hex(4)}", display, lambda _: nullcontext())
         system: Any = self._plan.system
         cluster = await stack.enter_async_context(deploy_cluster(deployment, system))
