@@ -224,12 +224,11 @@ def test_a_failure_that_a_search_found_on_workers_replays(cluster: Cluster, node
     assert command("explore", *options, "--runs=3", "--name=s", "--workers", cluster.address) == 1
     output = capsys.readouterr().out
     assert "3 runs (3 invalid" in output
-    line = next(line for line in output.splitlines() if "raftstorm replay " in line)  # each class of trigger has one
-    [_, _, found, *named] = shlex.split(line)
-    assert command("replay", found, *named) == 1
+    line = next(line for line in output.splitlines() if "raftstorm run " in line)  # each class of trigger has one
+    assert command(*shlex.split(line.partition("raftstorm ")[2])) == 1
     [with_faults] = Path("results/explore/s/runs").glob("trial-2-*")
     assert "end_when" in (with_faults / "schedule.toml").read_text()
-    assert command("replay", str(with_faults), *named) == 1
+    assert command("replay", str(with_faults), "--compose=compose.yml", "--system=system.py") == 1
 
 
 @needs_dask
