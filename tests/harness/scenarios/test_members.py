@@ -40,7 +40,11 @@ def test_a_scenario_exposes_its_mistake(scenario):
 @pytest.mark.heavy
 @pytest.mark.parametrize("case", slow_after(3, [(name, way) for name in MEMBER_CLAIMS for way in WAYS]), ids=str)
 def test_each_way_to_change_members_passes(case):
-    played = play(case[0], 1, "none", (5, [case[1], "rejoins-empty", "exits-on-removal", "first-entry"], []))
+    scenario, way = case
+    variations = [way, "rejoins-empty", "exits-on-removal", "first-entry"]
+    if scenario == "removed-node-confirms-read":  # otherwise the removed nodes depose the leader before the read
+        variations.append("pre-vote")
+    played = play(scenario, 1, "none", (5, variations, []))
     assert played.outcome is (Ending.NOT_REACHED if case in NOT_REACHED else Ending.PASSED), played.text
 
 
