@@ -16,6 +16,8 @@ from raftstorm.harness.backends.compose.project import Project
 from raftstorm.harness.backends.compose.service_definition import Service
 from raftstorm.harness.backends.compose.software import settings
 from raftstorm.harness.errors import CannotRun, warning
+from raftstorm.harness.on_nodes import failing_resolver
+from raftstorm.harness.on_nodes.archive import script
 from raftstorm.harness.plugins.node.layout import IMAGE
 from raftstorm.results.storage.masking import mask
 
@@ -54,6 +56,17 @@ $(ip -6 route | awk '$1 != "default" && !/ via / {print "-A outbound -d " $1 " -
 COMMIT
 END
 fi"""
+# Sends the lookups that would leave the run to failing_resolver.py, which is the script's first argument.
+# Without NAT in the kernel, they are rejected like anything else.
+_FAIL_LOOKUPS: Final = f"""
+port=$(python3 -IS -c "$1")
+iptables-restore --noflush <<END || true
+*nat
+:lookups -
+-A OUTPUT -p udp --dport 53 ! -d 127.0.0.0/8 -j lookups
+-A lookups -p udp ! -d $subnet -j DNAT --to-destination {failing_resolver.ADDRESS}:$port
+COMMIT
+END"""
 # Writes each rejected destination to _LOG once, if the kernel has NFLOG. It logs DNS lookups too: the engine's
 # resolver usually forwards from this namespace, so an outside name never becomes an address.
 # From each line of tcpdump, awk takes the name in a DNS query, which "? " marks, or else the destination address.
@@ -107,7 +120,8 @@ def describe_blocked(project: Project, destinations: Mapping[str, list[str]]) ->
 
 async def block(holder: ServiceContainer) -> None:
     """Rejects the connections that leave the run's network from a holder. Raises CannotRun."""
-    result = await holder.execute(["sh", "-c", _REJECT + _LOG_REJECTED], timeout_s=_TIMEOUT_S)
+    command = ["sh", "-c", _REJECT + _FAIL_LOOKUPS + _LOG_REJECTED, "sh", script(failing_resolver)]
+    result = await holder.execute(command, timeout_s=_TIMEOUT_S)
     if result.exit_code != 0:
         reason = " ".join(result.stderr.split()).rstrip(".")
         raise CannotRun(

@@ -184,7 +184,7 @@ def write(stack, directory, image, name, listener):
     config = yaml.safe_load(stack.text.replace("LISTENER", "{} {}".format(*listener)))
     config["networks"] = {"default": {}, **config.get("networks", {})}
     for service in config["services"].values():
-        service["dns"] = ["127.0.0.1"]  # no lookup leaves the container
+        service.setdefault("dns", ["127.0.0.1"])  # no lookup leaves the container
         service |= {"image": image, "command": ["sh", "-c", (FUNCTIONS + service.pop("script")).replace("$", "$$")]}
     for section in ("services", "networks", "volumes"):
         for resource in config.get(section, {}).values():
@@ -286,10 +286,14 @@ def test_blocked_connections_are_reported_with_their_destination(tmp_path, name,
         f"""
 services:
   web: {{script: 'see node $(reach LISTENER); {SERVE}'}}
-  mailer: {{script: 'timeout 1 getent hosts mail.example.invalid; getent hosts web; see supporting $(reach LISTENER)'}}
+  mailer:
+    dns: [{listener[0]}]
+    script: >-
+      timeout 8 getent hosts mail.example.invalid; see lookup $?;
+      getent hosts web; see supporting $(reach LISTENER)
 networks: {{default: {{internal: {internal}}}}}
 """,
-        sees={"node": "no", "supporting": "no"},
+        sees={"node": "no", "supporting": "no", "lookup": "2"},  # the lookup has failed, and not hung
     )
     write(stack, tmp_path, node_image, name, listener)
     notices = []
