@@ -336,7 +336,10 @@ def reported_fields(groups: Mapping[str, Polls]) -> set[str]:
 
 
 def missing_fields(rule: str, reported: Collection[str]) -> list[str]:
-    return [name for name in ("term", *{**RULES, **SCENARIO_RULES, **MEMBER_RULES}[rule].needs) if name not in reported]
+    needs = ["term", *{**RULES, **SCENARIO_RULES, **MEMBER_RULES}[rule].needs]
+    if LOG in needs and not any(name in reported for name in ("last_index", "commit", "applied")):
+        needs.append("last_index")  # the log is read only up to an index that the node has reported
+    return [name for name in needs if name not in reported]
 
 
 def _describe_loss(loss: Downtime) -> str:

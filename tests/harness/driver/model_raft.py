@@ -52,6 +52,7 @@ class ModelRaft:
         self.isolated, self.fault = None, None
         self.lines, self.events, self.broken = [], [], set()
         self._leaders, self._votes, self._committed, self._entries, self._states = {}, {}, {}, {}, {}
+        self._commit_terms = {}
         self.monitor = Monitor(
             self.world, self, NODES, lambda line: self.lines.append(json.loads(line)), wall_base_ns=0
         )
@@ -187,13 +188,13 @@ class ModelRaft:
                 agree("one-vote-a-term", self._votes, (each.name, each.term), each.vote)
             agree("same-log-same-state", self._states, each.applied, each.state[:])
             for index, entry in enumerate(each.log[: each.commit]):
-                if self._committed.setdefault(index, (entry, each.term))[0] != entry:
-                    self.broken.add("committed-for-good")
+                agree("committed-for-good", self._committed, index, entry)
+                self._commit_terms.setdefault((index, entry), each.term)  # a deposed leader may commit a second one
             if each.log:
                 agree("logs-match", self._entries, (each.last_index, each.last_term), each.log[:])
             if each.role == "leader":
                 agree("one-leader-a-term", self._leaders, each.term, each.name)
-                earlier = ((index, entry) for index, (entry, term) in self._committed.items() if term < each.term)
+                earlier = (commit for commit, term in self._commit_terms.items() if term < each.term)
                 if any(each.log[index : index + 1] != [entry] for index, entry in earlier):
                     self.broken.add("leaders-are-complete")
 

@@ -250,7 +250,8 @@ def test_a_correct_cluster_violates_nothing_whichever_fields_it_leaves_out(subse
         model.order = [name for name in model.order if name not in left_out]
         result = model.run(10)
         assert not result.anomalies, left_out
-        assert {*result.details["missing"]} <= left_out
+        has_no_index = {"last_index", "commit", "applied"} <= left_out  # then its log cannot be read either
+        assert {*result.details["missing"]} <= left_out | ({"log_entries()"} if has_no_index else set())
 
 
 def test_the_result_says_what_would_add_more():
