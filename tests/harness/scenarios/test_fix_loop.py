@@ -37,7 +37,7 @@ def answer(reproducer, *settings):
 
 @pytest.mark.parametrize("mistake", ["commit-old-terms", *(pytest.param(x, marks=pytest.mark.slow) for x in SLOW)])
 def test_a_search_writes_a_reproducer_that_only_the_fix_passes(mistake):
-    search = json.loads(command_output("explore", *CLUSTER, f"--param=mistake={mistake}", "--json")[1])
+    search = json.loads(command_output("explore", *CLUSTER, f"--param=mistake={mistake}", "--seed=1", "--json")[1])
     assert "violated" in outcomes(search).values()
     assert search["bugs"]
     for bug in search["bugs"]:
