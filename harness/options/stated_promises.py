@@ -18,7 +18,8 @@ from raftstorm.checkers.promises import (
     is_promised,
     own_promise,
 )
-from raftstorm.checkers.raft.polled_invariants import EVEN_COMMITS, PROGRESS_RULES, RULES, SCENARIO_RULES
+from raftstorm.checkers.raft.catalog import INVARIANTS
+from raftstorm.checkers.raft.polled_invariants import EVEN_COMMITS
 from raftstorm.checkers.servers import assertions
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput
@@ -98,7 +99,7 @@ def _expand(entry: str, plan: Plan) -> Iterator[str]:
         *CATALOGUE,
         COLD_DATA,
         *map(own_promise, [*plugins.names("workload"), *own, *plugins.names("checker"), assertions.NAME]),
-        *((*RULES, *SCENARIO_RULES, *PROGRESS_RULES, EVEN_COMMITS) if traits(plan.system).implements_raft else ()),
+        *((*INVARIANTS, EVEN_COMMITS) if traits(plan.system).implements_raft else ()),
     ]
     if name not in names:
         raise plugins.unknown("promise", name, list(dict.fromkeys(names)))

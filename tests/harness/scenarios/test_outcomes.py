@@ -146,6 +146,13 @@ def test_withdrawing_or_expecting_its_rule_settles_a_suspicion(option):
 
 
 @pytest.mark.heavy
+def test_every_rule_that_a_scenario_can_suspect_can_be_withdrawn():
+    rules = {rule for scenario in SCENARIOS.values() for rule in scenario.rules} | {"changes-are-kept"}
+    code, _, err = run("healthy-cluster-commits", f"--not-promised={','.join(sorted(rules))}")
+    assert code != 3, err
+
+
+@pytest.mark.heavy
 def test_a_suspicion_makes_a_night_inconclusive():
     Path("night.toml").write_text(f"""
         [[cell]]
