@@ -33,6 +33,8 @@ class Listing(NamedTuple):
     """The failure of each summary."""
     violated: list[str]
     """The failure of each violated scenario."""
+    suspected: list[str]
+    """The rules that a node seems to have broken."""
 
 
 def draw_pair(seed):
@@ -84,21 +86,25 @@ def listing(mistakes, variations, scenarios="all"):
         _, out, summary = command_output("run", *arguments, "--json")
         runs = [line.split()[-1] for line in summary.splitlines() if line.startswith("✗ INVALID")]
         listed = [_failures(run) for run in runs]
-    violated = [each["text"] for each in json.loads(out)["scenarios"] if each["outcome"] == "violated"]
+    plays = json.loads(out)["scenarios"]
+    violated = [each["text"] for each in plays if each["outcome"] == "violated"]
+    suspected = sorted({each["suspected"] for each in plays if each["outcome"] == "suspected"})
     # A later summary also mentions the violation that its scenario went past.
     new = [next((x for x in own if x["id"] not in _ids(listed[:at])), own[0])["id"] for at, own in enumerate(listed)]
     new += [each for each in _ids(listed) if each not in new]
-    return Listing(new, [text.split('"')[1] if text.startswith('"') else "history" for text in violated])
+    names = [text.split('"')[1] if text.startswith('"') else "history" for text in violated]
+    return Listing(new, names, suspected)
 
 
 def _ids(runs):
     return [*dict.fromkeys(each["id"] for failures in runs for each in failures)]
 
 
-def night(mistakes, variations, expected, scenarios="all"):
-    """Returns the exit code."""
+def night(mistakes, variations, known, scenarios="all"):
+    """Returns the exit code of a night that expects the failures of a listing, and withdraws what it has suspected."""
+    expected = sorted(set(known.summaries))
     patterns = [each.replace(":", ": ").replace("-", " ") if ":" in each else each for each in expected]
-    cell = {"name": "raft", "runs": 1, "scenario": scenarios.split(",")}
+    cell = {"name": "raft", "runs": 1, "scenario": scenarios.split(","), "not-promised": [*known.suspected]}
     for argument in options(3, variations, [], mistakes):
         name, value = argument.removeprefix("--").split("=", 1)
         if name in ("param", "not-promised"):
@@ -114,14 +120,15 @@ def night(mistakes, variations, expected, scenarios="all"):
 def judge(first, second, scenarios="all"):
     variations = variations_for((first, second))
     one, other = ({*listing(each, variations, scenarios).summaries} for each in (first, second))
+    known = listing(first, variations, scenarios)
     both = listing(f"{first}+{second}", variations, scenarios)
     return {
         "each shows alone": bool(one and other),
         "can be told apart": bool(one - other and other - one),
         "lists each": all(own & {*both.summaries} for own in (one - other or one, other - one or other)),
         "lists none twice": len(both.summaries) == len({*both.summaries}),
-        "a night reports the second": night(f"{first}+{second}", variations, sorted(one), scenarios) == 1,
-        "a night with only the first passes": night(first, variations, sorted(one), scenarios) == 0,
+        "a night reports the second": night(f"{first}+{second}", variations, known, scenarios) == 1,
+        "a night with only the first passes": night(first, variations, known, scenarios) == 0,
     }
 
 
