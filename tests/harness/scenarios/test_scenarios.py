@@ -77,6 +77,7 @@ NEVER_PASS = {
     "late-response-to-read": "stepped down before",
     "follower-commit-bound": "never backed up so far",
     "short-stale-log-gets-snapshot": "needs delete()",
+    "stale-log-follows-snapshot": "is known to cover entry",
     "snapshot-sender-is-lost": "a snapshot took only",
     "node-is-added-while-down": "did not make",
     **{name: "needs real nodes" for name, each in SCENARIOS.items() if "real nodes" in each.needs},

@@ -69,7 +69,7 @@ def test_state_comparison_finds_what_clients_miss() -> None:
     assert usual.pop("member-states") is Verdict.VALID
     assert set(usual.values()) == {Verdict.VALID}
     [found] = run_trial(Trial(experiment(**QUIET, bug="expiry-by-clock"))).findings
-    assert (found.checker, found.rule) == ("member-states", "same-log-same-state")
+    assert (found.failure.checker, found.failure.rule) == ("member-states", "same-log-same-state")
 
 
 @pytest.mark.heavy
