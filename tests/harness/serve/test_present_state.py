@@ -41,6 +41,7 @@ def test_the_list_catches_up_by_itself(page: Page, tmp_path: Path, monkeypatch: 
         may_read.set()
         expect(page.locator(".runs .name a")).to_have_text(["first"])
         expect(page.locator("#catching-up")).to_be_empty()
+        page.wait_for_load_state()  # the page has reloaded, and its filter needs a script
         page.fill("[name=text]", "seed 502")
         write(tmp_path, "second", 2, [])
         expect(page.locator(".runs .name a")).to_have_text(["second"])
