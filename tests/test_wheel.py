@@ -143,7 +143,8 @@ def test_output_directories_are_ignored_and_not_packaged() -> None:
     roots = {str(root) for root in (DEFAULT_ROOT, search_store.ROOT, STORES, nightly_store.ROOT)}
     build = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["hatch"]["build"]
     assert {path.removeprefix("/") for path in build["exclude"] if path.startswith("/results/")} == roots
-    assert {line.rstrip("/") for line in (ROOT / ".gitignore").read_text().split() if "results" in line} == roots
+    ignored = (ROOT / ".gitignore").read_text().split()
+    assert {line.rstrip("/") for line in ignored if line.startswith("results")} == roots
 
 
 @pytest.fixture
