@@ -295,7 +295,7 @@ class FailureGroup:
 
     @property
     def key(self) -> tuple[str, ...]:
-        """Identifies a bug. A search may have told apart two with the same signature, by the forms that they kept."""
+        """Identifies a bug. Two bugs with the same signature differ if their schedules use different client forms."""
         return *self.primary.group_key, *self.kept_forms
 
     @property

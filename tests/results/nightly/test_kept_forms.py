@@ -1,4 +1,4 @@
-"""Two bugs with one signature, which a search has told apart by the forms that their schedules use, across nights."""
+"""Nights track two bugs with the same signature separately if their schedules use different client forms."""
 
 from random import Random
 
