@@ -22,7 +22,6 @@ from raftstorm.harness.search.search_store import SearchStore
 from raftstorm.harness.trials.trial import TrialOutcome
 from raftstorm.results.analysis.failure_signature import FailureGroup
 from raftstorm.results.analysis.same_failure import flatten_groups
-from raftstorm.results.analysis.triggers import narrowest
 from raftstorm.results.nightly.journal_entry import JournalEntry, SearchFinding, ShortSchedule
 
 FURTHER_RUNS: Final = "further-runs"
@@ -71,7 +70,7 @@ def _runs_of_expected_failures(store: SearchStore, outcomes: Sequence[TrialOutco
     kept = []
     covered: set[tuple[str, str]] = set()
     for outcome in outcomes:
-        shown = {(each.failure.pattern, narrowest(each.after)) for each in outcome.expected if each.after}
+        shown = outcome.expected_circumstances
         has_new_pair = not shown.issubset(covered)
         if has_new_pair and store.kept_run(store.run_name(outcome)):
             kept.append(KeptRun(store.run_path(outcome)))

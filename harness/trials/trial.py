@@ -36,6 +36,7 @@ from raftstorm.harness.trials.reach import Reach
 from raftstorm.results.analysis.failure_signature import FailureGroup, ObservedFailure
 from raftstorm.results.analysis.fix_evidence import Witness
 from raftstorm.results.analysis.same_failure import failure_groups, flatten_groups, restore_groups
+from raftstorm.results.analysis.triggers import narrowest
 from raftstorm.results.storage.journal_lines import LineFormat
 from raftstorm.results.storage.migration import searches
 from raftstorm.results.storage.run_info import RunInfo
@@ -150,6 +151,11 @@ class TrialOutcome(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def groups(self) -> list[FailureGroup]:
         return restore_groups(self.findings)
+
+    @property
+    def expected_circumstances(self) -> set[tuple[str, str]]:
+        """Each `--expected` pattern that has covered a failure on real nodes, with what that failure came after."""
+        return {(each.failure.pattern, narrowest(each.after)) for each in self.expected if each.after}
 
 
 OUTCOME_LINES: Final = LineFormat[TrialOutcome](TrialOutcome, searches.OUTCOME_STEPS)

@@ -30,7 +30,6 @@ from raftstorm.harness.trials.reach import measure_early
 from raftstorm.harness.trials.real_trial import RealTrial, TrialResult, is_unremarkable
 from raftstorm.harness.trials.real_trials import RealTrials
 from raftstorm.harness.trials.trial import TrialOutcome
-from raftstorm.results.analysis.triggers import narrowest
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.store import RunFolder
 
@@ -163,7 +162,7 @@ class SearchTrials(RealTrials):
 
     def _discard_unless_needed(self, outcome: TrialOutcome) -> None:
         """Removes a run's directory, unless it needs a closer look or is the first example of an expected failure."""
-        examples = {(each.failure.pattern, narrowest(each.after)) for each in outcome.expected if each.after}
+        examples = outcome.expected_circumstances
         path = self._store.run_path(outcome)
         if examples - self._kept_expected:
             self._kept_expected |= examples
