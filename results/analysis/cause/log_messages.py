@@ -274,7 +274,10 @@ def recent_election(time: int, evidence: Evidence) -> Claim | None:
     """Returns the last election shortly before a time. Without terms, only a log shows a re-election."""
     for each in reversed(evidence.leaderships):
         if each.begin <= time + 2 * NEAR_NS and each.end >= time - NEAR_NS:
-            if logged := _logged_election(each.node, time - NEAR_NS, time, evidence):
+            # A term has one election, before the first poll that shows it. MongoDB, for example, logs its
+            # "transition to primary" only after it has caught up, which can take seconds.
+            latest_ns = min(time, each.begin) if each.term else time
+            if logged := _logged_election(each.node, time - NEAR_NS, latest_ns, evidence):
                 return logged
             if each in evidence.group.elections and time - NEAR_NS <= each.begin <= time:
                 return election_of(each, evidence)

@@ -10,7 +10,7 @@ import pytest
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.servers.stack_traces import last_crash
 from raftstorm.results.analysis.cause.analysis import causes
-from raftstorm.results.analysis.cause.log_messages import lines_naming, log_message, logs_of
+from raftstorm.results.analysis.cause.log_messages import election_of, lines_naming, log_message, logs_of, recent_election
 from raftstorm.results.analysis.cause.verdict_json import with_causes
 from raftstorm.results.storage.run_info import decode_run
 from raftstorm.results.storage.stored_verdict import StoredAnomaly, decode_verdict
@@ -89,6 +89,22 @@ def test_an_election_takes_its_time_from_the_log_where_polls_lag() -> None:
     )
     again = replace(evidence, statuses=[{"time": time * 10**6, "node": "n1", "role": "leader"} for time in (500, 2300)])
     assert "n1 became leader 20 ms before" in cause_text(again), "without terms, the polls show no election"
+
+
+def test_a_term_has_one_election_however_often_the_log_mentions_it() -> None:
+    evidence = story([done(1900, 2000, "read", 5, index=3), fault("pause", 500, 3000, targets=["n2"])])
+    seen = [(300, "n2", "leader", 1), (900, "n1", "follower", 1), (1100, "n1", "leader", 2), (2300, "n1", "leader", 2)]
+    polls = [{"time": time * 10**6, "node": node, "role": role, "term": term} for time, node, role, term in seen]
+    log = (
+        "2023-11-14 22:13:21.000 [INFO] Entering primary catch-up mode\n"
+        "2023-11-14 22:13:21.980 [INFO] Transition to primary complete"
+    )
+    info = decode_run({**evidence.info.content, "wall_base_ns": BASE_NS})
+    evidence = replace(evidence, info=info, logs={"n1": log}, statuses=polls)
+
+    election = recent_election(2000 * 10**6, evidence)
+    assert election.log_line == 1
+    assert election == election_of(evidence.leaderships[-1], evidence)
 
 
 def test_the_only_known_group_need_not_hold_the_key() -> None:
