@@ -1,4 +1,4 @@
-"""The table of a cluster's services that `init` and `doctor` print."""
+"""The table of a cluster's nodes and other services that `init` and `doctor` print."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ GUESS_ADVICE: Final = "Guesses are checked when the stack starts. To settle one,
 
 def format_topology(topology: Topology, others: Mapping[str, str], advice: str = GUESS_ADVICE) -> str:
     """Lists the nodes, followed by `others`, the result of `Backend.other_services`."""
-    rows = [("service", "role", "client port", "faults"), *map(_row, topology)]
+    rows = [("name", "role", "client port", "faults"), *map(_row, topology)]
     rows += [(name, "-", "-", f"no: {reason}") for name, reason in others.items()]
     widths = [max(len(row[column]) for row in rows) for column in range(4)]
     lines = [plain("  ".join(map(str.ljust, row, widths)).rstrip(), 1000) for row in rows]

@@ -391,7 +391,8 @@ async def check_failover(world: World, view: ClusterView, capabilities: Capabili
         while not _has_successor(monitor, view, followers):
             if world.now() >= deadline_ns:
                 found = f"no other node led within {FAILOVER_TIMEOUT_S:g} s after {leader} was {action}"
-                return Check(FAILOVER, None, f"{found}. That is a bug, unless the leader is meant to be fixed")
+                found += ". That is a bug, unless the leader is meant to be fixed"
+                return Check(FAILOVER, None, found, is_warning=True)
             monitor.poll_faster(1.0)
             await world.sleep(FAST_INTERVAL_S)
         seconds = (world.now() - began_ns) / 1e9

@@ -70,3 +70,14 @@ def test_a_wrong_result_has_a_remedy(result, hint):
     write_fake(f"def read(self, key):\n    memory = self.machine().memory\n    return {result}\nStore.read = read")
     code, out = doctor()
     assert (code, hint in out) == (3, True), out
+
+
+FIXED_LEADER = """
+Store.status = lambda self: "leader" if self.node.name == "n1" else "follower"
+"""
+
+
+def test_a_missing_failover_is_a_warning():
+    write_fake(FIXED_LEADER)
+    _, out, _ = command_output("doctor", *SYSTEM, "--nodes=3", "--nemesis=kill")
+    assert "warning failover no other node led within 60 s" in " ".join(out.split())

@@ -116,7 +116,7 @@ def test_topology(services: dict[str, Any], selection: str, declared: tuple[int,
 def test_the_table_marks_guesses_and_explains_other_services() -> None:
     project = load(TIERS | {"grafana": {"image": "grafana"}, "logs": BLOCKED["logs"]}, "-front2 -store2")
     assert format_topology(infer_topology(project, DeclaredPorts()), project.others).splitlines()[:-1] == [
-        "service  role   client port  faults",
+        "name     role   client port  faults",
         "front1   front  70 (guess)   yes",
         "store1   store  -            yes",
         "logs     -      -            no: left out, because 'privileged' is not supported",
