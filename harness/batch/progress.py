@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
+from functools import partial
 from math import inf, isfinite
 
 from rich.console import Group, RenderableType
@@ -55,6 +56,12 @@ def show_progress(
     progress = BatchProgress(phase=phase, now_s=start_stopwatch(used_s), budget_s=inf if budget_s is None else budget_s)
     if within is not None:
         within.progress.begin(phase)
+        progress.on_refresh = partial(_pass_on_delays, progress, within.progress)
     with quiet_display(progress) if within else display(progress) as output, interruptible(output.echo) as interrupted:
         progress.refresh, progress.echo, progress.interrupted = output.refresh, output.echo, interrupted
         yield progress
+
+
+def _pass_on_delays(batch: Progress, task: Progress) -> None:
+    task.is_building = batch.is_building
+    task.long_waits_s = batch.long_waits_s

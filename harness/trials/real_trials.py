@@ -53,6 +53,7 @@ class RealTrials:
         """Runs the trials and yields each outcome as it arrives. Meanwhile, it calls `tick` regularly."""
 
         def poll() -> None:
+            self._note_delays()
             self._poll()
             tick()
 
@@ -78,6 +79,13 @@ class RealTrials:
             schedule = str(path / SCHEDULE)
         paths = {"results": str(path.parent), "name": path.name, "schedule": schedule}
         return replace(trial, experiment=msgspec.structs.replace(trial.experiment, **paths))
+
+    def _note_delays(self) -> None:
+        """In a night, this batch is itself a task of a pool, which must not take it to hang while its runs wait."""
+        statuses = [job.status for job in self.pool.jobs]
+        self._progress.is_building = any(status.is_building for status in statuses)
+        for status in statuses:
+            self._progress.long_waits_s = max(self._progress.long_waits_s, status.long_waits_s)
 
     def _poll(self) -> None:
         """Is called regularly while runs are going."""

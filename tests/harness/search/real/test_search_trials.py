@@ -6,9 +6,10 @@ from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.batch import executors, machine_load
 from raftstorm.harness.batch.machine_load import ClusterLimit
 from raftstorm.harness.batch.mailbox import Order, TaskStatus
-from raftstorm.harness.batch.progress import BatchProgress
+from raftstorm.harness.batch.progress import BatchProgress, show_progress
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.options.experiment import Experiment
+from raftstorm.harness.progress import Progress, quiet_display
 from raftstorm.harness.schedules import Script, ScriptedFault
 from raftstorm.harness.search.real import search_trials
 from raftstorm.harness.search.real.search_trials import SearchTrials
@@ -160,3 +161,22 @@ def test_building_images_counts_neither_against_the_limit_nor_as_the_overhead_of
     out_of_time = follow(workers, [(500, TaskStatus(is_building=True)), (520, TaskStatus("main")), (530, None)])
     [(_, outcome)] = workers.run(trial(0))
     assert (workers.progress.time_left_s(), outcome.wall_s, out_of_time) == (70, 30, [])
+
+
+def test_a_search_within_a_night_tells_the_night_what_its_runs_wait_for(tmp_path):
+    workers = Workers(tmp_path)
+    follow(workers, [(1, TaskStatus(is_building=True)), (2, TaskStatus("main", long_waits_s=600)), (3, None)])
+    task_of_night = Progress()
+    reported = []
+
+    with show_progress("exploring", within=quiet_display(task_of_night)) as progress:
+
+        def tick():
+            progress.refresh()
+            reported.append((task_of_night.is_building, task_of_night.long_waits_s))
+            workers.tick()
+
+        with SearchTrials(workers.store, progress, workers, ClusterLimit(1)) as trials:
+            list(trials.run([trial(0)], tick))
+
+    assert reported == [(False, 0), (True, 0), (False, 600)]
