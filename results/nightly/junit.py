@@ -128,14 +128,16 @@ def _add_failure_cases(
     untested: Sequence[Failure],
 ) -> None:
     # The clearest symptom of a bug varies between runs, so a test keeps the name of its first occurrence in the cell.
-    names = {group.primary.group_key: _test_name(group) for group in [*groups_in(runs), *past]}
+    groups = [*groups_in(runs), *past]
+    names = {group.primary.group_key: _test_name(group) for group in groups}
     for failure in current:
-        case = _add_case(suite, cell, names.get(failure.failure.group_key) or _test_name(failure.group))
+        name = names.get(failure.failure.group_key) or _test_name(failure.group)
+        case = _add_case(suite, cell, name + _distinction(failure.group, groups))
         with text_summary.explaining(failure, partial(_add_error, case)):
             _describe_failure(case, failure, runs)
     for group in past:
         if not any(may_be_same(group, failure.group) for failure in current):
-            case = _add_case(suite, cell, _test_name(group))
+            case = _add_case(suite, cell, _test_name(group) + _distinction(group, groups))
             if any(is_same(group.primary, seen) for seen in untested):
                 SubElement(case, "skipped", message="no longer tested: the options of its cell have changed")
             elif not is_conclusive(sum(run.could_show(group) for run in runs), len(runs)):
@@ -146,6 +148,14 @@ def _test_name(group: FailureGroup) -> str:
     primary = group.primary
     text = split_pattern(primary.pattern)[1]
     return ": ".join(filter(None, (primary.workload, primary.checker, primary.rule or primary.kind, text)))
+
+
+def _distinction(group: FailureGroup, groups: Sequence[FailureGroup]) -> str:
+    """Returns a bug's client forms if another bug has its signature. CI systems merge tests that have one name."""
+    namesakes = [other for other in groups if other.primary.group_key == group.primary.group_key]
+    if all(may_be_same(group, other) for other in namesakes):
+        return ""
+    return f" (with {', '.join(group.kept_forms)})"
 
 
 def _describe_failure(case: Element, failure: CurrentFailure, runs: Sequence[JournalEntry]) -> None:

@@ -1,6 +1,7 @@
 """Nights track two bugs with the same signature separately if their schedules use different client forms."""
 
 from random import Random
+from xml.etree.ElementTree import fromstring
 
 import pytest
 from msgspec.structs import replace
@@ -9,6 +10,7 @@ from raftstorm.results.analysis.failure_signature import FailureGroup, ObservedF
 from raftstorm.results.analysis.same_failure import flatten_groups
 from raftstorm.results.nightly.comparison import compare_results
 from raftstorm.results.nightly.journal_entry import Bisection, Revision
+from raftstorm.results.nightly.junit import render_junit
 from raftstorm.results.nightly.outputs import render_issues
 from raftstorm.results.nightly.reader import NightlyResult
 from tests.results.nightly.fake_results import STALE, commit, valid_entry, with_failures
@@ -52,6 +54,21 @@ def test_their_issue_stays_open_until_both_are_gone(tmp_path):
     for last_night, state in (("xadd", "open"), ("", "gone")):
         files = render_issues(*compare_last(tmp_path, ["scan xadd", last_night]))
         assert [path.split("/")[1] for path in files] == [state]
+
+
+@pytest.mark.parametrize(
+    ("nights", "failing"),
+    [
+        (["scan"], {"": True}),
+        (["scan xadd"], {" (with scan)": True, " (with xadd)": True}),
+        (["scan xadd", "xadd"], {" (with scan)": False, " (with xadd)": True}),
+    ],
+)
+def test_each_bug_is_a_junit_test_of_its_own(tmp_path, nights, failing):
+    cases = fromstring(render_junit(*compare_last(tmp_path, nights))).iter("testcase")
+    of_bugs = [case for case in cases if FAILURE.kind in case.get("name")]
+    endings = [(case.get("name").partition(FAILURE.kind)[2], case.find("failure") is not None) for case in of_bugs]
+    assert sorted(endings) == sorted(failing.items())
 
 
 def test_the_bisection_of_one_does_not_count_for_the_other(tmp_path):
