@@ -10,7 +10,13 @@ import pytest
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.servers.stack_traces import last_crash
 from raftstorm.results.analysis.cause.analysis import causes
-from raftstorm.results.analysis.cause.log_messages import election_of, lines_naming, log_message, logs_of, recent_election
+from raftstorm.results.analysis.cause.log_messages import (
+    election_of,
+    lines_naming,
+    log_message,
+    logs_of,
+    recent_election,
+)
 from raftstorm.results.analysis.cause.verdict_json import with_causes
 from raftstorm.results.storage.run_info import decode_run
 from raftstorm.results.storage.stored_verdict import StoredAnomaly, decode_verdict
