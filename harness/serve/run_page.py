@@ -19,7 +19,7 @@ from raftstorm.harness.serve.run_store import NotFound, RunStore, is_running, re
 from raftstorm.results.index.entry import read_entry
 from raftstorm.results.storage.comments import add_comment, read_comments
 from raftstorm.results.storage.errors import StoreError
-from raftstorm.results.storage.store import RunFolder
+from raftstorm.results.storage.store import PARTS, RunFolder
 from raftstorm.results.views.compare import compare, load_compared_run
 
 REPORT_POLICY: Final = (
@@ -66,6 +66,8 @@ def _page(request: Request, run: RunFolder, template: str) -> Response:
     parents = [request.path_params[name] for name in ("night", "directory") if name in request.path_params]
     if "search" in request.path_params:
         parents = ["", request.path_params["search"]]
+    if "list" in request.path_params:
+        parents = [run.whole.name, PARTS]
     return render(
         request,
         template,

@@ -72,7 +72,7 @@ class RunStore:
         return _run(parts, name)
 
     def locate(self, location: str) -> RunFolder:
-        """Finds a run by NAME, RESULT/SUBDIRECTORY/NAME in a night, or /SEARCH/NAME. Raises NotFound."""
+        """Finds a run by NAME, LIST/parts/NAME, NIGHT/SUBDIRECTORY/NAME or /SEARCH/NAME. Raises NotFound."""
         nightly, _, rest = location.partition("/")
         if rest.startswith(f"{PARTS}/"):
             return self.part(nightly, rest.removeprefix(f"{PARTS}/"))
@@ -125,7 +125,9 @@ def page_of(location: str) -> str:
     """Returns the path of a run's page, given a location that `RunStore.locate` accepts."""
     if location.startswith("/"):
         return f"searches/{location[1:].replace('/', '/runs/', 1)}"
-    return f"{'nights' if '/' in location else 'runs'}/{location}"
+    _, _, rest = location.partition("/")
+    is_of_night = bool(rest) and not rest.startswith(f"{PARTS}/")
+    return f"{'nights' if is_of_night else 'runs'}/{location}"
 
 
 def is_running(run: RunFolder) -> bool:
@@ -135,6 +137,8 @@ def is_running(run: RunFolder) -> bool:
     files = (run.history_path, run.status_path, run.path / "run.json")
     if (run.path / "verdict.json").exists():
         return False
+    if any(is_running(part) for part in run.parts()):  # a list writes its own files only as it begins and ends
+        return True
     written = 0.0
     for file in files:
         with suppress(OSError):

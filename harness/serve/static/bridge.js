@@ -14,6 +14,13 @@
   }
   addEventListener("hashchange", notify);
   addEventListener("load", notify);
+  // A request from this frame carries no cookie, so the page around it follows the links to other files.
+  addEventListener("click", (event) => {
+    const target = event.target.closest?.("a[href]")?.getAttribute("href") ?? "";
+    if (!/^(parts|nodes|\.\.)\//.test(target)) return;
+    event.preventDefault();
+    parent.postMessage({ follow: target }, "*");
+  });
   addEventListener("message", (event) => {
     if (event.source === parent && typeof event.data?.show === "string") location.replace("#" + event.data.show);
   });

@@ -17,6 +17,16 @@
     pin();
   });
 
+  // The report may come from any machine, so it can lead only to a part of its list, to that list, or to a node's log.
+  const LINKED_REPORT = /^(parts\/\d+\/|\.\.\/\.\.\/)report\.html(#.*)?$/;
+  const LINKED_LOG = /^nodes\/\w[\w.-]*\/[\w-]+\.log$/;
+  addEventListener("message", (event) => {
+    if (event.source !== frame.contentWindow || typeof event.data?.follow !== "string") return;
+    const target = event.data.follow;
+    if (LINKED_REPORT.test(target)) location.assign(target.replace("report.html", ""));
+    else if (LINKED_LOG.test(target)) location.assign(target);
+  });
+
   // Pins a new comment to the report's current view, unless the user has edited the field.
   function pin() {
     const shown = new URLSearchParams(location.hash.slice(1));
