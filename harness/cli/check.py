@@ -281,7 +281,7 @@ def export(
     out: Path | None,
     results: Path,
 ) -> None:
-    """Write a history in the format that Knossos and Elle read. `raftstorm docs checking` describes it."""
+    """Write a history in the format that Knossos and Elle read. `raftstorm docs history-files` describes it."""
     if format_ != EXPORTED:
         raise BadInput(f"Histories cannot be written as {format_!r}, only as {EXPORTED}.")
     source = _read(path, results)

@@ -55,7 +55,7 @@ def fault(function: Function | None = None, /, **options: Any) -> MethodFault | 
     - `target`: one or several of "one" (the default), "minority", "leader", "followers", "majority" and "all".
     - `arguments`: a function that takes a seeded `random.Random` and returns the method's keyword arguments.
     - `timeout`: the seconds allowed for connecting, and for each of the two methods. The default is 10.
-    - `opt_in`: True runs it only if `--nemesis` or a schedule names it.
+    - `opt_in`: True runs it only if `--nemesis` or a schedule names it, or in a search if its effects lose no data.
     """
     if function is not None and not callable(function):
         raise BadInput(f"@fault takes only keyword arguments, such as target={function!r}.")

@@ -49,7 +49,7 @@ class Experiment(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_field
     )] = ("register", "follower-reads")
     nemesis: Annotated[tuple[str, ...], Option(
         COMMON, "Kinds of fault to inject, comma-separated, 'all' or 'none'. KIND@ROLE targets one role.",
-        metavar="NAMES", shown_default="partition, kill, power, pause and clock; all in the simulator",
+        metavar="NAMES", shown_default="partition, kill, power, pause and clock; a random subset in the simulator",
     )] = (USUAL,)
     nemesis_interval: Annotated[float | None, Option(
         FAULTS, "Mean time between two faults of one kind; in a search of real nodes, of any kind.",
@@ -76,7 +76,7 @@ class Experiment(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_field
         shown_default="where possible, unless a schedule, or the crashes of --nemesis, lack power faults",
     )] = None
     read_mode: Annotated[str | None, Option(
-        LOAD, "How clients read: linearizable, lease, sequential or stale.",
+        LOAD, "How clients read: linearizable, lease, sequential, stale or eventual.",
         metavar="MODE", shown_default="depends on the workload", choices=("read mode", READ_MODES),
     )] = None
     check_reads_as: Annotated[str | None, Option(

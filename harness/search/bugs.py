@@ -1,13 +1,14 @@
 """Groups the failures of a search into bugs (`list_bugs`), and chooses which to reduce (`waiting_for_reduction`).
 
-    TrialOutcome      the result of one run                       run 7 is invalid
-    Failure      one symptom: what went wrong                a lost write
-    Occurrence   a failure in one run, and what it followed  run 7 lost a write after the leader's power was cut
-    Key          a symptom, and the *class* of its trigger   a lost write, a power failure
-    Reduction    an attempt to find a short schedule         "power off the leader, 5 times" loses a write too
-    Bug          one or more keys, with their occurrences and reductions
+    TrialOutcome  the result of one run                       run 7 is invalid
+    Failure       one symptom: what went wrong                a lost write
+    Occurrence    a failure in one run, and what it followed  run 7 lost a write after the leader's power was cut
+    Key           a symptom, and the *class* of its trigger   a lost write, a power failure
+    Reduction     an attempt to find a short schedule         "power off the leader, 5 times" loses a write too
+    Bug           one or more keys, with their occurrences and reductions
 
-The classes are: no fault, a network or process fault, a power failure, and a disk fault. There are three rules:
+The classes are: no fault, a maintenance operation, a network or process fault, a power failure, and a disk fault.
+There are three rules:
 
 1. Occurrences with the same key are one bug.
 2. If the schedule for key A also produces key B, of the same class, in at least half of its runs, A and B are one bug.
