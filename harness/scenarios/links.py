@@ -33,6 +33,10 @@ class Links:
         """Call this once TCP has resent everything."""
         self._first_cut_ns, self.usable_ns = None, 0
 
+    def group_around(self, node: str, running: Sequence[str]) -> list[str]:
+        """Returns a node, and the running ones with which it has links in both directions."""
+        return [other for other in running if other == node or {(node, other), (other, node)} <= self.open]
+
     def closed_group(self, running: Sequence[str], size: int) -> list[str]:
         """Returns at least so many nodes that reach each other, and have no link with any other that runs.
 

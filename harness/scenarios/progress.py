@@ -104,10 +104,10 @@ async def require_majority(cluster: Cluster, since_ns: int) -> None:
         await commit_among(cluster, key, majority, since_ns=since_ns)
 
 
-async def commit_among(cluster: Cluster, key: str, majority: Nodes, *, since_ns: int = 0) -> str:
+async def commit_among(cluster: Cluster, key: str, majority: Nodes, *, rule: str = MAJORITY, since_ns: int = 0) -> str:
     """A node may become a voter only a while after it has joined, so one that never campaigned gets more time."""
     try:
-        return await commit_in_time(cluster, key, MAJORITY, majority, since_ns=since_ns)
+        return await commit_in_time(cluster, key, rule, majority, since_ns=since_ns)
     except Stalled as stalled:
         if cluster.attempt.number or all(node in cluster.voters for node in majority):
             raise

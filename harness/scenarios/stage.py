@@ -234,6 +234,8 @@ class Stage:
 
     def say(self, text: str) -> None:
         """Adds a step to the report."""
+        if not isinstance(text, str):  # it would make the stored run unreadable
+            raise TypeError(f"a step must be a text, not {text!r:.60}")
         self._cluster.say(text)
 
     # Nodes, and what they report
@@ -370,11 +372,16 @@ class Stage:
     @_verb
     async def responds(self, node: str, seconds: float) -> bool:
         """Returns True if a node reports a new status within this time."""
-        try:
-            await self._observer.refresh(node, seconds=seconds)
-        except TimedOut:
+        self._check_nodes([node])
+        began_ns = self.now()
+
+        def has_responded() -> bool:
+            if self[node].sent >= began_ns:
+                return True
+            self._observer.hasten(node)
             return False
-        return True
+
+        return bool(await self._observer.within(seconds, has_responded))
 
     @_verb
     async def look(self) -> None:
@@ -448,14 +455,15 @@ class Stage:
         """Returns the partition, unless all links stay open, and its description."""
         groups = [group for group in map(self._check_nodes, given) if group]
         pairs = {(sender, receiver) for sender, receiver in map(self._check_nodes, one_way)}
-        kept = pairs.union(*(permutations(group, 2) for group in groups))
+        within_groups = {link for group in groups for link in permutations(group, 2)}
+        kept = pairs | within_groups
         self._cluster.links.leave_open(kept, self.now())
         cut_links = [link for link in permutations(self.nodes, 2) if link not in kept]
         if not cut_links:
             return None, "connect all nodes"
 
         text = f"connect only {'; '.join(map(names, groups))}" if groups else "disconnect all nodes"
-        directed = [f"{sender} to {receiver}" for sender, receiver in sorted(kept) if (receiver, sender) not in kept]
+        directed = [f"{sender} to {receiver}" for sender, receiver in sorted(pairs - within_groups)]
         if directed:
             text += f", but let messages pass from {join_and(directed)}"
         alone = [[node] for node in self.nodes if all(node not in group for group in groups)]
@@ -656,6 +664,9 @@ class Stage:
             self._after_undo(fault)
 
     def _after_undo(self, fault: Fault) -> None:
+        if fault is self._cluster.cut:
+            self._cluster.cut = None
+            self._cluster.links.open_all(self.now())
         if fault.kind == CLOCK and fault.ending is not None and was_unseen(fault.ending):
             # The jump of a paused node is verified only as it ends.
             raise NotReached("the paused server was not seen to run with the wrong clock")
@@ -902,22 +913,54 @@ class Stage:
 
     @_verb
     async def require_commit(self, *majority: str, rule: str = MAJORITY) -> str:
-        """Like `commit`, but it violates this rule if no write succeeds within the limit that the system promises."""
-        self._check_nodes(majority)
-        if majority:
-            return await progress.commit_among(self._cluster, self.new_key(), majority)
-        return await progress.commit_in_time(self._cluster, self.new_key(), _progress_rule(rule))
+        """Like `commit`, but it violates this rule if no write succeeds within the limit that the system promises.
+
+        A majority of running nodes must be among these, and reach each other but no other running node."""
+        rule = _progress_rule(rule)
+        among = self._check_nodes(majority)
+        if not self._may_have_other_voters:
+            among = self._closed_majority(among)
+        if among:
+            return await progress.commit_among(self._cluster, self.new_key(), among, rule=rule)
+        return await progress.commit_in_time(self._cluster, self.new_key(), rule)
+
+    @property
+    def _may_have_other_voters(self) -> bool:
+        """Only the scenario then knows what a majority is."""
+        changes = self._cluster.member_requests
+        has_removal = any(fault.kind == MEMBERSHIP for fault in self._faults.active)
+        return has_removal or bool(changes and changes.removable)
+
+    def _closed_majority(self, named: list[str]) -> list[str]:
+        """Returns the nodes that must commit. It is empty if none is named, and all are connected."""
+        group = self._cluster.links.closed_group(self.running, self.quorum)
+        if not group or not set(group) <= set(named or self.nodes):
+            who = names(named or self.nodes)
+            raise ValueError(f"no majority among {who} runs, and reaches each other but no other running node")
+        if named:
+            return [node for node in named if node in group]
+        return group if len(group) < len(self.nodes) else []
+
+    def _check_reaches_majority(self, nodes: Nodes) -> None:
+        """No correct server could serve otherwise."""
+        leaders = [node for node in self._check_nodes(nodes) if node in self.running]
+        if self._may_have_other_voters:
+            return
+        if not any(len(self._cluster.links.group_around(node, self.running)) >= self.quorum for node in leaders):
+            raise ValueError(f"expected a running node that reaches a majority, not {list(nodes)}")
 
     @_verb
     async def serve(self, leader: str, rule: str = SERVES) -> None:
         """It violates this rule if a leader that reaches a majority keeps its role, and fails every write."""
-        self._check_nodes([leader])
+        self._check_reaches_majority([leader])
         await progress.serve(self._cluster, leader, _progress_rule(rule))
 
     @_verb
     async def serve_among(self, nodes: Nodes, rule: str, why: str) -> str:
         """It violates this rule if none of these nodes leads and serves, in any term. Returns the one that does."""
-        return await progress.serve_among(self._cluster, self._check_nodes(nodes), _progress_rule(rule), why)
+        among = self._check_nodes(nodes)
+        self._check_reaches_majority(among)
+        return await progress.serve_among(self._cluster, among, _progress_rule(rule), why)
 
     # Leaders and elections
 

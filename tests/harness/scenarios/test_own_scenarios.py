@@ -97,6 +97,9 @@ def test_opening_its_run_executes_none_of_its_code():
         ("await stage.kill(leader, leader)", "named twice"),
         ('await stage.wait(lambda: __import__("asyncio").sleep(0), "")', "must not be async"),
         ('await stage.serve(leader, "Request livenes")', "no rule about progress"),
+        ('await stage.require_commit(*stage.nodes, rule="Request livenes")', "no rule about progress"),
+        ('await stage.responds("n9", 1)', "'n9' is not one of the nodes"),
+        ("stage.say(stage[leader].term)", "must be a text"),
         ("raise SystemExit(1)", "SystemExit"),
         ('await __import__("asyncio").sleep(100)', "did not end within 20 s"),
     ],
@@ -206,3 +209,70 @@ def test_the_manual_describes_every_verb():
     """Its page on the Python API is generated from the docstrings."""
     verbs = [name for name in dir(scenarios.Stage) if not name.startswith("_")]
     assert [verb for verb in verbs if not getattr(scenarios.Stage, verb).__doc__] == []
+
+
+def played(*lines):
+    """Returns the exit code, and the record of a scenario with these steps."""
+    write(*lines, 'return Witness(leader, "text")')
+    code, out, error = command_output("run", *CLUSTER, "--scenario=my-case", "--runs=1", "--json")
+    assert out, error
+    [play] = json.loads(Path(json.loads(out)["run"], "run.json").read_text())["scenarios"]["plays"]
+    return code, play
+
+
+@pytest.mark.heavy
+@pytest.mark.parametrize(
+    "line",
+    [
+        "await stage.require_commit(stage.others(leader)[0])",
+        "await stage.require_commit(*stage.others(leader))",
+        "await stage.connect(); await stage.require_commit()",
+        "await stage.kill(*stage.others(leader)); await stage.require_commit(*stage.nodes)",
+        "await stage.connect(); await stage.serve(leader)",
+        "await stage.pause(leader); await stage.serve(leader)",
+        'await stage.connect(); await stage.serve_among(stage.nodes, "Request liveness", "why")',
+    ],
+)
+def test_to_require_progress_without_a_majority_is_a_mistake(line):
+    code, play = played(line)
+    assert (code, play["outcome"]) == (2, "not reached"), play["text"]
+    assert re.search(r"ValueError: .*majority.*system.py:6", play["text"])
+
+
+@pytest.mark.heavy
+def test_a_majority_may_be_required_to_commit_without_naming_it():
+    code, play = played("await stage.kill(leader)", "await stage.require_commit()")
+    assert (code, play["outcome"]) == (0, "passed"), play["text"]
+
+
+@pytest.mark.heavy
+def test_a_named_majority_violates_the_given_rule():
+    hold = "await stage.hold(stage.nodes, stage.nodes)"
+    _, play = played(hold, 'await stage.require_commit(*stage.nodes, rule="Request liveness")')
+    assert play["broken"] == "requests-are-served"
+
+
+@pytest.mark.heavy
+def test_a_cut_that_is_undone_leaves_all_links_open():
+    """Otherwise its majority would have to serve by itself, under a leader that is none of its nodes."""
+    cut = "cut = await stage.confirm(stage.begin_connect(stage.others(leader)))"
+    code, play = played(cut, "await stage.undo(cut)", 'await stage.wait(lambda: False, "nothing happened")')
+    assert (code, play["text"]) == (2, "nothing happened within 10 s")
+
+
+@pytest.mark.heavy
+def test_a_stopped_node_does_not_respond():
+    code, play = played(
+        "killed, paused = stage.others(leader)",
+        "await stage.kill(killed)",
+        "await stage.pause(paused)",
+        "responding = [node for node in stage.nodes if await stage.responds(node, 1)]",
+        "assert responding == [leader], responding",
+    )
+    assert (code, play["outcome"]) == (0, "passed"), play["text"]
+
+
+@pytest.mark.heavy
+def test_a_step_names_a_link_that_is_open_in_both_directions():
+    _, play = played('await stage.connect(one_way=[("n1", "n2"), ("n2", "n1")])')
+    assert play["steps"][0]["text"] == "disconnect all nodes, but let messages pass from n1 to n2 and n2 to n1"
