@@ -80,6 +80,13 @@ class ActiveFault:
     until_ns: int | None = None
 
 
+def _undo_priority(active: ActiveFault) -> tuple[bool, int]:
+    """The user's own faults go by their numbers, since several may take effect at one time, or in another order."""
+    number = active.fault.removeprefix("h")
+    is_manual = active.fault.startswith("h") and number.isdecimal()
+    return is_manual, int(number) if is_manual else active.since_ns
+
+
 async def _or_error(response: Awaitable[dict[str, Any]]) -> dict[str, Any] | BadInput:
     try:
         return await response
@@ -180,6 +187,8 @@ class Controller:
         try:
             return self._checked(words, verbs)
         except BadInput as error:
+            if (spaced := parser.with_spaced_joints(typed)) != list(typed):
+                raise BadInput(f"A space must follow `{parser.TOGETHER}`. Try `{' '.join(spaced)}`.") from error
             for other in phrasing.alternatives(words, verbs):
                 with suppress(BadInput):
                     nearest = self._checked(phrasing.standard(other), verbs)
@@ -284,7 +293,7 @@ class Controller:
     async def _undo(self, faults: Sequence[str]) -> dict[str, Any]:
         if not self._active:
             raise BadInput("No fault is active.")
-        latest = max(self._active.values(), key=lambda active: (active.fault.startswith("h"), active.since_ns))
+        latest = max(self._active.values(), key=_undo_priority)
         self._monitor.poll_faster(FAST_POLL_PERIOD_S)
         lines = []
         for fault in faults or [latest.fault]:

@@ -26,6 +26,7 @@ TOGETHER: Final = ";"
 """Joins fault commands that begin at the same moment."""
 _JOINT: Final = re.compile(r"\s;|;(?=\s|$)")
 """Within a word, as in `sql=a;b`, a semicolon joins nothing."""
+_QUOTED_PARAMETER: Final = re.compile(r"[\w-]+=.*\s")
 DEFAULT_DURATION_S: Final = 30.0
 MAX_DURATION_S: Final = 86_400.0
 DURATION: Final = re.compile(r"[+-]?\d[\d.]*([dhms][\d.dhms]*)?")
@@ -47,8 +48,21 @@ class FaultRequest(NamedTuple):
 
 def joined_commands(words: Sequence[str]) -> list[list[str]]:
     """Splits a line into the commands that `TOGETHER` joins. The text of a note or a request may contain anything."""
-    commands = [part.split() for part in _JOINT.split(" ".join(words)) if part.strip()]
+    commands: list[list[str]] = [[]]
+    for word in words:
+        if _QUOTED_PARAMETER.match(word):
+            commands[-1].append(word)
+            continue
+        first, *others = _JOINT.split(f" {word}")
+        commands[-1] += first.split()
+        commands += [other.split() for other in others]
+    commands = [command for command in commands if command]
     return commands if len(commands) > 1 and words[0] not in ("note", "ask") else [list(words)]
+
+
+def with_spaced_joints(words: Sequence[str]) -> list[str]:
+    """Adds the space that a semicolon between two commands lacks, as in `kill n1;pause n2`."""
+    return [word if "=" in word else re.sub(r";(?=\S)", "; ", word) for word in words]
 
 
 def duration(text: str) -> float:

@@ -114,6 +114,28 @@ def test_a_semicolon_within_a_word_joins_nothing() -> None:
     assert joined_commands(["vacuum", "n1", "sql=a;b;"]) == [["vacuum", "n1", "sql=a;b;"]]
 
 
+def test_a_quoted_parameter_keeps_its_semicolons_and_spaces() -> None:
+    vacuum = ["vacuum", "n1", "sql=begin; commit;"]
+    assert joined_commands(vacuum) == [vacuum]
+    assert joined_commands([*vacuum, ";", "kill", "n2"]) == [vacuum, ["kill", "n2"]]
+
+
+def test_a_semicolon_without_a_space_gets_no_hint_that_hits_another_node() -> None:
+    async def body(steering: Controller, cluster: FakeCluster) -> None:
+        with pytest.raises(BadInput, match=r"Try `kill n2; pause n3`\.$"):
+            await steering.execute(["kill", "n2;pause", "n3"])
+
+    assert run_controller(body).lines == []
+
+
+def test_undo_takes_the_last_of_the_faults_that_began_at_one_time() -> None:
+    async def body(steering: Controller, cluster: FakeCluster) -> None:
+        await steering.execute(["pause n2; pause n3"])
+        assert (await steering.execute(["undo"]))["targets"] == ["n3"]
+
+    run_controller(body)
+
+
 def test_if_one_of_the_joined_faults_fails_none_stays() -> None:
     async def body(steering: Controller, cluster: FakeCluster) -> None:
         with pytest.raises(BadInput, match="Only faults can begin together: give `stop` as"):
