@@ -6,6 +6,8 @@ network. An injected script (static/bridge.js) keeps the report's view and the p
 
 from __future__ import annotations
 
+import os
+from contextlib import suppress
 from functools import cache
 from typing import Final
 
@@ -57,7 +59,10 @@ def comments(request: Request) -> Response:
 async def post_comment(request: Request) -> Response:
     fields = await request_params.read_form(request)
     pin = request_params.parse_pin(fields)
-    add_comment(requested_run(request).path, fields.get("text", ""), by=fields.get("by", ""), **pin._asdict())
+    run = requested_run(request)
+    add_comment(run.path, fields.get("text", ""), by=fields.get("by", ""), **pin._asdict())
+    with suppress(OSError):
+        os.utime(run.whole.path)  # the index has the comments of a list's parts, but watches only the list's directory
     return RedirectResponse("comments" if "part" in fields else "./", 303)
 
 

@@ -141,7 +141,7 @@ class _VerdictFields(msgspec.Struct):
 def read_entry(folder: RunFolder) -> IndexedRun:
     """Reads a run directory. An unreadable run yields an entry with the reason instead of raising."""
     entry, anomaly_text, causes, fields = _read_files(folder)
-    comments = read_comments(folder.path)
+    comments = [comment for run in (folder, *folder.parts()) for comment in read_comments(run.path)]
     cause = entry.cause or IndexedCause()
     words = [
         entry.name,

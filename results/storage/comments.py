@@ -51,10 +51,12 @@ def read_comments(run: Path) -> list[Comment]:
 
 
 def remove_unless_commented(directory: Path) -> None:
-    """Deletes a run, or a directory of runs. A run that has comments stays, since nothing can recreate those."""
+    """Deletes a run, or a directory of runs. A run that has comments stays, since nothing can recreate those.
+
+    A list of scenarios stays whole if one of its parts has comments."""
     if directory.is_symlink() or not any(directory.rglob(FILE)):
         shutil.rmtree(directory, ignore_errors=True)
-    elif not (directory / FILE).exists():
+    elif not (directory / FILE).exists() and not (directory / "run.json").exists():
         for child in directory.iterdir():
             remove_unless_commented(child)
 

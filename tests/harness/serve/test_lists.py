@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import Page, expect
 
+from raftstorm.results.storage.comments import add_comment, remove_unless_commented
 from tests.harness.serve.serving import served
 from tests.results.test_index import write
 
@@ -42,6 +43,25 @@ def test_a_list_is_running_for_as_long_as_a_part_is(tmp_path: Path) -> None:
         assert ">running<" in server.get("/").text
         os.utime(part / "run.json", (0, 0))
         assert ">running<" not in server.get("/").text
+
+
+def test_a_comment_on_a_part_finds_its_list(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("raftstorm.results.index.update.SETTLED_NS", 0)
+    write_list(tmp_path)
+    with served(tmp_path) as server:
+        assert "runs/list/" not in server.get("/?text=suspicious").text
+        server.post("/runs/list/parts/1/comments", {"text": "A suspicious vote."})
+        assert "runs/list/" in server.get("/?text=suspicious").text
+
+
+def test_a_comment_on_a_part_keeps_the_whole_list(tmp_path: Path) -> None:
+    whole, part = write_list(tmp_path)
+    other_part = write(whole / "parts", "2", 2, [])
+    other_run = write(tmp_path, "other", 3, [])
+    add_comment(part, "A suspicious vote.")
+    remove_unless_commented(tmp_path)
+    assert other_part.exists()
+    assert not other_run.exists()
 
 
 @pytest.mark.heavy
