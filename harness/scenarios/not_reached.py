@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from raftstorm.checkers.counterexample import join_and
-from raftstorm.checkers.raft.catalog import invariant_id
+from raftstorm.checkers.raft.catalog import INVARIANTS, invariant_id
 from raftstorm.checkers.raft.scenario_log import Lack
 
 NOTHING_TO_CHANGE: Final = "Nothing needs to change: a correct server may behave like this."
@@ -72,3 +72,5 @@ class Suspicious(NotReached):
     def __init__(self, what: str, rule: str = "", *, is_final: bool = False) -> None:
         super().__init__(what, is_final=is_final)
         self.rule = invariant_id(rule)
+        if rule and self.rule not in INVARIANTS:
+            raise ValueError(f"{rule!r} is no invariant")

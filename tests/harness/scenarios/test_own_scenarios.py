@@ -98,6 +98,7 @@ def test_opening_its_run_executes_none_of_its_code():
         ('await stage.wait(lambda: __import__("asyncio").sleep(0), "")', "must not be async"),
         ('await stage.serve(leader, "Request livenes")', "no rule about progress"),
         ('await stage.require_commit(*stage.nodes, rule="Request livenes")', "no rule about progress"),
+        ('stage.suspect(True, "it voted twice", "Vote persistance")', "is no invariant"),
         ('await stage.responds("n9", 1)', "'n9' is not one of the nodes"),
         ("stage.say(stage[leader].term)", "must be a text"),
         ("raise SystemExit(1)", "SystemExit"),
