@@ -47,6 +47,8 @@ def test_a_list_is_running_for_as_long_as_a_part_is(tmp_path: Path) -> None:
 
 def test_a_comment_on_a_part_finds_its_list(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("raftstorm.results.index.update.SETTLED_NS", 0)
+    monkeypatch.setattr("raftstorm.harness.serve.run_store.REFRESH_INTERVAL_S", 0)
+    monkeypatch.setattr("raftstorm.harness.serve.run_store.UPDATE_TIMEOUT_S", 60)
     write_list(tmp_path)
     with served(tmp_path) as server:
         assert "runs/list/" not in server.get("/?text=suspicious").text
