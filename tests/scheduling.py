@@ -60,16 +60,30 @@ IO_BOUND: Final = (
 """Files with real processes, longest first. `pytest --durations=60` helps to update both lists."""
 
 CPU_BOUND: Final = (
+    "tests/harness/scenarios/test_command.py",
+    "tests/results/cause/test_marks_ground_truth.py",
+    "tests/harness/scenarios/test_passes.py",
+    "tests/harness/scenarios/test_scenarios.py",
+    "tests/harness/scenarios/test_libraries.py",
+    "tests/harness/scenarios/test_fix_loop.py",
+    "tests/harness/nightly/test_hidden_failures.py",
+    "tests/harness/scenarios/test_several_bugs.py",
+    "tests/harness/run/test_default_power.py",
+    "tests/harness/scenarios/test_own_scenarios.py",
+    "tests/harness/scenarios/test_one_result.py",
+    "tests/harness/scenarios/test_members.py",
+    "tests/results/report/test_in_browser.py",
     "tests/harness/run/generated/test_verdicts.py",
-    "tests/results/test_ground_truth.py",
+    "tests/harness/test_entry_points.py",
+    "tests/harness/scenarios/test_shared_list.py",
+    "tests/harness/scenarios/test_overload.py",
+    "tests/harness/scenarios/test_outcomes.py",
     "tests/harness/simulation/test_simulate.py",
+    "tests/harness/search/real/test_fix_loop.py",
+    "tests/results/test_ground_truth.py",
     "tests/harness/simulation/test_changed_node.py",
-    "tests/harness/search/real/test_reduction.py",
-    "tests/harness/shrink/real/test_command.py",
     "tests/workloads/test_objects.py",
-    "tests/harness/simulation/test_final_checks.py",
     "tests/harness/shrink/replay/test_replay.py",
-    "tests/harness/simulation/triggers/test_chains.py",
 )
 """CPU-bound files, longest first."""
 

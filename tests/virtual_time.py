@@ -10,6 +10,7 @@ So a limit of a minute costs little, and no outcome depends on the speed of the 
 """
 
 import asyncio
+import gc
 import json
 import re
 import selectors
@@ -17,6 +18,7 @@ import threading
 import time
 from concurrent.futures import Future
 from contextlib import nullcontext
+from functools import partial
 from inspect import isawaitable
 from math import ceil, inf
 from types import SimpleNamespace
@@ -25,7 +27,7 @@ from unittest import mock
 from raftstorm.client import Client, ClientSystem
 from raftstorm.harness import plugins
 from raftstorm.harness.backends.local.backend import LocalBackend
-from raftstorm.harness.batch import machine_load
+from raftstorm.harness.batch import machine_load, mailbox
 from raftstorm.harness.batch.executors import InlineExecutor, ProcessExecutor
 from raftstorm.harness.errors import ServerEnded
 from raftstorm.harness.nightly import cell_run, search_run
@@ -231,6 +233,8 @@ def _replace_child_processes(patch):
             return InlineExecutor().submit(function, task)
 
     patch(ProcessExecutor, "submit", submit)
+    # A worker collects all its garbage after each task. Here, that would also scan what thousands of tests have left.
+    patch(mailbox, "gc", SimpleNamespace(collect=partial(gc.collect, generation=1)))
     patch(machine_load, "affordable_jobs", lambda *_, **__: 1)
     for module in (cell_run, search_run):  # its thread has another clock
         patch(module, "watch_load", lambda: nullcontext(bool))
