@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import count
 from typing import Any, Final
@@ -16,6 +16,7 @@ from raftstorm.harness.nemesis.disk import FAILURES, DiskFault
 from raftstorm.harness.nemesis.fault_lifecycle import FaultLifecycle
 from raftstorm.harness.nemesis.nemesis import Nemesis
 from raftstorm.harness.plugins.fault import FaultKind
+from raftstorm.harness.scenarios.links import Link
 from raftstorm.harness.scenarios.not_reached import NotReached
 from raftstorm.harness.scenarios.observer import Observer
 from raftstorm.harness.world import Task
@@ -51,6 +52,8 @@ class Fault:
     is_torn: bool
     places: Sequence[Sequence[str]]
     """Each node or link on which it acts, unless it is a partition."""
+    open_links: Collection[Link] = ()
+    """Those that a partition does not cut."""
     pending_step: str = ""
     """What is narrated once a partition that has only begun is in place."""
     result: Event | None = None

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
-from itertools import permutations
+from itertools import combinations, permutations
 
 from raftstorm.harness.nemesis.catch_up import MAX_RETRANSMISSION_S
 
@@ -33,9 +33,9 @@ class Links:
         """Call this once TCP has resent everything."""
         self._first_cut_ns, self.usable_ns = None, 0
 
-    def group_around(self, node: str, running: Sequence[str]) -> list[str]:
-        """Returns a node, and the running ones with which it has links in both directions."""
-        return [other for other in running if other == node or {(node, other), (other, node)} <= self.open]
+    def connected_groups(self, running: Sequence[str], size: int) -> list[list[str]]:
+        """Returns each choice of so many nodes that all reach each other."""
+        return [[*group] for group in combinations(running, size) if self.open.issuperset(permutations(group, 2))]
 
     def closed_group(self, running: Sequence[str], size: int) -> list[str]:
         """Returns at least so many nodes that reach each other, and have no link with any other that runs.

@@ -224,7 +224,9 @@ class Stage:
             self.require(False, reason)
 
     def suspect(self, condition: object, what: str, rule: str = "") -> None:
-        """Reports what no correct server does, unless an earlier requirement was not met."""
+        """Reports what no correct server does, unless an earlier requirement was not met.
+
+        `rule` is the title or id of an invariant."""
         self.require(not condition, Suspicious(what, rule))
 
     def report_stall(self, rule: str, node: str, since: int, text: str) -> NoReturn:
@@ -469,8 +471,11 @@ class Stage:
         alone = [[node] for node in self.nodes if all(node not in group for group in groups)]
         sides = [*map(sorted, groups), *alone]
         if not pairs and sum(map(len, sides)) == len(self.nodes):
-            return self._faults.begin(PARTITION, groups=sides), text
-        return self._faults.begin(PARTITION, links=cut_links), text
+            cut = self._faults.begin(PARTITION, groups=sides)
+        else:
+            cut = self._faults.begin(PARTITION, links=cut_links)
+        cut.open_links = kept
+        return cut, text
 
     async def _replace_cut(self, cut: Fault | None, text: str) -> None:
         await self._faults.replace_cut(self._cluster.cut, cut)
@@ -666,7 +671,8 @@ class Stage:
     def _after_undo(self, fault: Fault) -> None:
         if fault is self._cluster.cut:
             self._cluster.cut = None
-            self._cluster.links.open_all(self.now())
+        if fault.kind == PARTITION:
+            self._note_open_links()
         if fault.kind == CLOCK and fault.ending is not None and was_unseen(fault.ending):
             # The jump of a paused node is verified only as it ends.
             raise NotReached("the paused server was not seen to run with the wrong clock")
@@ -674,6 +680,14 @@ class Stage:
             self.say(f"repair the disk of {names(fault.stops)}")
         elif fault.stops:
             self.say(f"{names(fault.stops)} {'runs' if len(fault.stops) == 1 else 'run'} again")
+
+    def _note_open_links(self) -> None:
+        """Another cut may have begun before one was undone."""
+        cuts = [fault for fault in self._faults.active if fault.kind == PARTITION]
+        if cuts:
+            self._cluster.links.leave_open(cuts[-1].open_links, self.now())
+        else:
+            self._cluster.links.open_all(self.now())
 
     @property
     def _restart_s(self) -> float:
@@ -915,14 +929,45 @@ class Stage:
     async def require_commit(self, *majority: str, rule: str = MAJORITY) -> str:
         """Like `commit`, but it violates this rule if no write succeeds within the limit that the system promises.
 
-        A majority of running nodes must be among these, and reach each other but no other running node."""
+        If your own faults may explain that, the scenario is only not reached. So leave a majority of these nodes
+        running, and connected to each other but to no other running node."""
         rule = _progress_rule(rule)
         among = self._check_nodes(majority)
-        if not self._may_have_other_voters:
-            among = self._closed_majority(among)
-        if among:
-            return await progress.commit_among(self._cluster, self.new_key(), among, rule=rule)
-        return await progress.commit_in_time(self._cluster, self.new_key(), rule)
+        group = self._majority_among(among or self.nodes)
+        is_everyone = not among and len(group) == len(self.nodes)
+        if group and not is_everyone and not self._may_have_other_voters:
+            among = [node for node in among or self.nodes if node in group]  # a violation says these were connected
+        with self._requiring_progress(is_possible=bool(group)):
+            if among:
+                return await progress.commit_among(self._cluster, self.new_key(), among, rule=rule)
+            return await progress.commit_in_time(self._cluster, self.new_key(), rule)
+
+    @_verb
+    async def serve(self, leader: str, rule: str = SERVES) -> None:
+        """It violates this rule if a leader that reaches a majority keeps its role, and fails every write."""
+        self._check_nodes([leader])
+        with self._requiring_progress(is_possible=self._reaches_majority(leader)):
+            await progress.serve(self._cluster, leader, _progress_rule(rule))
+
+    @_verb
+    async def serve_among(self, nodes: Nodes, rule: str, why: str) -> str:
+        """It violates this rule if none of these nodes leads and serves, in any term. Returns the one that does."""
+        rule = _progress_rule(rule)
+        among = self._check_nodes(nodes)
+        with self._requiring_progress(is_possible=bool(self._majority_among(among))):
+            return await progress.serve_among(self._cluster, among, rule, why)
+
+    @contextmanager
+    def _requiring_progress(self, *, is_possible: bool) -> Iterator[None]:
+        """A correct server stalls too if the scenario has left it no majority."""
+        try:
+            yield
+        except progress.Stalled:
+            if is_possible or self._may_have_other_voters:
+                raise
+            text = "no write succeeded, but the scenario's own faults or its choice of nodes may explain that"
+            advice = "Require progress only of a majority that runs, and is connected to each other and no other node."
+            raise NotReached(text, is_final=True, advice=advice) from None
 
     @property
     def _may_have_other_voters(self) -> bool:
@@ -931,36 +976,16 @@ class Stage:
         has_removal = any(fault.kind == MEMBERSHIP for fault in self._faults.active)
         return has_removal or bool(changes and changes.removable)
 
-    def _closed_majority(self, named: list[str]) -> list[str]:
-        """Returns the nodes that must commit. It is empty if none is named, and all are connected."""
+    def _reaches_majority(self, node: str) -> bool:
+        groups = self._cluster.links.connected_groups(self.running, self.quorum)
+        return any(node in group and not self._faults.may_hinder(group) for group in groups)
+
+    def _majority_among(self, nodes: Nodes) -> list[str]:
+        """Returns a majority of these nodes that nothing keeps from committing, or an empty list."""
         group = self._cluster.links.closed_group(self.running, self.quorum)
-        if not group or not set(group) <= set(named or self.nodes):
-            who = names(named or self.nodes)
-            raise ValueError(f"no majority among {who} runs, and reaches each other but no other running node")
-        if named:
-            return [node for node in named if node in group]
-        return group if len(group) < len(self.nodes) else []
-
-    def _check_reaches_majority(self, nodes: Nodes) -> None:
-        """No correct server could serve otherwise."""
-        leaders = [node for node in self._check_nodes(nodes) if node in self.running]
-        if self._may_have_other_voters:
-            return
-        if not any(len(self._cluster.links.group_around(node, self.running)) >= self.quorum for node in leaders):
-            raise ValueError(f"expected a running node that reaches a majority, not {list(nodes)}")
-
-    @_verb
-    async def serve(self, leader: str, rule: str = SERVES) -> None:
-        """It violates this rule if a leader that reaches a majority keeps its role, and fails every write."""
-        self._check_reaches_majority([leader])
-        await progress.serve(self._cluster, leader, _progress_rule(rule))
-
-    @_verb
-    async def serve_among(self, nodes: Nodes, rule: str, why: str) -> str:
-        """It violates this rule if none of these nodes leads and serves, in any term. Returns the one that does."""
-        among = self._check_nodes(nodes)
-        self._check_reaches_majority(among)
-        return await progress.serve_among(self._cluster, among, _progress_rule(rule), why)
+        if {*group} <= {*nodes} and not self._faults.may_hinder(group):
+            return group
+        return []
 
     # Leaders and elections
 

@@ -212,10 +212,11 @@ def test_the_manual_describes_every_verb():
     assert [verb for verb in verbs if not getattr(scenarios.Stage, verb).__doc__] == []
 
 
-def played(*lines):
+def played(*lines, mistake="none"):
     """Returns the exit code, and the record of a scenario with these steps."""
     write(*lines, 'return Witness(leader, "text")')
-    code, out, error = command_output("run", *CLUSTER, "--scenario=my-case", "--runs=1", "--json")
+    options = ["--scenario=my-case", "--runs=1", "--json", f"--param=mistake={mistake}"]
+    code, out, error = command_output("run", *CLUSTER, *options)
     assert out, error
     [play] = json.loads(Path(json.loads(out)["run"], "run.json").read_text())["scenarios"]["plays"]
     return code, play
@@ -232,24 +233,34 @@ def played(*lines):
         "await stage.connect(); await stage.serve(leader)",
         "await stage.pause(leader); await stage.serve(leader)",
         'await stage.connect(); await stage.serve_among(stage.nodes, "Request liveness", "why")',
+        'await stage.serve_among(stage.others(leader), "Request liveness", "why")',
+        "await stage.hold(stage.nodes, stage.nodes); await stage.require_commit()",
     ],
 )
-def test_to_require_progress_without_a_majority_is_a_mistake(line):
+def test_to_require_progress_without_a_majority_accuses_nobody(line):
     code, play = played(line)
     assert (code, play["outcome"]) == (2, "not reached"), play["text"]
-    assert re.search(r"ValueError: .*majority.*system.py:6", play["text"])
 
 
 @pytest.mark.heavy
-def test_a_majority_may_be_required_to_commit_without_naming_it():
-    code, play = played("await stage.kill(leader)", "await stage.require_commit()")
+@pytest.mark.parametrize(
+    "line",
+    [
+        "await stage.kill(leader); await stage.require_commit()",
+        "await stage.connect([leader, a], [leader, b]); await stage.require_commit()",
+        "await stage.hold([leader], [a, b]); await stage.hold([a, b], [leader]); await stage.require_commit(a, b)",
+        "cut = stage.begin_connect(); await stage.sleep(1); await stage.undo(cut); await stage.require_commit()",
+    ],
+)
+def test_a_majority_that_commits_meets_the_requirement(line):
+    code, play = played("a, b = stage.others(leader)", line)
     assert (code, play["outcome"]) == (0, "passed"), play["text"]
 
 
 @pytest.mark.heavy
 def test_a_named_majority_violates_the_given_rule():
-    hold = "await stage.hold(stage.nodes, stage.nodes)"
-    _, play = played(hold, 'await stage.require_commit(*stage.nodes, rule="Request liveness")')
+    steps = "await stage.kill(leader)", 'await stage.require_commit(*stage.others(leader), rule="Request liveness")'
+    _, play = played(*steps, mistake="needs-every-copy")
     assert play["broken"] == "requests-are-served"
 
 
@@ -258,6 +269,18 @@ def test_a_cut_that_is_undone_leaves_all_links_open():
     """Otherwise its majority would have to serve by itself, under a leader that is none of its nodes."""
     cut = "cut = await stage.confirm(stage.begin_connect(stage.others(leader)))"
     code, play = played(cut, "await stage.undo(cut)", 'await stage.wait(lambda: False, "nothing happened")')
+    assert (code, play["text"]) == (2, "nothing happened within 10 s")
+
+
+@pytest.mark.heavy
+def test_a_cut_that_is_undone_leaves_a_later_one_in_place():
+    code, play = played(
+        "earlier = await stage.confirm(stage.begin_connect(stage.others(leader)))",
+        "later = stage.begin_connect()",
+        "await stage.undo(earlier)",
+        "await stage.confirm(later)",
+        'await stage.wait(lambda: False, "nothing happened")',
+    )
     assert (code, play["text"]) == (2, "nothing happened within 10 s")
 
 
