@@ -188,6 +188,7 @@ class Controller:
             return self._checked(words, verbs)
         except BadInput as error:
             if (spaced := parser.with_spaced_joints(typed)) != list(typed):
+                self.interpret(" ".join(spaced).split(), verbs)  # if that is wrong too, its error says why
                 raise BadInput(f"A space must follow `{parser.TOGETHER}`. Try `{' '.join(spaced)}`.") from error
             for other in phrasing.alternatives(words, verbs):
                 with suppress(BadInput):

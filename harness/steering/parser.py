@@ -26,7 +26,8 @@ TOGETHER: Final = ";"
 """Joins fault commands that begin at the same moment."""
 _JOINT: Final = re.compile(r"\s;|;(?=\s|$)")
 """Within a word, as in `sql=a;b`, a semicolon joins nothing."""
-_QUOTED_PARAMETER: Final = re.compile(r"[\w-]+=.*\s")
+_PARAMETER: Final = re.compile(r"\w[\w-]*=")
+_QUOTED_PARAMETER: Final = re.compile(rf"{_PARAMETER.pattern}.*\s")
 DEFAULT_DURATION_S: Final = 30.0
 MAX_DURATION_S: Final = 86_400.0
 DURATION: Final = re.compile(r"[+-]?\d[\d.]*([dhms][\d.dhms]*)?")
@@ -62,7 +63,7 @@ def joined_commands(words: Sequence[str]) -> list[list[str]]:
 
 def with_spaced_joints(words: Sequence[str]) -> list[str]:
     """Adds the space that a semicolon between two commands lacks, as in `kill n1;pause n2`."""
-    return [word if "=" in word else re.sub(r";(?=\S)", "; ", word) for word in words]
+    return [word if _PARAMETER.match(word) else re.sub(r";(?=\S)", "; ", word) for word in words]
 
 
 def duration(text: str) -> float:

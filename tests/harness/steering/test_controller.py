@@ -120,10 +120,18 @@ def test_a_quoted_parameter_keeps_its_semicolons_and_spaces() -> None:
     assert joined_commands([*vacuum, ";", "kill", "n2"]) == [vacuum, ["kill", "n2"]]
 
 
-def test_a_semicolon_without_a_space_gets_no_hint_that_hits_another_node() -> None:
+@pytest.mark.parametrize(
+    ("typed", "error"),
+    [
+        ("kill n2;pause n3", r"Try `kill n2; pause n3`\.$"),
+        ("kill n2 --for=3s;pause n3", r"Try `kill n2 --for=3s; pause n3`\.$"),
+        ("pause n2;heal", "Only faults can begin together"),
+    ],
+)
+def test_a_semicolon_without_a_space_gets_no_hint_that_hits_another_node(typed: str, error: str) -> None:
     async def body(steering: Controller, cluster: FakeCluster) -> None:
-        with pytest.raises(BadInput, match=r"Try `kill n2; pause n3`\.$"):
-            await steering.execute(["kill", "n2;pause", "n3"])
+        with pytest.raises(BadInput, match=error):
+            await steering.execute(typed.split())
 
     assert run_controller(body).lines == []
 
