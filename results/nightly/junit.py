@@ -128,16 +128,16 @@ def _add_failure_cases(
     untested: Sequence[Failure],
 ) -> None:
     # The clearest symptom of a bug varies between runs, so a test keeps the name of its first occurrence in the cell.
-    groups = [*groups_in(runs), *past]
-    names = {group.primary.group_key: _test_name(group) for group in groups}
+    names = {group.primary.group_key: _test_name(group) for group in [*groups_in(runs), *past]}
+    oldest_first = [*past, *groups_in(runs)]
     for failure in current:
         name = names.get(failure.failure.group_key) or _test_name(failure.group)
-        case = _add_case(suite, cell, name + _distinction(failure.group, groups))
+        case = _add_case(suite, cell, name + _distinction(failure.group, oldest_first))
         with text_summary.explaining(failure, partial(_add_error, case)):
             _describe_failure(case, failure, runs)
     for group in past:
         if not any(may_be_same(group, failure.group) for failure in current):
-            case = _add_case(suite, cell, _test_name(group) + _distinction(group, groups))
+            case = _add_case(suite, cell, _test_name(group) + _distinction(group, oldest_first))
             if any(is_same(group.primary, seen) for seen in untested):
                 SubElement(case, "skipped", message="no longer tested: the options of its cell have changed")
             elif not is_conclusive(sum(run.could_show(group) for run in runs), len(runs)):
@@ -150,12 +150,13 @@ def _test_name(group: FailureGroup) -> str:
     return ": ".join(filter(None, (primary.workload, primary.checker, primary.rule or primary.kind, text)))
 
 
-def _distinction(group: FailureGroup, groups: Sequence[FailureGroup]) -> str:
-    """Returns a bug's client forms if another bug has its signature. CI systems merge tests that have one name."""
-    namesakes = [other for other in groups if other.primary.group_key == group.primary.group_key]
-    if all(may_be_same(group, other) for other in namesakes):
+def _distinction(group: FailureGroup, oldest_first: Sequence[FailureGroup]) -> str:
+    """Returns a bug's client forms if an older bug has its signature. CI systems merge tests that have one name."""
+    namesakes = [other for other in oldest_first if other.primary.group_key == group.primary.group_key]
+    first_occurrence = next((other for other in namesakes if may_be_same(other, group)), None)
+    if first_occurrence is None or first_occurrence is namesakes[0]:
         return ""
-    return f" (with {', '.join(group.kept_forms)})"
+    return f" (with {', '.join(first_occurrence.kept_forms)})"
 
 
 def _describe_failure(case: Element, failure: CurrentFailure, runs: Sequence[JournalEntry]) -> None:

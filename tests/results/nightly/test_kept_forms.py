@@ -60,8 +60,9 @@ def test_their_issue_stays_open_until_both_are_gone(tmp_path):
     ("nights", "failing"),
     [
         (["scan"], {"": True}),
-        (["scan xadd"], {" (with scan)": True, " (with xadd)": True}),
-        (["scan xadd", "xadd"], {" (with scan)": False, " (with xadd)": True}),
+        (["scan xadd"], {"": True, " (with xadd)": True}),
+        (["scan xadd", "xadd"], {"": False, " (with xadd)": True}),
+        (["xadd", "scan xadd"], {"": True, " (with scan)": True}),
     ],
 )
 def test_each_bug_is_a_junit_test_of_its_own(tmp_path, nights, failing):
