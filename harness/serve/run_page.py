@@ -78,6 +78,7 @@ def _page(request: Request, run: RunFolder, template: str) -> Response:
         template,
         run=read_entry(run).entry,
         pinned_comments=pinned_comments,
+        commented_parts=[part.name for part in run.parts() if read_comments(part.path)],
         location="/".join([*parents, run.name]),
     )
 

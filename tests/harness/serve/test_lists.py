@@ -54,6 +54,7 @@ def test_a_comment_on_a_part_finds_its_list(tmp_path: Path, monkeypatch: pytest.
         assert "runs/list/" not in server.get("/?text=suspicious").text
         server.post("/runs/list/parts/1/comments", {"text": "A suspicious vote."})
         assert "runs/list/" in server.get("/?text=suspicious").text
+        assert 'href="parts/1/"' in server.get("/runs/list/").text
 
 
 def test_a_comment_on_a_part_keeps_the_whole_list(tmp_path: Path) -> None:
