@@ -18,7 +18,9 @@ class NodeConfig:
     peers: frozenset[str]
     """All nodes that this one can reach, including itself."""
     voters: frozenset[str] | None = None
-    """The initial voters, which must be the same on every node. Defaults to all peers. The log overrides them."""
+    """The initial voters, all peers by default. The log overrides them.
+
+    They must be the same on all of those nodes. A node that joins later only has to leave itself out."""
     election_timeout_s: float = 0.5
     heartbeat_interval_s: float = 0.1
     clock_drift_bound: float = 0.1

@@ -208,6 +208,8 @@ class Node:
         if self._log.busy_with_snapshot:
             return
         index = self.replica.snapshot_index
+        if not self.raft.knows_configuration_at(index):  # the entry that adds this node is yet to be applied
+            return
         term = self.raft.term_at(index)
         assert term is not None, "the last applied entry is still in memory"
         snapshot = Snapshot(index, term, self.raft.configuration_at(index), self.replica.snapshot_data())

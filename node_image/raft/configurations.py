@@ -63,6 +63,10 @@ class Configurations:
         """Returns the configuration as of `index`, which must not have been compacted away."""
         return next(configuration for at, configuration in reversed(self._history) if at <= index)
 
+    def is_initial_at(self, index: int) -> bool:
+        """Returns True if no entry or snapshot up to `index` has a configuration."""
+        return not any(0 < at <= index for at, _ in self._history)
+
     def appended(self, entry: Entry) -> bool:
         """Records a configuration entry of the log, which may be a duplicate. Returns True if it is new."""
         if entry.index <= self.index:

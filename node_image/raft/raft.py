@@ -188,6 +188,11 @@ class Raft:
         """Returns the configuration as of `index`, which must not precede the latest snapshot."""
         return self._state.configurations.at(index)
 
+    def knows_configuration_at(self, index: int) -> bool:
+        """The initial configuration is in no log, and a node that has joined later may have been given another."""
+        is_founder = self._state.config.configuration.has_voter(self.id)
+        return is_founder or not self._state.configurations.is_initial_at(index)
+
     @property
     def hard_state(self) -> HardState:
         return self._state.hard_state

@@ -5,7 +5,7 @@
      "voters": ["n1", "n2"], "bug": null, "election_timeout_s": 0.5}
 
 `members` gives the address of each node's peer port. This node listens on `client` and `peer`. `data` is a directory
-and `trace` an optional file. `voters` lists the initial voters, must be the same on every node, and defaults to all
+and `trace` an optional file. `voters` lists the initial voters, must be the same on each of them, and defaults to all
 members. All other keys are fields of `driver.NodeConfig`.
 """
 

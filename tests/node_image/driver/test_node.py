@@ -13,7 +13,8 @@ from raftstorm.node_image.driver.config import NodeConfig
 from raftstorm.node_image.driver.effects import Clocks, Effect, Replace, Reply, Send, Sync, Trace, Write
 from raftstorm.node_image.driver.node import Node
 from raftstorm.node_image.driver.tracer import CHECKPOINT_ENTRIES, INTERVAL_S
-from raftstorm.node_image.raft import Entry, EntryKind
+from raftstorm.node_image.raft import Configuration, Entry, EntryKind
+from raftstorm.node_image.raft.configurations import encode_configuration
 from raftstorm.node_image.raft.messages import (
     AppendAccepted,
     AppendEntries,
@@ -254,6 +255,21 @@ def test_checkpoint_hashes_do_not_depend_on_batching() -> None:
     hashes = [{t["applied"]: t["hash"] for t in host.traces} for host in (whole, pieces)]
     assert hashes[0][64] == hashes[1][64]
     assert hashes[0][128] == hashes[1][128]
+
+
+def test_a_joining_node_takes_no_snapshot_with_its_own_initial_voters() -> None:
+    """The founders' snapshots of the same entries have the true ones."""
+    host = started(replace(CONFIG, voters=frozenset({"n2", "n3"})))
+    host.receive(AppendEntries(1, 0, 0, 12, entries(1, 12)))
+    host.sync_all()
+    assert host.node.replica.applied == 12
+    assert "snapshot" not in host.files
+
+    with_learner = Configuration(frozenset({"n2", "n3"}), frozenset(), frozenset({"n1"}))
+    addition = Entry(1, 13, EntryKind.CONFIGURATION, encode_configuration(with_learner))
+    host.receive(AppendEntries(1, 12, 1, 13, (addition,)))
+    host.sync_all()
+    assert "snapshot" in host.files
 
 
 def test_snapshot_is_taken_by_log_size() -> None:
