@@ -117,6 +117,8 @@ class FailurePeriod:
         needs = [each for run in failing for each in run.needs_of(self.group)]
         allowed = {self.schedule.forms} if self.schedule else {run.forms for run in failing}
         for run in runs:
+            if run.was_cut_short and not self.fails_every_run:  # it may have ended before this failure could occur
+                continue
             if needs and run.witness:  # a replay has been compared with its schedule already (`may_hide_it`)
                 counts = run.replays(self.group) or not all(missing_evidence(each, run.witness) for each in needs)
             else:  # without a witness, as in a simulation, only the forms that the cell allowed are known

@@ -15,6 +15,7 @@ from msgspec.structs import replace
 
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.raft.scenario_log import Play
+from raftstorm.results.analysis.cause.direct_violations import SIMULATION
 from raftstorm.results.analysis.failure_signature import Failure, FailureGroup, ObservedFailure
 from raftstorm.results.analysis.fix_evidence import Fix, Needs, Witness
 from raftstorm.results.analysis.likeness import (
@@ -251,6 +252,11 @@ class JournalEntry(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def has_verdict(self) -> bool:
         return self.outcome in (Outcome.VALID, Outcome.INVALID)
+
+    @property
+    def was_cut_short(self) -> bool:
+        """The simulator ends a run at once when it sees an unexpected violation."""
+        return self.simulated and any(observed.failure.checker == SIMULATION for observed in self.failures)
 
     @property
     def build_failed(self) -> bool:
