@@ -116,8 +116,15 @@ def _effect(fault: Fault, node: str, evidence: Evidence) -> str:
         return f"{'had its responses to clients dropped' if lossy else 'was cut off from clients'} {until}"
     if Effect.SKEWS_CLOCK in fault.effects and offset_s is not None and "period_s" not in fault.details:
         offset = format_duration(round(abs(offset_s) * 1e9))
+        if _has_other_skew(fault, node, evidence):  # offsets add up, so this is not how wrong the clock was
+            return f"had its clock set {'forward' if offset_s > 0 else 'back'} by {offset} {until}"
         return f"had its clock {offset} {'ahead' if offset_s > 0 else 'behind'} {until}"
     return f"was under the fault {fault.kind}{f' ({fault.size})' if fault.size else ''} {until}"
+
+
+def _has_other_skew(fault: Fault, node: str, evidence: Evidence) -> bool:
+    others = [other for other in evidence.during(fault.from_ns, fault.until_ns) if other is not fault]
+    return any(Effect.SKEWS_CLOCK in other.effects and node in victims(other) for other in others)
 
 
 def _effect_on_links(fault: Fault, node: str, until: str) -> str | None:

@@ -72,6 +72,7 @@ def deposed_leader(operation: Operation, evidence: Evidence) -> Cause | None:
 def _wrong_clock(leadership: Leadership, begin: int, end: int, evidence: Evidence) -> list[Claim]:
     """Names a clock fault between the next election and the read. A lease depends on the leader's clock most of all."""
     skews = [fault for fault in evidence.during(begin, end) if Effect.SKEWS_CLOCK in fault.effects]
+    skews.sort(key=lambda fault: -fault.from_ns)  # an offset that is older than the lease does not extend it
     events = [event_from_side(fault, [leadership.node], evidence) for fault in skews]
     events.sort(key=lambda event: event.node != leadership.node)
     return [replace(event, text=f". {event.as_sentence()}") for event in events[:1]]

@@ -181,6 +181,7 @@ def _second_sentence(cause: Cause, suspects: Suspects, related: Related, evidenc
         return [claim for claim in claims if not (names_leader and claim.fact == "leader")]
     active = evidence.during(*suspects.events[-1].span_ns, related.faults)
     skews = [fault for fault in active if Effect.SKEWS_CLOCK in fault.effects and fault not in cited]
+    skews.sort(key=lambda fault: -fault.from_ns)  # an offset that is older than a lease does not extend it
     events = [event_from_side(fault, [*suspects.periods], evidence) for fault in skews]
     if not names_leader:
         events += _second_leader(suspects, evidence)

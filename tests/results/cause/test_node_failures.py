@@ -219,6 +219,14 @@ def test_a_stale_read_names_the_wrong_clock_of_its_server(node, end, named):
     assert ("had its clock 9.0 s behind" in text) == named
 
 
+def test_of_two_clock_jumps_a_stale_read_names_the_later_one():
+    events = [fault("clock", 500, 9000, "f2", targets=["n1"], offset_s=-9.0), isolated("n1", 1000, 9000)]
+    events += [fault("clock", 1500, 8000, "f3", targets=["n1"], offset_s=-20.0)]
+    events += [done(5000, 5010, "write", 2, index=None, node="n2"), read(6000)]
+    text = explained("stale-read", events, operations=[0, 1]).context_text
+    assert "At 1.5 s, n1 had its clock set back by 20.0 s until 8.0 s" in text
+
+
 @pytest.mark.parametrize(
     ("details", "text"),
     [
