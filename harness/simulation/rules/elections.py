@@ -36,6 +36,8 @@ class ElectionChecker:
         """Checks that a candidate which has just handled a vote does not already have enough of them."""
         raft = node.raft
         election = (raft.term, raft.id)
+        if node.durable_vote != election:  # a sole voter must wait for that, and may meanwhile get an old response
+            return
         votes = {raft.id, *self._given.get(election, ())} - self._refused.get(election, set())
         if raft.role == CANDIDATE and has_quorum(raft.configuration, votes):
             what = (

@@ -238,6 +238,18 @@ def test_a_vote_of_another_term_does_not_count(scene: Scene) -> None:
     assert "with the votes of n1 and n2, and n3's of term 4: " in scene.texts[0]
 
 
+@pytest.mark.parametrize(("durable", "violations"), [(False, []), (True, ["a-majority-is-enough"])])
+def test_a_sole_voter_must_lead_only_once_its_vote_is_durable(
+    scene: Scene, durable: bool, violations: list[str]
+) -> None:
+    candidate = scene.start(FakeRaft("n1", 4, configuration=Configuration(frozenset({"n1"}))))
+    candidate.role, candidate.term, candidate.vote = Role.CANDIDATE, 5, "n1"
+    scene.ready(candidate, durable=durable)
+    scene.receive(candidate, "n2", VoteResponse(3, False))
+    scene.rules.on_step(cast(Raft, candidate))
+    assert scene.violations == violations
+
+
 # The log of a follower
 
 
