@@ -166,7 +166,7 @@ class _Replacement:
         if not self.targets:
             return Evidence(effective=True)
         restored = await self.context.replacements.replace(self.fault, self.targets, new_term=False)
-        return await _confirm_members(self.context.membership) if restored.effective else restored
+        return await _confirm_members(self.context.cluster, self.context.membership) if restored.effective else restored
 
 
 class _OperatorRequest:
@@ -215,13 +215,27 @@ class _OperatorRequest:
         if not self._may_change_members:
             return Evidence(effective=True)
         restored = await self._membership.restore(self._fault)
-        return await _confirm_members(self._membership) if restored.effective else restored
+        return await _confirm_members(self._cluster, self._membership) if restored.effective else restored
 
 
-async def _confirm_members(membership: RaftMembership) -> Evidence:
+async def _confirm_members(cluster: SimulatedCluster, membership: RaftMembership) -> Evidence:
     """Waits until the membership is final.
 
     Until a leader has committed its configuration in its own term, an earlier request can still take effect."""
     leader = membership.leader(await membership.statuses())
-    settled = leader is not None and not leader["changing"] and leader["voters"] == membership.desired_members()
+    settled = (
+        leader is not None
+        and not leader["changing"]
+        and leader["voters"] == membership.desired_members()
+        and _has_committed_in_its_term(cluster, leader["node"])
+    )
     return Evidence(effective=settled, reason="a membership change is still in progress")
+
+
+def _has_committed_in_its_term(cluster: SimulatedCluster, leader: str) -> bool:
+    """Some libraries begin a term without an entry, so it is enough to have committed the whole log."""
+    node = cluster.machines[leader].node
+    if node is None:
+        return False
+    raft: RaftState = node.raft
+    return raft.commit == raft.last_index or raft.term_at(raft.commit) == raft.term
