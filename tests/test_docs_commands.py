@@ -12,6 +12,7 @@ import pytest
 
 from raftstorm.harness.cli.app import cli
 from tests.paths import ROOT, manual_page
+from tests.released.archives import RELEASED
 
 PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]
 FENCED = re.compile(r"^```([^\n]*)\n(.*?)^```", re.MULTILINE | re.DOTALL)
@@ -22,7 +23,7 @@ OPTION = re.compile(r"--[a-z][a-z-]*")
 
 """These still work, but the manual uses the current names."""
 
-HISTORY = ROOT / "tests" / "released" / "version_0_1_0" / "runs" / "valid" / "history.jsonl"
+HISTORY = RELEASED / "version_0_1_0" / "runs" / "valid" / "history.jsonl"
 
 
 def commands(page: Path) -> set[str]:

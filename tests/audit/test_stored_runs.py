@@ -11,6 +11,7 @@ from raftstorm.results.storage.stored_verdict import decode_verdict
 from raftstorm.results.views.summary import summary
 from tests.audit.auditor import audit
 from tests.paths import ROOT
+from tests.released.archives import RELEASED
 
 pytestmark = pytest.mark.heavy
 
@@ -87,7 +88,7 @@ def test_what_is_said_instead(name, said, not_said, tmp_path):
 
 
 def test_a_forged_witness_is_found(tmp_path):
-    run, verdict = checked_again(ROOT / "tests/released/version_0_11_0/runs/waited", tmp_path)
+    run, verdict = checked_again(RELEASED / "version_0_11_0/runs/waited", tmp_path)
     assert audit(run, verdict) == []
     promises = {each["name"]: each for each in verdict["promises"]}
     promises["node-recovery"]["witness"]["operations"].pop()

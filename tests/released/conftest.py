@@ -1,12 +1,4 @@
-"""Provides a disposable copy of what each release stored.
-
-version_0_1_0 comes from commit 485d4cf, and version_0_1_0_07b4c14 from a later release with the same version number.
-version_0_2_0 comes from commit eebfded9, version_0_3_0 from 4354899c, version_0_4_0 from 1d9c3aee, version_0_5_0
-from e8a81c1b, version_0_6_0 from f8db7d46, and version_0_7_0 from 3999cb1f. version_0_8_0 comes from c193f5c1,
-version_0_9_0 from 24e8a60b, version_0_10_0 from 2fc01994, version_0_11_0 from 14abfdb9, version_0_12_0 from
-026afdd3, version_0_13_0 from c7e0caaa, version_0_14_0 from b18987eb, and version_0_15_0 from a073b34b; they have only
-what differs from their predecessors. Each release adds a directory of what it stored; existing ones never change.
-"""
+"""Provides a disposable copy of what each release stored."""
 
 from __future__ import annotations
 
@@ -15,11 +7,9 @@ from pathlib import Path
 
 import pytest
 
+from tests.released.archives import RELEASES
 from tests.sampling import slow_after
 
-RELEASES = sorted(
-    Path(__file__).parent.glob("version_*"), key=lambda path: (*map(int, path.name.split("_")[1:4]), path)
-)
 COMPLETE_RELEASES = [release for release in RELEASES if (release / "runs/valid").exists()]
 
 

@@ -14,7 +14,7 @@ from raftstorm.harness.search.bugs import waiting_for_reduction
 from raftstorm.harness.search.search_store import open_search
 from raftstorm.results.nightly.outputs import write_outputs
 from tests.harness.search.generated_searches import generate_search, store_night
-from tests.released.conftest import RELEASES
+from tests.released.archives import RELEASES
 
 GOLDEN = Path(__file__).with_name("lists")
 ENTRY = ("number", "id", "class", "symptoms", "seeds", "patterns", "also_covers", "possibly_same_as", "needed_forms")

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-from pathlib import Path
 
 import msgspec
 import pytest
@@ -11,13 +10,14 @@ import pytest
 from raftstorm.harness.checking.missing_files import require_intact
 from raftstorm.harness.errors import BadInput
 from raftstorm.results.storage.run_info import RunInfo, decode_run
+from tests.released.archives import RELEASED
 
-RELEASED = sorted((Path(__file__).parents[1] / "released").glob("**/run.json"))
+RUN_FILES = sorted(RELEASED.glob("**/run.json"))
 
 
 def test_no_member_that_a_release_stored_is_dropped() -> None:
-    assert RELEASED
-    for file in RELEASED:
+    assert RUN_FILES
+    for file in RUN_FILES:
         run = json.loads(file.read_bytes())
         assert decode_run(run) == msgspec.convert({**run, "content": run}, RunInfo), file
 

@@ -12,6 +12,7 @@ from raftstorm.harness.errors import UntrustedCode
 from raftstorm.harness.provenance.stored_code import Origin, require_trusted, sign
 from tests.command import command
 from tests.paths import ROOT
+from tests.released.archives import RELEASED
 
 pytestmark = pytest.mark.processes
 
@@ -53,7 +54,7 @@ READING = [
 @pytest.fixture(autouse=True)
 def download(tmp_path, monkeypatch):
     """Results from another machine, next to code that leaves a marker."""
-    shutil.copytree(ROOT / "tests/released/version_0_3_0", tmp_path / "download")
+    shutil.copytree(RELEASED / "version_0_3_0", tmp_path / "download")
     monkeypatch.chdir(tmp_path / "download")
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
     shutil.copytree(ROOT / "node_image", "theirs", ignore=shutil.ignore_patterns("__pycache__"))

@@ -13,7 +13,7 @@ import pytest
 from raftstorm.harness.backends.ssh import remote_helper
 from raftstorm.harness.on_nodes import server_processes, service
 from raftstorm.harness.on_nodes.archive import script
-from tests.paths import ROOT
+from tests.released.archives import RELEASED
 
 pytestmark = [
     pytest.mark.processes,
@@ -146,7 +146,7 @@ def test_a_file_that_the_stop_overwrites_is_saved():
 
 
 def test_the_record_of_release_0_10_is_cleaned_after_a_reboot():
-    shutil.copytree(ROOT / "tests/released/version_0_10_0/host", "base", dirs_exist_ok=True)
+    shutil.copytree(RELEASED / "version_0_10_0/host", "base", dirs_exist_ok=True)
     [state] = Path("base").glob("killed-*/state")
     Path("redis.conf").write_text("ours")
     (state / "original-0").write_text("theirs")

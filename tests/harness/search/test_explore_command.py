@@ -23,10 +23,10 @@ from raftstorm.results.storage.run_info import decode_run
 from raftstorm.results.storage.store import RunFolder
 from tests.command import command
 from tests.harness.search.helpers import experiment, outcome
-from tests.paths import ROOT
+from tests.released.archives import RELEASED
 
 SMALL = ("--nodes", "3", "--time-limit", "3", "--nemesis", "none", "--jobs", "1", "--workload", "register")
-LEARNED = ROOT / "tests" / "released" / "version_0_1_0" / "search-that-learned"
+LEARNED = RELEASED / "version_0_1_0" / "search-that-learned"
 """A search stored by the first release, which could fork earlier trials."""
 
 pytestmark = pytest.mark.usefixtures("in_tmp_path")

@@ -19,7 +19,7 @@ from raftstorm.harness.trials.totals import SearchTotals
 from raftstorm.harness.trials.trial import Trial, TrialOutcome, run_trial, shortfalls
 from tests.command import command
 from tests.harness.search.helpers import experiment, outcome
-from tests.paths import ROOT
+from tests.released.archives import RELEASED
 
 RARE, IMPOSSIBLE, *COMMON = FOCUSES
 pytestmark = pytest.mark.usefixtures("in_tmp_path")
@@ -120,6 +120,6 @@ def test_the_command_of_a_hunt_repeats_its_run(capsys: pytest.CaptureFixture[str
 
 @pytest.mark.heavy
 def test_a_search_of_an_earlier_release_keeps_its_options() -> None:
-    shutil.copytree(ROOT / "tests" / "released" / "version_0_2_0" / "search", "old")
+    shutil.copytree(RELEASED / "version_0_2_0" / "search", "old")
     assert command("explore", "--resume", "old", "--runs", "1", "--jobs", "1") == 0
     assert [*open_search(Path("old")).journal.read()][-1].choices == {}

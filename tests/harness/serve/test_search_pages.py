@@ -15,10 +15,9 @@ from raftstorm.harness.trials.trial import OUTCOME_LINES, findings_in
 from raftstorm.results.storage.store import RunFolder
 from tests.command import command
 from tests.harness.serve.serving import served
-from tests.paths import ROOT
+from tests.released.archives import RELEASED
 
 pytestmark = pytest.mark.usefixtures("in_tmp_path")
-RELEASED = ROOT / "tests/released"
 REAL = RELEASED / "version_0_4_0/real-search"
 FAILED_RUN = "trial-2-seed-3"
 

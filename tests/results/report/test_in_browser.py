@@ -14,6 +14,7 @@ from playwright.sync_api import Browser, Page
 from raftstorm.harness.checking.history_file import CheckOptions, check_file
 from raftstorm.results.views.report import render, render_history
 from tests.browser import opened
+from tests.released.archives import RELEASED
 from tests.results.fake_runs import NODES, make, write_hostile
 from tests.results.report.fake_messages import write_messages
 from tests.sampling import sizes
@@ -164,7 +165,7 @@ def test_selecting_an_operation_selects_it_everywhere(report: str, page: Page) -
 
 
 def test_steps_and_the_timeline_select_each_other(tmp_path: Path, page: Page) -> None:
-    released = Path(__file__).parents[2] / "released/version_0_15_0/runs/members-violated"
+    released = RELEASED / "version_0_15_0/runs/members-violated"
     page.goto(render(shutil.copytree(released, tmp_path / "run")).as_uri())
     page.click("nav a[href='#scenarios']")
     assert "violation" in page.inner_text("#scenarios tr.selected")

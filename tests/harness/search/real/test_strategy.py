@@ -29,7 +29,7 @@ from raftstorm.harness.trials.space import read_space
 from raftstorm.harness.trials.trial import TrialOutcome
 from tests.harness.search.real import compacting
 from tests.harness.search.real.fake_cluster import search
-from tests.paths import ROOT
+from tests.released.archives import RELEASED
 
 
 def space_of(**options):
@@ -118,7 +118,7 @@ def test_timeouts_follow_the_runs_with_the_same_settings_and_are_generous_withou
     assert [estimate_timing(runs, changed).timeout_s for changed in ({"timeout"}, set(), {"size"})] == [2, 6, 15]
 
 
-@pytest.mark.parametrize("folder", sorted(ROOT.glob("tests/released/*/real-search")), ids=lambda path: path.parent.name)
+@pytest.mark.parametrize("folder", sorted(RELEASED.glob("*/real-search")), ids=lambda path: path.parent.name)
 def test_the_journal_of_a_release_is_enough_to_plan_from(folder):
     trials, _ = search(space_of(), 4, open_search(folder).journal.read())
     assert any(" logs " in episode.name for trial in trials for episode in trial.episodes)

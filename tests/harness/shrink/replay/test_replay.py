@@ -27,6 +27,7 @@ from raftstorm.results.storage.replay_command import explicit_options, replay_co
 from raftstorm.results.storage.store import RunFolder, create
 from tests.command import command
 from tests.paths import ROOT
+from tests.released.archives import RELEASED
 
 OPTIONS = {"cluster": "sim", "nodes": 3, "seed": 1, "workload": "register", "rate": 40}
 Replay = Callable[..., dict[str, Any]]
@@ -256,7 +257,7 @@ def test_unknown_text_options_must_be_named() -> None:
 @pytest.mark.heavy
 @pytest.mark.parametrize("run", ["0_1_0/runs/local", "0_1_0_07b4c14/runs/local", "0_1_0_07b4c14/runs/live"])
 def test_released_runs_can_be_replayed(run: str, replay: Replay) -> None:
-    folder = RunFolder(ROOT / f"tests/released/version_{run}")
+    folder = RunFolder(RELEASED / f"version_{run}")
     replayed = replay(folder, "--cluster", "sim")["folder"]
     recorded_kinds, replayed_kinds = (
         {kind["kind"] for kind in each.verdict()["faults"] if kind["effective"]} for each in (folder, replayed)
@@ -266,7 +267,7 @@ def test_released_runs_can_be_replayed(run: str, replay: Replay) -> None:
 
 @pytest.mark.parametrize(("version", "any_byte"), [("0.7.0", True), ("0.8.0", False)])
 def test_a_power_failure_is_replayed_with_the_torn_writes_of_its_release(tmp_path, version, any_byte):
-    source = shutil.copytree(ROOT / "tests/released/version_0_7_0/runs/local", tmp_path / "run")
+    source = shutil.copytree(RELEASED / "version_0_7_0/runs/local", tmp_path / "run")
     run = json.loads((source / "run.json").read_text())
     run["options"] |= {"cluster": "docker", "schedule": "schedule.toml", "nemesis": ["power"]}
     (source / "run.json").write_text(json.dumps(run | {"version": version}))
