@@ -29,6 +29,7 @@ COMMITS = {
     "version_0_13_0": "c7e0caaa",
     "version_0_14_0": "b18987eb",
     "version_0_15_0": "a073b34b",
+    "version_0_16_0": "4cf7b486",
 }
 """The commit that wrote each archive, oldest first. Those from 0.8 to 0.15 have only what was new in their release."""
 

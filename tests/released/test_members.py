@@ -41,7 +41,7 @@ def tables(value: Any) -> Iterator[dict[str, Any]]:
     if isinstance(value, dict):
         yield value
         for name, inner in value.items():
-            if name not in ("options", "asked", "evidence", "value", "states"):
+            if name not in ("options", "asked", "evidence", "value", "states", "withdrawn"):
                 yield from tables(inner)
     elif isinstance(value, list):
         for inner in value:

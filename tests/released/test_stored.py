@@ -339,7 +339,7 @@ def test_polls_limits_and_cold_data_keep_their_results(
 
 
 @pytest.mark.processes
-@releases_with("runs/.replays")
+@releases_with("runs/no-failover")
 def test_a_reproducer_counts_its_rate_and_its_earlier_replays(stored: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert command("run", "runs/small/reproducer.toml", "--results", "runs") == 1
     assert "It has occurred in 7 of 7 runs so far" in capsys.readouterr().out
@@ -428,3 +428,25 @@ def test_saving_run_json_again_leaves_the_other_files_in_their_format(stored: Pa
     before = (folder.run(), folder.verdict(), folder.statuses())
     folder.save_run(folder.run())
     assert (folder.run(), folder.verdict(), folder.statuses()) == before
+
+
+@pytest.mark.heavy
+@releases_with("runs/list")
+@pytest.mark.parametrize("name", ["list", "power-loss", "compacted-small"])
+def test_a_list_a_power_loss_and_a_shrunk_run_keep_their_results(stored, name, capsys):
+    before = json.loads(Path("runs", name, "verdict.json").read_text())
+    assert command("report", name, "--results", "runs") == 0
+    command("check", name, "--results", "runs", "--json")
+    after = last_line(capsys)
+    assert after["verdict"] == before["verdict"]
+    for member, field in (("anomalies", "kind"), ("scenarios", "outcome"), ("promises", "outcome")):
+        assert [each[field] for each in after.get(member, ())] == [each[field] for each in before.get(member, ())]
+
+
+@pytest.mark.slow
+@pytest.mark.processes
+@releases_with("runs/compacted-small")
+def test_a_reproducer_of_the_first_numbered_format_confirms_its_fix(stored, capsys):
+    Path("two_bugs.py").write_text(Path("two_bugs.py").read_text().replace("data.clear", "lambda: None"))
+    assert command("run", "runs/compacted-small/reproducer.toml", "--results", "runs") == 0
+    assert "Gone: lost element" in capsys.readouterr().out
