@@ -10,6 +10,7 @@ from typing import Any, Final, Generic, Protocol, TypeAlias, TypeVar
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.verdict import Anomaly
 
+NOT_LINEARIZABLE: Final = "not-linearizable"
 MAX_DESCRIBED: Final = 12
 """The maximum number of operations that a description lists."""
 

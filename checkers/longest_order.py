@@ -74,6 +74,8 @@ def of_register(operations: Sequence[Operation], initial: Any, budget: Budget) -
 def _register_step(state: Hashable, action: registers.Action) -> Collection[Hashable]:
     if action.kind == registers.APPEND:
         return [f"{state or ''}{action.value}"]
+    if action.kind == registers.REFUSED:
+        return [] if state == action.expected else [state]
     is_possible = action.kind != registers.IMPOSSIBLE and registers.required_values(action) in ((), (state,))
     return [action.value] if is_possible else []
 

@@ -16,13 +16,15 @@ import traceback
 from collections.abc import Hashable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, Final, NamedTuple, Protocol, cast
 
 import msgspec
 
 from raftstorm.checkers.checker import Budget, ModelMismatch, OutOfTime, Recording
-from raftstorm.checkers.counterexample import Linearizable, Violation
+from raftstorm.checkers.counterexample import NOT_LINEARIZABLE, Linearizable, Violation
 from raftstorm.checkers.events import EventType
+from raftstorm.checkers.explaining import explained
 from raftstorm.checkers.formatting.operation_text import interval, value
 from raftstorm.checkers.history import PENDING, Operation
 from raftstorm.checkers.models.model import Action, Call, Model, State, read_actions
@@ -124,7 +126,8 @@ class StepLinearizability:
         why = "the model is a step function"
         if isinstance(outcome, Linearizable):
             return KeyResult(Verdict.VALID, SEARCH, why, len(actions), [each.invoked for each in outcome.witness])
-        anomaly = _explain(model, {op.invoked: op for op in operations}, actions, outcome, budget)
+        describe = partial(_explain, model, {op.invoked: op for op in operations}, actions, outcome, budget)
+        anomaly = explained(describe, NOT_LINEARIZABLE, outcome.actions)
         return KeyResult(Verdict.INVALID, SEARCH, why, len(actions), anomalies=[anomaly])
 
 
@@ -233,7 +236,7 @@ def _explain(
     with suppress(OutOfTime):
         text += f"; a possible state at that point is {_state_before(model, actions, rejected, budget)!r:.200}"
     return Anomaly(
-        kind="not-linearizable",
+        kind=NOT_LINEARIZABLE,
         text=text,
         operations=sorted(action.invoked for action in core),
         details={"minimal": minimal},
@@ -258,5 +261,6 @@ def _state_before(model: _Adapter, actions: Sequence[Action], rejected: Action, 
 
 def _describe(op: Operation) -> str:
     argument, response = op.invoke.value, _to_op(op).output
-    result = "" if argument is not None and canonical(op.value) == canonical(argument) else f" → {value(response)}"
+    has_result = op.outcome is EventType.OK and response is not None and canonical(response) != canonical(argument)
+    result = f" → {value(response)}" if has_result or argument is None else ""
     return f"process {op.process}'s {op.f}({'' if argument is None else value(argument)}){result} {interval(op)}"

@@ -82,10 +82,10 @@ def _accept_integer(initial: Any) -> None:
         raise ValueError("an integer")
 
 
-def register_checker(initial: Any) -> Checker:
+def register_checker(initial: Any, *, has_refusals: bool = False) -> Checker:
     from raftstorm.checkers.linearizability import Linearizability
 
-    return Linearizability(initial=initial)
+    return Linearizability(initial=initial, has_refusals=has_refusals)
 
 
 def list_append(level: str = "strict-serializable") -> Checker:
@@ -125,15 +125,10 @@ def _invariant_checker(name: str, initial: Any) -> Checker:
 
 def _step_checker(name: str, initial: Any) -> Checker:
     from raftstorm.checkers.catalog.custom_model import StepLinearizability
+    from raftstorm.checkers.models.echo import Echo
     from raftstorm.checkers.models.etcd import Etcd
-    from raftstorm.checkers.models.step_models import BooleanCasRegister, BooleanSet, Echo
 
-    models: dict[str, Callable[[], StepModel]] = {
-        "cas-register": lambda: BooleanCasRegister(initial),
-        "set": lambda: BooleanSet(initial),
-        "echo": Echo,
-        "etcd": Etcd,
-    }
+    models: dict[str, Callable[[], StepModel]] = {"echo": Echo, "etcd": Etcd}
     return StepLinearizability(models[name]())
 
 
@@ -164,6 +159,12 @@ def _step_function(name: str, about: str, *functions: str) -> Model:
     return Model(name=name, about=about, functions=functions, checker=checker, accept=accept_null, raw_responses=True)
 
 
+def _object_checker(name: str, initial: Any) -> Checker:
+    from raftstorm.checkers.objects import ObjectLinearizability
+
+    return ObjectLinearizability(name, initial)
+
+
 def object_model(name: str, about: str, *functions: str, **fields: Any) -> Model:
     """Creates the entry for a sequential specification in checkers/models."""
 
@@ -172,11 +173,7 @@ def object_model(name: str, about: str, *functions: str, **fields: Any) -> Model
 
         SPECIFICATIONS[name].initial_calls(initial)  # raises ValueError for an invalid initial value
 
-    def checker(initial: Any) -> Checker:
-        from raftstorm.checkers.objects import ObjectLinearizability
-
-        return ObjectLinearizability(name, initial)
-
+    checker = partial(_object_checker, name)
     return Model(name=name, about=about, functions=functions, checker=checker, accept=accept, **fields)
 
 
@@ -191,7 +188,7 @@ _ENTRIES: Final = (
         *("read", "write", "cas"),
         ignore_nil_reads=True,
         booleans=("cas",),
-        boolean_checker=partial(_step_checker, "cas-register"),
+        boolean_checker=partial(register_checker, has_refusals=True),
     ),
     _register(
         "kv",
@@ -233,7 +230,7 @@ _ENTRIES: Final = (
         *("add", "remove", "contains", "read"),
         empty=[],
         booleans=("add", "remove"),
-        boolean_checker=partial(_step_checker, "set"),
+        boolean_checker=partial(_object_checker, "set"),
     ),
     object_model("counter", "a linearizable counter", "add", "read", empty=0),
     _invariant("bank", "accounts that never go below zero", "read", "transfer", accept=_accept_balances),

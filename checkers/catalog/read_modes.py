@@ -59,7 +59,12 @@ def _split(history: History, weaker: Collection[str]) -> ReadSplit:
     keys = {read.key for read in reads}
     weak = {read.invoked for read in reads} | {read.completion.index for read in reads if read.completion is not None}
 
+    # A refusal changes nothing and returns no value that a weak read could depend on. The strong part checks it.
+    refusals = {index for op in history.irregular_operations if op.is_refusal for index in (op.invoked, op.returned)}
+
     def in_weak_part(event: Event) -> bool:
+        if event.index in refusals:
+            return False
         return event.index in weak or (event.f not in READS and (event.key in keys or event.process == NEMESIS))
 
     return ReadSplit(

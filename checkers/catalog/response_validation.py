@@ -31,7 +31,13 @@ def has_false_response(history: History, functions: Collection[str]) -> bool:
     """Returns True if any of the updates returned false, which shows that its boolean response is more than an
     acknowledgement.
     """
-    return any(op.f in functions and op.value is False is not op.invoke.value for op in history.irregular_operations)
+    updates = (op for op in history.irregular_operations if op.f in functions)
+    return any(_response(op) is False is not op.invoke.value for op in updates)
+
+
+def _response(op: Operation) -> Any:
+    assert op.completion is not None
+    return op.completion.value
 
 
 def normalize_responses(history: History, *, empty: Any, booleans: Collection[str], keep_booleans: bool) -> History:
@@ -42,7 +48,7 @@ def normalize_responses(history: History, *, empty: Any, booleans: Collection[st
     operations = history.irregular_operations
     _reject_query_arguments(history, operations)
     if keep_booleans:
-        operations = [op for op in operations if op.f not in booleans or not isinstance(op.value, bool)]
+        operations = [op for op in operations if op.f not in booleans or not (op.is_refusal or op.reports_effect)]
     elif "remove" in booleans:
         _reject_ambiguous_true(history, operations)
     return history.with_events(event for op in operations for event in _rewrite(history, op, empty))
@@ -108,12 +114,20 @@ def _rewrite(history: History, op: Operation, empty: Any) -> Iterator[Event]:
     elif _contradicts_argument(op):
         raise _unsupported(history, op)
     elif op.f in UPDATES and canonical(argument) != canonical(response) and not _adds_metadata(op):
-        if response in ACKNOWLEDGEMENTS or (response is True and op.f != "delete"):
+        if _is_acknowledgement(op):
             yield msgspec.structs.replace(completion, value=argument)
         elif argument is None and response is not False and op.f != "delete":  # the server chose the value
             yield msgspec.structs.replace(op.invoke, value=response)
         else:
             raise _unsupported(history, op)
+
+
+def _is_acknowledgement(op: Operation) -> bool:
+    """Returns True if the response to an update adds nothing to the rest of its completion."""
+    response = _response(op)
+    if response is False:
+        return op.f == "cas" and not op.is_refusal  # `actual` has the value that it saw
+    return response in ACKNOWLEDGEMENTS or (response is True and op.f != "delete")
 
 
 def _contradicts_argument(op: Operation) -> bool:
@@ -139,10 +153,10 @@ def _adds_metadata(op: Operation) -> bool:
 
 
 def _unsupported(history: History, op: Operation) -> HistoryError:
-    advice = "record it as fail if it had no effect" if op.value is False else "remove the response"
+    advice = "record it as fail if it had no effect" if _response(op) is False else "remove the response"
     return HistoryError(
         history.line_of(op.returned),
-        f"{op.f} of {_show(op.invoke.value)} returned {_show(op.value)}, which this model cannot check: {advice}, "
+        f"{op.f} of {_show(op.invoke.value)} returned {_show(_response(op))}, which this model cannot check: {advice}, "
         "or use a custom model (--model FILE.py)",
     )
 

@@ -114,10 +114,16 @@ def is_delete(op: Operation) -> bool:
 
 def verb_phrase(op: Operation) -> str:
     """Describes what an operation did, such as 'dequeued 7' or 'acquired the lock (token 5)'."""
+    if op.is_refusal:
+        return f"found something other than {value(op.value[0])}"
     if op.f == "cas" and is_observation(op):
         return f"found {value(observed_value(op))} instead of {value(op.value[0])}"
     if op.f == "cas":
         return f"replaced {value(op.value[0])} by {value(op.value[1])}"
+    if op.reports_effect and op.value:
+        return f"{_PAST_TENSE[op.f].format(value(op.invoke.value))}, which changed the set"
+    if op.reports_effect:
+        return f"found {value(op.invoke.value)} {'already present' if op.f == 'add' else 'absent'}"
     if is_delete(op):
         return "deleted the value"
     if op.f in REMOVALS and op.value is None:

@@ -6,7 +6,7 @@ Both algorithms use actions, so only this file decides what an outcome means:
 - ok: happened at one moment between its invocation and its completion (`certain`).
 - info: may have happened at any moment after its invocation, or never. A read that is not ok proves nothing.
 - A compare-and-set that did not match is a read of the value that it saw; if that is the value that it expected,
-  no state allows it (IMPOSSIBLE).
+  no state allows it (IMPOSSIBLE). If it returned only false, it saw any value but the expected one (REFUSED).
 - A compare-and-set from a value to the same value changes nothing: it is a read when ok, and proves nothing when info.
 
 Actions cover both registers (`read`, `write`, `cas`) and appendable strings (`get`, `put`, `append`).
@@ -16,6 +16,7 @@ from __future__ import annotations
 
 from collections.abc import Hashable, Iterable, Sequence
 from enum import IntEnum
+from itertools import chain
 from operator import attrgetter
 from typing import Final
 
@@ -42,6 +43,8 @@ class Kind(IntEnum):
     """Appends the string `value` to the state."""
     IMPOSSIBLE = 4
     """Cannot happen in any state."""
+    REFUSED = 5
+    """Requires that the state is not `expected`. Its `value` is NO_VALUE. It never occurs together with appends."""
 
 
 READ: Final = Kind.READ
@@ -49,7 +52,13 @@ WRITE: Final = Kind.WRITE
 CAS: Final = Kind.CAS
 APPEND: Final = Kind.APPEND
 IMPOSSIBLE: Final = Kind.IMPOSSIBLE
+REFUSED: Final = Kind.REFUSED
+READ_ONLY: Final = (READ, IMPOSSIBLE, REFUSED)
+"""The kinds that never change the state."""
+NO_VALUE: Final = ("no-value",)
+"""It equals no canonical value."""
 _OBSERVING: Final = (READ, CAS)
+_COMPARING: Final = (*_OBSERVING, REFUSED)
 _KIND, _INVOKED = attrgetter("kind"), attrgetter("invoked")
 _OK, _FAIL = EventType.OK, EventType.FAIL  # looking up a member for each operation is slow
 
@@ -107,6 +116,8 @@ def _cas(operation: Operation) -> Action | None:
         raise NotARegister(operation.invoked, f"a cas needs [expected, new], not {pair!r}")
     expected, new = canonical(pair[0]), canonical(pair[1])
     certain = operation.outcome is _OK
+    if operation.is_refusal:
+        return Action(REFUSED, NO_VALUE, expected, True, operation.invoked, operation.returned)
     if certain and not operation.matched:
         assert operation.completion is not None
         actual = operation.completion.actual
@@ -117,7 +128,9 @@ def _cas(operation: Operation) -> Action | None:
 
 
 def drop_unobserved(actions: Sequence[Action]) -> list[Action]:
-    """Drops indeterminate writes whose values are never observed. With appends, every value matters."""
+    """Drops indeterminate updates whose values are never observed, unless they may be the reason for a refusal.
+
+    With appends, every value matters."""
     if has_appends(actions):
         return list(actions)
     kept: list[Action] = []
@@ -132,8 +145,25 @@ def drop_unobserved(actions: Sequence[Action]) -> list[Action]:
         if found := unknown.pop(todo.pop(), None):
             kept += found
             todo += all_required_values(found)
+    if unknown and has_refusals(kept):
+        kept += _reasons_for_refusals(kept, chain.from_iterable(unknown.values()))
     kept.sort(key=_INVOKED)
     return kept
+
+
+def _reasons_for_refusals(actions: Sequence[Action], unobserved: Iterable[Action]) -> list[Action]:
+    """Returns the unobserved updates that may have replaced a value before a refusal of that value returned."""
+    refusals = sorted((action for action in actions if action.kind == REFUSED), key=attrgetter("returned"))
+    last_return = {refusal.expected: refusal.returned for refusal in refusals}
+    return [
+        update
+        for update in unobserved
+        if update.invoked < (last_return.get(update.expected, -1) if update.kind == CAS else refusals[-1].returned)
+    ]
+
+
+def has_refusals(actions: Iterable[Action]) -> bool:
+    return REFUSED in map(_KIND, actions)
 
 
 def has_appends(actions: Iterable[Action]) -> bool:
@@ -143,6 +173,11 @@ def has_appends(actions: Iterable[Action]) -> bool:
 def all_required_values(actions: Iterable[Action]) -> list[Value]:
     """Returns the value that the register must hold for each action that needs one."""
     return [action.value if action.kind == READ else action.expected for action in actions if action.kind in _OBSERVING]
+
+
+def all_compared_values(actions: Iterable[Action]) -> list[Value]:
+    """Returns the value that the register must hold, or must not hold, for each action that has a condition."""
+    return [action.value if action.kind == READ else action.expected for action in actions if action.kind in _COMPARING]
 
 
 def required_values(action: Action) -> tuple[Value, ...]:

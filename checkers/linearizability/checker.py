@@ -35,12 +35,14 @@ class Linearizability:
 
     name: str = "linearizable"
     initial: Any = None
+    has_refusals: bool = False
+    """True if a compare-and-set may return just false, for which the vectorised algorithms have no representation."""
 
     def check(self, recording: Recording, budget: Budget) -> Certified:
         """Checks every key. Raises NotARegister for unsupported operations."""
         operations = recording.history.operations
         plain = without_versions(operations)
-        if plain is None and isinstance(operations, Table):
+        if plain is None and isinstance(operations, Table) and not self.has_refusals:
             return merge_key_results(self.name, self._check_table(operations, budget))
         return merge_key_results(
             self.name, self._check_each_key(operations if plain is None else plain, plain is not None, budget)
@@ -48,7 +50,9 @@ class Linearizability:
 
     def _check_each_key(self, operations: Sequence[Operation], versions: bool, budget: Budget) -> KeyResults:
         keys = by_key(operations)
-        results = dict.fromkeys(keys) | _check_long_keys(keys, self.initial, budget)
+        results: KeyResults = dict.fromkeys(keys)
+        if not self.has_refusals:
+            results |= _check_long_keys(keys, self.initial, budget)
         rest = {key: operations for key, operations in keys.items() if results[key] is None}
         results |= check_each_key(check_short, rest, self.initial, budget)
         if versions:

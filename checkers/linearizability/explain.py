@@ -9,7 +9,7 @@ An old value seen on only one node is a stale read rather than a lost write, bec
 | read-from-future | the first write of the value was invoked after the read returned |
 | cas-conflict | two compare-and-sets replaced the same value |
 | cas-circle | compare-and-sets replaced each other's values in a cycle |
-| cas-refused-match | a compare-and-set reported a mismatch, but saw the expected value |
+| cas-refused-match | a compare-and-set reported a mismatch, but the register held the expected value |
 | stale-read | an old value was read after it had been overwritten |
 | lost-write | stale reads on several nodes (or processes), and the newer value never reappears |
 | stale-cas | a compare-and-set replaced a value that had been overwritten |
@@ -33,6 +33,8 @@ from raftstorm.checkers.linearizability.actions import (
     CAS,
     IMPOSSIBLE,
     READ,
+    READ_ONLY,
+    REFUSED,
     Action,
     Value,
     all_required_values,
@@ -92,6 +94,8 @@ class _Case(Case[Action]):
     def describe(self) -> Description:
         if self.counterexample.known is not None:
             return self._from_known(self.counterexample.known)
+        if refusals := [action for action in self.core if action.kind == REFUSED]:
+            return self._refusal(refusals[-1]) if self.counterexample.minimal else self._generic()
         if len(self.core) == 1:
             return self._single_operation(self.core[0])
         if all(action.kind == CAS for action in self.core):
@@ -130,6 +134,15 @@ class _Case(Case[Action]):
     def _time(self, event: int) -> str:
         events = (each for op in self.operations for each in (op.invoke, op.completion) if each is not None)
         return next(fmt.seconds(each.time) for each in events if each.index == event)
+
+    def _refusal(self, refusal: Action) -> Description:
+        """The rest of a minimal counterexample has valid orders, so none of them has room for the refusal."""
+        op = self.op(refusal)
+        text = f"{fmt.noun_phrase(op)} was refused {fmt.interval(op)}, though the register held "
+        text += f"{fmt.value(op.value[0])}{self._if_initial(refusal.expected)} all that time"
+        if others := [fmt.with_interval(self.op(action)) for action in self.core if action is not refusal]:
+            text += f", given {join_limited(others)}"
+        return "cas-refused-match", text, ()
 
     def _single_operation(self, action: Action) -> Description:
         op = self.op(action)
@@ -176,7 +189,7 @@ class _Case(Case[Action]):
 
     def _writers(self, value: Value) -> list[Operation]:
         """Returns the operations that may have written the value, in invocation order."""
-        return [self.op(a) for a in self.all_actions if a.kind not in (READ, IMPOSSIBLE) and a.value == value]
+        return [self.op(a) for a in self.all_actions if a.kind not in READ_ONLY and a.value == value]
 
     def _compare_and_sets(self) -> Description:
         parts = [fmt.with_interval(self.op(action)) for action in self.core]

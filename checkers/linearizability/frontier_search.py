@@ -7,7 +7,7 @@ events so far are not linearizable.
 
 Each pruning rule drops only configurations that another one covers:
 
-- Greedy reads: an open read that matches the state is linearized immediately.
+- Greedy reads: an open read or refusal that the state allows is linearized immediately.
 - Hidden writes: an open WRITE or APPEND could have taken effect unobserved, just before any WRITE linearized since its
   invocation. It becomes `free`: it may still take effect, but need not.
 - Useful steps: a WRITE other than the returning action must be observed before the next WRITE, or it could be hidden.
@@ -15,7 +15,7 @@ Each pruning rule drops only configurations that another one covers:
 - Dominance: given the same state and compare-and-sets, a configuration dominates if it has more reads done, fewer
   indeterminate actions used, and more free writes.
 - States that no later action observes are merged (live_values.py), and an append that leads to one is deferred.
-- Indeterminate writes that are never observed are removed first (zones.py, step 1).
+- Indeterminate writes that are never observed are removed first (zones.py, step 1), unless a refusal may need them.
 
 Indeterminate actions stay open forever and multiply the configurations. So a sweep (frontier_sweep.py) first runs
 without them. When it is blocked, it backs up a few events and allows one more, then backs up further and allows more
@@ -39,8 +39,9 @@ from typing import Final, NamedTuple
 from raftstorm.checkers.checker import Budget
 from raftstorm.checkers.counterexample import Linearizable, Outcome, Violation
 from raftstorm.checkers.linearizability import zones
-from raftstorm.checkers.linearizability.actions import APPEND, Action, Value, drop_unobserved
+from raftstorm.checkers.linearizability.actions import APPEND, Action, Value, drop_unobserved, has_refusals
 from raftstorm.checkers.linearizability.frontier_sweep import NO_LIMIT, Sweep, unfold
+from raftstorm.checkers.linearizability.refusals import with_proven_updates
 from raftstorm.checkers.linearizability.relaxations import observing_unique_values, possible_starts, suffix_from
 from raftstorm.checkers.linearizability.shortest_prefix import first_violation, known_at, prefix_until
 
@@ -79,6 +80,16 @@ def search(actions: Sequence[Action], initial: Value, budget: Budget) -> Outcome
 def search_from(starts: Sequence[Value], actions: Sequence[Action], budget: Budget) -> Outcome[Action]:
     """Searches for a linearization that starts from any of the given initial values."""
     relevant = drop_unobserved(actions)
+    if not has_refusals(relevant):
+        return _search_relevant(relevant, starts, budget)
+    outcome = _search_relevant(with_proven_updates(relevant, starts), starts, budget)
+    if isinstance(outcome, Violation):
+        # An irrelevant compare-and-set belongs to the violation: if it were weakened, it could explain a refusal.
+        return Violation(prefix_until(actions, max(map(known_at, outcome.actions))))
+    return outcome
+
+
+def _search_relevant(relevant: Sequence[Action], starts: Sequence[Value], budget: Budget) -> Outcome[Action]:
     if len(relevant) <= SHORT:
         return _widening_search(relevant, starts, budget, (WIDTH, *WIDTHS), _Refuter(relevant, starts, budget))
     return search_long(relevant, starts, budget)

@@ -16,7 +16,17 @@ import msgspec
 from msgspec.structs import astuple
 
 from raftstorm.checkers.checker import Budget
-from raftstorm.checkers.linearizability.actions import APPEND, CAS, IMPOSSIBLE, READ, WRITE, Action, Value
+from raftstorm.checkers.linearizability.actions import (
+    APPEND,
+    CAS,
+    IMPOSSIBLE,
+    READ,
+    REFUSED,
+    WRITE,
+    Action,
+    Value,
+    has_refusals,
+)
 from raftstorm.checkers.linearizability.live_values import UNOBSERVED, LiveValues, append
 from raftstorm.checkers.linearizability.open_actions import OpenActions, events, slots
 
@@ -71,9 +81,9 @@ class Sweep:
         self.width = width
         self.max_spent = max_spent
         self._reuse_indeterminate = reuse_indeterminate
-        self._events = events(actions)
-        self._open = OpenActions(slots(self._events))
         self._live_values = LiveValues(actions)
+        self._events = events(_as_twins(actions, self._live_values) if has_refusals(actions) else actions)
+        self._open = OpenActions(slots(self._events))
         self._budget = budget
         self._steps = 0
         self.frontier = [Configuration(start, 0, 0, 0, None) for start in starts]
@@ -109,9 +119,11 @@ class Sweep:
 
     def _invoke(self, action: Action) -> list[Configuration]:
         self._open.add(action)
-        if action.kind != READ:
+        if action.kind not in (READ, REFUSED):
             return self.frontier
         bit = self._open.slot[action.invoked]
+        if action.kind == REFUSED:
+            return [each if each.state == action.expected else _with_read(each, action, bit) for each in self.frontier]
         return [_with_read(each, action, bit) if each.state == action.value else each for each in self.frontier]
 
     def _return(self, action: Action) -> list[Configuration]:
@@ -188,7 +200,8 @@ class Sweep:
         return steps
 
     def _is_useful(self, written: Value, current: Configuration) -> bool:
-        waiting = self._open.reads.get(written, 0) & ~current.done
+        """A refusal that is still waiting expects the current state, so a write of any other value serves it."""
+        waiting = (self._open.reads.get(written, 0) | self._open.all_refusals) & ~current.done
         return bool(waiting or written in self._open.cas or self._open.appends)
 
     def _first(self, twins: Sequence[Action], current: Configuration, free: int, may_spend: bool) -> Action | None:
@@ -205,7 +218,7 @@ class Sweep:
         return None
 
     def _step(self, current: Configuration, action: Action) -> Node:
-        """Linearizes the action, followed by all open reads that the new state satisfies."""
+        """Linearizes the action, followed by all open reads and refusals that the new state satisfies."""
         state, done, free, spent, path = astuple(current)
         bit = self._open.slot[action.invoked]
         if action.certain:
@@ -218,6 +231,8 @@ class Sweep:
         state = self._live_values.normalize(append(state, action.value) if action.kind == APPEND else action.value)
         path = (path, action, False)
         waiting = self._open.reads.get(state, 0) & ~done
+        if self._open.all_refusals:
+            waiting |= self._open.all_refusals & ~self._open.refusals.get(state, 0) & ~done
         if waiting:
             for read in self._open.reads_in(waiting):
                 path = (path, read, False)
@@ -250,6 +265,14 @@ class Sweep:
         # Interleave the buckets, so that trimming keeps the frontier diverse.
         rounds = zip_longest(*buckets.values())
         return [each for row in rounds for each in row if each is not None]
+
+
+def _as_twins(actions: Sequence[Action], live_values: LiveValues) -> list[Action]:
+    """Gives one value to all indeterminate updates whose own values nothing compares, so that only one is tried."""
+    return [
+        action if action.certain else msgspec.structs.replace(action, value=live_values.normalize(action.value))
+        for action in actions
+    ]
 
 
 def _covers(one: Configuration, other: Configuration, reads: int, blind: int) -> bool:

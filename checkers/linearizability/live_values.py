@@ -11,23 +11,17 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import Final
 
-from raftstorm.checkers.linearizability.actions import (
-    Action,
-    Value,
-    all_required_values,
-    has_appends,
-    required_values,
-)
+from raftstorm.checkers.linearizability.actions import Action, Value, all_compared_values, has_appends
 
 UNOBSERVED: Final = ("nobody-cares",)
 """The state that stands for all values that are never observed. It equals no canonical value."""
 
 
 class LiveValues:
-    """The values required by actions that have not returned."""
+    """The values with which the state is compared by actions that have not returned."""
 
     def __init__(self, actions: Sequence[Action]) -> None:
-        self._count = Counter(all_required_values(actions))
+        self._count = Counter(all_compared_values(actions))
         appends = has_appends(actions)
         self._strings: list[str] | None = sorted(v for v in self._count if isinstance(v, str)) if appends else None
 
@@ -38,7 +32,7 @@ class LiveValues:
         return UNOBSERVED
 
     def returned(self, action: Action) -> None:
-        for value in required_values(action):
+        for value in all_compared_values((action,)):
             self._count[value] -= 1
             if not self._count[value]:
                 self._count.pop(value)
@@ -47,7 +41,7 @@ class LiveValues:
 
     def restore(self, action: Action) -> None:
         """Marks an action's required value as live again, undoing `returned`."""
-        for value in required_values(action):
+        for value in all_compared_values((action,)):
             if self._strings is not None and isinstance(value, str) and value not in self._count:
                 insort(self._strings, value)
             self._count[value] += 1

@@ -9,12 +9,14 @@ from __future__ import annotations
 from array import array
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, overload
 
 import numpy as np
 
 from raftstorm.checkers.checker import Budget
-from raftstorm.checkers.counterexample import Violation
+from raftstorm.checkers.counterexample import NOT_LINEARIZABLE, Violation
+from raftstorm.checkers.explaining import explained
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.linearizability import column_zones, zones
 from raftstorm.checkers.linearizability.actions import Action, Value, actions, required_values
@@ -77,10 +79,9 @@ def decide_long(operations: Operations, initial: Any, is_violation: ViolationTes
     outcome = column_zones.decide(found)
     if isinstance(outcome, Order):
         return Decided(len(found), witness=Witness(outcome))
-    return Decided(
-        len(found),
-        anomaly=_CounterexampleBuilder(operations, found, initial).anomaly(outcome, is_violation, budget),
-    )
+    describe = partial(_CounterexampleBuilder(operations, found, initial).anomaly, outcome, is_violation, budget)
+    suspects = (operations[row] for row in found.row[outcome.rows].tolist())
+    return Decided(len(found), anomaly=explained(describe, NOT_LINEARIZABLE, suspects))
 
 
 @dataclass(frozen=True)

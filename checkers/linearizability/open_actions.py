@@ -6,7 +6,7 @@ from bisect import insort
 from collections.abc import Iterable, Iterator
 from operator import attrgetter, itemgetter
 
-from raftstorm.checkers.linearizability.actions import CAS, IMPOSSIBLE, READ, WRITE, Action, Value
+from raftstorm.checkers.linearizability.actions import CAS, IMPOSSIBLE, READ, REFUSED, WRITE, Action, Value
 
 Event = tuple[int, bool, Action]
 """(event index, is it the return, action)"""
@@ -51,7 +51,11 @@ class OpenActions:
         self._read: dict[int, Action] = {}
         self.reads: dict[Value, int] = {}
         """The bits of the open reads of each value."""
+        self.refusals: dict[Value, int] = {}
+        """The bits of the open refusals of each value."""
+        self.all_refusals = 0
         self.all_reads = 0
+        """The bits of all open reads and refusals."""
         self.blind = 0
         """Slots of certain WRITEs and APPENDs."""
         self.cas: dict[Value, dict[Value, list[Action]]] = {}
@@ -65,6 +69,11 @@ class OpenActions:
             self._read[bit] = action
             self.reads[action.value] = self.reads.get(action.value, 0) | bit
             self.all_reads |= bit
+        elif action.kind == REFUSED:
+            self._read[bit] = action
+            self.refusals[action.expected] = self.refusals.get(action.expected, 0) | bit
+            self.all_refusals |= bit
+            self.all_reads |= bit
         elif action.kind != IMPOSSIBLE:
             insort(self._twins(action), action, key=_ORDER)
             if action.certain and action.kind != CAS:
@@ -77,6 +86,10 @@ class OpenActions:
             self.reads[action.value] &= ~bit
             if not self.reads[action.value]:
                 del self.reads[action.value]
+        elif action.kind == REFUSED:
+            self.all_reads &= ~bit
+            self.all_refusals &= ~bit
+            self.refusals[action.expected] &= ~bit
         elif action.kind != IMPOSSIBLE:
             if action.certain:
                 self.blind &= ~bit

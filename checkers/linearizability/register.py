@@ -4,18 +4,21 @@ from __future__ import annotations
 
 from array import array
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from typing import Any, Final
 
 from raftstorm.checkers.checker import Budget
-from raftstorm.checkers.counterexample import Linearizable, Outcome
+from raftstorm.checkers.counterexample import NOT_LINEARIZABLE, Linearizable, Outcome, Violation
+from raftstorm.checkers.explaining import explained
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.linearizability import frontier_search, zones
-from raftstorm.checkers.linearizability.actions import Action, Value, actions
+from raftstorm.checkers.linearizability.actions import Action, Value, actions, has_refusals
 from raftstorm.checkers.linearizability.explain import explain
+from raftstorm.checkers.linearizability.refusals import refusal_of_held_value, without_refusals
 from raftstorm.checkers.linearizability.shortest_prefix import first_violation
-from raftstorm.checkers.linearizability.shrink import ViolationTest, shrink, shrink_prefix
+from raftstorm.checkers.linearizability.shrink import Counterexample, ViolationTest, shrink, shrink_prefix
 from raftstorm.checkers.linearizability.write_clusters import Ambiguous
 from raftstorm.checkers.operations.canonical_json import canonical
 from raftstorm.checkers.operations.per_key import KeyResult
@@ -25,7 +28,7 @@ from raftstorm.checkers.verdict import Verdict
 ZONES: Final = "zones (Gibbons and Korach)"
 ONE_WRITER: Final = "every observed value has one writer"
 SEARCH: Final = "just-in-time search (Wing and Gong, Lowe)"
-
+HELD_VALUE: Final = "the period in which a value was held"
 
 LONG: Final = 500
 """The number of operations from which the vectorised algorithm is faster."""
@@ -37,7 +40,8 @@ def check_register(operations: Sequence[Operation], initial: Any = None, budget:
     Raises OutOfTime if the budget runs out, and NotARegister for an unsupported operation.
     """
     budget = budget or Budget()
-    long = check_long(operations, initial, budget) if len(operations) >= LONG else None
+    is_vectorised = len(operations) >= LONG and not any(operation.is_refusal for operation in operations)
+    long = check_long(operations, initial, budget) if is_vectorised else None
     return long or check_short(operations, initial, budget)
 
 
@@ -68,24 +72,50 @@ def check_short(operations: Sequence[Operation], initial: Any, budget: Budget) -
         witness = array("q", [each.invoked for each in outcome.witness])
         return KeyResult(Verdict.VALID, algorithm, why, len(found), witness=witness)
     shrink_budget = ShrinkBudget.after(cost, len(found), budget)
-    is_violation = _violation_test(start, shrink_budget)
-    if algorithm == ZONES:
-        outcome = first_violation(found, outcome, lambda subset: zones.decide(subset, start), budget)
-        counterexample = shrink(found, outcome.actions, is_violation)
-    else:
-        counterexample = shrink_prefix(found, outcome.actions, is_violation, shrink_budget)
-    anomaly = explain(
-        replace(counterexample, minimal=counterexample.minimal and shrink_budget.complete), operations, found, initial
+    involved = found if has_refusals(outcome.actions) else without_refusals(found)
+    anomaly = explained(
+        lambda: explain(_minimize(involved, outcome, algorithm, start, shrink_budget), operations, involved, initial),
+        NOT_LINEARIZABLE,
+        outcome.actions,
     )
     return KeyResult(Verdict.INVALID, algorithm, why, len(found), anomalies=[anomaly])
 
 
+def _minimize(
+    found: Sequence[Action], violation: Violation[Action], algorithm: str, initial: Value, shrink_budget: ShrinkBudget
+) -> Counterexample:
+    is_violation = _violation_test(initial, shrink_budget)
+    if algorithm == ZONES:
+        violation = first_violation(found, violation, partial(zones.decide, initial=initial), shrink_budget.budget)
+    if algorithm == SEARCH:
+        counterexample = shrink_prefix(found, violation.actions, is_violation, shrink_budget)
+    else:
+        counterexample = shrink(found, violation.actions, is_violation)
+    return replace(counterexample, minimal=counterexample.minimal and shrink_budget.complete)
+
+
 def decide(found: Sequence[Action], initial: Value, budget: Budget) -> tuple[Outcome[Action], str, str]:
     """Returns the outcome, the algorithm's name, and the reason for choosing it."""
+    if has_refusals(found):
+        return _decide_with_refusals(found, initial, budget)
     try:
         return zones.decide(found, initial), ZONES, ONE_WRITER
     except Ambiguous as ambiguous:
         return frontier_search.search(found, initial, budget), SEARCH, str(ambiguous)
+
+
+def _decide_with_refusals(found: Sequence[Action], initial: Value, budget: Budget) -> tuple[Outcome[Action], str, str]:
+    """Looks for the violations that are easy to find before it searches the whole history."""
+    others = without_refusals(found)
+    if violation := refusal_of_held_value(found, initial):
+        with suppress(Ambiguous):  # the refusal may only be a consequence of a lost write, which says more
+            if isinstance(plainer := zones.decide(others, initial), Violation):
+                return plainer, ZONES, ONE_WRITER
+        return violation, HELD_VALUE, "a refused compare-and-set expects a value with one writer"
+    outcome, algorithm, why = decide(others, initial, budget)
+    if isinstance(outcome, Violation):
+        return outcome, algorithm, why
+    return frontier_search.search(found, initial, budget), SEARCH, "a compare-and-set does not say what it saw"
 
 
 def _violation_test(initial: Value, shrink_budget: ShrinkBudget) -> ViolationTest:

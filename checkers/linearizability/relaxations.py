@@ -13,12 +13,12 @@ import msgspec
 from raftstorm.checkers.history import PENDING
 from raftstorm.checkers.linearizability.actions import (
     APPEND,
-    IMPOSSIBLE,
-    READ,
+    READ_ONLY,
+    REFUSED,
     WRITE,
     Action,
     Value,
-    all_required_values,
+    all_compared_values,
     required_values,
 )
 from raftstorm.checkers.linearizability.live_values import UNOBSERVED
@@ -26,7 +26,7 @@ from raftstorm.checkers.linearizability.live_values import UNOBSERVED
 
 def weaken(action: Action) -> Action | None:
     """Returns an optional (indeterminate) version of the action, or None if the action can be dropped."""
-    if action.kind in (READ, IMPOSSIBLE):
+    if action.kind in READ_ONLY:
         return None
     kind = APPEND if action.kind == APPEND else WRITE
     return Action(kind, action.value, None, False, action.invoked, PENDING)
@@ -37,12 +37,13 @@ def observing_unique_values(actions: Sequence[Action], starts: Sequence[Value]) 
 
     An action that requires any other value becomes a write of the value that it leaves. There must be no appends.
     """
-    writers = Counter([*starts, *(action.value for action in actions if action.kind not in (READ, IMPOSSIBLE))])
+    writers = Counter([*starts, *(action.value for action in actions if action.kind not in READ_ONLY)])
     return [
         msgspec.structs.replace(action, kind=WRITE, expected=None)
         if any(writers[value] > 1 for value in required_values(action))
         else action
         for action in actions
+        if action.kind != REFUSED
     ]
 
 
@@ -57,7 +58,7 @@ def suffix_from(actions: Iterable[Action], cut: int) -> list[Action]:
 
 def possible_starts(actions: Sequence[Action]) -> Sequence[Value]:
     """Returns a finite set of initial values that covers the behaviour of every possible one."""
-    needed = dict.fromkeys(all_required_values(actions))
+    needed = dict.fromkeys(all_compared_values(actions))
     texts = {str(action.value) for action in actions if action.kind == APPEND}
     todo = [value for value in needed if isinstance(value, str)] if texts else []
     while todo:

@@ -14,7 +14,7 @@ import msgspec
 from raftstorm.checkers.checker import Budget
 from raftstorm.checkers.counterexample import Outcome, Violation
 from raftstorm.checkers.history import PENDING
-from raftstorm.checkers.linearizability.actions import IMPOSSIBLE, READ, Action
+from raftstorm.checkers.linearizability.actions import READ_ONLY, Action
 from raftstorm.checkers.shrinking import least_invalid
 
 Found = TypeVar("Found")
@@ -29,7 +29,7 @@ def prefix_until(actions: Sequence[Action], end: int) -> list[Action]:
 def _until(action: Action, end: int) -> Action | None:
     if action.returned <= end or not action.certain:
         return action
-    if action.kind in (READ, IMPOSSIBLE):
+    if action.kind in READ_ONLY:
         return None
     return msgspec.structs.replace(action, certain=False, returned=PENDING)
 

@@ -22,6 +22,7 @@ from raftstorm.checkers.linearizability.actions import (
     Action,
     Value,
     drop_unobserved,
+    has_refusals,
 )
 from raftstorm.checkers.linearizability.frontier_search import search_from
 from raftstorm.checkers.linearizability.prefix_states import PrefixStates, states_before_failure
@@ -50,7 +51,9 @@ def with_context(all_actions: Sequence[Action], core: Sequence[Action]) -> list[
     """Returns the core actions together with the relevant optional writes, in invocation order."""
     kept = {action.invoked: action for action in core}
     found = [kept.get(action.invoked) or weaken(action) for action in all_actions]
-    return drop_unobserved([action for action in found if action is not None])
+    possible = [action for action in found if action is not None]
+    # A compare-and-set that is irrelevant now may explain a refusal once it is weakened, so it must stay.
+    return possible if has_refusals(core) else drop_unobserved(possible)
 
 
 def shrink(all_actions: Sequence[Action], core: Sequence[Action], is_violation: ViolationTest) -> Counterexample:
@@ -110,6 +113,8 @@ def shrink_prefix(
         if short.minimal and len(short.core) <= MAX_SELF_CONTAINED:
             return short
     shrink_budget.reset()
+    if has_refusals(found):  # prefix_states.py takes any value to allow more than an unobserved one
+        return short or shrink(all_actions, found, is_violation)
     with suppress(OutOfTime):
         known = shrink_from_states(all_actions, found, is_violation, shrink_budget)
         if known is not None and (short is None or len(known.core) < len(short.core)):

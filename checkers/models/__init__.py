@@ -4,7 +4,7 @@
 2. multi_register.py: several registers in one transaction
 3. mutexes.py: locks: plain, with an owner, reentrant, with fencing tokens
 4. queues_and_stacks.py: queues and stacks
-5. sets.py, counters.py, and the step functions in step_models.py and etcd.py
+5. sets.py, counters.py, and the step functions in echo.py and etcd.py
 
 A single register has specialized algorithms in ../linearizability.
 """

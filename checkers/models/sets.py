@@ -5,6 +5,9 @@ Whole reads prevent this split: two reads can be right for every element and sti
 
 An indeterminate add can be dropped if its element was never seen, and a remove if it was never missed.
 
+An update may report whether it changed the set. If it did not, it is a lookup. If it did, its call has the output
+CHANGED, and is legal only where a lookup would have given the opposite answer.
+
 A read that returns an element twice matches no state.
 """
 
@@ -29,6 +32,7 @@ from raftstorm.checkers.models.model import (
 from raftstorm.checkers.operations.canonical_json import canonical
 
 Elements = frozenset[Value]
+CHANGED: Final = "changed"
 MAX_UNKNOWN_ELEMENTS: Final = 7
 """The maximum number of elements whose presence may be unknown where a history is cut."""
 
@@ -44,7 +48,7 @@ class Set(Model):
         f, value = operation.f, operation.value
         certain = operation.outcome is EventType.OK
         if f in ("add", "remove"):
-            return Call(f, argument_of(operation), None)
+            return _update(operation)
         if f == "contains":
             return self._contains(operation) if certain else None
         if f == "read" and (not certain or isinstance(value, list | tuple)):
@@ -62,6 +66,8 @@ class Set(Model):
 
     def step(self, state: State, call: Call) -> Iterable[State]:
         elements = cast(Elements, state)
+        if call.output == CHANGED and (call.input in elements) == (call.f == "add"):
+            return ()
         if call.f == "add":
             return (elements | {call.input},)
         if call.f == "remove":
@@ -74,13 +80,17 @@ class Set(Model):
         return call.f in ("contains", "read")
 
     def independent(self, first: Call, second: Call) -> bool:
-        return "read" not in (first.f, second.f) and (first.input != second.input or first.f == second.f)
+        return "read" not in (first.f, second.f) and (first.input != second.input or first == second)
+
+    def has_condition(self, update: Call) -> bool:
+        return update.output == CHANGED
 
     def updates_before(self, state: State, observation: Call) -> Iterator[Call]:
         """Yields the additions and removals after which the observation is legal."""
         elements = cast(Elements, state)
-        if observation.f == "contains":
-            yield Call("add" if observation.output else "remove", observation.input, None)
+        if lookup := _lookup(observation):
+            if (lookup.input in elements) != lookup.output:
+                yield Call("add" if lookup.output else "remove", lookup.input, None)
         elif isinstance(observation.output, frozenset):
             for element in elements ^ observation.output:
                 yield Call("remove" if element in elements else "add", element, None)
@@ -96,7 +106,7 @@ class Set(Model):
             open_ = {action.call.input for action in changes}
             shown = frozenset(cast("Iterable[Value]", first.call.output)) - open_
         else:
-            open_, shown = {a.call.input for a in actions if a.certain and a.call.f == "contains"}, frozenset()
+            open_, shown = {a.call.input for a in actions if a.certain and _lookup(a.call)}, frozenset()
         if len(open_) > MAX_UNKNOWN_ELEMENTS:
             return ()
         found = [shown]
@@ -125,6 +135,20 @@ class Set(Model):
         return tuple(parts.values())
 
 
+def _update(operation: Operation) -> Call:
+    element = argument_of(operation)
+    if not operation.reports_effect:
+        return Call(operation.f, element, None)
+    return Call(operation.f, element, CHANGED) if operation.value else Call("contains", element, operation.f == "add")
+
+
+def _lookup(call: Call) -> Call | None:
+    """Returns what the call shows about its element just before it, if anything."""
+    if call.output == CHANGED:
+        return Call("contains", call.input, call.f == "remove")
+    return call if call.f == "contains" else None
+
+
 def _observations(actions: Sequence[Action]) -> tuple[set[Value], set[Value], list[Elements]]:
     """Returns the elements that were seen, those that `contains` missed, and the results of whole reads."""
     seen: set[Value] = set()
@@ -132,8 +156,8 @@ def _observations(actions: Sequence[Action]) -> tuple[set[Value], set[Value], li
     snapshots: list[Elements] = []
     for action in actions:
         call = action.call
-        if action.certain and call.f == "contains":
-            (seen if call.output else missed).add(call.input)
+        if action.certain and (lookup := _lookup(call)):
+            (seen if lookup.output else missed).add(call.input)
         elif action.certain and call.f == "read" and call.output is not UNKNOWN:
             snapshots.append(frozenset(cast("Iterable[Value]", call.output)))
             seen |= snapshots[-1]

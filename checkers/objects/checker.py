@@ -8,7 +8,8 @@ from functools import partial
 from typing import Any
 
 from raftstorm.checkers.checker import Budget, Recording
-from raftstorm.checkers.counterexample import Violation
+from raftstorm.checkers.counterexample import NOT_LINEARIZABLE, Violation
+from raftstorm.checkers.explaining import explained
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.models import MODELS, Model
 from raftstorm.checkers.models.model import initial_actions, read_actions
@@ -50,8 +51,12 @@ def check_object(
     decision = decide(model, all_actions, cost.budget)
     outcome = decision.outcome
     if isinstance(outcome, Violation):
-        counterexample = shrink(model, all_actions, outcome, cost, budget)
-        anomaly = explain(model, counterexample, operations, has_initial=initial is not None)
+        minimize = partial(shrink, model, all_actions, outcome, cost, budget)
+        anomaly = explained(
+            lambda: explain(model, minimize(), operations, has_initial=initial is not None),
+            NOT_LINEARIZABLE,
+            outcome.actions,
+        )
         if type(model) is type(MODELS.get(model.name)):  # a report cannot load a user's own model
             anomaly.details |= {"model": model.name, "initial": initial}
         return KeyResult(Verdict.INVALID, decision.algorithm, decision.why, len(found), anomalies=[anomaly])

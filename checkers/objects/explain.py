@@ -238,6 +238,8 @@ class _Case(Case[Action]):
         if self.model.name != "set" or len(self.core) != 2 or len(adds) != 1:
             return None
         lookup = next(action for action in self.core if action is not adds[0])
+        if not self.model.observes(lookup.call):  # it is an update that reports a change
+            return None
         if adds[0].returned > lookup.invoked or _saw(lookup, adds[0].call.input):
             return None
         without = "" if lookup.call.f == "contains" else f" without {_format_element(adds[0].call.input)}"

@@ -44,6 +44,8 @@ def weaken(model: Model, action: Action) -> Action | None:
     """Makes an action indeterminate, or returns None if it only observes."""
     if action.invoked < 0 or not action.certain:
         return action
+    if isinstance(model, Set):  # its indeterminate updates have no conditions
+        action = msgspec.structs.replace(action, call=action.call._replace(output=None))
     return None if model.observes(action.call) else _uncertain(action)
 
 

@@ -43,6 +43,9 @@ class Directed(Protocol):
     def updates_before(self, state: State, observation: Call) -> Iterable[Call]:
         """Returns the one minimal set of updates after which the observation is legal."""
 
+    def has_condition(self, update: Call) -> bool:
+        """Returns True if the update is also an observation."""
+
 
 class Configuration(NamedTuple):
     """A state with two bit sets: linearized open actions (`done`) and used indeterminate actions (`spent`)."""
@@ -142,10 +145,18 @@ class _Run:
         for action in self._steps_from(current, last):
             yield from self._step(current, action)
         if self._directed is not None and self._open.deferred:
-            for _, observer in self._open.waiting(current.done):
+            for observer in self._observers(self._directed, current):
                 successor = self._spend(current, self._directed.updates_before(current.state, observer.call))
                 if successor is not None:
                     yield self._observed(successor), None
+
+    def _observers(self, model: Directed, current: Configuration) -> list[Action]:
+        """Returns the open actions that may need indeterminate updates before them."""
+        observers = [action for _, action in self._open.waiting(current.done)]
+        for call, twins in self._open.twins.items():
+            if model.has_condition(call) and (update := self._open.first(twins, current.done)):
+                observers.append(update)
+        return observers
 
     def _spend(self, current: Configuration, calls: Iterable[Call]) -> Configuration | None:
         """Linearizes one indeterminate action for each call, or returns None if one is missing."""

@@ -25,7 +25,7 @@ from raftstorm.checkers.counterexample import Linearizable, NotApplicable, Outco
 from raftstorm.checkers.history import PENDING
 from raftstorm.checkers.models import Action
 from raftstorm.checkers.models.model import Call
-from raftstorm.checkers.models.sets import duplicate_element
+from raftstorm.checkers.models.sets import CHANGED, duplicate_element
 
 NAME: Final = "elements one by one, or reads by size; log-linear"
 
@@ -36,6 +36,13 @@ MAX_PAIRS: Final = 1 << 18
 
 def decide(actions: Sequence[Action]) -> Outcome[Action]:
     """Decides linearizability, or raises NotApplicable if this algorithm does not apply."""
+    outcome = _decide_without_conditions(actions)
+    if isinstance(outcome, Linearizable) and any(action.call.output == CHANGED for action in actions):
+        raise NotApplicable("an update reports that it changed the set")
+    return outcome
+
+
+def _decide_without_conditions(actions: Sequence[Action]) -> Outcome[Action]:
     if any(action.call.f == "read" for action in actions):
         twice = next((action for action in actions if duplicate_element(action.call) is not None), None)
         return Violation([twice]) if twice is not None else _snapshots(actions)

@@ -26,7 +26,8 @@ def written_keys(completion: Event) -> Sequence[Key]:
     if completion.f == "txn":
         return [str(step[1]) for step in _steps(completion.value) if step[0] not in (*READ_STEPS, *CONDITIONS)]
     only_reads = completion.f in NOT_WRITES or is_declared_read(completion.f, completion.read)
-    return () if only_reads or completion.actual is not msgspec.UNSET else (completion.key,)
+    is_refused = completion.value is False and completion.f in ("cas", "add", "remove")
+    return () if only_reads or is_refused or completion.actual is not msgspec.UNSET else (completion.key,)
 
 
 def read_keys(event: Event) -> Sequence[Key]:

@@ -89,7 +89,8 @@ class Operation(msgspec.Struct, frozen=True, gc=False):
     f: str
     key: str | None
     value: Any
-    """The result of a successful operation. Without one, this is the argument, which is None for a read."""
+    """The result of a successful operation. Without one, this is the argument, which is None for a read.
+    A cas that returns true or false has its argument here too."""
     outcome: EventType
     invoked: int
     returned: int
@@ -99,7 +100,20 @@ class Operation(msgspec.Struct, frozen=True, gc=False):
     @property
     def matched(self) -> bool:
         """True if a successful cas matched."""
-        return self.completion is not None and self.completion.actual is msgspec.UNSET
+        return self.completion is not None and self.completion.actual is msgspec.UNSET and not self.is_refusal
+
+    @property
+    def is_refusal(self) -> bool:
+        """True for a cas that returned false, without the value that it saw."""
+        completion = self.completion
+        if completion is None or completion.value is not False:
+            return False
+        return self.f == "cas" and self.outcome is EventType.OK and completion.actual is msgspec.UNSET
+
+    @property
+    def reports_effect(self) -> bool:
+        """True for an add or a remove whose `value` says whether it changed the set, instead of being its element."""
+        return self.f in ("add", "remove") and isinstance(self.value, bool) and self.value is not self.invoke.value
 
     @property
     def node(self) -> str | None:
@@ -134,6 +148,8 @@ def operation(invoke: Event, completion: Event | None) -> Operation:
     outcome = completion.type
     has_result = outcome is _OK and (f in READS or completion.value is not None)
     value = completion.value if has_result else invoke.value
+    if type(value) is bool and f == "cas":
+        value = invoke.value
     return Operation(process, f, key, value, outcome, began, completion.index, invoke, completion)
 
 

@@ -132,6 +132,8 @@ def _steps(value: Any, limit: int) -> str:
 
 def _actual(operation: Operation, limit: int) -> str:
     completion = operation.completion
+    if operation.is_refusal:
+        return " refused"
     if completion is None or completion.actual is msgspec.UNSET:
         return ""
     return f" saw {show(completion.actual, limit)}"

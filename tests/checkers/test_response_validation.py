@@ -40,6 +40,7 @@ def outcome(text: str, model: str | None, **options: Any) -> str:
         ("cas-register", [WRITE, ("cas", [3, 2], True)], "<invalid>"),
         ("set", [("add", 1, True), ("remove", 1, True), ("remove", 1, False), NIL], "<valid>"),
         ("set", [("add", 1, True), ("remove", 1, False)], "<invalid>"),
+        ("set", [("add", 1, True), ("add", 1, False), ("add", 1, True)], "<invalid>"),
         ("set", [("add", 1, True), ("add", 1, True)], "unclear whether true means"),
         ("set", [ADD, ("contains", 1, False)], "<invalid>"),
         ("set", [NIL, ("add", None, 1), ("final-read", None, [1])], "<valid>"),

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from raftstorm.checkers.linearizability.actions import APPEND, CAS, IMPOSSIBLE, READ, Action, Value
+from raftstorm.checkers.linearizability.actions import APPEND, CAS, IMPOSSIBLE, READ, REFUSED, Action, Value
 
 
 def linearizable(actions: Sequence[Action], initial: Value) -> bool:
@@ -33,6 +33,8 @@ def next_states(action: Action, state: Value) -> list[Value]:
         return []
     if action.kind == CAS and state != action.expected:
         return []
+    if action.kind == REFUSED:
+        return [] if state == action.expected else [state]
     if action.kind == APPEND:
         return [str(state) + str(action.value)]
     return [action.value]

@@ -54,6 +54,8 @@ class Shape:
     distinct: bool = True
     wrong: float = 0.0
     appends: bool = False
+    refusals: bool = False
+    """True if a compare-and-set that does not match returns only false."""
 
     @property
     def initial(self) -> Any:
@@ -123,7 +125,9 @@ class Simulation:
 
     def _complete(self, process: int, f: str, value: Any, seen: Any, happened: bool) -> None:
         wrong = self.rng.random() < self.shape.wrong
-        if not happened or (wrong and f not in ("read", "get")):
+        if wrong and f == "cas" and self.shape.refusals and self.rng.random() < 0.8:
+            self._record(process, EventType.OK, f, False)
+        elif not happened or (wrong and f not in ("read", "get")):
             kind = EventType.FAIL if self.rng.random() < 0.5 else EventType.INFO
             if kind is EventType.INFO and not happened:
                 self.late.append([f, value, None, False])
@@ -132,6 +136,8 @@ class Simulation:
             self._record(process, EventType.INFO, f, value)
         elif f in ("read", "get"):
             self._record(process, EventType.OK, f, self.rng.choice(self.written) if wrong else seen)
+        elif f == "cas" and seen is not MATCHED and self.shape.refusals:
+            self._record(process, EventType.OK, f, False)
         elif f == "cas" and seen is not MATCHED:
             self._record(process, EventType.OK, f, value, actual=seen)
         else:

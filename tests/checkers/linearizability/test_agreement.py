@@ -21,10 +21,11 @@ from raftstorm.checkers.linearizability.actions import (
     Value,
     actions,
     drop_unobserved,
+    has_refusals,
     required_values,
 )
 from raftstorm.checkers.linearizability.column_actions import ActionColumns, action_columns
-from raftstorm.checkers.linearizability.register import SEARCH, check_long, check_short
+from raftstorm.checkers.linearizability.register import SEARCH, check_long, check_short, decide
 from raftstorm.checkers.linearizability.relaxations import suffix_from
 from raftstorm.checkers.linearizability.shrink import with_context
 from raftstorm.checkers.linearizability.write_clusters import Ambiguous
@@ -47,6 +48,9 @@ SHAPES = {
     "repeating, wrong": Shape(distinct=False, wrong=0.2),
     "longer, wrong": Shape(max_operations=14, max_processes=6, distinct=False, wrong=0.1),
     "longer, distinct, wrong": Shape(max_operations=14, max_processes=6, wrong=0.1),
+    "refusals": Shape(refusals=True, max_operations=12),
+    "refusals, wrong": Shape(refusals=True, max_operations=12, wrong=0.2),
+    "refusals, repeating, wrong": Shape(refusals=True, max_operations=12, distinct=False, wrong=0.2),
     "appends": Shape(appends=True, max_operations=8),
     "appends, wrong": Shape(appends=True, max_operations=8, wrong=0.15),
 }
@@ -66,14 +70,17 @@ def compare(rng: random.Random, shape: Shape) -> None:
     assert truth or shape.wrong
     agrees(frontier_search.search(found, initial, Budget()), truth, operations, initial)
     agrees(frontier_search.search_long(drop_unobserved(found), (initial,), Budget()), truth, operations, initial)
-    try:
-        agrees(zones.decide(found, initial), truth, operations, initial)
-    except Ambiguous:
-        assert shape.appends or not shape.distinct or has_repeated_values(found, initial)
+    agrees(decide(found, initial, Budget())[0], truth, operations, initial)
     if truth:
         never_refuted(drop_unobserved(found), initial)
     else:
         is_minimal(operations, found, initial)
+    if has_refusals(found):
+        return
+    try:
+        agrees(zones.decide(found, initial), truth, operations, initial)
+    except Ambiguous:
+        assert shape.appends or not shape.distinct or has_repeated_values(found, initial)
     columns_agree(operations, found, initial)
 
 

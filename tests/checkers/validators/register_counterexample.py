@@ -136,6 +136,8 @@ def _effect(operation: Operation) -> _Effect:
     if f == "append":
         return _Effect((), (), (), value, *when)
     expected, new = map(canonical, value)
+    if operation.is_refusal:
+        return _Effect((), (expected,), (), None, *when)
     if ok and not operation.matched:
         assert operation.completion is not None
         return _Effect((canonical(operation.completion.actual),), (expected,), (), None, *when)
@@ -180,20 +182,21 @@ class _Orders:
         for at in here.left:
             effect = self.core[at]
             fits = all(here.state == value for value in effect.required_values) and here.state not in effect.refuses
-            idle = here.unseen and not effect.required_values and effect.appends is None
+            idle = here.unseen and not effect.required_values and not effect.refuses and effect.appends is None
             if effect.invoked < first_return and fits and not idle:
                 yield _SearchState(here.left - {at}, here.used, _after(here.state, effect), False)
 
     def _others_next(self, here: _SearchState) -> Iterator[_SearchState]:
         first_return = min(self.core[at].returned for at in here.left)
         wanted = {value for at in here.left for value in self.core[at].required_values}
+        is_refused = any(here.state in self.core[at].refuses for at in here.left)
         used = dict(here.used)
         for other, sent in self.others.items():
             count = used.get(other, 0)
             if count == len(sent) or sent[count] > first_return or (here.unseen and other[0] == "put"):
                 continue
             after = other[1] if other[0] == "put" else _joined(here.state, other[1])
-            if any(_leads_to(after, value) for value in wanted):
+            if is_refused or any(_leads_to(after, value) for value in wanted):
                 yield _SearchState(here.left, frozenset({**used, other: count + 1}.items()), after, True)
 
 

@@ -58,6 +58,8 @@ def _possible(operation: Operation, state: Any) -> bool:
     if operation.f != "cas":
         return True
     matches = _same(operation.value[0], state)
+    if operation.is_refusal:
+        return not matches
     if operation.outcome is EventType.OK and not operation.matched:
         assert operation.completion is not None
         return not matches and _same(operation.completion.actual, state)
