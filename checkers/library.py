@@ -22,6 +22,7 @@ If a checker runs out of time or memory, or crashes, or if no operation succeede
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from functools import reduce
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
@@ -167,7 +168,7 @@ def check_all(
 
     def check_reading(reading: History) -> list[Result]:
         if any(f in REMOVALS for f in model.functions):
-            return _check_container(model, initial_value, check_unambiguous, reading)
+            return _check_container(model, initial_value, check_unambiguous, with_standard_responses(reading, model))
         if _has_reads(model):
             return check_both_meanings(reading, initial=initial_value if is_register else None, check=check_unambiguous)
         return check_unambiguous(reading)
@@ -236,6 +237,19 @@ def _zero_as_nil(history: History, zero: Any) -> History:
             actual = None if event.actual == zero else event.actual
             changed.append(msgspec.structs.replace(event, value=value, actual=actual))
     return history.with_events(changed)
+
+
+def with_standard_responses(history: History, model: Model) -> History:
+    """Returns the history with responses as the model's checker sees them, so that explanations can rely on one form.
+
+    For example, a write that returned "OK" has its argument as its value. If the history does not fit the model, it is
+    returned as it is: another reading of its file has then given the verdict."""
+    if model.raw_responses:
+        return history
+    keep_booleans = has_false_response(history, model.booleans)
+    with suppress(HistoryError):
+        return normalize_responses(history, empty=None, booleans=model.booleans, keep_booleans=keep_booleans)
+    return history
 
 
 def _normalize(history: History, model: Model, keep_booleans: bool) -> History:

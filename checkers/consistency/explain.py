@@ -45,11 +45,15 @@ def explain(reads_from: ReadsFrom, level: Level, found: Cycle, budget: Budget) -
     again = find_cycle(part, level, Budget())
     assert again is not None, "the shrunk history must still have a cycle"
     return Anomaly(
-        kind="not-" + level.value.replace(" ", "-"),
+        kind=anomaly_kind(level),
         key=_one_key(part),
         operations=[step.operation.invoked for step in part.steps],
         text=_text(part, level, again),
     )
+
+
+def anomaly_kind(level: Level) -> str:
+    return "not-" + level.value.replace(" ", "-")
 
 
 def _is_read(reads_from: ReadsFrom, number: int) -> bool:

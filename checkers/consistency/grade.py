@@ -17,11 +17,12 @@ from raftstorm.checkers.consistency.causal_violations import (
     cycle_within_key,
 )
 from raftstorm.checkers.consistency.eventual import check_convergence, find_quiet_period
-from raftstorm.checkers.consistency.explain import explain
+from raftstorm.checkers.consistency.explain import anomaly_kind, explain
 from raftstorm.checkers.consistency.levels import SESSION_GUARANTEES, WEAKER, Level, LevelResult
 from raftstorm.checkers.consistency.reads_from import ReadsFrom, is_write, resolve_reads
 from raftstorm.checkers.consistency.write_order import Cycle
 from raftstorm.checkers.events import EventType
+from raftstorm.checkers.explaining import explained
 from raftstorm.checkers.faults.effects import CRASHES, Effect, effects_of
 from raftstorm.checkers.history import READS, History, Operation
 from raftstorm.checkers.linearizability import Linearizability
@@ -181,7 +182,8 @@ def _result_for_cycle(
     reads_from: ReadsFrom, level: Level, cycle: Cycle | None, ambiguity: LevelResult | None, budget: Budget
 ) -> LevelResult:
     if cycle is not None:
-        return LevelResult(False, "a cycle in the write order", [explain(reads_from, level, cycle, budget)])
+        anomaly = explained(lambda: explain(reads_from, level, cycle, budget), anomaly_kind(level))
+        return LevelResult(False, "a cycle in the write order", [anomaly])
     return ambiguity or LevelResult(True, "no cycle in the write order")
 
 

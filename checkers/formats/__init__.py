@@ -63,7 +63,7 @@ def read(
             if not isinstance(format, str):
                 tables[file] = converted(content, format)
             elif content.strip():  # a client may have had no turn
-                content, _ = unwrapped(without_comments(to_utf8(content)))
+                content, _ = unwrapped(without_comments(strip_ci_prefixes(to_utf8(content))))
                 name = detect_format(content, given) if format == AUTO else format
                 tables[file] = decode_table(name, content, given, options.get("verbatim", False))
         table, remark = merged(tables, given)

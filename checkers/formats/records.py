@@ -239,6 +239,20 @@ def _combine_outcomes(records: Sequence[Record], table: Table, mapping: FieldMap
             record.type = "info"
         elif flag == "false" and record.type == "ok":
             _apply_false_flag(record, mapping, is_stated=bool(stated))
+    _apply_true_flags(records, flags)
+
+
+def _apply_true_flags(records: Sequence[Record], flags: Sequence[str | None]) -> None:
+    """If a false flag says that an add or a remove left the set as it was, a true one says that it changed the set."""
+    updates = [
+        (record, flag)
+        for record, flag in zip(records, flags, strict=True)
+        if flag and record.type == "ok" and record.f in ("add", "remove")
+    ]
+    reporting = {record.f for record, flag in updates if flag == "false"}
+    for record, flag in updates:
+        if flag == "true" and record.f in reporting and record.output is None:
+            record.output = True
 
 
 def _with_declared_outcomes(statuses: list[str | None], table: Table, mapping: FieldMap) -> list[str | None]:

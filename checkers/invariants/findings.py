@@ -12,6 +12,7 @@ from typing import Any, Final
 import msgspec
 
 from raftstorm.checkers import isolation_levels as levels
+from raftstorm.checkers.explaining import explained
 from raftstorm.checkers.formatting.operation_text import value
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
@@ -44,6 +45,10 @@ def listing(values: Sequence[Any], most: int = 5) -> str:
 
 Description = tuple[str, Iterable[Operation]]
 """The text of a finding and the operations involved."""
+
+
+def _anomaly(kind: str, text: str, operations: Iterable[Operation]) -> Anomaly:
+    return Anomaly(kind=kind, text=text, operations=sorted({op.invoked for op in operations}))
 
 
 class Findings:
@@ -83,11 +88,8 @@ class Findings:
         self.counts[kind] += 1
         self._by_promise[kind, promise] += 1
         if self._by_promise[kind, promise] <= MAX_DESCRIBED:
-            text, operations = describe()
-            indexes = sorted({op.invoked for op in operations})
-            self._anomalies.append(
-                Anomaly(kind=kind, text=text, operations=indexes, key=key, details=details, promise=promise)
-            )
+            anomaly = explained(lambda: _anomaly(kind, *describe()), kind)
+            self._anomalies.append(msgspec.structs.replace(anomaly, key=key, details=details, promise=promise))
 
     def report(self, kind: str, text: str, *operations: Operation, key: str | None = None, **details: Any) -> None:
         """Records a finding whose description is cheap enough to build every time."""

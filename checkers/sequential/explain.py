@@ -11,6 +11,7 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from raftstorm.checkers.checker import Budget, OutOfTime
 from raftstorm.checkers.events import EventType
+from raftstorm.checkers.explaining import explained
 from raftstorm.checkers.formatting.operation_text import with_key
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.operations.canonical_json import canonical
@@ -18,19 +19,24 @@ from raftstorm.checkers.sequential.forced_order import Edge, EdgeReason, ForcedO
 from raftstorm.checkers.sequential.steps import Step, observed
 from raftstorm.checkers.verdict import Anomaly
 
+NOT_SEQUENTIAL = "not-sequential"
 _MAX_STARTS = 50
 """How many steps are tried as the start of a cycle; the shortest cycle is taken."""
 
 
 def explain(order: ForcedOrder, budget: Budget) -> Anomaly:
     """Builds the anomaly for an order that has a cycle."""
+    return explained(lambda: _explain_cycle(order, budget), NOT_SEQUENTIAL)
+
+
+def _explain_cycle(order: ForcedOrder, budget: Budget) -> Anomaly:
     chosen = _with_readers(order, _support(order, _shortest_cycle(order)))
     kept = _shrink([order.steps[number] for number in sorted(chosen)], order.real_time_writes, budget)
     small = ForcedOrder(kept, order.real_time_writes)
     assert small.saturate(Budget()) is None
     cycle = _shortest_cycle(small)
     return Anomaly(
-        kind="not-sequential",
+        kind=NOT_SEQUENTIAL,
         operations=[step.operation.invoked for step in kept],
         text="no order of these operations is possible: " + "; ".join(_sentence(small, edge) for edge in cycle),
         details={"cycle": [small.steps[edge.source].operation.invoked for edge in cycle]},

@@ -23,6 +23,7 @@ import msgspec
 import numpy as np
 
 from raftstorm.checkers.checker import Budget, OutOfTime, Recording
+from raftstorm.checkers.explaining import explained
 from raftstorm.checkers.isolation_levels import (
     canonical_model,
     implies,
@@ -34,7 +35,7 @@ from raftstorm.checkers.isolation_levels import (
 )
 from raftstorm.checkers.transactions import list_edges, list_findings, register_edges, register_findings
 from raftstorm.checkers.transactions import transaction_text as fmt
-from raftstorm.checkers.transactions.cycles import find
+from raftstorm.checkers.transactions.cycles import classify, find
 from raftstorm.checkers.transactions.exact.counterexample import Counterexample
 from raftstorm.checkers.transactions.exact.decide import SearchLimit, minimize, refute
 from raftstorm.checkers.transactions.exact.problem import LEVELS, TooLarge, build_problem
@@ -247,7 +248,9 @@ def _search_graph(analysis: _Analysis, budget: Budget) -> tuple[list[Anomaly], d
     counts = {finding.kind: finding.count for finding in analysis.findings} | cycles.count
     anomalies = [anomaly for finding in analysis.findings for anomaly in finding.examples]
     for examples in cycles.examples.values():
-        anomalies += [explain(cycle, table, analysis.explain_edge) for cycle in examples]
+        for cycle in examples:
+            describe = partial(explain, cycle, table, analysis.explain_edge)
+            anomalies.append(explained(describe, classify(cycle), (table.operations[txn] for txn in cycle.txns)))
     return anomalies, counts, cycles.incomplete
 
 
@@ -294,7 +297,11 @@ def prove(model: str, versions: Lists | Registers, anomalies: Collection[str], b
         return Proof(gap="the search for a valid order reached its limit")
     if txns is None:
         return Proof()
-    anomaly = Counterexample(minimize(problem, target, txns, budget), versions.table).to_anomaly()
+    anomaly = explained(
+        lambda: Counterexample(minimize(problem, target, txns, budget), versions.table).to_anomaly(),
+        LEVELS[target].isolation.value + LEVELS[target].order,  # the anomaly that the level forbids
+        (versions.table.operations[problem.rows[txn]] for txn in txns),
+    )
     # A counterexample to the stronger target level need not refute the level that was asked for.
     return Proof(anomaly) if model in ruled_out([anomaly.kind]) else no_algorithm
 

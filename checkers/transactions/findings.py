@@ -8,10 +8,10 @@ from __future__ import annotations
 
 from collections.abc import Hashable, Iterable, Sequence
 from dataclasses import dataclass
-from itertools import islice
 from typing import Any, Final, NamedTuple, TypeAlias
 
 from raftstorm.checkers.events import EventType
+from raftstorm.checkers.explaining import explained
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.operations.canonical_json import canonical
 from raftstorm.checkers.operations.transaction_conditions import NEVER_SET, is_condition
@@ -43,7 +43,10 @@ class Example(NamedTuple):
 
 def finding(table: Table, kind: str, count: int, examples: Iterable[Example]) -> list[AnomalyCount]:
     """Returns a list with one AnomalyCount, or none if the count is 0. Only the first examples are consumed."""
-    described = [_build_anomaly(table, kind, example) for example in islice(examples, MAX_DESCRIBED)]
+    remaining = iter(examples)  # they are built on demand, which may fail too
+    described = [
+        explained(lambda: _build_anomaly(table, kind, next(remaining)), kind) for _ in range(min(count, MAX_DESCRIBED))
+    ]
     return [AnomalyCount(kind, count, described)] if count else []
 
 

@@ -30,6 +30,7 @@ from raftstorm.harness.errors import BadInput
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.verdict_json import with_causes
 from raftstorm.results.storage.sanitize import encodable
+from raftstorm.results.views.contained import with_explanation
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -95,7 +96,8 @@ def check_file(
     except (UnknownModel, UnknownFormat, BadOption) as error:
         raise BadInput(str(error)) from error
     history = history.with_remark(*(result.details.pop("remark", "") for result in results))
-    return _file_verdict(results, history, data) | {
+    as_checked = history if model is None else library.with_standard_responses(history, model)
+    verdict = _file_verdict(results, history, data) | {
         "source": encodable(source),
         "format": encodable(options.format) if options.format.endswith(".py") else format_,
         "model": None if model is None else encodable(model.name),
@@ -104,12 +106,13 @@ def check_file(
         "map": history.mapping or None,
         "timed": history.timed,
         "remark": history.remark or None,
-        "seconds": round(time.monotonic() - began, 3),
-    }, history
+    }
+    verdict = with_explanation(verdict, "the causes", lambda each: with_causes(each, Evidence.of(as_checked)))
+    return verdict | {"seconds": round(time.monotonic() - began, 3)}, as_checked
 
 
 def _file_verdict(results: list[Result], history: History, data: bytes | Mapping[str, bytes]) -> dict[str, Any]:
-    """Builds a verdict with causes, whose anomalies point to lines of the file."""
+    """Builds a verdict whose anomalies point to lines of the file."""
     checked = [describe_checked(history)] if verdict_of(results) is Verdict.VALID else []
     verdict = verdict_object(results, history, (), [*checked, *assess_file(history)])
     for anomaly in verdict["anomalies"]:
@@ -118,7 +121,7 @@ def _file_verdict(results: list[Result], history: History, data: bytes | Mapping
         verdict["latencies"] = []
     if verdict_of(results) is Verdict.UNKNOWN and isinstance(data, bytes) and open_question(history):
         verdict["format_file"] = format_template(data, history.mapping) or None
-    return with_causes(verdict, Evidence.of(history))
+    return verdict
 
 
 def _check(history: History, model: Model, options: CheckOptions) -> list[Result]:

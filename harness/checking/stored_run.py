@@ -86,6 +86,7 @@ from raftstorm.results.storage.sanitize import encodable
 from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.stored_verdict import Interruption, decode_verdict
 from raftstorm.results.storage.untrusted_values import plain
+from raftstorm.results.views.contained import with_explanation, with_remark
 from raftstorm.results.views.junit import write_junit
 from raftstorm.results.views.report import render
 
@@ -149,7 +150,9 @@ def check_run(
     stored = _StoredRun(folder, metadata, experiment, recording=recording, damage=damage)
 
     results, progress = _check(stored, experiment.check_timeout if time_limit_s is None else time_limit_s, jobs)
-    verdict = _explain(stored, results, _build_verdict(stored, results, progress, began))
+    verdict = _build_verdict(stored, results, progress, began)
+    verdict = with_explanation(verdict, "the causes", partial(_explain, stored, results))
+    verdict = with_explanation(verdict, "which failures are expected", partial(_mark_expected, stored))
     if reason := _why_keep_earlier_verdict(folder, results, is_other_level):
         return verdict | {"not_kept": f"{reason}, so the run keeps its earlier verdict."}
     try:
@@ -371,7 +374,7 @@ def _build_verdict(
 
 
 def _explain(stored: _StoredRun, results: Sequence[Result], verdict: dict[str, Any]) -> dict[str, Any]:
-    """Returns the verdict with a remark, the causes of its anomalies, and which of them were expected."""
+    """Returns the verdict with a remark and the causes of its anomalies."""
     experiment, recording = stored.experiment, stored.recording
     remarks = [*_untested_services(stored), *_moved_clients(stored)]
     evidence = _evidence(stored)
@@ -393,12 +396,15 @@ def _explain(stored: _StoredRun, results: Sequence[Result], verdict: dict[str, A
     # The advice says how to declare an exit that is by design. Being unable to restart never is.
     if experiment.compose is not None and not cannot_restart:
         remarks += exit_advice(results)
-    if remarks:
-        verdict = verdict | {"remark": " ".join(remarks)}
+    verdict = with_remark(verdict, *remarks)
     if not experiment.simulated:
         verdict = _with_requests(with_circumstances(verdict, evidence, related), stored, evidence)
         verdict = with_limits(verdict, stored.metadata.settings_readings, related, evidence)
-    return with_expected(verdict, experiment.expected, experiment.system, evidence)
+    return verdict
+
+
+def _mark_expected(stored: _StoredRun, verdict: dict[str, Any]) -> dict[str, Any]:
+    return with_expected(verdict, stored.experiment.expected, stored.experiment.system, _evidence(stored))
 
 
 def _with_requests(verdict: dict[str, Any], stored: _StoredRun, evidence: Evidence) -> dict[str, Any]:

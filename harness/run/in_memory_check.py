@@ -19,6 +19,7 @@ from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.expected import with_expected
 from raftstorm.results.analysis.cause.verdict_json import with_causes
 from raftstorm.results.storage.run_info import decode_run
+from raftstorm.results.views.contained import with_explanation
 
 if TYPE_CHECKING:
     from raftstorm.harness.simulation.simulate import Simulated
@@ -53,7 +54,8 @@ def evidence_of(simulated: Simulated, history: History) -> Evidence:
 def explained(verdict: Mapping[str, Any], simulated: Simulated, history: History) -> dict[str, Any]:
     """Adds the root causes to a verdict object, and marks its expected anomalies."""
     evidence, experiment = evidence_of(simulated, history), simulated.experiment
-    return with_expected(with_causes(verdict, evidence), experiment.expected, experiment.system, evidence)
+    with_cause = with_explanation({**verdict}, "the causes", lambda each: with_causes(each, evidence))
+    return with_expected(with_cause, experiment.expected, experiment.system, evidence)
 
 
 def verdict_in_memory(simulated: Simulated) -> dict[str, Any]:

@@ -22,6 +22,7 @@ from raftstorm.checkers.operations.operation import REGISTER_UPDATES
 from raftstorm.results.analysis.sent_requests import request_lines
 from raftstorm.results.storage.stored_verdict import StoredAnomaly, decode_verdict
 from raftstorm.results.storage.untrusted_values import plain
+from raftstorm.results.views.contained import contained
 from raftstorm.results.views.formatting import decimals_of, label, seconds_text
 
 MAX_EXPLAINED: Final = 3
@@ -34,12 +35,13 @@ def explain(verdict: Mapping[str, Any], history: History, *, width: int | None =
     """Formats the first anomalies of a verdict. `width` defaults to that of the terminal."""
     columns = max(width or shutil.get_terminal_size().columns, MIN_COLUMNS)
     anomalies = decode_verdict(verdict).anomalies
-    by_index = {operation.invoked: operation for operation in _display_operations(history)}
-    sections = [
-        _explain_one(number, anomaly, by_index, history, columns)
-        for number, anomaly in enumerate(anomalies[:MAX_EXPLAINED], 1)
-    ]
-    if more := len(anomalies) - len(sections):
+    sections: list[str] = []
+    with contained("the operations", sections.append):
+        by_index = {operation.invoked: operation for operation in _display_operations(history)}
+        for number, anomaly in enumerate(anomalies[:MAX_EXPLAINED], 1):
+            with contained(f"anomaly {number}", sections.append):
+                sections.append(_explain_one(number, anomaly, by_index, history, columns))
+    if more := len(anomalies[MAX_EXPLAINED:]):
         sections.append(f"and {plural(more, 'more anomaly')}")
     return "\n\n".join(sections)
 

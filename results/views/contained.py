@@ -1,21 +1,25 @@
-"""Keeps an error in one part of a view, such as the entry of one failure, from costing the other parts."""
+"""An error in explaining costs only the explanation: never a verdict, an exit code, or another part of a view.
+
+Each step of the analysis goes through `with_explanation`. The views contain each of their optional parts, and the
+summary and the report fall back on bare_verdict.py. checkers/explaining.py does the same within a checker.
+"""
 
 from __future__ import annotations
 
-import logging
 import traceback
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Final
+from typing import Any, TypeVar
 
 from markupsafe import Markup
 
+from raftstorm.checkers.explaining import log
+from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.masking import mask
 from raftstorm.results.storage.untrusted_values import plain
 
-log: Final = logging.getLogger("raftstorm.contained")
-log.addHandler(logging.NullHandler())
+T = TypeVar("T")
 
 
 def error_line(what: str, error: Exception) -> str:
@@ -33,6 +37,30 @@ def contained(what: str, report: Callable[[str], object]) -> Iterator[None]:
         yield
     except Exception as error:
         report(error_line(what, error))
+
+
+def contained_value(what: str, build: Callable[[], T], substitute: Callable[[str], T]) -> T:
+    """Returns what `build` does. If it raises an error, `substitute` gets a line that says so, and gives the result.
+
+    StoreError is passed on, because it is about the user's files, and the command reports it."""
+    try:
+        return build()
+    except StoreError:
+        raise
+    except Exception as error:
+        return substitute(error_line(what, error))
+
+
+def with_explanation(
+    verdict: dict[str, Any], what: str, explain: Callable[[dict[str, Any]], dict[str, Any]]
+) -> dict[str, Any]:
+    """Applies one step of the analysis to a verdict object. If it fails, the verdict only gains a remark."""
+    return contained_value(what, lambda: explain(verdict), lambda line: with_remark(verdict, line))
+
+
+def with_remark(verdict: dict[str, Any], *sentences: str) -> dict[str, Any]:
+    remark = " ".join(filter(None, [verdict.get("remark"), *sentences]))
+    return verdict | {"remark": remark} if remark else verdict
 
 
 def contained_html(what: str, caller: Callable[[], str], markup: str = "<p>{}</p>") -> str:

@@ -30,6 +30,7 @@ from raftstorm.results.storage.stored_verdict import (
     StoredVerdict,
     decode_verdict,
 )
+from raftstorm.results.views.contained import contained, contained_value
 
 MAX_ANOMALIES: Final = 50
 _NOT_XML = re.compile("[^\t\n\r\x20-\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]")
@@ -61,16 +62,22 @@ def junit(name: str, verdict: StoredVerdict) -> bytes:
     """Returns the XML document for a suite called `name`."""
     results = verdict.checkers
     suite = ElementTree.Element("testsuite", name=clean(f"raftstorm {name}"), time=str(verdict.seconds))
-    _properties(suite, verdict)
-    causes = _causes_by_checker(verdict)
-    named = {verdict.anomalies[position].checker: title for position, title in sorted(titles(verdict).items())[::-1]}
+    errors: list[str] = []
+    causes: Mapping[str, str] = {}
+    named: Mapping[str, str] = {}
+    with contained("the properties", errors.append):
+        _properties(suite, verdict)
+    with contained("the causes", errors.append):
+        causes = _causes_by_checker(verdict)
+    with contained("the titles", errors.append):
+        named = {verdict.anomalies[at].checker: title for at, title in sorted(titles(verdict).items())[::-1]}
     for result in results:
         _case(suite, name, result, causes, named.get(result.checker))
     for play in verdict.scenarios:
         _scenario_case(suite, name, play)
     counted = {"tests": "testcase", "failures": "*/failure", "errors": "*/error", "skipped": "*/skipped"}
     suite.attrib.update({attribute: str(len(suite.findall(path))) for attribute, path in counted.items()})
-    if lines := [*verdict.tested, *(f"Warning: {gap.text}" for gap in verdict.warnings)]:
+    if lines := [*verdict.tested, *(f"Warning: {gap.text}" for gap in verdict.warnings), *errors]:
         ElementTree.SubElement(suite, "system-out").text = clean("\n".join(lines))
     suites = ElementTree.Element("testsuites")
     suites.append(suite)
@@ -144,7 +151,7 @@ def _scenario_case(suite: ElementTree.Element, name: str, play: Play) -> None:
     tags = {Ending.VIOLATED: "failure", Ending.SUSPECTED: "error"}
     if play.outcome is not Ending.PASSED:
         tag = "error" if play.has_error else tags.get(play.outcome, "skipped")
-        ElementTree.SubElement(case, tag, message=clean(play.line()))
+        ElementTree.SubElement(case, tag, message=clean(contained_value("this scenario", play.line, str)))
 
 
 def _anomaly(anomaly: StoredAnomaly) -> str:

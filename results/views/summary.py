@@ -43,6 +43,8 @@ from raftstorm.results.storage.stored_verdict import (
 )
 from raftstorm.results.storage.untrusted_values import mapping, plain
 from raftstorm.results.views import availability_text, checklist
+from raftstorm.results.views.bare_verdict import bare_lines
+from raftstorm.results.views.contained import contained_value
 from raftstorm.results.views.formatting import SYMBOLS
 from raftstorm.results.views.guarantee_text import guarantees
 from raftstorm.results.views.headline import Headline, headlines
@@ -90,6 +92,15 @@ def summary(
     With `verbose`, tables replace the statistics and nothing is omitted.
     """
     columns = max(width or shutil.get_terminal_size().columns, MIN_COLUMNS)
+    paths = [f"Report: {report}"] if report and not verdict.not_kept else []
+    return contained_value(
+        "the summary",
+        lambda: _summary(verdict, report, columns, verbose=verbose),
+        lambda error: "\n".join([*bare_lines(verdict, error), *paths]),
+    )
+
+
+def _summary(verdict: StoredVerdict, report: Path | None, columns: int, *, verbose: bool) -> str:
     status = _status(verdict)
     run = RunInfo()
     if report is not None and not verdict.source:

@@ -25,8 +25,9 @@ from raftstorm.results.model.logs.clocks import injected_offset
 from raftstorm.results.model.run_data import RunData
 from raftstorm.results.model.run_model import RunModel
 from raftstorm.results.storage.claims import Cause
-from raftstorm.results.storage.stored_verdict import StoredVerdict
+from raftstorm.results.storage.stored_verdict import StoredAnomaly, StoredVerdict
 from raftstorm.results.storage.untrusted_values import is_flat, listing, plain, whole
+from raftstorm.results.views.contained import contained_value
 from raftstorm.results.views.headline import anomaly_title
 from raftstorm.results.views.report.anomaly_diagram import (
     DiagramContext,
@@ -123,11 +124,27 @@ def causes_of(data: RunData) -> Sequence[Cause]:
 def describe_anomalies(data: RunData, context: DiagramContext, causes: Sequence[Cause] = ()) -> list[AnomalyView]:
     """Returns the first anomalies of verdict.json, and the clearest one of each cause, wherever that is in the list."""
     clearest, numbers = set(_clearest_positions(causes)), anomaly_numbers(data.result, causes)
-    return [
-        _describe(position, numbers[position], data, context, drawn=position < MAX_DRAWN or position in clearest)
-        for position in range(len(data.result.anomalies))
-        if position < MAX_LISTED or position in clearest
-    ]
+    views = []
+    for position, anomaly in enumerate(data.result.anomalies):
+        if position < MAX_LISTED or position in clearest:
+            number, drawn = numbers[position], position < MAX_DRAWN or position in clearest
+            describe = partial(_describe, position, number, data, context, drawn)
+            views.append(contained_value("its operations", describe, partial(_text_only, position, number, anomaly)))
+    return views
+
+
+def _text_only(position: int, number: int, anomaly: StoredAnomaly, error: str) -> AnomalyView:
+    return AnomalyView(
+        position=position,
+        number=number,
+        kind=anomaly_title(anomaly),
+        text=f"{plain(anomaly.text, 4000)}. {error}",
+        key=None if anomaly.key is None else plain(anomaly.key, 80),
+        checker=plain(anomaly.checker, 80),
+        details={},
+        operations=(),
+        unknown_operations=0,
+    )
 
 
 def anomaly_numbers(verdict: StoredVerdict, causes: Sequence[Cause]) -> dict[int, int]:

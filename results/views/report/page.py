@@ -11,7 +11,7 @@ import hashlib
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
-from functools import cache
+from functools import cache, partial
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
@@ -33,7 +33,7 @@ from raftstorm.results.model.run_data import RunData, from_history, load_run
 from raftstorm.results.storage.claims import Cause, Claim
 from raftstorm.results.storage.recorded_cluster import recorded_backend, system_name, tested_build
 from raftstorm.results.storage.store import RunFolder, write_atomically
-from raftstorm.results.storage.stored_verdict import Availability
+from raftstorm.results.storage.stored_verdict import Availability, decode_verdict
 from raftstorm.results.storage.untrusted_values import (
     inline,
     is_flat,
@@ -44,6 +44,8 @@ from raftstorm.results.storage.untrusted_values import (
     show,
 )
 from raftstorm.results.views import availability_text, checklist, formatting
+from raftstorm.results.views.bare_verdict import bare_lines
+from raftstorm.results.views.contained import contained, contained_value
 from raftstorm.results.views.event_lanes import event_lanes
 from raftstorm.results.views.guarantee_text import guarantees
 from raftstorm.results.views.headline import anomaly_title, headline
@@ -101,6 +103,14 @@ def render(run_folder: Path, recording: Recording | None = None, *, is_running: 
 
 
 def page_of(folder: RunFolder, recording: Recording | None = None, *, is_running: bool = False) -> str:
+    return contained_value(
+        "the report",
+        lambda: _run_page(folder, recording, is_running=is_running),
+        lambda error: _bare_page(folder.verdict() or {}, error),
+    )
+
+
+def _run_page(folder: RunFolder, recording: Recording | None, *, is_running: bool) -> str:
     if folder.is_list:
         return _environment().get_template("list.html.j2").render(style=_assets()["style"], **list_variables(folder))
     return page(load_run(folder.path, recording, is_running=is_running), is_part=folder.whole != folder)
@@ -108,8 +118,13 @@ def page_of(folder: RunFolder, recording: Recording | None = None, *, is_running
 
 def render_history(path: Path, verdict: Mapping[str, Any], history: History) -> Path:
     """Writes the report of a standalone history. Raises StoreError if it cannot be written."""
-    write_atomically(path, page(from_history(verdict, history)).encode("utf-8", "replace"))
+    html = contained_value("the report", lambda: page(from_history(verdict, history)), partial(_bare_page, verdict))
+    write_atomically(path, html.encode("utf-8", "replace"))
     return path
+
+
+def _bare_page(verdict: Mapping[str, Any], error: str) -> str:
+    return _environment().get_template("bare_page.html.j2").render(lines=bare_lines(decode_verdict(verdict), error))
 
 
 def page(data: RunData, *, is_part: bool = False) -> str:
@@ -179,7 +194,6 @@ def _template_variables(data: RunData) -> dict[str, Any]:
         "stacks": data.stacks,
         "kept_data": data.kept_data,
         "facts": _facts(data),
-        "missing": data.missing,
         "modes": modes(verdict),
         "isolation": isolation_lines(verdict),
         "faults": model.faults,
@@ -199,12 +213,22 @@ def _template_variables(data: RunData) -> dict[str, Any]:
 def _findings(data: RunData, context: DiagramContext) -> dict[str, Any]:
     """Returns the variables for the anomalies and their causes, and for the history, messages and logs around them."""
     verdict, causes = data.result, causes_of(data)
-    views = _with_violation_diagrams(data, context, describe_anomalies(data, context, causes))
+    views: Sequence[AnomalyView] = describe_anomalies(data, context, causes)
+    missing = [*data.missing]
+    with contained("the diagrams of the violations", missing.append):
+        views = _with_violation_diagrams(data, context, views)
     groups = group_by_cause(views, causes)
-    messages = _message_diagram(data, views)
     excerpt = excerpt_of(data, views, causes)
-    logs = None if data.standalone else log_panel(data, views, causes, excerpt.faults)
+    messages = logs = order = None
+    with contained("the messages", missing.append):
+        messages = _message_diagram(data, views)
+    with contained("the logs", missing.append):
+        logs = None if data.standalone else log_panel(data, views, causes, excerpt.faults)
+    if groups:
+        with contained("the longest valid order", missing.append):
+            order = order_view(data, [view.position for view in (groups[0].clearest, *groups[0].rest)])
     return {
+        "missing": missing,
         "excerpt": excerpt,
         "history_json": embed_json(_timeline_data(data, context, excerpt, causes)),
         "causes": causes,
@@ -212,9 +236,7 @@ def _findings(data: RunData, context: DiagramContext) -> dict[str, Any]:
         "unlisted": len(verdict.anomalies) - len(views),
         "groups": groups,
         "headline": headline(verdict, groups[0].clearest.position, causes) if groups else None,
-        "order": order_view(data, [view.position for view in (groups[0].clearest, *groups[0].rest)])
-        if groups
-        else None,
+        "order": order,
         "messages": messages,
         "messages_json": None if messages is None else embed_json(_message_data(messages, context, views)),
         "logs": logs,
