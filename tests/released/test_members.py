@@ -17,6 +17,7 @@ from tests.released.conftest import oldest_and_newest_by_default, releases_with
 
 RESULTS = ("--results", "runs")
 NEW = {"of a later version": [{"a": None}]}
+MAPS_OF_DATA = ("options", "asked", "evidence", "value", "states", "withdrawn", "lease_s", "omitted_faults", "left_out")
 OPTIONAL_HISTORY_FIELDS = ("node", "error", "log_index", "min_index", "session", "evidence")
 """History fields that the register checkers do not need."""
 REQUIRED_FIELDS = {
@@ -41,7 +42,7 @@ def tables(value: Any) -> Iterator[dict[str, Any]]:
     if isinstance(value, dict):
         yield value
         for name, inner in value.items():
-            if name not in ("options", "asked", "evidence", "value", "states", "withdrawn"):
+            if name not in MAPS_OF_DATA:
                 yield from tables(inner)
     elif isinstance(value, list):
         for inner in value:
