@@ -42,7 +42,7 @@ from raftstorm.harness.shell.process_state import GONE, UNTIL_GONE, signal
 from raftstorm.harness.shell.server import is_child_of_manager, log_tail, node_pid, service_command, start_node
 from raftstorm.harness.world import World
 
-DISK_VERSION: Final = 1
+DISK_VERSION: Final = 2
 """The version of the commands in node_image/disk/control.py. A user's --image may have been built with another."""
 REQUEST_TIMEOUT_S: Final = 30.0
 """The request timeout. Responses usually take milliseconds, but up to ten seconds under heavy load."""
@@ -78,7 +78,8 @@ _REFUSED_EXIT_CODE: Final = 1
 _NO_RESPONSE_EXIT_CODE: Final = 2
 """The exit code of `node-disk` when the disk does not respond."""
 _UNSEEN_SYNCS: Final = (
-    "The faulty disk does not see sync(2) or syncfs(2), so data that was synced only with those counts as unsynced."
+    "This node's kernel did not let the faulty disk observe sync(2) and syncfs(2), so data that was synced only with "
+    "those counts as unsynced."
 )
 
 ANY: Final = ("*",)
@@ -290,7 +291,8 @@ class ShellPower(DiskCapability):
             await run(node, service_command(node, "stop"), timeout_s=2 * REQUEST_TIMEOUT_S)
         if "call" in outage:
             outage["summary"] = f"the power failed just before a {outage['call']} call on {outage['path']}"
-        if outage["lost_bytes"] or outage["names"]:
+        sees_all_syncs = outage.pop("sees_all_syncs", False)
+        if not sees_all_syncs and (outage["lost_bytes"] or outage["names"]):
             outage["caveat"] = _UNSEEN_SYNCS
         details = {"pid": pid, "state": state, **outage}
         if torn and not outage["at_work"]:  # the timeout cut the power, rather than a call of the server

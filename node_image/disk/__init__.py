@@ -1,7 +1,7 @@
 """A FUSE file system for a node's data directory that can lose power, fill up, return errors and corrupt data.
 
 Killing a process does not reveal a missing fsync, because the kernel keeps the written data. This file system holds
-writes in its own memory, and passes them to a real directory (the *store*) on fsync or fdatasync, after 30 s, or when
+writes in its own memory, and passes them to a real directory (the *store*) on any kind of sync, after 30 s, or when
 they take too much memory. A power failure discards some or all of the rest.
 
 **What a power failure loses.**
@@ -18,6 +18,7 @@ without writing them, and a power failure loses them unless they have been chang
 
 This package knows nothing about Raft or any particular server. Reading order: `unsynced_changes`, `extents` and `node`
 (one file), `namespace` (directory entries), `backing_store`, `volume` (all together, with crashes), `corruption`,
-`crash_points` and `held_calls` (faults at one call), `filesystem` (FUSE requests and their faults), `control` (the
-control socket), `fuse` and `event_loop`, `__main__`. The script node_image/bin/node-disk is its client.
+`crash_points` and `held_calls` (faults at one call), `filesystem` (FUSE requests and their faults), `sync_calls` (the
+syncs that are no requests), `control` (the control socket), `fuse` and `event_loop`, `__main__`. The script
+node_image/bin/node-disk is its client.
 """

@@ -39,7 +39,7 @@ from .filesystem import Faults, FileSystem, PowerCut, SyncStats
 from .held_calls import Watch
 from .volume import Outage, Unsynced
 
-VERSION: Final = 1
+VERSION: Final = 2
 """Raise it whenever a command changes, so that the harness refuses an image that was built before."""
 _MAX_REPORTED: Final = 20
 """The maximum number of files, and of directory changes, in the report of an outage."""
@@ -113,6 +113,7 @@ class Control:
             case "begin":
                 self._disk.sync_delay_s = command["sync_delay_s"]
                 self._disk.occurrences = Occurrences()
+                self._disk.began_at = self._disk.volume.position
                 return {}
             case "points":
                 return {"points": self._disk.occurrences.to_json()}
@@ -132,6 +133,7 @@ class Control:
             "syncs": syncs.count,
             "syncs_failed": syncs.failed,
             "failed_calls": self._disk.failed_calls,
+            "reread_bytes": self._disk.reread_bytes,
             "slowest_sync_s": round(syncs.slowest_s, 6),
             "unsupported_ages_s": {call: time.monotonic() - at for call, at in self._disk.unsupported.items()},
         }
@@ -157,6 +159,8 @@ class Control:
         cut = PowerCut(pid, Random(seed), calls_left=after or 0, **how)
         held = self._disk.calls.held
         report = _describe_call(held)
+        if self._disk.sync_calls:
+            report["sees_all_syncs"] = True
         if after is not None or cut.tear:  # tearing has to wait for a sync
             outage, report["at_work"] = await self._cut_later(cut, within_s)
             report["calls"] = (after or 0) - cut.calls_left

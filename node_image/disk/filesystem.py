@@ -17,6 +17,7 @@ import os
 import stat
 import time
 from collections import deque
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from random import Random
 from typing import Final, NoReturn
@@ -28,6 +29,7 @@ from .held_calls import HeldCalls
 from .namespace import Inode
 from .node import Node
 from .processes import kill_server
+from .sync_calls import SyncCalls, Target
 from .unsynced_changes import Tear
 from .volume import ROOT, Outage, Volume, fail_if, os_error
 
@@ -40,6 +42,8 @@ SYNC_JITTER: Final = (0.8, 1.2)
 """The range of the random factor applied to the delay of a slow sync."""
 WRITE_BACK_AGE_S: Final = 30
 """This is Linux's vm.dirty_expire_centisecs, and the interval at which XFS commits its log."""
+SYNC_CALL_S: Final = 1.0
+"""The requests that belong to a sync(2) or syncfs(2) arrive within this time of its beginning."""
 KEEP_SIZE, PUNCH_HOLE, ZERO_RANGE = 1, 2, 16
 RENAME_NOREPLACE, RENAME_EXCHANGE = 1, 2
 FAILURE_SPACING_S: Final = 0.05
@@ -97,8 +101,11 @@ class _Handle:
 class FileSystem:
     """The FUSE request handlers of the faulty disk, with the names and arguments that `fuse` lists."""
 
-    def __init__(self, volume: Volume, store_path: str) -> None:
+    def __init__(self, volume: Volume, store_path: str, sync_calls: SyncCalls | None = None) -> None:
         self.volume = volume
+        self.sync_calls = sync_calls
+        self.serve_queued: Callable[[], None] = lambda: None
+        """Serves the requests that the kernel has queued."""
         self.faults = Faults()
         self.syncs = SyncStats()
         self.sync_delay_s = 0.0
@@ -113,6 +120,14 @@ class FileSystem:
         self.failed_calls = 0
         """How many of the server's calls a fault has failed since the faults last changed."""
         self.failure_times: deque[float] = deque(maxlen=MAX_FAILURE_TIMES)
+        self.reread_bytes = 0
+        """How much has been read since the last power failure from files that have changed since `began_at`."""
+        self.began_at = 0
+        """The volume's position when the servers had first started."""
+        self._syncing_until = 0.0
+        """Until then, the mapped pages that arrive count as those of a sync(2) or syncfs(2)."""
+        self._release_syncs_until = 0.0
+        """Until then, the release of a handle may be that of the descriptor with which syncfs(2) was called."""
         self._store_path = store_path
         self._recent_positions: deque[int] = deque(maxlen=WRITE_BACK_AGE_S + 1)
         """The volume's position (the number of its latest change) in each of the last seconds, oldest first."""
@@ -125,16 +140,24 @@ class FileSystem:
 
     def lose_power(self, cut: PowerCut) -> Outage:
         """Kills the server, discards unsynced data and switches the disk off."""
-        kill_server(cut.pid)
-        self.faults.off = True
+        kill_server(cut.pid, self._switch_off)
         self.calls.release_all()
         self._handles.clear()
+        self.reread_bytes = 0
         self._unreported_errors.clear()
         self.outage = self.volume.lose_power(
             cut.rng, tear=cut.tear, strict=cut.strict, any_byte=cut.any_byte, lose_all=cut.lose_all
         )
         self.end_pending_cut(self.outage)
         return self.outage
+
+    def _switch_off(self) -> None:
+        """Keeps what the stopped server has synced. Its death will write out mapped pages that it has not synced."""
+        self.notice_sync_calls()
+        self.faults.off = True
+        if time.monotonic() < self._syncing_until:
+            self.serve_queued()
+        self._syncing_until = 0.0
 
     def end_pending_cut(self, outage: Outage | None = None) -> None:
         """Completes the pending power cut with an outage or, without one, cancels it."""
@@ -151,6 +174,19 @@ class FileSystem:
         now = time.monotonic()
         if not self.failure_times or now > self.failure_times[-1] + FAILURE_SPACING_S:
             self.failure_times.append(now)
+
+    def notice_sync_calls(self) -> None:
+        """Stores everything after a sync(2) or syncfs(2). No fault applies, since the caller could not learn of it."""
+        targets = self.sync_calls.read() if self.sync_calls else set()
+        if Target.THIS_DISK in targets:
+            self._sync_all()
+        elif Target.OTHER_DESCRIPTOR in targets:
+            self._release_syncs_until = time.monotonic() + SYNC_CALL_S
+
+    def _sync_all(self) -> None:
+        if not self.faults.off:
+            self.volume.sync_all()
+            self._syncing_until = time.monotonic() + SYNC_CALL_S
 
     def write_back(self) -> None:
         """Stores old changes as Linux does, unless a fault or a trigger blocks the disk. Call it once a second."""
@@ -233,13 +269,21 @@ class FileSystem:
         return fuse.OPENED.pack(self._last_handle, fuse.OPEN_UNCACHED if inode == PROBE else 0)
 
     async def release(self, inode: Inode, handle: int) -> None:
+        if time.monotonic() < self._release_syncs_until:
+            self._release_syncs_until = 0.0
+            self._sync_all()
         self._listings.pop(handle, None)
         if self._handles.pop(handle, None) is not None:
             self.volume.closed(inode)
 
     async def read(self, inode: Inode, handle: int, offset: int, size: int) -> bytes:
         fail_if(self.faults.read_fails or handle not in self._handles, errno.EIO)
-        return b"" if inode == PROBE else self.volume.read(inode, offset, size)
+        if inode == PROBE:
+            return b""
+        data = self.volume.read(inode, offset, size)
+        if self.volume.node(inode).changed_at > self.began_at:
+            self.reread_bytes += len(data)
+        return data
 
     async def write(self, inode: Inode, handle: int, offset: int, origin: int, flags: int, data: bytes) -> bytes:
         if origin & fuse.WRITE_FROM_CACHE:
@@ -262,6 +306,10 @@ class FileSystem:
         It never raises, because the kernel would remember the error beyond a power failure. The next sync reports it.
         A power failure closes all handles, and may happen while this call waits."""
         if handle not in self._handles:
+            return
+        if time.monotonic() < self._syncing_until:
+            self.volume.write(inode, offset, data)
+            self.volume.sync_file(inode)
             return
         error = None
         try:

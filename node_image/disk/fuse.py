@@ -8,6 +8,7 @@ from __future__ import annotations
 import ctypes
 import errno
 import os
+import select
 from collections.abc import Callable, Sequence
 from struct import Struct
 from typing import Final, NamedTuple
@@ -17,6 +18,8 @@ from .extents import BLOCK_BYTES
 from .namespace import Inode
 from .node import Node
 
+SOURCE: Final = b"raftstorm"
+"""The name of the device in the table of mounts."""
 MAX_WRITE_BYTES: Final = 1 << 20
 ATTRIBUTE_TIMEOUT_S: Final = 3600
 """Names are never cached, and each lookup refreshes the attributes, so a restarted server sees none that are stale."""
@@ -101,9 +104,15 @@ class Mount:
         # allow_other admits servers that do not run as root.
         options = b"fd=%d,rootmode=40000,user_id=0,group_id=0,default_permissions,allow_other" % self._device
         flags = ctypes.c_ulong(os.ST_NOSUID | os.ST_NODEV)
-        if ctypes.CDLL(None, use_errno=True).mount(b"raftstorm", os.fsencode(path), b"fuse", flags, options):
+        if ctypes.CDLL(None, use_errno=True).mount(SOURCE, os.fsencode(path), b"fuse", flags, options):
             raise OSError(f"could not mount {path}: {os.strerror(ctypes.get_errno())}")
+        self._loop = loop
         loop.on_ready(self._device, lambda: loop.start(self._serve_request()))
+
+    def serve_queued(self) -> None:
+        """Begins to serve every request that the kernel has queued."""
+        while select.select([self._device], [], [], 0)[0]:
+            self._loop.start(self._serve_request())
 
     async def _serve_request(self) -> None:
         try:

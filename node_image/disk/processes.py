@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import os
 import signal
+from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
 
-def kill_server(leader: int) -> None:
+def kill_server(leader: int, while_stopped: Callable[[], None]) -> None:
     """Kills the session that a process leads, and all descendants. Raises ProcessLookupError if the leader is gone.
 
     A survivor would serve clients from files that have just lost data. PostgreSQL starts a session for each connection.
@@ -18,6 +19,7 @@ def kill_server(leader: int) -> None:
     while found := _relatives(stopped, leader) - stopped:
         _signal_all(found, signal.SIGSTOP)
         stopped |= found
+    while_stopped()
     _signal_all(stopped, signal.SIGKILL)
 
 

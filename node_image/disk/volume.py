@@ -279,6 +279,11 @@ class Volume:
             self._committed = self.position
         self._sync_names(self._names.steps_to_sync(folder))
 
+    def sync_all(self) -> None:
+        """Serves sync and syncfs."""
+        self.write_back(self.position)
+        self._sync_names(len(self._names.journal))
+
     def write_back(self, until: int) -> None:
         """Stores the files whose first unsynced change is at or before a position, and commits that far."""
         for inode in [inode for inode, since in self._dirty_since.items() if since <= until]:

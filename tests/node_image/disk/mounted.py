@@ -51,8 +51,8 @@ class FaultyDisk(Mounted):
         assert "error" not in response
         return response
 
-    def lose_power(self, server: subprocess.Popen) -> None:
-        self.request(do="cut", pid=server.pid, seed=next(self._seeds), after=None, tear=False, within_s=1)
+    def lose_power(self, server: subprocess.Popen, **how) -> None:
+        self.request(do="cut", pid=server.pid, seed=next(self._seeds), after=None, tear=False, within_s=1, **how)
         server.wait()
         self.request(do="power")
 
@@ -90,7 +90,7 @@ class Ext4(Mounted):
     def _run(self, script: str) -> None:
         subprocess.run([*self.enter, "sh", "-c", script], check=True)
 
-    def lose_power(self, server: subprocess.Popen) -> None:
+    def lose_power(self, server: subprocess.Popen, **how) -> None:
         root = os.open(self.root, os.O_RDONLY)
         assert os.fstat(root).st_dev != self.directory.stat().st_dev, "only the image may be shut down"
         fcntl.ioctl(root, SHUTDOWN, struct.pack("I", WITHOUT_LOG_FLUSH))

@@ -17,6 +17,7 @@ from contextlib import closing
 import pytest
 
 from raftstorm.harness.backends.local.faulty_disk import unavailable_reason
+from raftstorm.node_image.disk.sync_calls import SyncCalls
 from raftstorm.node_image.runtime.files import Files
 from tests.node_image.disk import writers
 from tests.node_image.disk.mounted import PAGE, Ext4, FaultyDisk, Xfs
@@ -80,6 +81,21 @@ def test_a_power_failure_keeps_only_synced_writes_and_leaves_no_error(disk, writ
     for path in paths:
         sync(path)
     assert all(path.read_bytes() == DATA for path in paths) == (writer in writers.DURABLE)
+
+
+@pytest.mark.parametrize("writer", writers.WHOLE_DISK | writers.MISPLACED)
+def test_a_sync_of_the_whole_disk_keeps_the_writes_before_it(disk, writer):
+    try:
+        SyncCalls()
+    except OSError as error:
+        pytest.skip(f"the kernel does not show these calls: {error}")
+    paths = [durable(disk, str(number)) for number in range(30)]
+    inside = [disk.directory / "mount" / path.name for path in paths]
+    command = [*disk.enter, sys.executable, "-IS", writers.__file__, writer, *inside]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, start_new_session=True) as server:
+        assert server.stdout.readline() == b"written\n"
+        disk.lose_power(server, lose_all=True)
+    assert all(path.read_bytes() == DATA for path in paths) == (writer in writers.WHOLE_DISK)
 
 
 def change(path, offset, then=os.fdatasync, flags=0):

@@ -35,9 +35,10 @@ class Disk:
         self.sync()
         self.call("fsyncdir", ROOT)
 
-    def _kill(self, pid):
+    def _kill(self, pid, while_stopped):
         if pid == ENDED_SERVER:
             raise ProcessLookupError
+        while_stopped()
         self.killed.append(pid)
 
     def start(self, coroutine):

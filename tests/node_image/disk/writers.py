@@ -40,6 +40,39 @@ def write_mapped(path):
     return mapping
 
 
+def syncfs(path):
+    """Keeps the descriptor open."""
+    assert libc.syncfs(os.open(path, os.O_RDONLY)) == 0
+
+
+def syncfs_and_reuse_descriptor(path):
+    directory = os.open(os.path.dirname(path), os.O_RDONLY)
+    assert libc.syncfs(directory) == 0
+    os.close(directory)
+    assert os.open("/proc/self/stat", os.O_RDONLY) == directory
+
+
+def write(path):
+    return os.write(opened(path), DATA)
+
+
+def sync_before_write(path):
+    if path == sys.argv[-1]:
+        syncfs(path)
+    write(path)
+
+
+WHOLE_DISK = {
+    "sync": lambda path: (write(path), path == sys.argv[-1] and os.sync()),
+    "syncfs": lambda path: (write(path), syncfs(path)),
+    "syncfs by a child": lambda path: (write(path), os.system(f"sync -f {path}")),
+    "syncfs of a descriptor that is reused": lambda path: (write(path), syncfs_and_reuse_descriptor(path)),
+    "mapping and syncfs": lambda path: (write_mapped(path), syncfs(path)),
+}
+MISPLACED = {
+    "syncfs of another file system": lambda path: (write(path), syncfs("/proc")),
+    "syncfs before the write": sync_before_write,
+}
 DURABLE = {
     "O_DSYNC": lambda path: os.write(opened(path, os.O_DSYNC), DATA),
     "RWF_DSYNC": lambda path: os.pwritev(opened(path), [DATA], 0, os.RWF_DSYNC),
@@ -50,9 +83,9 @@ DURABLE = {
     "mapping and fdatasync": lambda path: (write_mapped(path), os.fdatasync(opened(path))),
     "fsync of another descriptor": lambda path: (os.write(opened(path), DATA), os.fsync(os.open(path, os.O_RDONLY))),
 }
-UNSYNCED = {"write": lambda path: os.write(opened(path), DATA), "mapping": write_mapped}
+UNSYNCED = {"write": write, "mapping": write_mapped}
 
 if __name__ == "__main__":
-    kept = [(DURABLE | UNSYNCED)[sys.argv[1]](path) for path in sys.argv[2:]]
+    kept = [(DURABLE | UNSYNCED | WHOLE_DISK | MISPLACED)[sys.argv[1]](path) for path in sys.argv[2:]]
     os.write(1, b"written\n")
     sys.stdin.read()
