@@ -20,7 +20,7 @@ from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.node.capabilities import Evidence, Link
 from raftstorm.harness.shell.execution import FaultError, by_name, evidence, python_command, run
 from raftstorm.harness.shell.firewall import INPUT_CHAIN, BuiltInChain, packet_counts
-from raftstorm.harness.shell.ipv6 import Ipv6Addresses
+from raftstorm.harness.shell.peer_addresses import PeerAddresses
 from raftstorm.harness.shell.reachability_probe import peer_host_and_port
 from raftstorm.harness.shell.sockets import read_sockets
 from raftstorm.harness.world import Task, World
@@ -104,7 +104,7 @@ class ShellResets:
         self._addresses = {node.name: peer_host_and_port(node)[0] for node in nodes}
         self._repetitions: dict[str, Task[None]] = {}
         self._resets: dict[str, Counter[str]] = {}
-        self._ipv6 = Ipv6Addresses()
+        self._peer_addresses = PeerAddresses()
         self._silenced: dict[str, dict[str, list[BuiltInChain]]] = {}
         """The nodes that have the rules of each silent drop, and where."""
         self._incomplete: set[str] = set()
@@ -175,7 +175,7 @@ class ShellResets:
         return evidence({}, resets + [f"packets are still dropped because of {fault}" for fault in self._incomplete])
 
     async def _hosts(self, name: str, seen_by: str) -> list[str]:
-        return [self._addresses[name], *await self._ipv6.of([self._nodes[name]], seen_by=self._nodes[seen_by])]
+        return [*await self._peer_addresses.of([self._nodes[name]], seen_by=self._nodes[seen_by])]
 
     async def _ends(self, connections: Sequence[Connection]) -> dict[str, list[_End]]:
         ends: dict[str, list[_End]] = {}

@@ -15,6 +15,7 @@ from typing import Final, NamedTuple
 
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.shell.execution import FaultError, run
+from raftstorm.harness.shell.peer_addresses import is_ipv6
 from raftstorm.harness.shell.reachability_probe import DEFAULT_PROBE_PORTS, ProbePorts
 
 PREFIX: Final = "raftstorm-"
@@ -73,6 +74,13 @@ class BuiltInChain(NamedTuple):
         singly = "; ".join(f"{self.iptables} {step}" for step in steps)
         return f"{{ printf %s {at_once} | {self._restore_program} || {{ {singly}; }}; }} 2>/dev/null; true"
 
+    def by_family(self, addresses: Iterable[str]) -> dict[BuiltInChain, list[str]]:
+        """Returns this chain with the IPv4 addresses, and its twin with the IPv6 addresses, unless it has none."""
+        families: dict[BuiltInChain, list[str]] = {}
+        for address in addresses:
+            families.setdefault(self.ipv6 if is_ipv6(address) else self, []).append(address)
+        return families
+
     def families(self, *, with_ipv6: bool) -> list[BuiltInChain]:
         return [self, self.ipv6] if with_ipv6 else [self]
 
@@ -117,7 +125,7 @@ class Chains:
 async def block(
     node: Node,
     chain: str,
-    sources: Mapping[str, str],
+    sources: Iterable[str],
     *,
     hook: BuiltInChain = INPUT_CHAIN,
     exempt_ports: Iterable[int] = (),
@@ -127,9 +135,9 @@ async def block(
     """Drops packets from `sources`, except those on `exempt_ports` or from each source's reply port. Idempotent."""
     rules = hook.neighbour_discovery
     rules += [f"-p tcp --{end} {port} -j RETURN" for port in exempt_ports for end in ("sport", "dport")]
-    for name, address in sources.items():
-        if reply_ports and name in reply_ports:
-            rules.append(f"-s {address} -p tcp --sport {reply_ports[name]} -j RETURN")
+    for address in sources:
+        if reply_ports:
+            rules.append(f"-s {address} -p tcp --sport {reply_ports[address]} -j RETURN")
         rules += [f"-s {address} -p tcp --{end} {probes.iptables_range} -j DROP" for end in ("sport", "dport")]
         rules += [f"-s {address} -p {hook.icmp} -j DROP", f"-s {address} -j DROP"]
     # A command with input would need a new SSH channel.
@@ -180,15 +188,15 @@ async def count_packets(node: Node, hook: BuiltInChain, chain: str, sources: Seq
     return {name: Traffic(sum(own), own[-1], own[0]) for name, own in zip(sources, by_source, strict=True)}
 
 
-async def count_both_families(
-    node: Node, hook: BuiltInChain, chain: str, sources: Sequence[str], ipv6_sources: Mapping[str, str]
-) -> dict[str, Traffic]:
-    """Like `count_packets`, plus the traffic from `ipv6_sources`, which maps each address to its node's name."""
-    traffic = await count_packets(node, hook, chain, sources)
-    if ipv6_sources:
-        for address, more in (await count_packets(node, hook.ipv6, chain, [*ipv6_sources])).items():
-            own = traffic[ipv6_sources[address]]
-            traffic[ipv6_sources[address]] = Traffic(own.total + more.total, own.affected + more.affected, own.probes)
+async def count_by_peer(node: Node, hook: BuiltInChain, chain: str, senders: Mapping[str, str]) -> dict[str, Traffic]:
+    """Adds up the traffic from each peer. `senders` maps each address to its node's name, in the order of the rules.
+
+    Only the probes from a peer's first address count, since that is where they must be dropped."""
+    traffic: dict[str, Traffic] = {}
+    for family, addresses in hook.by_family(senders).items():
+        for address, counted in (await count_packets(node, family, chain, addresses)).items():
+            own = traffic.get(senders[address], Traffic(0, 0, counted.probes))
+            traffic[senders[address]] = Traffic(own.total + counted.total, own.affected + counted.affected, own.probes)
     return traffic
 
 

@@ -7,8 +7,8 @@ from typing import Protocol
 
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.shell import firewall
-from raftstorm.harness.shell.firewall import INPUT_CHAIN, BuiltInChain, Chains, Traffic
-from raftstorm.harness.shell.ipv6 import Ipv6Addresses
+from raftstorm.harness.shell.firewall import INPUT_CHAIN, Chains, Traffic
+from raftstorm.harness.shell.peer_addresses import PeerAddresses
 from raftstorm.harness.shell.reachability_probe import REACHED, peer_host_and_port, probe, probe_addresses
 
 
@@ -39,7 +39,7 @@ class Barrier(Protocol):
 
 
 class PacketFilter:
-    """Drops a peer's packets, of both address families, with firewall rules on the receiving node.
+    """Drops a peer's packets, from all its addresses, with firewall rules on the receiving node.
 
     Replies on connections that the receiver opened can be allowed. Otherwise the lost ACKs make a one-way cut block
     both directions.
@@ -50,48 +50,52 @@ class PacketFilter:
     def __init__(self, *, allow_replies: bool = False, chains: Chains | None = None) -> None:
         self._allow_replies = allow_replies
         self._chains = chains or Chains()
-        self._ipv6 = Ipv6Addresses()
+        self._addresses: dict[str, PeerAddresses] = {}
+        """What the rules of each fault cover."""
+        self._has_ipv6 = False
+
+    def cover(self, fault: str, addresses: PeerAddresses) -> None:
+        """Sets the addresses that a fault's rules are to name, unless it already has rules."""
+        self._addresses.setdefault(fault, addresses)
+        self._has_ipv6 |= addresses.has_ipv6
+
+    def covered(self, fault: str) -> PeerAddresses:
+        return self._addresses.get(fault) or PeerAddresses()
+
+    def forget(self, fault: str) -> None:
+        self._addresses.pop(fault, None)
 
     async def block(self, node: Node, fault: str, sources: Mapping[str, Node]) -> None:
-        ipv4 = {peer_host_and_port(source)[0]: source for source in sources.values()}
-        await self._block_addresses(node, fault, ipv4, INPUT_CHAIN)
-        if names := await self._ipv6.of(sources.values(), seen_by=node):
-            ipv6 = {address: sources[name] for address, name in names.items()}
-            await self._block_addresses(node, fault, ipv6, INPUT_CHAIN.ipv6)
-
-    async def _block_addresses(self, node: Node, fault: str, senders: Mapping[str, Node], hook: BuiltInChain) -> None:
-        """`senders` maps each address to its node."""
-        reply_ports = {address: peer_host_and_port(sender)[1] for address, sender in senders.items()}
-        await firewall.block(
-            node,
-            self._chains.of(fault),
-            {address: address for address in senders},
-            hook=hook,
-            exempt_ports=self._chains.exempt_ports,
-            reply_ports=reply_ports if self._allow_replies else None,
-            probes=self._chains.probes,
-        )
-
-    @property
-    def ipv6_hosts(self) -> set[str]:
-        """The IPv6 addresses that the rules cover."""
-        return self._ipv6.known
+        senders = await self.covered(fault).of(sources.values(), seen_by=node)
+        reply_ports = {address: peer_host_and_port(sources[name])[1] for address, name in senders.items()}
+        for hook, addresses in INPUT_CHAIN.by_family(senders).items():
+            await firewall.block(
+                node,
+                self._chains.of(fault),
+                addresses,
+                hook=hook,
+                exempt_ports=self._chains.exempt_ports,
+                reply_ports=reply_ports if self._allow_replies else None,
+                probes=self._chains.probes,
+            )
 
     async def unblock(self, node: Node, fault: str) -> None:
-        await firewall.remove_chain(node, self._chains.of(fault), with_ipv6=bool(self.ipv6_hosts))
+        await firewall.remove_chain(node, self._chains.of(fault), with_ipv6=self._has_ipv6)
 
     async def held(self, node: Node, fault: str, sources: Mapping[str, Node]) -> Mapping[str, Traffic]:
-        addresses = await self._ipv6.of(sources.values(), seen_by=node)
-        return await firewall.count_both_families(node, INPUT_CHAIN, self._chains.of(fault), [*sources], addresses)
+        senders = await self.covered(fault).of(sources.values(), seen_by=node)
+        return await firewall.count_by_peer(node, INPUT_CHAIN, self._chains.of(fault), senders)
 
     async def leftovers(self, node: Node) -> list[str]:
-        return self._chains.among(await firewall.leftovers(node, with_ipv6=bool(self.ipv6_hosts)))
+        return self._chains.among(await firewall.leftovers(node, with_ipv6=self._has_ipv6))
 
-    async def open_over_ipv6(self, source: Node, targets: Mapping[str, Node], *, timeout_s: float) -> list[str]:
+    async def open_over_ipv6(
+        self, fault: str, source: Node, targets: Mapping[str, Node], timeout_s: float
+    ) -> list[str]:
         """Describes each IPv6 address of the targets that responds to the source."""
         addresses = {}
         for name, target in targets.items():
-            for host in await self._ipv6.routes(source, target):
+            for host in await self.covered(fault).ipv6_routes(source, target):
                 addresses[f"{name}@{host}"] = host, peer_host_and_port(target)[1]
         if not addresses:
             return []

@@ -22,11 +22,11 @@ from raftstorm.harness.shell.firewall import (
     BuiltInChain,
     Chains,
     Traffic,
-    count_both_families,
+    count_by_peer,
     parse_chain_names,
     queue_rules,
 )
-from raftstorm.harness.shell.ipv6 import Ipv6Addresses
+from raftstorm.harness.shell.peer_addresses import PeerAddresses
 from raftstorm.harness.shell.reachability_probe import ProbePorts, peer_host_and_port
 
 PROGRAM: Final = "packets"
@@ -52,7 +52,7 @@ class Queueing:
         self._nodes = nodes
         self._chains = chains or Chains()
         self._number = number
-        self._ipv6 = Ipv6Addresses()
+        self._peer_addresses = PeerAddresses()
         self._names: dict[str, dict[str, str]] = {}
         """For each node, the peer behind each address that its agent may report."""
         self._have_program: set[str] = set()
@@ -77,9 +77,8 @@ class Queueing:
 
         Raises FaultError or ControlError."""
         node = self._nodes[name]
-        commands = [self._queue_command(fault, [self._address(peer) for peer in peers])]
-        if addresses := await self._ipv6_addresses(peers, node):
-            commands.append(self._queue_command(fault, [*addresses], PREROUTING_CHAIN.ipv6))
+        families = PREROUTING_CHAIN.by_family(await self._senders(peers, node))
+        commands = [self._queue_command(fault, addresses, hook) for hook, addresses in families.items()]
         response, _ = await self._impair(node, all_peers, after=" && ".join(commands))
         return {"kernel": response["kernel"]}
 
@@ -100,8 +99,7 @@ class Queueing:
         """Returns what a fault has queued from each of the `peers` it was added with. Raises FaultError or
         ControlError."""
         node = self._nodes[name]
-        addresses = await self._ipv6_addresses(peers, node)
-        return await count_both_families(node, PREROUTING_CHAIN, self._chains.of(fault), peers, addresses)
+        return await count_by_peer(node, PREROUTING_CHAIN, self._chains.of(fault), await self._senders(peers, node))
 
     async def verify_active(self, name: str, fault: str) -> Details:
         """Raises FaultError if the fault's rules or the agent have disappeared."""
@@ -127,7 +125,7 @@ class Queueing:
 
     async def _impair(self, node: Node, peers: Mapping[str, Impairment], **around: str) -> tuple[dict[str, Any], str]:
         names = self._names.setdefault(node.name, {self._address(name): name for name in self._nodes})
-        names |= await self._ipv6_addresses(peers, node)
+        names |= await self._senders(peers, node)
         impairments = {address: peers[name].as_dict() for address, name in names.items() if name in peers}
         response, rest = await self._call(node, impairments, **around)
         return {"packets": _named_counts(response["counts"], names), "kernel": response["kernel"]}, rest
@@ -161,12 +159,12 @@ class Queueing:
     def _address(self, name: str) -> str:
         return peer_host_and_port(self._nodes[name])[0]
 
-    async def _ipv6_addresses(self, peers: Iterable[str], node: Node) -> dict[str, str]:
-        return await self._ipv6.of((self._nodes[peer] for peer in peers), seen_by=node)
+    async def _senders(self, peers: Iterable[str], node: Node) -> dict[str, str]:
+        return await self._peer_addresses.of((self._nodes[peer] for peer in peers), seen_by=node)
 
     @property
     def _hooks(self) -> list[BuiltInChain]:
-        return PREROUTING_CHAIN.families(with_ipv6=bool(self._ipv6.known))
+        return PREROUTING_CHAIN.families(with_ipv6=self._peer_addresses.has_ipv6)
 
     @property
     def _list_all(self) -> str:

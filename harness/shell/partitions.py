@@ -5,7 +5,8 @@ Each fault has its own rules, so faults overlap and heal independently. Clients 
 A cut is verified when the rule of each link has counted a probe. What a rule has blocked gets no response, so the first
 probes wait for none. Only if one was not counted do further probes wait, to find out whether the link is still open. If
 another fault cuts the same link, its rule may get the probes first, and their silence is the evidence. If the nodes
-have IPv6 addresses, probes to those must get no response either.
+have IPv6 addresses, probes to those must get no response either. The rules name every address that a node has when the
+cut begins, so one that it gets later is a bypass.
 
 Healing is verified when the rule is gone and a probe succeeds; the probe is skipped while another fault cuts either
 direction.
@@ -26,6 +27,7 @@ from raftstorm.harness.plugins.node.capabilities import Evidence, Link
 from raftstorm.harness.shell.execution import Details, FaultError, by_name, evidence, run, took_effect
 from raftstorm.harness.shell.firewall import Traffic
 from raftstorm.harness.shell.link_blocking import Barrier, PacketFilter
+from raftstorm.harness.shell.peer_addresses import PeerAddresses
 from raftstorm.harness.shell.reachability_probe import REACHED, SILENT, peer_host_and_port
 from raftstorm.harness.shell.sockets import backed_off_peers
 from raftstorm.harness.world import World
@@ -45,8 +47,8 @@ class BypassDetector(Protocol):
     """Detects node-to-node traffic that a partition does not block.
 
     Probes verify only the path that the harness controls. Local nodes can also connect to each other without the relay.
-    SSH hosts can use a second network, or a port that the firewall rules exempt for clients. Containers need no such
-    check, because they have one interface and the rules cover all of its ports."""
+    SSH hosts can use a port that the firewall rules exempt for clients. Containers need no such check, because the
+    rules cover all of their ports."""
 
     async def find(self, fault: str, links: Collection[Link]) -> list[str]:
         """Describes all traffic that bypasses the cut links. Called after cutting them, and again before healing."""
@@ -80,6 +82,8 @@ class ShellNetwork:
             return evidence({}, [str(error)])
 
     async def _cut(self, fault: str, links: frozenset[Link]) -> Evidence:
+        if isinstance(self._barrier, PacketFilter):
+            self._barrier.cover(fault, await PeerAddresses.read(self._world, self._nodes_of(links)))
         sources = self._sources_by_target(links)
         blocks = {name: self._barrier.block(self._nodes[name], fault, sources[name]) for name in sources}
         start_ns = self._world.now()
@@ -104,13 +108,21 @@ class ShellNetwork:
 
     async def _bypasses(self, fault: str, links: frozenset[Link]) -> list[str]:
         found = await self._detector.find(fault, links) if self._detector and links else []
-        return sorted({*found, *await self._open_over_ipv6(links)})
+        return sorted({*found, *await self._open_over_ipv6(fault, links)})
 
-    async def _open_over_ipv6(self, links: Iterable[Link]) -> list[str]:
-        if not isinstance(self._barrier, PacketFilter) or not self._barrier.ipv6_hosts:
+    async def _new_addresses(self, fault: str, links: frozenset[Link]) -> list[str]:
+        """Describes the addresses that the fault's rules have missed, or have attributed to the wrong node."""
+        if not isinstance(self._barrier, PacketFilter):
+            return []
+        current = await PeerAddresses.read(self._world, self._nodes_of(links))
+        added = current.added_since(self._barrier.covered(fault))
+        return [f"{name} got the address {host} while it was cut off" for name, host in added]
+
+    async def _open_over_ipv6(self, fault: str, links: Iterable[Link]) -> list[str]:
+        if not isinstance(self._barrier, PacketFilter) or not self._barrier.covered(fault).has_ipv6:
             return []
         probes = {
-            name: self._barrier.open_over_ipv6(self._nodes[name], targets, timeout_s=CUT_PROBE_S)
+            name: self._barrier.open_over_ipv6(fault, self._nodes[name], targets, CUT_PROBE_S)
             for name, targets in self._targets_by_source(links).items()
         }
         return [each for found in (await gather(self._world, probes, name="ipv6")).values() for each in found]
@@ -148,6 +160,8 @@ class ShellNetwork:
             self._applied.discard(fault)
             self._final_traffic.pop(fault, None)
             self._removal_times.pop(fault, None)
+            if isinstance(self._barrier, PacketFilter):
+                self._barrier.forget(fault)
         return healed
 
     async def _heal(self, fault: str, links: frozenset[Link]) -> Evidence:
@@ -157,8 +171,10 @@ class ShellNetwork:
         checks: dict[str, Coroutine[Any, Any, Any]] = {
             "probes": self._probe(self._links_cut_only_by(links, fault), HEALED_PROBE_S),
             "rules": self._remaining_rule_errors(fault, links),
+            "addresses": self._new_addresses(fault, links),
         }
-        outcomes, rule_errors = (await gather(self._world, checks, name="healed")).values()
+        outcomes, rule_errors, new_addresses = (await gather(self._world, checks, name="healed")).values()
+        bypasses += new_addresses
         details: Details = {"probes": by_link(outcomes), "rules_left": rule_errors}
         if bypasses:
             details[BYPASS] = bypasses
@@ -205,6 +221,9 @@ class ShellNetwork:
         listings = {name: run(node, "ss -Htno; true") for name, node in self._nodes.items()}
         peers = backed_off_peers("\n".join((await gather(self._world, listings, name="sockets")).values()))
         return any(peer_host_and_port(node)[0] in peers for node in self._nodes.values())
+
+    def _nodes_of(self, links: Iterable[Link]) -> list[Node]:
+        return [self._nodes[name] for name in sorted({name for link in links for name in link})]
 
     def _sources_by_target(self, links: Iterable[Link]) -> dict[str, dict[str, Node]]:
         sources: dict[str, dict[str, Node]] = {}

@@ -1,76 +1,100 @@
-"""Finds the nodes' IPv6 addresses. Nodes know each other by IPv4 addresses, but a fault must also reach IPv6 traffic.
+"""Finds all addresses of the nodes. They know each other by one IPv4 address, but a fault must reach all traffic.
 
-A network interface usually has a link-local address even if nobody has configured IPv6.
+A host may have a second network, and an interface usually has a link-local IPv6 address that nobody has configured.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from typing import Final, NamedTuple
 
+from raftstorm.harness.on_nodes import addresses
+from raftstorm.harness.on_nodes.archive import script
 from raftstorm.harness.plugins.node import Node
-from raftstorm.harness.shell.execution import python_command, run
+from raftstorm.harness.shell.execution import run_python
 from raftstorm.harness.shell.reachability_probe import peer_host_and_port
+from raftstorm.harness.world import World
+from raftstorm.harness.world.sync import gather
 
-# Prints each address, its interface, and whether that interface has the node's peer address.
-_SCRIPT: Final = """\
-import sys
-from _socket import AF_INET6, inet_ntoa, inet_ntop, socket
-from fcntl import ioctl
-try:
-    rows = [line.split() for line in open("/proc/net/if_inet6")]
-except FileNotFoundError:
-    rows = []
-for address, *_, interface in rows:
-    try:
-        ipv4 = inet_ntoa(ioctl(socket(), 0x8915, interface.encode().ljust(40, bytes(1)))[20:24])  # SIOCGIFADDR
-    except OSError:
-        ipv4 = None
-    if interface != "lo":
-        print(inet_ntop(AF_INET6, bytes.fromhex(address)), interface, ipv4 == sys.argv[1])
-"""
+_LINK_LOCAL: Final = "fe80:"
+
+
+def is_ipv6(host: str) -> bool:
+    return ":" in host
 
 
 class _Address(NamedTuple):
     host: str
     interface: str
-    faces_peers: bool
 
 
-class Ipv6Addresses:
-    """Asks each node once, when a fault first needs it. All methods may raise FaultError or ControlError."""
+class PeerAddresses:
+    """Asks each node once, when it is first needed. All methods may raise FaultError or ControlError."""
 
     def __init__(self) -> None:
         self._by_node: dict[str, list[_Address]] = {}
 
+    @classmethod
+    async def read(cls, world: World, nodes: Collection[Node]) -> PeerAddresses:
+        """Asks all nodes at once."""
+        known = cls()
+        await gather(world, {node.name: known._read(node) for node in nodes}, name="addresses")
+        return known
+
     @property
-    def known(self) -> set[str]:
-        """The addresses that have been read so far. Without any, no fault has added IPv6 rules."""
-        return {each.host for addresses in self._by_node.values() for each in addresses}
+    def hosts(self) -> set[str]:
+        """The addresses that have been read so far."""
+        return {each.host for own in self._by_node.values() for each in own}
+
+    @property
+    def has_ipv6(self) -> bool:
+        """If False, no fault has added IPv6 rules."""
+        return any(map(is_ipv6, self.hosts))
+
+    def added_since(self, earlier: PeerAddresses) -> list[tuple[str, str]]:
+        """Returns each node with each address that one of its interfaces has got since, as one that floats does.
+
+        New interfaces and link-local addresses come with every container that a host starts, and are left out."""
+        added = []
+        for name, old in earlier._by_node.items():
+            interfaces = {each.interface for each in old}
+            new = [each for each in self._by_node[name] if each not in old and each.interface in interfaces]
+            added += [(name, each.host) for each in new if not each.host.startswith(_LINK_LOCAL)]
+        return added
 
     async def _read(self, node: Node) -> list[_Address]:
         if node.name not in self._by_node:
-            output = await run(node, python_command(node, _SCRIPT, peer_host_and_port(node)[0]))
-            rows = map(str.split, output.splitlines())
-            self._by_node[node.name] = [_Address(host, interface, flag == "True") for host, interface, flag in rows]
+            output = await run_python(node, script(addresses), imports=("_socket", "struct"))
+            self._by_node[node.name] = [_Address(*line.split()) for line in output.splitlines()]
         return self._by_node[node.name]
 
     async def _foreign(self, peer: Node, node: Node) -> list[_Address]:
         """Leaves out what both have, such as the fe80::1 of a bridge on each, which identifies neither."""
-        addresses = await self._read(peer)
-        own = {each.host for each in await self._read(node)} if addresses else set()
-        if not own:  # the node cannot receive any IPv6 packet
-            return []
-        return [each for each in addresses if each.host not in own]
+        own = {each.host for each in await self._read(node)}
+        receives_ipv6 = any(map(is_ipv6, own))
+        foreign = [each for each in await self._read(peer) if each.host not in own]
+        return [each for each in foreign if receives_ipv6 or not is_ipv6(each.host)]
 
     async def of(self, peers: Iterable[Node], *, seen_by: Node) -> dict[str, str]:
-        """Maps each address from which one of the `peers` may send to a node to the name of that peer."""
-        return {each.host: peer.name for peer in peers for each in await self._foreign(peer, seen_by)}
+        """Maps each address from which one of the `peers` may send to a node to the name of that peer.
 
-    async def routes(self, source: Node, target: Node) -> list[str]:
-        """Returns the target's addresses on the nodes' common network, as the source must write them."""
-        hosts = [each.host for each in await self._foreign(target, source) if each.faces_peers]
-        interface = next((each.interface for each in await self._read(source) if each.faces_peers), None)
+        The peer addresses come first."""
+        by_name = {peer.name: peer for peer in peers}
+        names = {peer_host_and_port(peer)[0]: name for name, peer in by_name.items()}
+        for name, peer in by_name.items():
+            for address in await self._foreign(peer, seen_by):
+                names.setdefault(address.host, name)
+        return names
+
+    async def ipv6_routes(self, source: Node, target: Node) -> list[str]:
+        """Returns the target's IPv6 addresses on the nodes' common network, as the source must write them."""
+        target_interface = await self._peer_interface(target)
+        interface = await self._peer_interface(source)
         if interface is None:
             return []
-        return [f"{host}%{interface}" if host.startswith("fe80:") else host for host in hosts]
+        on_network = [each.host for each in await self._foreign(target, source) if each.interface == target_interface]
+        return [f"{host}%{interface}" if host.startswith(_LINK_LOCAL) else host for host in filter(is_ipv6, on_network)]
+
+    async def _peer_interface(self, node: Node) -> str | None:
+        peer_host, _ = peer_host_and_port(node)
+        return next((each.interface for each in await self._read(node) if each.host == peer_host), None)

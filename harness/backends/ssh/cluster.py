@@ -60,7 +60,6 @@ from raftstorm.harness.shell.reachability_probe import (
     REACHED,
     ProbePorts,
     free_ports,
-    peer_host_and_port,
     probe,
 )
 from raftstorm.harness.shell.server import log_path, run_checked, service_command, state_file
@@ -174,7 +173,7 @@ class HostsCluster(Cluster):
 
     def _network(self, world: World, system: System) -> ShellNetwork:
         barrier = PacketFilter(allow_replies=traits(system).sends_on_outbound_only, chains=self._chains())
-        detector = FirewallBypassDetector(self._nodes, self._exempt_ports(), barrier)
+        detector = FirewallBypassDetector(self._nodes, self._exempt_ports())
         return ShellNetwork(world, self._nodes, barrier, detector)
 
     def _create_queueing(self) -> Queueing:
@@ -473,24 +472,18 @@ class RunChains(Chains):
 
 
 class FirewallBypassDetector:
-    """Detects TCP connections that bypass a partition, over a second IPv4 network or through one of `exempt_ports`."""
+    """Detects TCP connections that bypass a partition through one of `exempt_ports`."""
 
-    def __init__(self, nodes: Sequence[Node], exempt_ports: Collection[int], barrier: PacketFilter) -> None:
+    def __init__(self, nodes: Sequence[Node], exempt_ports: Collection[int]) -> None:
         self._nodes = nodes
-        self._barrier = barrier
         self._exempt_ports = exempt_ports
 
     async def find(self, fault: str, links: Collection[Link]) -> list[str]:
         involved = {name for link in links for name in link}
         listings = await gather_all([_list_sockets(node) for node in self._nodes if node.name in involved])
-        filtered = {peer_host_and_port(node)[0] for node in self._nodes} | self._barrier.ipv6_hosts
-        found = []
-        for connection in direct_connections([each for listing in listings for each in listing], links):
-            if connection.server.port in self._exempt_ports:
-                found.append(f"{connection}, a client port (list it in `peer_ports` too)")
-            elif not filtered & {connection.client.host, connection.server.host}:
-                found.append(f"{connection}, which is not its 'peer-address'")
-        return found
+        connections = direct_connections([each for listing in listings for each in listing], links)
+        exempt = [connection for connection in connections if connection.server.port in self._exempt_ports]
+        return [f"{connection}, a client port (list it in `peer_ports` too)" for connection in exempt]
 
 
 async def _list_sockets(node: Node) -> list[sockets.Socket]:

@@ -35,6 +35,7 @@ class Machine:
     name: str
     address: str
     site: Site
+    other_addresses: list[str] = field(default_factory=list)
     chains: dict[str, list[str]] = field(default_factory=dict)
     """The addresses that each chain drops."""
     jumps: list[str] = field(default_factory=list)
@@ -70,6 +71,8 @@ class Machine:
         await self.site.world.sleep(self.slowness_s + (PINGING_S if "measure" in command else 0.0))
         if not self.reachable:
             raise ControlError(f"{self.name}: the connection is gone")
+        if "def list_addresses" in command:
+            return CommandResult(0, "".join(f"{each} eth0\n" for each in (self.address, *self.other_addresses)), "")
         if "def signal_server" in command:
             action, _, pid = command.split()[-3:]
             command = f"kill -{action} {pid}; /proc/{pid}/"

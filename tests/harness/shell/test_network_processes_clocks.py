@@ -146,9 +146,13 @@ def test_leftover_rules_are_reported() -> None:
 
 def test_partial_cut_can_be_healed() -> None:
     site = Site()
-    site["n5"].reachable = False
+
+    async def disconnect_once_the_addresses_are_read() -> None:
+        await site.world.sleep(1.5 * site["n5"].slowness_s)
+        site["n5"].reachable = False
 
     async def work(capabilities: Capabilities) -> None:
+        site.world.spawn(disconnect_once_the_addresses_are_read(), name="disconnect")
         with pytest.raises(ControlError):
             await network(capabilities).cut("f1", ISOLATED)
         assert site.cut_links()

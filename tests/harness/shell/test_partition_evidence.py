@@ -125,3 +125,24 @@ def test_the_old_cut_ends_once_the_new_rules_are_on_every_node(site):
 def test_a_replacement_that_drops_nothing_is_noticed(site):
     with pytest.raises(NotReached, match="n2 still reaches n3"):
         replace_cut(site, lambda: [setattr(site[name], "ineffective_rules", True) for name in NAMES])
+
+
+def test_a_cut_covers_each_address_that_identifies_the_peer(site):
+    site["n1"].other_addresses = ["192.168.7.1", "172.17.0.1"]
+    site["n2"].other_addresses = ["192.168.7.2", "172.17.0.1"]
+    site["n2"].traffic = {"192.168.7.1": 9}
+    cut = site.world.run(site.network.cut("f1", ONE_WAY))
+    assert site["n2"].chains == {"raftstorm-f1": [site["n1"].address, "192.168.7.1"]}
+    assert (cut.effective, [*cut.details["affected"].values()]) == (True, [9])
+
+
+def test_an_address_that_appears_during_a_cut_is_a_bypass_and_the_next_cut_covers_it(site):
+    async def work():
+        await site.network.cut("f1", ONE_WAY)
+        site["n1"].other_addresses = ["10.0.0.100"]
+        healed = await site.network.heal("f1")
+        await site.network.cut("f2", ONE_WAY)
+        return healed
+
+    assert site.world.run(work()).details["bypass"] == ["n1 got the address 10.0.0.100 while it was cut off"]
+    assert "10.0.0.100" in site["n2"].chains["raftstorm-f2"]
