@@ -39,6 +39,7 @@ from raftstorm.harness.backends.compose.subnet import random_ipv6_subnet
 from raftstorm.harness.backends.compose.topology import infer_topology, possible_jobs
 from raftstorm.harness.backends.compose.volumes import COPY_TO_DISK, SYNC_AND_MARK_SEEDED, SYNC_DISK, Volumes
 from raftstorm.harness.backends.docker.cluster import DockerCluster, NodeSpec, image_record
+from raftstorm.harness.backends.docker.podman_workarounds import is_podman
 from raftstorm.harness.backends.docker.published_ports import wait_published
 from raftstorm.harness.backends.docker.shared_fuse_mounts import create_shared_mount
 from raftstorm.harness.backends.uncancellable_tasks import gather_all, in_thread
@@ -336,13 +337,19 @@ class ComposeCluster(DockerCluster):
         """Adds the address, names and ports of a supporting service to `spec`."""
         service, ports = self._project.services[name], self._port_plan.published(name)
         spec.host_options |= {
-            **service.network_options,
+            **self._network_options(name),
             "sysctls": {**spec.host_options.get("sysctls", {}), **service.network_options.get("sysctls", {})},
             "network_mode": self._network,
             "port_bindings": dict.fromkeys(ports, (self._host, None)),
         }
         endpoints = {"EndpointsConfig": {self._network: self._endpoint(name, self._aliases(name))}}
         spec.create_options |= {"hostname": service.hostname, "ports": ports, "networking_config": endpoints}
+
+    def _network_options(self, name: str) -> Mapping[str, Any]:
+        options = self._project.services[name].network_options
+        # In Podman 4.3, a name server of the container's own would replace the one that knows the services.
+        is_blocked = name in self._firewalled and not is_podman(self.client)
+        return outbound.with_own_name_server(options) if is_blocked else options
 
     def _network_container(self, name: str) -> str:
         """Returns the name of the container that has a service's address and ports."""
@@ -496,7 +503,7 @@ class ComposeCluster(DockerCluster):
             client_ports=self._port_plan.published(name),
             mounts=mounts,
             capabilities=_HOLDER_CAPABILITIES,
-            host_options=service.network_options,
+            host_options=self._network_options(name),
         )
 
     def _keeps_data_elsewhere(self, name: str) -> bool:

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping
-from typing import Final
+from typing import Any, Final
 
 from raftstorm.harness.backends.compose.container import ServiceContainer
 from raftstorm.harness.backends.compose.project import Project
@@ -23,6 +23,8 @@ from raftstorm.results.storage.masking import mask
 
 _TIMEOUT_S: Final = 60.0
 _MAX_LISTED: Final = 10
+NAME_SERVER: Final = "192.0.2.53"
+"""An address that is reserved for examples (RFC 5737). The rules send its queries to failing_resolver.py."""
 _LOG: Final = f"{IMAGE.logs}/outbound"
 # Rejects new connections to anything outside the subnet, and to the gateway, which is the engine's host.
 # Responses may pass the gateway, because published ports are reached through it.
@@ -68,7 +70,7 @@ iptables-restore --noflush <<END || true
 COMMIT
 END"""
 # Writes each rejected destination to _LOG once, if the kernel has NFLOG. It logs DNS lookups too: the engine's
-# resolver usually forwards from this namespace, so an outside name never becomes an address.
+# resolver forwards from this namespace, so an outside name never becomes an address.
 # From each line of tcpdump, awk takes the name in a DNS query, which "? " marks, or else the destination address.
 _LOG_REJECTED: Final = rf"""
 iptables -I outbound -j NFLOG --nflog-group 92 --nflog-threshold 1 || exit 0
@@ -90,6 +92,14 @@ def services_to_block(project: Project, *, block_all: bool) -> list[str]:
     """Returns the services that need rules. Those also apply to the services that share their network namespace."""
     namespace_owners = [service for service in _networked_services(project) if not service.network_of]
     return [service.name for service in namespace_owners if block_all or service.internal]
+
+
+def with_own_name_server(network_options: Mapping[str, Any]) -> dict[str, Any]:
+    """Returns the options of a blocked container, so that no lookup of an outside name passes its rules.
+
+    Docker asks the host's name servers from the host's namespace: all of them in recent versions, and those on loopback
+    in any. Only those that a container names does it ask from that container's (moby's `TransformForIntNS`)."""
+    return {"dns": [NAME_SERVER], **network_options}
 
 
 def notices(project: Project, blocked_names: Collection[str]) -> Iterator[str]:

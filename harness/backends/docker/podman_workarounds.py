@@ -22,10 +22,10 @@ _PODMAN_FIELDS: Final = {
 def name_and_version(client: docker.DockerClient) -> str:
     """Returns a description such as `Docker 28.3.0`. Raises CannotRun."""
     with engine_errors("report its version"):
-        return f"{'Podman' if _is_podman(client) else 'Docker'} {client.version()['Version']}"
+        return f"{'Podman' if is_podman(client) else 'Docker'} {client.version()['Version']}"
 
 
-def _is_podman(client: docker.DockerClient) -> bool:
+def is_podman(client: docker.DockerClient) -> bool:
     """Returns True if the engine lists Podman among its components."""
     return any(part["Name"].startswith("Podman") for part in client.version().get("Components") or ())
 
@@ -37,7 +37,7 @@ def limit(client: docker.DockerClient, container: str, **limits: Any) -> None:
     try:
         client.api.update_container(container, **limits)
     except docker.errors.NotFound:
-        if not _is_podman(client):
+        if not is_podman(client):
             raise
         _limit_by_podman(client, container, limits)
 

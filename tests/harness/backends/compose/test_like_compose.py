@@ -15,10 +15,11 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from types import SimpleNamespace
 
+import docker
 import pytest
 import yaml
 
-from raftstorm.harness.backends.compose import read_project
+from raftstorm.harness.backends.compose import outbound, read_project
 from raftstorm.harness.backends.compose.cli import compose_command
 from raftstorm.harness.backends.compose.cluster import ComposeCluster
 from raftstorm.harness.backends.compose.images import prepare_images
@@ -306,3 +307,28 @@ networks: {{default: {{internal: {internal}}}}}
         f"web was blocked from reaching {address}. To allow that, "
     )
     assert ("`internal`" in warning, "block-outbound = false" in warning) == (internal, True)
+
+
+def test_the_engine_asks_no_name_server_of_the_host_for_a_blocked_service(
+    tmp_path, name, node_image, listener, monkeypatch
+):
+    """It would do that from the host's namespace, unless the container names a server."""
+    stack = Stack(
+        f"""
+services:
+  web: {{dns: [], script: 'getent hosts mailer > /dev/null; see inside $?; {SERVE}'}}
+  mailer: {{dns: [], script: 'sleep 600'}}
+""",
+        sees={"inside": "0"},
+    )
+    write(stack, tmp_path, node_image, name, listener)
+    create, name_servers = docker.APIClient.create_container, []
+
+    def recording_create(api, *arguments, **options):
+        if options["host_config"].get("PortBindings") or "NET_ADMIN" in options["host_config"].get("CapAdd", ()):
+            name_servers.append(options["host_config"].get("Dns"))
+        return create(api, *arguments, **options)
+
+    monkeypatch.setattr(docker.APIClient, "create_container", recording_create)
+    assert under_raftstorm(stack, tmp_path, name, node_image, "web", block_outbound=True) == stack.sees
+    assert name_servers == [[outbound.NAME_SERVER]] * 2
