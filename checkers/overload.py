@@ -18,6 +18,8 @@ MAX_LATE_SHARE: Final = 0.2
 machine wakes the harness about 3% late."""
 MAX_CPU_SHARE: Final = 0.8
 """Processes that compete for CPU time slow each other down, but none of them stops."""
+SERVER_SHARE: Final = 1 / 3
+"""Servers that get this share of the CPU time that they could use are not starved, whoever else has to wait."""
 MAX_DELAY_S: Final = 1.0
 """A single wait of this length is worth a warning."""
 OVERLOADED: Final = "overloaded"
@@ -43,6 +45,20 @@ class SchedulingDelay(msgspec.Struct):
     """The periods in which processes were waiting for a disk, and no write was acknowledged."""
     cpu_waits: Waits = []
     """The same for a CPU."""
+    server_cpu: Waits = []
+    """The CPU time of the servers in each second with waits: that of the busiest, or that of all for each CPU."""
+    has_other_clusters: bool = False
+    """True if the same command was running other clusters on this machine."""
+
+    def has_waits_since(self, time_s: float) -> bool:
+        """Returns whether a timer was late or a process waited for a CPU."""
+        return any(waits and waits[-1][0] >= time_s for waits in (self.by_second, self.cpu_waits))
+
+    def servers_have_run(self, from_ns: int, until_ns: int, limit_s: float = inf) -> bool:
+        """Returns whether the servers had their share of the CPU time, or as much as fits into `limit_s`."""
+        from_s, until_s = from_ns / 1e9, until_ns / 1e9
+        used_s = sum(_overlaps(self.server_cpu, from_s, until_s))
+        return used_s > min(SERVER_SHARE * (until_s - from_s), limit_s)
 
     @property
     def is_self_inflicted(self) -> bool:
@@ -79,12 +95,15 @@ def overload(
 ) -> Overload | None:
     """Returns the waits that may explain what did not happen in an interval, or None if there are none.
 
-    If it should have happened within `limit_s`, one calm period of that length is proof enough. If a single stall
-    can have upset it, `stall_s` is the shortest one that can."""
+    If it should have happened within `limit_s`, one calm period of that length is proof enough, and so is the CPU time
+    of the servers. If a single stall can have upset it, `stall_s` is the shortest one that can."""
     if delay is None:
         return None
     if delay.by_second is None:
         return _of_whole_run(delay)
+    if limit_s < inf and delay.servers_have_run(from_ns, until_ns, limit_s):
+        stalls = [(end_s, length_s) for end_s, length_s in delay.by_second if length_s > stall_s]
+        delay = msgspec.structs.replace(delay, by_second=stalls, cpu_waits=[])
     from_s, until_s = from_ns / 1e9, until_ns / 1e9
     if not all(_in_period(delay, *period, stall_s) for period in _periods(from_s, until_s, limit_s)):
         return None

@@ -98,11 +98,20 @@ def _overload(history: History, run: RunOutline) -> Iterator[Gap]:
     found = of_main or run.overload_of_run(end_ns)
     if found is None or run.delay is None:
         return
-    subject, advice, is_harmless = "The machine was overloaded", "Stop other jobs or lower --rate.", True
+    interval = run.main if of_main else (run.main[0], end_ns)
+    is_harmless = of_main is None or run.delay.by_second is None or of_main.waited_s < LONG_OUTAGE_S
+    subject = "The machine was overloaded"
     if found.wait == LATE_TIMERS and run.delay.is_self_inflicted:
-        subject, advice = "The harness was overloaded by its own CPU time, which includes the clients'", "Lower --rate."
-    elif of_main and run.delay.by_second is not None:
-        is_harmless = of_main.waited_s < LONG_OUTAGE_S
+        subject = "The harness was overloaded by its own CPU time, which includes the clients'"
+        advice = "Lower --rate."
+        is_harmless = True
+    elif run.delay.servers_have_run(*interval, limit_s=found.waited_s / 2):
+        subject = "The servers kept the machine busy"
+        advice = "Unless that is their fault, use fewer nodes, a lower --rate or more CPUs."
+    elif run.delay.has_other_clusters:
+        advice = "This command ran several clusters at once: lower --jobs or --rate."
+    else:
+        advice = "Stop other jobs or lower --rate."
     effect = "Timeouts and outages may not be the system's fault" if is_harmless else "The run tested too little"
     yield Gap("overload", f"{subject}: {found}. {effect}. {advice}", is_harmless)
 
@@ -478,7 +487,7 @@ def _outage(recording: Recording, run: RunOutline, is_overdue: bool) -> Iterator
         text, is_fatal = f"{text}, and for {total[0]:.1f} s in all", True
     if run.simulated or is_overdue or not is_fatal:
         yield Gap("outage", f"{text}.")
-    elif overload(run.delay, *outage):
+    elif overload(run.delay, *outage, limit_s=outage.length / NS):
         yield Gap("outage", f"{text}, so the run tested little. Repeat it on an idle machine.", harmless=False)
     elif run.chosen_faults and follows_fault:
         yield Gap("outage", f"{text}. That would make the run unknown if you had not chosen the faults.")

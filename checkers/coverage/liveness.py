@@ -40,7 +40,8 @@ def without_overloaded(result: Result, history: History, run: RunOutline) -> Res
 def _overload_during(anomaly: Anomaly, history: History, run: RunOutline) -> Overload | None:
     details = anomaly.details
     if anomaly.kind == LOW_AVAILABILITY:  # a share of all requests, which one stall can spoil
-        return overload(run.delay, details["time"], details["until"], stall_s=MAX_DELAY_S)
+        length_s = (details["until"] - details["time"]) / 1e9
+        return overload(run.delay, details["time"], details["until"], limit_s=length_s, stall_s=MAX_DELAY_S)
     if anomaly.kind in MISSED_LIMITS and {"time", "until"} <= details.keys():
         return overload(run.delay, details["time"], details["until"], limit_s=_longest_limit_s(run))
     if anomaly.kind in LATE_REPLICAS:

@@ -15,6 +15,7 @@ from typing import Final
 import numpy as np
 
 from raftstorm.checkers.checker import Recording
+from raftstorm.checkers.cluster.fault_intervals import HEAL
 from raftstorm.checkers.cluster.responses import (
     CLIENT_BUG,
     TIMEOUTS,
@@ -24,7 +25,7 @@ from raftstorm.checkers.cluster.responses import (
     is_served,
 )
 from raftstorm.checkers.cluster.service_columns import ServiceColumns, service_columns
-from raftstorm.checkers.cluster.silences import Kind, Service, Silence, Silences
+from raftstorm.checkers.cluster.silences import CLUSTER, Kind, Service, Silence, Silences
 from raftstorm.checkers.coverage.gaps import CoverageNote
 from raftstorm.checkers.coverage.run_outline import RunOutline
 from raftstorm.checkers.events import FINAL_RESTART, Event
@@ -45,6 +46,9 @@ MIN_ERROR_SHARE: Final = 0.05
 
 def assess_recovery(recording: Recording, run: RunOutline, silences: Silences) -> Iterator[CoverageNote]:
     if run.final_reads_ns is None:  # the verdict is unknown already
+        was_healed = any(event.f == HEAL for event in recording.history.nemesis)
+        if was_healed and (excuse := silences.excuse(CLUSTER)):
+            yield Gap(UNRECOVERED, f"A failure to recover is no anomaly in this run, because {excuse}.")
         return
     yield from _never_worked(service_columns(recording), silences)
     yield from _unrecovered(recording, run, silences, run.final_reads_ns)

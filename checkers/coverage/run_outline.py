@@ -27,6 +27,15 @@ class PlannedStep(msgspec.Struct, omit_defaults=True):
     """The servers that kept the step from finishing, because they ran but did not respond."""
 
 
+class DataLocation(msgspec.Struct):
+    """Where the servers have read their data after the final power loss, by node."""
+
+    reread_bytes: dict[str, int]
+    """How much came from files on the faulty disk that the run had changed."""
+    outside: dict[str, list[str]]
+    """The files elsewhere that were written with the last requests, and may have been read."""
+
+
 @dataclass(frozen=True, kw_only=True)
 class RunOutline:
     """What the assessment needs from run.json. Times are nanoseconds since the run began."""
@@ -47,6 +56,7 @@ class RunOutline:
     omitted_faults: Mapping[str, Sequence[str]] = field(default_factory=dict)
     """The kinds of fault that could not work on the run's machines, by reason."""
     delay: SchedulingDelay | None = None
+    data_location: DataLocation | None = None
     steps: Sequence[PlannedStep] = ()
     recovery: RecoveryTerms | None = None
     """None if the run did not wait for its nodes, as in the simulator."""

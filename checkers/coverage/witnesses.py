@@ -19,7 +19,7 @@ from raftstorm.checkers.cluster.silences import Silences
 from raftstorm.checkers.cold_data import COLD_DATA
 from raftstorm.checkers.counterexample import join_and
 from raftstorm.checkers.coverage.failover_evidence import FailoverEvidence
-from raftstorm.checkers.coverage.run_outline import RunOutline
+from raftstorm.checkers.coverage.run_outline import DataLocation, RunOutline
 from raftstorm.checkers.events import FINAL_RESTART, Event, EventType
 from raftstorm.checkers.faults.effects import Effect, effects_of
 from raftstorm.checkers.faults.outcomes import DISK_UNUSED, OBSTACLE
@@ -121,7 +121,8 @@ def durability(checked: CheckedRun) -> Witness | str:
                     f"{read.done_ns / NS:.1f} s, after all nodes had crashed"
                 )
                 operations = [last_writes[key].invoked, read.invoked]
-                return Witness(text, operations=operations, key=key, caveat=_without_power_loss(restart))
+                caveat = _without_power_loss(restart, checked.run.data_location)
+                return Witness(text, operations=operations, key=key, caveat=caveat)
     return "no read after the final restart returned data from before it"
 
 
@@ -129,13 +130,18 @@ def _written_keys(op: Operation) -> Sequence[Key]:
     return written_keys(op.completion) if op.completion else ()
 
 
-def _without_power_loss(restart: Event) -> str:
+def _without_power_loss(restart: Event, location: DataLocation | None) -> str:
     """Says where the final restart left the page cache intact, so that a missing sync could not have shown."""
     if Effect.LOSES_UNSYNCED_DATA not in effects_of(restart):
         return f"{ONLY_KILLS}, not a power loss"
+    if location is not None and location.outside:
+        node, paths = min(location.outside.items())
+        return f"{ONLY_KILLS} for {paths[0]}, which {node} keeps outside the faulty disk"
     only_killed = sorted({*evidence_with(restart, OBSTACLE), *evidence_with(restart, DISK_UNUSED)})
     if only_killed:
         return f"{ONLY_KILLS} on {join_and(only_killed)}, which wrote nothing to a faulty disk"
+    if location is not None and not any(location.reread_bytes.values()):
+        return f"{ONLY_KILLS}: no node was seen to read its data back from a faulty disk"
     return ""
 
 

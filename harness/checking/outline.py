@@ -29,6 +29,7 @@ def outline_of(run: RunInfo, experiment: Experiment) -> RunOutline | None:
         omitted_workloads=[str(name) for name in requested if name not in experiment.workload],
         omitted_faults=run.omitted_faults,
         delay=run.scheduling_delay,
+        data_location=run.data_location,
         steps=_steps(run),
         recovery=run.recovery,
         roles={node.name: node.role for node in run.topology},

@@ -10,6 +10,7 @@ from typing import Any, Final
 
 from raftstorm.checkers.cluster.replica_values import ReplicaReads
 from raftstorm.checkers.cluster.silences import RecoveryTerms
+from raftstorm.checkers.coverage.run_outline import DataLocation
 from raftstorm.checkers.promises import DURABILITY, RECOVERY_LIMIT
 from raftstorm.checkers.servers.server_exits import UNRESPONSIVE
 from raftstorm.harness.driver.conditions import ConditionalSchedule
@@ -30,7 +31,7 @@ from raftstorm.harness.errors import ControlError, StartFailed
 from raftstorm.harness.nemesis.catch_up import Behind, wait_caught_up
 from raftstorm.harness.nemesis.nemesis import Nemesis
 from raftstorm.harness.nemesis.schedule import ScheduledCommand
-from raftstorm.harness.plugins.node.capabilities import SeesRetransmissions
+from raftstorm.harness.plugins.node.capabilities import LocatesData, SeesRetransmissions
 from raftstorm.harness.plugins.system import PreparesFinalReads, traits
 from raftstorm.harness.schedules import Script
 from raftstorm.harness.world.one_cpu import use_one_cpu_while_busy
@@ -58,6 +59,10 @@ class RealSteps:
         self.on_probed: Callable[[str | None], None] = lambda problem: None
         """Called before the first fault, with the problem if the cluster does not work even then. It may raise."""
         self.replica_reads: ReplicaReads | None = None
+        self.data_location: DataLocation | None = None
+        power = parts.capabilities.power
+        self._locator = power if plan.final_power_loss and isinstance(power, LocatesData) else None
+        self._healed_ns = 0
         self._convergence: Convergence | None = None
         """Repeats the final reads until the nodes agree. Beside linearizable reads, only old weak ones need that."""
         mode = convergent_mode(plan)
@@ -173,6 +178,7 @@ class RealSteps:
 
     async def heal(self, heal_all: Hook) -> None:
         await self.recovery.without_load(heal_all)  # a repair may probe
+        self._healed_ns = self._world.now()
 
     async def unresponsive_servers(self) -> tuple[str, ...]:
         if self._parts.capabilities.processes is not None:
@@ -223,6 +229,8 @@ class RealSteps:
         await self._read_and_probe(run_hook, seconds, waits=waits)
         if self._old_snapshots is not None and restarted:
             await self._old_snapshots.wait()
+        if self._locator is not None and restarted:
+            self.data_location = await self._locator.locate_data()
 
     async def _read_and_probe(self, run_hook: Hook, seconds: float, *, waits: bool) -> None:
         """Reads everything, and only then probes the updates, because a write may repair a replica that is behind.
@@ -315,3 +323,5 @@ class RealSteps:
 
     async def before_restart(self) -> None:
         await self.recovery.fill_queues()
+        if self._locator is not None:
+            await self._locator.note_written_files(self._healed_ns)

@@ -21,6 +21,7 @@ from raftstorm.harness.nemesis.schedule import ScheduledCommand
 
 class SimulatedSteps:
     exceeds_recovery_limit = is_stuck = False
+    data_location = None
     replica_reads = None
 
     def __init__(self, parts: Parts, leader_timeout_s: float) -> None:

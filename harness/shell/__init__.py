@@ -8,7 +8,8 @@ from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.node.capabilities import Capabilities
 from raftstorm.harness.plugins.system import ChangesMembers, ReplacesNodes, System, traits
 from raftstorm.harness.shell.clock_faults import ShellClocks
-from raftstorm.harness.shell.disk_faults import ShellDisks, ShellPower
+from raftstorm.harness.shell.data_location import LocatingPower
+from raftstorm.harness.shell.disk_faults import ShellDisks
 from raftstorm.harness.shell.link_blocking import PacketFilter
 from raftstorm.harness.shell.node_events import ShellNodeEvents
 from raftstorm.harness.shell.packet_faults import ShellPackets
@@ -37,7 +38,7 @@ def capabilities(world: World, nodes: Sequence[Node], system: System, *, faulty_
             if isinstance(system, ReplacesNodes) and membership is not None
             else None
         ),
-        power=ShellPower(world, nodes, system, disks_in_use) if faulty_disks else None,
+        power=LocatingPower(world, nodes, system, disks_in_use) if faulty_disks else None,
         disks=ShellDisks(world, nodes, system, disks_in_use) if faulty_disks else None,
         shell=ShellCommands(world, nodes, system),
         triggers=ShellNodeEvents(world, nodes, system, disks_in_use),

@@ -17,6 +17,9 @@ UNTIL_RESUMED: Final = "[!T]"
 """Shell patterns for `signal`, which match a state letter."""
 _DEAD: Final = ("Z", "X")
 _SIGKILL: Final = 9
+_CPU_TIMES: Final = slice(11, 15)
+"""The fields utime, stime, cutime and cstime in /proc/PID/stat, after the name."""
+_TICKS_PER_S: Final = 100
 _POLLS: Final = 150
 _POLL_S: Final = 0.02
 
@@ -63,6 +66,18 @@ def list_command(node: Node, *, only_descendants: bool = False) -> str:
     """Returns a command that prints the pids of a server's processes, or only of those below node-parent."""
     action = "descendants" if only_descendants else "list"
     return processes_command(node, action, 0) if node.server is None else node.server.list_pids
+
+
+async def server_pids(node: Node) -> list[int]:
+    """Returns the pids of a server's processes. Raises ControlError."""
+    return [int(pid) for pid in (await run(node, f"{list_command(node)}; true")).split()]
+
+
+async def server_cpu_s(node: Node) -> float:
+    """Returns the CPU time of a server's processes and their past children. Raises FaultError or ControlError."""
+    stats = f'for pid in $({list_command(node)}); do read -r stat < /proc/$pid/stat && echo "${{stat##*) }}"; done'
+    rows = (await run(node, f"{stats} 2>/dev/null; true")).splitlines()
+    return sum(int(ticks) for row in rows for ticks in row.split()[_CPU_TIMES]) / _TICKS_PER_S
 
 
 async def signal(node: Node, pid: int, name: str, until: str) -> str:

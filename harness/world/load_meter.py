@@ -8,11 +8,15 @@ A cluster that syncs all the time causes such pressure too. A wait therefore end
 
 from __future__ import annotations
 
+import multiprocessing
+import os
 import time
 from collections.abc import Callable
 from math import inf
 from pathlib import Path
 from typing import Final
+
+import psutil
 
 from raftstorm.checkers.events import NEMESIS, Event, EventType
 from raftstorm.checkers.operations.key_access import written_keys
@@ -35,6 +39,11 @@ def pressure_s(resource: str) -> float:
     except OSError:
         return 0.0
     return int(some.rpartition("total=")[2]) / 1e6
+
+
+def _is_one_of_several_workers() -> bool:
+    """The workers of a pool are the children of one fork server."""
+    return multiprocessing.parent_process() is not None and len(psutil.Process(os.getppid()).children()) > 1
 
 
 class _Pressure:
@@ -64,7 +73,7 @@ class LoadMeter:
 
     def __init__(self, now: Callable[[], int], *, has_local_servers: bool = True) -> None:
         self.delay = SchedulingDelay()
-        self._now, self._has_local_servers = now, has_local_servers
+        self._now, self.has_local_servers = now, has_local_servers
         self._pressures: list[_Pressure] = []
         self._sampled_s, self._own_cpu_s = inf, 0.0
         self._unlisted_s = 0.0
@@ -73,8 +82,9 @@ class LoadMeter:
 
     def start(self) -> None:
         self.delay.by_second = []
+        self.delay.has_other_clusters = _is_one_of_several_workers()
         self._sampled_s, self._own_cpu_s = self._now() / 1e9, time.process_time()
-        if self._has_local_servers:
+        if self.has_local_servers:
             self._pressures = [
                 _Pressure("io", DISK_PRESSURE, self.delay.disk_waits),
                 _Pressure("cpu", CPU_PRESSURE, self.delay.cpu_waits),

@@ -17,7 +17,7 @@ from raftstorm.checkers.cluster.silences import RecoveryTerms
 from raftstorm.checkers.cold_data import ColdData
 from raftstorm.checkers.coverage.accident import Accident
 from raftstorm.checkers.coverage.form_coverage import FormCoverage
-from raftstorm.checkers.coverage.run_outline import PlannedStep
+from raftstorm.checkers.coverage.run_outline import DataLocation, PlannedStep
 from raftstorm.checkers.limits import SettingsReading
 from raftstorm.checkers.overload import SchedulingDelay
 from raftstorm.checkers.raft.scenario_log import ScenarioLog
@@ -135,6 +135,7 @@ class RunInfo(Struct):
     """Each node's final state as `ReplicaSummary` records, if the system reports it."""
     replica_reads: ReplicaReads | None = None
     cold_data: ColdData | None = None
+    data_location: DataLocation | None = None
     scenarios: ScenarioLog | None = None
     forms: FormCoverage | None = None
     exits: list[ServerExit] | None = None

@@ -3,6 +3,7 @@
 import pytest
 
 from raftstorm.checkers.cluster.silences import RecoveryTerms
+from raftstorm.checkers.coverage.evidence import _overload
 from raftstorm.checkers.coverage.liveness import without_overloaded
 from raftstorm.checkers.coverage.run_outline import RunOutline
 from raftstorm.checkers.events import Event, EventType
@@ -70,3 +71,34 @@ def test_a_busy_disk_counts_only_while_it_keeps_our_servers_waiting(
             meter.observe(Event(index=sample, time=now_ns, process=0, type=EventType.OK, f="write", key="k", value=1))
         meter.sample()
     assert bool(meter.overload_since(0)) == is_overloaded
+
+
+@pytest.mark.parametrize(
+    ("server_cpu_s", "waits", "limit_s", "wait"),
+    [
+        (0.9, {"by_second": BURST, "cpu_waits": BURST}, 10, None),
+        (0.1, {"by_second": [], "cpu_waits": BURST}, 10, "processes waited for a CPU"),
+        (0.25, {"by_second": [], "cpu_waits": BURST}, 10, "processes waited for a CPU"),
+        (0.25, {"by_second": [], "cpu_waits": BURST}, 2, None),
+        (0.9, {"by_second": [], "disk_waits": BURST}, 10, "processes waited for a disk"),
+    ],
+)
+def test_servers_that_have_had_their_cpu_time_have_no_excuse(server_cpu_s, waits, limit_s, wait):
+    delay = SchedulingDelay(server_cpu=[(second, server_cpu_s) for second in range(101, 111)], **waits)
+    found = overload(delay, 100 * NS, 110 * NS, limit_s=limit_s)
+    assert (found and found.wait) == wait
+
+
+@pytest.mark.parametrize(
+    ("load", "advice"),
+    [
+        ({}, "Stop other jobs"),
+        ({"has_other_clusters": True}, "lower --jobs"),
+        ({"server_cpu": BURST}, "The servers kept the machine busy"),
+    ],
+)
+def test_the_advice_names_whose_load_it_was(load, advice):
+    run = RunOutline(main=(100 * NS, 110 * NS), delay=SchedulingDelay(by_second=[], cpu_waits=BURST, **load))
+    [gap] = _overload(History([]), run)
+    assert advice in gap.text
+    assert ("other jobs" in gap.text) == (not load)

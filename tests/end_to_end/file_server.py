@@ -1,12 +1,18 @@
-"""A server with a file for each key. Its `quirk` is a missing sync, or a call that the faulty disk lacks."""
+"""A server with a file for each key. Its `quirk` is how it syncs, where it writes, or a call that the disk lacks."""
 
 from xmlrpc.client import ServerProxy
 
 from raftstorm.client import Client, ClientSystem, parameter, start_server
 
 SERVER = """
-import os, pathlib, sys, xmlrpc.server
+import ctypes, os, pathlib, sys, xmlrpc.server
 port, directory, quirk = int(sys.argv[1]), pathlib.Path(sys.argv[2]), sys.argv[3]
+
+access_log = open(directory / "access.log", "a", buffering=1)
+if quirk == "data-elsewhere":
+    directory = pathlib.Path("elsewhere")
+    directory.mkdir(exist_ok=True)
+descriptor = os.open(directory, os.O_RDONLY)
 
 def mark():
     with open("/proc/self/mounts") as mounts:
@@ -19,7 +25,10 @@ def write(key, value):
     with open(directory / key, "a") as file:
         file.write(f"{value:15}\\n")
         file.flush()
-        if quirk != "never-syncs":
+        print(key, file=access_log)
+        if quirk == "syncfs":
+            ctypes.CDLL(None).syncfs(descriptor)
+        elif quirk not in ("never-syncs", "data-elsewhere"):
             os.fsync(file.fileno())
 
 def read(key):

@@ -12,6 +12,7 @@ from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from typing import Any, Final, Literal, NamedTuple, Protocol, runtime_checkable
 
+from raftstorm.checkers.coverage.run_outline import DataLocation
 from raftstorm.checkers.faults.crash_points import LINUX_ANY_BYTE
 from raftstorm.checkers.faults.outcomes import Done, Obstacle
 from raftstorm.checkers.raft.member_changes import ChangeKind
@@ -209,6 +210,17 @@ class PowerSemantics(Power, Protocol):
 class LosesAllUnsynced(Power, Protocol):
     def losing_all(self) -> Power:
         """Returns a capability whose failures lose everything that they may lose, instead of a random part."""
+
+
+@runtime_checkable
+class LocatesData(Power, Protocol):
+    """Finds out whether a power failure could have reached the servers' data. Both methods may raise ControlError."""
+
+    async def note_written_files(self, since_ns: int) -> None:
+        """Call it before the power fails. The servers must have acknowledged a write since then."""
+
+    async def locate_data(self) -> DataLocation:
+        """Call it once the restarted servers have returned their data."""
 
 
 class DiskFailure(StrEnum):

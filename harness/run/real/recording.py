@@ -48,6 +48,7 @@ from raftstorm.harness.run.default_disks import has_default_disks, without_fault
 from raftstorm.harness.run.real.client_paths import client_paths
 from raftstorm.harness.run.real.preparation import Preparation
 from raftstorm.harness.run.real.run_state import RunState
+from raftstorm.harness.run.real.server_cpu import watch_server_cpu
 from raftstorm.harness.run.real.servers import Servers
 from raftstorm.harness.run.real.stacks import StackCapture
 from raftstorm.harness.shell.reachability_probe import peer_host_and_port
@@ -200,6 +201,8 @@ class HistoryRecording:
         """Runs the clients and the faults, with measurements in the background."""
         world, cluster, meter = servers.world, servers.cluster, coordinator.parts.meter
         background = [world.spawn(meter.run(world), name="delay")]
+        if meter.has_local_servers:
+            background.append(world.spawn(watch_server_cpu(world, cluster.nodes, meter.delay), name="server cpu"))
         background.append(world.spawn(self._end_at_violation(servers, coordinator.main.source), name="invariants"))
         background.append(world.spawn(servers.settings.watch(), name="settings"))
         if self._run.plan.backend.provides_servers and self._run.plan.topology.supporting_nodes:
@@ -298,6 +301,8 @@ class HistoryRecording:
             self._run.file.save(cold_data=msgspec.to_builtins(coordinator.cold_data.result))
         if coordinator.backend_steps.replica_reads is not None:
             self._run.file.save(replica_reads=msgspec.to_builtins(coordinator.backend_steps.replica_reads))
+        if coordinator.backend_steps.data_location is not None:
+            self._run.file.save(data_location=msgspec.to_builtins(coordinator.backend_steps.data_location))
         as_run = self._run.plan.experiment
         if (length_s := coordinator.main.extended_to_s or coordinator.main.stopped_after_s) is not None:
             as_run = msgspec.structs.replace(as_run, time_limit=length_s)

@@ -1,0 +1,104 @@
+"""Finds the files outside the faulty disk that may hold a server's data. No power loss reaches those.
+
+Such a file has been written along with the last requests, and is read again after a restart. That tells it from a log,
+which is only written, and from a configuration, which is written at the start. As a script, it takes the name of one of
+its two steps and that function's arguments as JSON, and prints the result.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import stat
+import sys
+import time
+from collections import deque
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+
+NEVER_DATA = ("/proc", "/sys", "/var/log")
+NOT_SEARCHED = ("/dev", "/bin", "/sbin", "/lib", "/usr/bin", "/usr/include", "/usr/lib", "/usr/share", "/var/lib/dpkg")
+"""These are large, and a file in them counts only if the server has it open."""
+MAX_SEARCH_S = 1.0
+MAX_FILES = 100
+
+
+def recently_written(
+    pids: Sequence[int], disk: str, within_s: float, search_from: str, ignored: Sequence[str]
+) -> dict[str, int | None]:
+    """Returns the access time of each such file, or None if the file has been read since it was last written.
+
+    It looks at the files that the processes have open, and at those below the directory `search_from`."""
+    root = f"/proc/{pids[0]}/root"
+    disk_device = os.stat(disk).st_dev
+    since_s = time.time() - within_s
+    skipped = (*NEVER_DATA, *ignored)
+    paths = {path for pid in pids for path in _open_files(pid)}
+    paths.update(_files_below(root, search_from, disk_device, (*skipped, *NOT_SEARCHED)))
+    written: dict[str, int | None] = {}
+    for path in sorted(paths):
+        if _is_below(path, skipped) or len(written) == MAX_FILES:
+            continue
+        with suppress(OSError):  # it has been removed
+            file = os.stat(root + path)
+            has_content = stat.S_ISREG(file.st_mode) and file.st_size > 0
+            if has_content and file.st_dev != disk_device and file.st_mtime >= since_s:
+                written[path] = file.st_atime_ns if file.st_atime_ns < file.st_mtime_ns else None
+    return written
+
+
+def read_again(pid: int, access_times: Mapping[str, int | None]) -> list[str]:
+    """Returns the files of `recently_written` that still exist, except those that are known not to have been read."""
+    found = []
+    for path, access_time in access_times.items():
+        with suppress(OSError):
+            if not _is_unread(f"/proc/{pid}/root{path}", access_time):
+                found.append(path)
+    return found
+
+
+def _is_unread(path: str, access_time: int | None) -> bool:
+    if os.stat(path).st_atime_ns != access_time:
+        return False
+    with open(path, "rb", buffering=0) as file:
+        file.read(1)
+    return os.stat(path).st_atime_ns != access_time  # or else the file system keeps no access times
+
+
+def _open_files(pid: int) -> Iterator[str]:
+    with suppress(OSError):  # the process has ended
+        for descriptor in os.listdir(f"/proc/{pid}/fd"):
+            with suppress(OSError):
+                target = os.readlink(f"/proc/{pid}/fd/{descriptor}")
+                if target.startswith("/") and descriptor not in ("1", "2"):
+                    yield target
+        with open(f"/proc/{pid}/maps", errors="surrogateescape") as mappings:
+            for fields in (line.rstrip("\n").split(maxsplit=5) for line in mappings):
+                if fields[1] == "rw-s" and len(fields) == 6:
+                    yield fields[5]
+
+
+def _files_below(root: str, directory: str, disk_device: int, skipped: Sequence[str]) -> Iterator[str]:
+    """Yields the nearest files first, for as long as there is time."""
+    deadline = time.monotonic() + MAX_SEARCH_S
+    waiting = deque([directory])
+    while waiting and time.monotonic() < deadline:
+        directory = waiting.popleft()
+        with suppress(OSError):
+            if _is_below(directory, skipped) or os.stat(root + directory).st_dev == disk_device:
+                continue
+            for entry in list(os.scandir(root + directory)):
+                path = os.path.join(directory, entry.name)
+                if entry.is_dir(follow_symlinks=False):
+                    waiting.append(path)
+                elif entry.is_file(follow_symlinks=False):
+                    yield path
+
+
+def _is_below(path: str, directories: Sequence[str]) -> bool:
+    return any(f"{path}/".startswith(f"{directory}/") for directory in directories)
+
+
+if __name__ == "__main__":
+    arguments = json.loads(sys.argv[2])
+    print(json.dumps(recently_written(*arguments) if sys.argv[1] == "recently_written" else read_again(*arguments)))
