@@ -308,9 +308,13 @@ def complete_lines(data: bytes) -> tuple[int, bool]:
 
 
 def _strip_end(data: bytes, end: int) -> int:
-    while end and data[end - 1] in b" \t\r\n":
-        end -= 1
-    return end
+    """Returns the offset of the white space that precedes `end`. It copies only pieces, since the data may be large."""
+    while end:
+        start = max(0, end - TAIL_BYTES)
+        if piece := data[start:end].rstrip(b" \t\r\n"):
+            return start + len(piece)
+        end = start
+    return 0
 
 
 @contextlib.contextmanager

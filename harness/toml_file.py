@@ -13,6 +13,7 @@ from typing import Any, Final
 
 from raftstorm.checkers.formatting.text_encoding import NotText, decode_text
 from raftstorm.harness.errors import BadInput
+from raftstorm.results.storage.file_bytes import TooLarge, read_limited
 
 MB: Final = 1_000_000
 MAX_MB: Final = 1
@@ -91,15 +92,15 @@ class TomlFile:
 def read_toml(what: str, path: str, max_mb: int = MAX_MB) -> TomlFile:
     """Reads and parses a file. `what` describes it in errors, as in "The schedule". Raises BadInput."""
     try:
-        text = _normalize_newlines(decode_text(_read_limited(Path(path), max_mb)))
+        text = _normalize_newlines(decode_text(read_limited(Path(path), max_mb * MB)))
         if deep := next((match for match in _TOKEN.finditer(text) if match["deep"]), None):
             line = text.count("\n", 0, deep.start()) + 1
             raise BadInput(f"{what} {path} has a key of more than {MAX_KEY_PARTS} parts at line {line}.")
         return TomlFile(what, path, text, tomllib.loads(text))
+    except TooLarge as error:
+        raise BadInput(f"{what} {path} is longer than {max_mb} MB.") from error
     except OSError as error:
         raise BadInput(f"{what} {path} cannot be read: {error.strerror}.") from error
-    except _TooLong as error:
-        raise BadInput(f"{what} {path} is longer than {max_mb} MB.") from error
     except NotText as error:
         raise BadInput(f"{what} {path} cannot be read at line {error.line}: {error.reason}.") from error
     except RecursionError:
@@ -128,19 +129,6 @@ _HINTS: Final = {
 
 def _add_hint(sentence: str) -> str:
     return next((f"{sentence}: {hint}" for begin, hint in _HINTS.items() if sentence.startswith(begin)), sentence)
-
-
-class _TooLong(Exception):
-    pass
-
-
-def _read_limited(path: Path, max_mb: int) -> bytes:
-    """Reads a file up to the size limit, since the path may be a device or an endless pipe."""
-    with path.open("rb") as file:
-        data = file.read(max_mb * MB + 1)
-    if len(data) > max_mb * MB:
-        raise _TooLong
-    return data
 
 
 def with_final_period(sentence: str) -> str:

@@ -16,13 +16,13 @@ proportional to the input. tests/checkers/formats/fuzzing.py tests this.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from contextlib import nullcontext
+from contextlib import nullcontext, suppress
 from typing import Final, Unpack
 
 from raftstorm.checkers.errors import HistoryError, suggest
 from raftstorm.checkers.formats.detect import detect_format
 from raftstorm.checkers.formats.field_map import FieldMap
-from raftstorm.checkers.formats.file_decoding import strip_ci_prefixes, to_utf8
+from raftstorm.checkers.formats.file_decoding import all_to_utf8, strip_ci_prefixes, to_utf8
 from raftstorm.checkers.formats.history_builder import ReadOptions
 from raftstorm.checkers.formats.interpretation import CONVERTED
 from raftstorm.checkers.formats.layouts import Converter, converted, merged, unwrapped, without_comments
@@ -55,21 +55,27 @@ def read(
     if isinstance(format, str) and format not in (AUTO, *READERS):
         raise UnknownFormat(f"There is no format named {format!r}: {suggest(format, (AUTO, *READERS))}")
     files = {"": data} if isinstance(data, bytes) else data
-    with paused_gc() if sum(map(len, files.values())) >= LARGE_BYTES else nullcontext():
+    # The error is raised after the handler has ended, which frees what was read.
+    with suppress(MemoryError), paused_gc() if sum(map(len, files.values())) >= LARGE_BYTES else nullcontext():
         if len(files) == 1 and isinstance(format, str):
             return _read_file(next(iter(files.values())), format, options)
-        given, tables, name = FieldMap.parse(options.get("map")), {}, CONVERTED
-        for file, content in files.items():
-            if not isinstance(format, str):
-                tables[file] = converted(content, format)
-            elif content.strip():  # a client may have had no turn
-                content, _ = unwrapped(without_comments(strip_ci_prefixes(to_utf8(content))))
-                name = detect_format(content, given) if format == AUTO else format
-                tables[file] = decode_table(name, content, given, options.get("verbatim", False))
-        table, remark = merged(tables, given)
-        if remark and not given.completed(table.columns).has_rows:
-            options["order"] = options.get("order") or "time"
-        return read_table(name, table, **options).with_remark(remark), name
+        return _read_files(all_to_utf8(files), format, options)
+    raise HistoryError(1, "the history does not fit into the memory that this process may use")
+
+
+def _read_files(files: Mapping[str, bytes], format: str | Converter, options: ReadOptions) -> tuple[History, str]:
+    given, tables, name = FieldMap.parse(options.get("map")), {}, CONVERTED
+    for file, content in files.items():
+        if not isinstance(format, str):
+            tables[file] = converted(content, format)
+        elif content.strip():  # a client may have had no turn
+            content, _ = unwrapped(without_comments(strip_ci_prefixes(content)))
+            name = detect_format(content, given) if format == AUTO else format
+            tables[file] = decode_table(name, content, given, options.get("verbatim", False))
+    table, remark = merged(tables, given)
+    if remark and not given.completed(table.columns).has_rows:
+        options["order"] = options.get("order") or "time"
+    return read_table(name, table, **options).with_remark(remark), name
 
 
 def _read_file(data: bytes, format: str, options: ReadOptions) -> tuple[History, str]:

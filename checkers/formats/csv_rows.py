@@ -69,7 +69,7 @@ def decode_csv(data: bytes, given: FieldMap) -> Table:
         raise HistoryError(1, "expected a header row such as process,f,key,value,start,end")
     limit = csv.field_size_limit(MAX_EVENT_BYTES)
     try:
-        table = _table(_rows(text, layout), layout.has_header)
+        table = _table(_rows(data, layout), layout.has_header)
     finally:
         csv.field_size_limit(limit)
     if layout.delimiter == ";":
@@ -77,11 +77,12 @@ def decode_csv(data: bytes, given: FieldMap) -> Table:
     return table
 
 
-def _rows(text: str, layout: Layout) -> Iterator[tuple[int, list[str]]]:
-    lines = islice(io.StringIO(text, newline="\n"), layout.skipped, None)
+def _rows(data: bytes, layout: Layout) -> Iterator[tuple[int, list[str]]]:
+    file = io.TextIOWrapper(io.BytesIO(data), "utf-8", newline="\n")  # a StringIO takes four bytes for each character
+    lines = islice(file, layout.skipped, None)
     reader = csv.reader(lines, delimiter=layout.delimiter, skipinitialspace=True, strict=True)
     try:
-        for cells in reader:
+        for cells in filter(None, reader):
             if len(row := "".join(cells)) > MAX_EVENT_BYTES:
                 raise event_too_large(layout.skipped + reader.line_num)
             if row.strip():

@@ -11,7 +11,7 @@ from raftstorm.checkers.events import NEMESIS
 from raftstorm.checkers.formats.csv_rows import find_columns, find_header
 from raftstorm.checkers.formats.edn import read_elements
 from raftstorm.checkers.formats.field_map import FieldMap, normal_name
-from raftstorm.checkers.formats.file_decoding import decode_utf8, reject_long_lines
+from raftstorm.checkers.formats.file_decoding import decode_utf8, reject_large, reject_long_lines
 from raftstorm.checkers.formats.history_builder import NO_OPERATIONS
 from raftstorm.checkers.formats.jepsen_log import is_jepsen_log
 from raftstorm.checkers.formats.json_objects import is_json_lines, parse_objects
@@ -22,8 +22,8 @@ from raftstorm.checkers.formats.table import short_repr
 from raftstorm.checkers.history import HistoryError
 from raftstorm.checkers.readings import WAY_OUT
 
-_JSON: Final = re.compile(rb'(?:\xef\xbb\xbf)?\s*(?:\[\s*)?\{\s*"')
-_EDN: Final = re.compile(r"(?:[\s,]|;[^\n]*+)*+[\[({#]")
+_JSON: Final = re.compile(rb'(?:\xef\xbb\xbf)?\s*+(?:\[\s*+)?\{\s*+"')
+_EDN: Final = re.compile(r"(?:[\s,]++|;[^\n]*+)*+[\[({#]")
 _JEPSEN_LOGGER: Final = re.compile(r"(?:INFO|WARN|ERROR)\b.{0,200}\bjepsen\.[a-z]")
 NATIVE_ONLY: Final = frozenset(("key", "node", "log_index", "min_index", "session", "fault", "evidence"))
 SAMPLE_SIZE: Final = 20
@@ -62,6 +62,8 @@ def reject_long_edn(data: bytes) -> None:
 
 
 def _json_format(data: bytes, given: FieldMap) -> str:
+    if not is_json_lines(data):  # an array is parsed whole
+        reject_large(data)
     _, first = next(parse_objects(data))
     roles = given.completed(first).fields
     if "logger_name" in first:

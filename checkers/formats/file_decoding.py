@@ -10,6 +10,7 @@ import gzip
 import io
 import re
 import zlib
+from collections.abc import Collection, Mapping
 from typing import Final
 
 from raftstorm.checkers.formatting.text_encoding import NotText, decode_text, is_utf8
@@ -19,6 +20,10 @@ MAX_BYTES: Final = 1 << 30
 """The limit for a decompressed history.jsonl: about three million operations."""
 MAX_TEXT_BYTES: Final = 1 << 29
 """The limit for other formats, which need ten times their size in memory."""
+MAX_LINES: Final = 20_000_000
+"""Short or blank lines cost far more time and memory than their bytes suggest."""
+MAX_OBJECTS: Final = 20_000_000
+"""The same for JSON objects and EDN maps, which may all be on one line."""
 MAX_EVENT_BYTES: Final = 1 << 24
 """The limit for one event: twice the size of a read of a million elements."""
 _CHUNK_BYTES: Final = 1 << 20
@@ -59,7 +64,28 @@ def to_utf8(data: bytes) -> bytes:
     if not is_utf8(data):
         data = _decode(data).encode()
     data = data.removeprefix(codecs.BOM_UTF8)
-    return data.replace(b"\r", b"\n") if b"\n" not in data else data
+    if b"\n" not in data:
+        data = data.replace(b"\r", b"\n")
+    _reject_many_lines([data])
+    reject_long_lines(data, b"{")  # each reader has a stricter test, but comes to it only after several passes
+    return data
+
+
+def all_to_utf8(files: Mapping[str, bytes]) -> dict[str, bytes]:
+    """Like `to_utf8`, for the files of one history, which share its limits."""
+    texts, size = {}, 0
+    for name, data in files.items():
+        texts[name] = to_utf8(data)
+        size += len(texts[name])
+        if size > MAX_TEXT_BYTES:
+            raise HistoryError(1, f"the files together exceed the limit of {MAX_TEXT_BYTES >> 20} MB")
+    _reject_many_lines(texts.values())
+    return texts
+
+
+def _reject_many_lines(texts: Collection[bytes]) -> None:
+    if sum(map(len, texts)) > MAX_LINES and sum(text.count(b"\n") for text in texts) > MAX_LINES:
+        raise HistoryError(MAX_LINES + 1, f"the history exceeds the limit of {MAX_LINES:,} lines")
 
 
 def strip_ci_prefixes(data: bytes) -> bytes:
@@ -72,6 +98,8 @@ def reject_large(data: bytes) -> None:
         raise HistoryError(
             1, f"the file exceeds {MAX_TEXT_BYTES >> 20} MB, the limit for formats other than history.jsonl"
         )
+    if len(data) > MAX_OBJECTS and data.count(b"{") > MAX_OBJECTS:
+        raise HistoryError(1, f"the file exceeds the limit of {MAX_OBJECTS:,} objects")
 
 
 def reject_long_lines(data: bytes, separator: bytes = b"\n") -> None:

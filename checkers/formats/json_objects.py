@@ -14,10 +14,10 @@ from raftstorm.checkers.formats.file_decoding import MAX_EVENT_BYTES, decode_utf
 from raftstorm.checkers.formats.table import Table, short_repr
 from raftstorm.checkers.history import HistoryError
 
-_ARRAY: Final = re.compile(rb"\s*\[")
+_ARRAY: Final = re.compile(rb"\s*+\[")
 _BETWEEN_OBJECTS: Final = re.compile(rb"\}(?:[ \t\r]*+\n\s*+|,[ \t\r]*+\n++)(?=\{)")
 """The end of an object, if the next one begins a line. No string has a line break, and a nested object is indented."""
-_UNINDENTED: Final = re.compile(rb'\s*\{\r?\n"')
+_UNINDENTED: Final = re.compile(rb'\s*+\{\r?\n"')
 _BETWEEN_UNINDENTED_OBJECTS: Final = re.compile(rb"\}[ \t\r]*+\n\s*+(?=\{)")
 """Without indentation, only the missing comma tells the next object from the next element of a list."""
 _BLANK: Final = b" \t\r\n"
@@ -28,7 +28,7 @@ _decode_elements: Final = msgspec.json.Decoder(list[msgspec.Raw]).decode
 
 
 def is_json_lines(data: bytes) -> bool:
-    return re.match(rb"(?:\xef\xbb\xbf)?\s*\{[ \t]*[^\s]", data) is not None
+    return re.match(rb"(?:\xef\xbb\xbf)?\s*+\{[ \t]*+[^\s]", data) is not None
 
 
 def decode_json(data: bytes) -> Table:

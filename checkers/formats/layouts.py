@@ -19,7 +19,6 @@ from msgspec import UNSET
 from raftstorm.checkers.errors import BadOption, HistoryError
 from raftstorm.checkers.events import NEMESIS
 from raftstorm.checkers.formats.field_map import FieldMap, likely_meaning, role_of, spelling, spellings
-from raftstorm.checkers.formats.file_decoding import to_utf8
 from raftstorm.checkers.formats.json_objects import reject_deep
 from raftstorm.checkers.formats.records import RETURNING
 from raftstorm.checkers.formats.table import MAX_FIELDS, Table, short_repr
@@ -30,6 +29,7 @@ from raftstorm.checkers.readings import WAY_OUT
 Converter: TypeAlias = Callable[[TextIO], Iterable[Mapping[str, Any]]]
 """A user's function that yields the operations of an open file."""
 MAX_NESTING: Final = 3
+_PIECE_BYTES: Final = 1 << 20
 _COMMENT: Final = re.compile(rb"^[ \t]*(?://|#+(?=\s|$)|#(?=[a-zA-Z!][^,;\t|{\[(\n]*$)).*", re.MULTILINE)
 _FIRST_RECORD: Final = re.compile(rb"\[\s*\{[^}]{0,2000}")
 _members: Final = msgspec.json.Decoder(dict[str, msgspec.Raw]).decode
@@ -37,7 +37,14 @@ _members: Final = msgspec.json.Decoder(dict[str, msgspec.Raw]).decode
 
 def without_comments(data: bytes) -> bytes:
     """Empties the lines that start with # or //. EDN's tags and sets are kept."""
-    return _COMMENT.sub(b"", data)
+    if b"#" not in data and b"//" not in data:
+        return data
+    pieces, start = [], 0
+    while start < len(data):  # `sub` keeps an object for each match until it ends
+        end = data.find(b"\n", start + _PIECE_BYTES) + 1 or len(data)
+        pieces.append(_COMMENT.sub(b"", data[start:end]))
+        start = end
+    return b"".join(pieces)
 
 
 def unwrapped(data: bytes) -> tuple[bytes, str]:
@@ -96,7 +103,7 @@ class _CountedLines(io.TextIOWrapper):
 
 def converted(data: bytes, function: Converter) -> Table:
     """Collects what a user's function yields. An operation has the number of the last line that was read, if any."""
-    file = _CountedLines(io.BytesIO(to_utf8(data)), encoding="utf-8")
+    file = _CountedLines(io.BytesIO(data), encoding="utf-8")
 
     def operations() -> Iterator[tuple[int, Any]]:
         try:
@@ -105,7 +112,7 @@ def converted(data: bytes, function: Converter) -> Table:
                 line = (inspect.isgenerator(yielded) and file.line) or number
                 reject_deep(line, [operation := msgspec.json.decode(msgspec.json.encode(each))])
                 yield line, operation
-        except HistoryError:
+        except (HistoryError, MemoryError):
             raise
         except (Exception, SystemExit) as error:
             raise HistoryError(file.line or 1, f"the --format function raised {describe_exception(error)}") from error

@@ -12,6 +12,7 @@ from raftstorm.checkers.formats import UnknownFormat
 from raftstorm.checkers.formats.file_decoding import MAX_BYTES
 from raftstorm.checkers.formats.layouts import Converter
 from raftstorm.harness.errors import BadInput
+from raftstorm.results.storage.file_bytes import TooLarge, read_limited, read_stream
 
 if TYPE_CHECKING:
     from raftstorm.checkers.library import AnyModel
@@ -51,15 +52,31 @@ def history_files(path: Path) -> list[Path]:
 def read_source(path: Path, more: Sequence[Path] = ()) -> Source:
     """Reads a file, a store directory, an etcd report, or one file per client. Raises OSError and BadInput."""
     files = [path, *more] if more else history_files(path) or [path / "history.jsonl" if path.is_dir() else path]
-    if sum(file.stat().st_size for file in files) > MAX_BYTES:
-        raise BadInput(f"{path} is larger than the limit of {MAX_BYTES >> 30} GiB.")
+    contents = _read_all(path, files)
     if len(files) > 1 and not files[0].match(ETCD_FILES):
         name = f"{path} and {len(more)} more" if more else str(path / f"*{files[0].suffix}")
-        return Source(name, {str(file) if more else file.name: file.read_bytes() for file in files})
+        return Source(name, {str(file) if more else file.name: data for file, data in contents.items()})
     name = str(files[0] if len(files) == 1 else path / ETCD_FILES)
     workload = files[0].resolve().parent.parent.name
     in_store = files[0].name in STORE_FILES and workload in MAELSTROM_WORKLOADS
-    return Source(name, b"".join(file.read_bytes() for file in files), workload if in_store else None)
+    return Source(name, b"".join(contents.values()), workload if in_store else None)
+
+
+def read_standard_input() -> Source:
+    """Raises OSError."""
+    return Source("standard input", read_stream(sys.stdin.buffer, MAX_BYTES, "Standard input"))
+
+
+def _read_all(path: Path, files: Sequence[Path]) -> dict[Path, bytes]:
+    """The files share one limit."""
+    contents, left = {}, MAX_BYTES
+    try:
+        for file in dict.fromkeys(files):
+            contents[file] = read_limited(file, left)
+            left -= len(contents[file])
+    except TooLarge:
+        raise BadInput(f"{path} is larger than the limit of {MAX_BYTES >> 30} GiB.") from None
+    return contents
 
 
 def load_format(format: str | Path | Converter) -> str | Converter:

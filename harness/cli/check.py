@@ -5,7 +5,6 @@ Modules that only some invocations need are imported late, because that takes lo
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
@@ -17,13 +16,12 @@ from raftstorm.checkers import library
 from raftstorm.checkers.checker import CHECK_TIME_LIMIT_S
 from raftstorm.checkers.errors import BadOption
 from raftstorm.checkers.formats import AUTO, READERS, read
-from raftstorm.checkers.formats.file_decoding import MAX_BYTES
 from raftstorm.checkers.history import History, HistoryError
 from raftstorm.checkers.operations.timestamp_order import ORDERS
 from raftstorm.checkers.readings import open_question
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.checking.history_file import CheckOptions, check_file
-from raftstorm.harness.checking.history_source import Source, history_files, read_source
+from raftstorm.harness.checking.history_source import Source, history_files, read_source, read_standard_input
 from raftstorm.harness.cli.options import (
     EXIT_CODES,
     Duration,
@@ -246,7 +244,7 @@ def _read(path: str, results: Path, more: Sequence[Path] = ()) -> Source:
         if more:
             return read_source(Path(path), more)
         if path == STANDARD_INPUT:
-            return Source("standard input", sys.stdin.buffer.read(MAX_BYTES + 1))
+            return read_standard_input()
         if _is_history(path):
             return read_source(Path(path))
         folder = find(results, path)
@@ -254,6 +252,8 @@ def _read(path: str, results: Path, more: Sequence[Path] = ()) -> Source:
         return read_source(folder.history_path)
     except OSError as error:
         raise BadInput(f"{error.filename or path} cannot be read: {error.strerror}.") from error
+    except MemoryError:
+        raise BadInput(f"{path} does not fit into the memory that this process may use.") from None
 
 
 def _json(text: str) -> Any:

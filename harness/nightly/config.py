@@ -27,6 +27,7 @@ from raftstorm.harness.nightly.matrix import (
     MATRIX_OPTIONS,
     PARAM,
     Cell,
+    count_cells,
     expand_cells,
     keep_earlier_name,
     locate_build,
@@ -46,6 +47,10 @@ CANARY: Final = "canary"
 CANARY_RUNS: Final = 50
 """The default limit on simulated canary runs. Most bugs are found within a few."""
 REAL_CANARY_RUNS: Final = 3
+MAX_CELLS: Final = 1_000
+"""Each cell is validated and planned before the night begins, and has a row in its summaries."""
+MAX_RUNS: Final = 200_000
+"""All runs are planned in advance, even if the budget ends the night sooner."""
 NUMBERS: Final = "numbers"
 _NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,59}")
 _QUOTED: Final = re.compile(r"'([^']+)'|--([a-z][a-z-]*)")
@@ -234,6 +239,8 @@ def read_config(
     tables = file.tables("cell")
     if not tables:
         raise BadInput(f"{file} has no cells: add a [[cell]] table with a 'name' for each experiment.")
+    if len(tables) > MAX_CELLS:
+        raise BadInput(f"{file} has {len(tables):,} [[cell]] tables, but a night may have {MAX_CELLS:,} cells.")
     cells = _read_canary(file, folder)
     table_names: list[str] = []
     skipped: dict[str, str] = {}
@@ -248,14 +255,27 @@ def read_config(
             if reason := requirements.unmet(cell_settings.requires):
                 skipped[name] = reason
             else:
+                _check_cell_count(len(cells) + (1 if cell_settings.explore else count_cells(options)))
                 cells += _expand(name, options, cell_settings, folder, settings)
     cells = [keep_earlier_name(cell, earlier) for cell in cells]
     if prefixes:
         selected = {name for prefix in prefixes for name in _selected_by(file, prefix, cells, table_names, skipped)}
         cells = [cell for cell in cells if cell.canary or cell.name in selected]
     with _errors_at(file):
+        _check_run_count(cells)
         check_budget(cells, settings.budget_s)
     return NightlyConfig(path, file.text, settings, tuple(cells), skipped)
+
+
+def _check_cell_count(count: int) -> None:
+    if count > MAX_CELLS:
+        shown = f"{count:,}" if count < 10**12 else "over a trillion"
+        raise BadInput(f"the night would have {shown} cells, and the limit is {MAX_CELLS:,}: shorten the lists")
+
+
+def _check_run_count(cells: Sequence[Cell]) -> None:
+    if sum(cell.runs for cell in cells) > MAX_RUNS:
+        raise BadInput(f"the cells exceed the limit of {MAX_RUNS:,} runs in a night: lower 'seeds' or 'runs'")
 
 
 def _selected_by(
@@ -369,5 +389,6 @@ def _read_canary(file: TomlFile, folder: Path) -> list[Cell]:
             raise BadInput("the canary needs a 'bug' to detect: `raftstorm bugs` lists them")
         check_names(table, [name for name in _OPTION_NAMES if name != "name"], "the canary")
         options = {"cluster": "sim", **_normalize_options(table)}
+        _check_cell_count(count_cells(options))
         runs = CANARY_RUNS if is_simulator(options["cluster"]) else REAL_CANARY_RUNS
         return [*expand_cells(CANARY, options, folder, runs, canary=True)]

@@ -9,9 +9,11 @@ from __future__ import annotations
 import os
 import re
 import shlex
+from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import product
+from math import prod
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
@@ -117,6 +119,12 @@ def expand_cells(
         yield replace(cell, choices=frozenset([*map("+".join, combination), *settings]), options=described)
 
 
+def count_cells(table: Mapping[str, Any]) -> int:
+    """Returns the number of cells that `expand_cells` yields, without creating them."""
+    choices = [_parse_choices(option, table[option]) for option in MATRIX_OPTIONS if option in table]
+    return prod(map(len, [*choices, *_parameter_axes(table.get(PARAM, ()))]))
+
+
 def keep_earlier_name(cell: Cell, earlier: Sequence[str]) -> Cell:
     """Keeps a cell's name, and so its history, when a list shrinks to one item. The latest names come first."""
     table, *varied = cell.name.split("/")
@@ -173,7 +181,7 @@ def _parse_choices(option: str, value: Any) -> list[list[str]]:
     if not items:
         raise BadInput(f"{option!r} must not be an empty list")
     choices = [_parse_names(option, item) for item in items]
-    if duplicate := next((choice for choice in choices if choices.count(choice) > 1), None):
+    if duplicate := next((choice for choice, count in Counter(map(tuple, choices)).items() if count > 1), None):
         raise BadInput(f"{option!r} lists {'+'.join(duplicate)!r} twice")
     return choices
 

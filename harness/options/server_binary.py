@@ -16,9 +16,11 @@ from raftstorm.harness.plugins.node.capabilities import Version
 from raftstorm.harness.plugins.system import Program, System, traits
 from raftstorm.harness.shell.server import PROGRAMS, error_summary, run_checked
 from raftstorm.harness.shell.upgrades import NAME_FILE, select_executable, version_directory
+from raftstorm.results.storage.file_bytes import MIB, read_limited
 
 _MAGIC_BYTES: Final = (b"\x7fELF", b"#!")
 """The first bytes of files that Linux can execute."""
+MAX_PROGRAM_BYTES: Final = 2048 * MIB
 UPLOAD_TIMEOUT_S: Final = 120.0
 """The timeout per node. An upload normally takes a second, but much longer on a busy machine."""
 
@@ -38,7 +40,7 @@ def check_accepts_binary(system: System, option: str = "--server") -> None:
 def read_program(path: str) -> bytes:
     """Reads the executable. Raises BadInput if it is unreadable or not a program."""
     try:
-        program = Path(path).read_bytes()
+        program = read_limited(Path(path), MAX_PROGRAM_BYTES)
     except OSError as error:
         raise BadInput(f"The server {path} cannot be read: {error.strerror}.") from error
     if not program.startswith(_MAGIC_BYTES):

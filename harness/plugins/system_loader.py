@@ -14,10 +14,12 @@ from typing import Any, Final
 from zlib import crc32
 
 from raftstorm.harness.errors import BadInput
+from raftstorm.results.storage.file_bytes import MIB, read_limited
 from raftstorm.results.storage.masking import find_secrets, known_secrets
 
 IN_MEMORY: Final = "<object>"
 """Stands for the module of a system that other processes cannot import."""
+MAX_SOURCE_BYTES: Final = 16 * MIB
 REQUIRED: Final = ("name", "connect", "status", "install", "start")
 
 
@@ -84,7 +86,7 @@ def execute_file(name: str, path: Path) -> ModuleType:
     spec = spec_from_file_location(name, path, loader=SourceFileLoader(name, str(path)))
     assert spec is not None
     module = sys.modules[name] = module_from_spec(spec)  # dataclasses look their module up
-    source = path.read_bytes()
+    source = read_limited(path, MAX_SOURCE_BYTES)
     known_secrets().add_settings(find_secrets(source.decode(errors="replace"), is_code=True), public=str(path))
     exec(compile(source, path, "exec", dont_inherit=True), vars(module))
     return module

@@ -35,7 +35,7 @@ import msgspec
 from raftstorm.checkers.servers.assertions import Output
 from raftstorm.results.storage.comments import remove_unless_commented
 from raftstorm.results.storage.errors import StoreError, TooNew
-from raftstorm.results.storage.file_bytes import FileBytes
+from raftstorm.results.storage.file_bytes import MIB, FileBytes, read_limited
 from raftstorm.results.storage.format_versions import unsupported_format
 from raftstorm.results.storage.masking import mask
 from raftstorm.results.storage.migration.runs import FORMAT, OtherFiles, Writer, migrate_run
@@ -50,6 +50,8 @@ if TYPE_CHECKING:
 
 SCHEDULE: Final = "schedule.toml"
 DEFAULT_ROOT: Final = Path("results/runs")
+MAX_FILE_BYTES: Final = 1024 * MIB
+"""The limit for the files of a run that are parsed whole, such as run.json."""
 LATEST: Final = "latest"
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,79}")
 BUG_REPORT: Final = "bug-report.md"
@@ -196,13 +198,13 @@ class RunFolder:
 
     def logs(self) -> dict[str, str]:
         """Maps each node to the text of its server log."""
-        files = sorted(self.path.glob("nodes/*/node.log"))
+        files = sorted(filter(Path.is_file, self.path.glob("nodes/*/node.log")))  # a device would have no end
         return {file.parent.name: file.read_text("utf-8", "replace") for file in files}
 
     def assertions(self) -> list[Output]:
         """Returns what the servers wrote through an Antithesis SDK, earliest starts first."""
         files = [(file, file.stem.rpartition("-")[2]) for file in self.path.glob("nodes/*/assertions-*.jsonl")]
-        ordered = sorted((int(start), file) for file, start in files if start.isdecimal())
+        ordered = sorted((int(start), file) for file, start in files if start.isdecimal() and file.is_file())
         return [Output(file.parent.name, start, file.read_text("utf-8", "replace")) for start, file in ordered]
 
     def text_of(self, name: str) -> str:
@@ -259,7 +261,7 @@ class RunFolder:
         """Reads schedule.toml. Raises StoreError if there is none."""
         path = self.path / SCHEDULE
         try:
-            return path.read_text("utf-8")
+            return read_limited(path, MAX_FILE_BYTES).decode()
         except (OSError, UnicodeDecodeError) as error:
             raise StoreError(f"{path} cannot be read: {error}.") from error
 
@@ -399,7 +401,7 @@ def created_ns(path: Path) -> int:
 
 def _read_object(path: Path) -> dict[str, Any]:
     try:
-        return msgspec.json.decode(path.read_bytes(), type=dict[str, Any])
+        return msgspec.json.decode(read_limited(path, MAX_FILE_BYTES), type=dict[str, Any])
     except OSError as error:
         raise StoreError(f"{path} cannot be read: {error.strerror}.") from error
     except msgspec.MsgspecError as error:
@@ -418,7 +420,7 @@ class _Records:
 
 def _read_lines(path: Path) -> Iterator[dict[str, Any]]:
     """A value that repeats that of the previous line is shared with it. Most do, so callers must not change them."""
-    if not path.exists():
+    if not path.is_file():
         return
     decoder = msgspec.json.Decoder(dict[str, Any])
     previous: dict[str, Any] = {}

@@ -10,21 +10,19 @@ import subprocess
 import tempfile
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
+from functools import cache, partial
 from pathlib import Path
 from typing import Any, Final
 
 import yaml
 
+from raftstorm.harness.backends.compose.file_limits import MAX_FILE_BYTES, check_limits
 from raftstorm.harness.backends.compose.secret_values import register_secrets
 from raftstorm.harness.backends.docker.engine_address import find_engine
 from raftstorm.harness.backends.search_cache import once_per_search
 from raftstorm.harness.errors import BadInput, CannotRun, StartFailed
 from raftstorm.results.storage.masking import known_secrets, mask, mask_settings
 
-MAX_FILE_BYTES: Final = 1 << 20
-MAX_VALUES: Final = 1_000_000
-"""The limit on a file's values with its aliases expanded. Without aliases, a file of the largest size has fewer."""
-MAX_DEPTH: Final = 100
 CONFIG_TIMEOUT_S: Final = 60.0
 _UNSET_VARIABLE: Final = re.compile(r'The [\\"]*(\w+)[\\"]* variable is not set')
 ALL_PROFILES: Final = {"COMPOSE_PROFILES": "*"}
@@ -90,9 +88,9 @@ def resolve(
     """Returns the resolved configuration and the names of the unset variables that it uses. Raises BadInput.
 
     A secret or config that comes from a variable gets its value as `content`. Secrets are masked from here on."""
-    _check_file(path)
+    _check_file(path, variables)
     for name in overrides:
-        _check_file(str(Path(path).parent / name))
+        _check_file(str(Path(path).parent / name), variables)
     file = Path(path).absolute()
     override_files = [file.parent / name for name in overrides]
     command = once_per_search("compose command", compose_command)
@@ -118,36 +116,20 @@ def resolve(
     return config, sorted(set(_UNSET_VARIABLE.findall(stderr)))
 
 
-def _check_file(path: str) -> None:
-    file = Path(path)
-    if not file.is_file():
-        raise BadInput(f"The compose file {path} {'is not a regular file' if file.exists() else 'does not exist'}.")
-    if file.stat().st_size > MAX_FILE_BYTES:
-        raise BadInput(f"The compose file {path} exceeds {MAX_FILE_BYTES >> 20} MiB.")
-    if once_per_search(("values", file.absolute()), lambda: _count_values(file)) > MAX_VALUES:
-        raise BadInput(f"The YAML aliases in {path} expand to more than {MAX_VALUES:,} values: nest fewer of them.")
+def _check_file(path: str, variables: Mapping[str, str] = {}) -> None:
+    interpolate = cache(partial(_interpolate, path, variables))
+    once_per_search(("limits", Path(path).absolute(), variables), lambda: check_limits(Path(path), interpolate))
 
 
-def _count_values(file: Path) -> int:
-    """Counts the values that Compose would get by expanding the aliases, which can grow exponentially with the file."""
-    total = 0
-    size_by_anchor: dict[str | None, int] = {}
-    open_collections: list[tuple[str | None, int]] = []  # the anchor of each, and the total before it
-    with suppress(yaml.YAMLError):  # Compose explains the error
-        for event in yaml.parse(_read_text(file), yaml.SafeLoader):
-            if isinstance(event, yaml.CollectionStartEvent):
-                open_collections.append((event.anchor, total))
-                total += 1
-                if len(open_collections) > MAX_DEPTH:  # the parser's time is quadratic in the depth
-                    raise BadInput(f"The compose file {file} is nested more than {MAX_DEPTH} deep.")
-            elif isinstance(event, yaml.CollectionEndEvent):
-                anchor, total_before = open_collections.pop()
-                size_by_anchor[anchor] = total - total_before
-            elif isinstance(event, yaml.AliasEvent):
-                total += size_by_anchor.get(event.anchor, 1)
-            elif isinstance(event, yaml.ScalarEvent):
-                total += 1
-    return total
+def _interpolate(path: str, variables: Mapping[str, str], text: str) -> str:
+    """Lets Compose replace the variables in a text, with a dummy service. Without a value, one stays as it is."""
+    if "$" not in text:
+        return text
+    probe = {"image": "probe", "environment": {"TEXT": text}}
+    with suppress(BadInput):  # an included file may have variables of its own
+        config, _ = _config(compose_command(), path, variables, text=json.dumps({"services": {"probe": probe}}))
+        return str(config["services"]["probe"]["environment"]["TEXT"])
+    return text
 
 
 def _config(

@@ -112,6 +112,28 @@ def test_file_size_limits(monkeypatch: pytest.MonkeyPatch) -> None:
         read(EDN.encode())
 
 
+@pytest.mark.parametrize("ending", [b"\n", b"\r", b" \r\n"])
+def test_blank_lines_count_towards_a_limit(ending: bytes, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(file_decoding, "MAX_LINES", 100)
+    for data in (gzip.compress(ending * 101), {"a": ending * 60, "b": ending * 60}):
+        with pytest.raises(HistoryError, match="limit of 100 lines"):
+            read(data)
+
+
+def test_compressed_files_share_the_limit(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(file_decoding, "MAX_TEXT_BYTES", 1 << 20)
+    with pytest.raises(HistoryError, match="together exceed the limit of 1 MB"):
+        read(dict.fromkeys("abc", gzip.compress(b" " * 400_000)))
+
+
+def test_running_out_of_memory_is_a_refusal() -> None:
+    def operations(file: object) -> list[dict[str, object]]:
+        raise MemoryError
+
+    with pytest.raises(HistoryError, match="does not fit into the memory"):
+        read(b"", operations)
+
+
 KEYS = " ".join(f":k{at} 1" for at in range(3_000))
 MEMBERS = ",".join(f'"k{at}":1' for at in range(3_000))
 

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from tests.command import command
+from tests.command import command, command_output
 from tests.paths import ROOT
 
 SHARED = ROOT.parent / "shared" / "histories"
@@ -295,3 +295,13 @@ def test_backward_timestamps_get_a_remark(capsys: pytest.CaptureFixture[str], tm
         path.write_text("".join(json.dumps(event) + "\n" for event in events))
         assert command("check", str(path), "--model", "cas-register") == 1
         assert "Timestamps go backwards, first on line 3: " in capsys.readouterr().out
+
+
+@pytest.mark.parametrize("paths", [["/dev/zero"], ["/dev/null", "/dev/zero"], ["-"]])
+def test_input_without_an_end_is_refused_at_the_limit(paths: list[str], monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("raftstorm.harness.checking.history_source.MAX_BYTES", 1 << 20)
+    with open("/dev/zero") as endless:
+        monkeypatch.setattr("sys.stdin", endless)
+        code, _, error = command_output("check", *paths)
+    assert code == 3
+    assert "the limit of" in error

@@ -72,6 +72,28 @@ def test_every_printed_name_selects_its_cell(folder: Path, prefix: str, selected
         read_config(path, prefixes=["kv/kil1"])
 
 
+CELL = '[[cell]]\nname = "c{}"\ncluster = "sim"\n'
+
+
+@pytest.mark.parametrize(
+    ("text", "reason"),
+    [
+        (
+            CELL.format(0) + f"param = {{a = {[*range(250)]}, b = {[*range(100)]}}}",
+            "25,000 cells",
+        ),
+        (CELL.format(0) + CELL.format(1) + f"param = {{a = {[*range(1000)]}}}", "1,001 cells, and the limit is 1,000"),
+        ("".join(map(CELL.format, range(1001))), "a night may have 1,000 cells"),
+        (CELL.format(0) + f'[canary]\nbug = "x"\nparam = {{a = {[*range(1001)]}}}', "the limit is 1,000"),
+        ("seeds = 1_000_000_000\n" + CELL.format(0), "limit of 200,000 runs"),
+    ],
+    ids=["matrix", "together", "tables", "canary", "runs"],
+)
+def test_a_night_of_too_many_cells_or_runs_is_refused(folder: Path, text: str, reason: str) -> None:
+    with pytest.raises(BadInput, match=reason):
+        read_config(write_config(text))
+
+
 def test_lists_expand_to_a_matrix(folder: Path) -> None:
     cells = read_config(write_config(GOOD)).cells
     assert [(cell.name, cell.runs) for cell in cells] == [

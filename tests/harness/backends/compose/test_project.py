@@ -280,6 +280,37 @@ def test_a_file_that_explodes_is_refused_before_compose_sees_it(text: str, reaso
         cli.resolve(str(tmp_path / "compose.yaml"))
 
 
+BOMB = nested_aliases(11, "{<<: [%s]}")
+EXTENDS = "services: {db: {extends: {file: %s, service: db}}}"
+DIAMONDS = {f"{level}.yml": f"include: [{level + 1}.yml, {level + 1}.yml]" for level in range(30)}
+
+
+@pytest.mark.parametrize(
+    ("text", "others", "reason"),
+    [
+        (EXTENDS % "a.yml", {"a.yml": BOMB}, "aliases in .*a.yml"),
+        (EXTENDS % "sub/a.yml", {"sub/a.yml": EXTENDS % "b.yml", "sub/b.yml": BOMB}, "aliases in .*b.yml"),
+        ("x: &x {extends: {file: a.yml}}\nservices: {db: {<<: *x, ports: !reset []}}", {"a.yml": BOMB}, "aliases"),
+        ("include: [a.yml]", {"a.yml": BOMB}, "aliases"),
+        ("include: [{path: [a.yml, b.yml]}]", {"a.yml": "include: [a.yml]", "b.yml": BOMB}, "aliases in .*b.yml"),
+        ("include: [0.yml]", DIAMONDS, "more than 1,000 times"),
+        ("include: [a.yml]", {"a.yml": "#" * (2 << 20)}, "exceeds 1 MiB"),
+        (EXTENDS % "/dev/zero", {}, "not a regular file"),
+        ("services: {db: {env_file: /dev/zero}}", {}, "is a device"),
+        (nested_aliases(0, "") + f"\nx: &x {'a' * 20_000}\ny: [{'*x, ' * 900}]", {}, "16 MiB of text"),
+    ],
+    ids=["extends", "chain", "merged", "include", "paths", "diamonds", "large", "device", "variables", "text"],
+)
+def test_the_limits_cover_every_file_that_compose_would_read(
+    text: str, others: dict[str, str], reason: str, tmp_path: Path
+) -> None:
+    (tmp_path / "sub").mkdir()
+    for name, content in {"compose.yaml": text, **others}.items():
+        (tmp_path / name).write_text(content)
+    with pytest.raises(BadInput, match=reason):
+        cli.resolve(str(tmp_path / "compose.yaml"))
+
+
 def test_a_few_levels_of_aliases_are_accepted(tmp_path: Path) -> None:
     (tmp_path / "compose.yaml").write_text(nested_aliases(4, "{<<: [%s]}"))
     assert cli.discover_overrides(str(tmp_path / "compose.yaml")) == []
