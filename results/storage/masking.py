@@ -4,38 +4,35 @@ Secrets are the values of secret-looking variables and parameters, and whatever 
 `[masked NAME]`. A *distinctive* value is replaced everywhere. An ordinary word or number could also be a key in
 run.json or part of a timestamp, so it is replaced only in *foreign* text: logs and errors of servers and clients.
 A value that is too short for that, or that is also a public word, is replaced there only where its name precedes it.
+
+secret_names.py says which names look secret, and escapes.py finds a value however its characters are escaped.
 """
 
 from __future__ import annotations
 
 import base64
-import html
-import json
 import os
 import re
 from collections.abc import Iterable, Mapping
-from functools import cache, partial
+from functools import cache, cached_property, partial
 from itertools import chain, count
 from typing import Any, AnyStr, Final, NamedTuple
-from urllib.parse import quote, quote_plus, unquote
+from urllib.parse import unquote
 
 from raftstorm.results.storage.errors import StoreError
+from raftstorm.results.storage.escapes import Value, search
+from raftstorm.results.storage.secret_names import VARIANT, looks_secret
 
 MIN_LENGTH: Final = 6
 MIN_LINE_LENGTH: Final = 12
 """The lines of a longer secret, such as a private key, are masked one by one."""
-_SECRET_NAME: Final = re.compile(
-    r"PASSWORD|PASSWD|PASSPHRASE|SECRET|CREDENTIAL|(TOKEN|APIKEY|COOKIE|[_.-](PASS|PWD?|KEY|AUTH)|^PASS|^KEY)(_?\d+)?$",
-    re.IGNORECASE,
-)
-_PUBLIC_NAME: Final = re.compile(r"_(FILE|PATH|DIR|NAME|ID|USER|ENABLED)$|(PUBLIC|CACHE)_KEY$", re.IGNORECASE)
 _ACL_RULES: Final = re.compile(r"""\buser["', \t]+[^\s"',]+["', \t]+(?:on|off|reset)\b.*""")
 _ACL_PASSWORD: Final = re.compile(r"""(?<=['"]>)(?!\$)[^'"]+|(?<=[ \t\\]>)(?![$/&>])[^\s'"]+""")
 """Redis gives a user its password as in `user app on >password`."""
 _URL_PASSWORD: Final = re.compile(r"://[^\s/:@]*:([^\s/@]+(?:@\w+)?)@")
 _ORDINARY: Final = re.compile(rb".{,7}|[A-Za-z][a-z_ -]{,14}|[\d.]{,19}")
 _PATH: Final = re.compile(r"\.{,2}(?:/[a-z0-9_.-]+)+/?")
-_DATA_KEY: Final = re.compile(r"(?!.*(API|SECRET|ACCESS|PRIVATE|MASTER)).*KEY", re.IGNORECASE)
+_DATA_KEY: Final = re.compile(rf"(?!.*(API|SECRET|ACCESS|PRIVATE|MASTER)).*KEY{VARIANT}*", re.IGNORECASE)
 """In code, a name such as LOCK_KEY names data, which a history must keep."""
 _MASK: Final = re.compile(r"\[masked ([\w.-]+)\]")
 _NAME: Final = r"[\w.-]{1,80}+"
@@ -64,7 +61,8 @@ _OTHER_PASSWORD: Final = re.compile(
 _DIRECTIVE: Final = rf"(?m)(?:^[ \t]*+| --?)(?P<name>{_NAME})[ \t]++(?![-=:])"
 _PASSWORD_SETTING: Final = re.compile(r"(?:pass|pwd?|auth|accesskey|privatekey)$", re.IGNORECASE)
 _NO_SECRET: Final = re.compile(
-    r"(?:true|false|yes|no|on|off|none|\d{,3})$|\$(?:\(|\{\w+\}|(?-i:[A-Z_\d]+\b))|\[masked", re.IGNORECASE
+    r"(?:true|false|yes|no|on|off|none|enabled|disabled|\d{,3})$|\$(?:\(|\{\w+\}|(?-i:[A-Z_\d]+\b))|\[masked",
+    re.IGNORECASE,
 )
 _AFTER_NAME: Final = rb"""\\?["']?(?:[ \t]*[=:,][ \t]*|[ \t]+)\\?["']?"""
 
@@ -77,11 +75,10 @@ class Setting(NamedTuple):
 class Secrets:
     def __init__(self) -> None:
         self._values: dict[str, str] = {}
-        self._foreign: dict[bytes, bytes] = {}
-        """The mask for each spelling of each secret, longest first."""
-        self._distinctive: dict[bytes, bytes] = {}
+        self._foreign = _Masks({})
+        self._distinctive = _Masks({})
         self._spelled_out: set[bytes] = set()
-        """The keys of `_foreign` that the user's files contain, as opposed to those that come from variables."""
+        """The values in `_foreign` that the user's files contain, as opposed to those that come from variables."""
         self._after_names: dict[Setting, re.Pattern[bytes]] = {}
         """For each value that may not be masked by itself, a pattern that finds it after its name or in a URL."""
 
@@ -90,20 +87,20 @@ class Secrets:
         lines = [line for line in map(str.strip, value.splitlines()) if len(line) >= MIN_LINE_LENGTH]
         if len(value) >= MIN_LENGTH:
             self._values.setdefault(name, value)
-            masks = {text: f"[masked {name}]".encode() for part in (value, *lines) for text in _spellings(part)}
-            self._use(masks | self._foreign)
+            masks = {text: f"[masked {name}]".encode() for part in (value, *lines) for text in _encodings(part)}
+            self._use(masks | self._foreign.by_value)
 
     def add_settings(self, settings: Iterable[Setting], public: str = "") -> None:
         """Registers secrets that were found in a configuration. One that is part of the `public` text stays there."""
-        known = set(self._foreign)
+        known = set(self._foreign.by_value)
         for name, value in dict.fromkeys(settings):
             if not value.strip() or _NO_SECRET.match(value) or _PATH.fullmatch(value):
                 continue
-            if _encode(value) not in self._foreign and value not in public:
+            if _encode(value) not in self._foreign.by_value and value not in public:
                 self.add(self._unused_label(name), value)
-            if _encode(value) not in self._distinctive:
+            if _encode(value) not in self._distinctive.by_value:
                 self._mask_after_name(Setting(name, value))
-        self._spelled_out |= self._foreign.keys() - known
+        self._spelled_out |= self._foreign.by_value.keys() - known
 
     def _unused_label(self, name: str) -> str:
         """A replay restores a value by its label, so two values cannot share one."""
@@ -118,7 +115,7 @@ class Secrets:
     def add_variables(self, variables: Mapping[str, str]) -> None:
         """Registers the variables whose names look secret, and the passwords in URLs."""
         for name, value in variables.items():
-            if looks_secret(name) and not (os.path.isabs(value) and os.path.exists(value)):
+            if looks_secret(name) and not _is_harmless(value):
                 self.add(name, value)
             for password in _URL_PASSWORD.findall(value):
                 self.add(f"{name}.password", password)
@@ -129,26 +126,28 @@ class Secrets:
         if looks_secret(name) and not _NO_SECRET.match(value) and self.mask(value) == value:
             self.add(name, value)
             self._values[name] = value
-            self._use(self._foreign | dict.fromkeys(_spellings(f"{name}={value}"), f"{name}=[masked {name}]".encode()))
+            masks = dict.fromkeys(_encodings(f"{name}={value}"), f"{name}=[masked {name}]".encode())
+            self._use(self._foreign.by_value | masks)
 
     def declare_public(self, text: str) -> None:
         """Stops masking the ordinary words in a text that is not secret, such as "postgres" in an image's name.
 
         Masking them could hide a log line that a checker looks for."""
         public = _encode(text)
-        self._use({key: mask for key, mask in self._foreign.items() if key in self._distinctive or key not in public})
+        masks, distinctive = self._foreign.by_value, self._distinctive.by_value
+        self._use({key: mask for key, mask in masks.items() if key in distinctive or key not in public})
 
     def _use(self, masks: Mapping[bytes, bytes]) -> None:
-        self._foreign = dict(sorted(masks.items(), key=lambda item: -len(item[0])))
-        self._distinctive = {key: mask for key, mask in self._foreign.items() if not _ORDINARY.fullmatch(key)}
+        self._foreign = _Masks(masks)
+        self._distinctive = _Masks({key: mask for key, mask in masks.items() if not _ORDINARY.fullmatch(key)})
 
     def mask(self, text: AnyStr, *, foreign: bool = False, keep_length: bool = False) -> AnyStr:
         masks = self._foreign if foreign else self._distinctive
         after_names = self._after_names if foreign else {}
-        if not masks and not after_names:
+        if not masks.by_value and not after_names:
             return text
         data = _encode(text) if isinstance(text, str) else text
-        data = _replace(data, masks, keep_length=keep_length)
+        data = masks.apply(data, keep_length=keep_length)
         for setting, pattern in after_names.items():
             if _encode(setting.value) in data:
                 data = pattern.sub(rb"\1[masked %b]" % _label(setting.name).encode(), data)
@@ -156,7 +155,8 @@ class Secrets:
 
     def mask_variables(self, data: bytes) -> bytes:
         """Masks for a digest. A secret that a file spells out is part of that file, so changing it is a change."""
-        return _replace(data, {key: mask for key, mask in self._foreign.items() if key not in self._spelled_out})
+        masks = self._foreign.by_value
+        return _Masks({key: mask for key, mask in masks.items() if key not in self._spelled_out}).apply(data)
 
     def reveal(self, text: str) -> str:
         """Restores the secrets in a stored option, for a replay. Raises StoreError if one is not known here."""
@@ -173,19 +173,34 @@ class Secrets:
         return os.environ.get(name, "") if looks_secret(name) else ""
 
 
-def _replace(data: bytes, masks: dict[bytes, bytes], *, keep_length: bool = False) -> bytes:
-    """The keys of `masks` are ordered longest first. A request or a response is often shorter than most of them."""
-    found = []
-    size = len(data)
-    for key in reversed(masks):
-        if len(key) > size:
-            break
-        if data.find(key) >= 0:  # `in` first tries to read the key as an integer, which takes longer than the search
-            found.append(re.escape(key))
-    if not found:
-        return data
-    pattern = b"|".join(reversed(found))
-    return re.sub(pattern, lambda match: b"*" * len(match[0]) if keep_length else masks[match[0]], data)
+class _Masks:
+    """The mask for each of some values."""
+
+    def __init__(self, by_value: Mapping[bytes, bytes]) -> None:
+        self.by_value = dict(sorted(by_value.items(), key=lambda item: -len(item[0])))
+        """Longest first, because one value may contain another."""
+
+    @cached_property
+    def _values(self) -> list[Value]:
+        return [*map(Value, self.by_value)]
+
+    def apply(self, data: bytes, *, keep_length: bool = False) -> bytes:
+        def mask_of(value: bytes, length: int) -> bytes:
+            return b"*" * length if keep_length else self.by_value[value]
+
+        present, escaped = search(data, self._values)
+        if not present and not escaped:
+            return data
+        plain = re.compile(b"|".join(map(re.escape, present)))
+
+        def mask_plain(text: bytes) -> bytes:
+            return plain.sub(lambda match: mask_of(match[0], len(match[0])), text) if present else text
+
+        parts, position = [], 0
+        for start, end, value in escaped:
+            parts += [mask_plain(data[position:start]), mask_of(value, end - start)]
+            position = end
+        return b"".join([*parts, mask_plain(data[position:])])
 
 
 def _mask_whole_values(text: str, found_values: dict[str, str]) -> str:
@@ -270,32 +285,24 @@ def has_mask(text: str) -> bool:
     return _MASK.search(text) is not None
 
 
-def looks_secret(name: str) -> bool:
-    return bool(_SECRET_NAME.search(name)) and not _PUBLIC_NAME.search(name)
+def _is_harmless(value: str) -> bool:
+    """Returns True for a switch or a path, which may be one in a container."""
+    is_path = _PATH.fullmatch(value) or (os.path.isabs(value) and os.path.exists(value))
+    return bool(is_path) or value.lower() in ("enabled", "disabled")
 
 
-def _spellings(value: str) -> set[bytes]:
-    """Returns a value as it appears in plain text, JSON, Python, HTML, a URL, a shell or Base64, also within JSON."""
+def _encodings(value: str) -> list[bytes]:
+    """Returns a value as it is and in both alphabets of Base64. escapes.py finds the other forms."""
     raw = _encode(value)
-    escaped = (json.dumps(value), json.dumps(value, ensure_ascii=False), repr(value))
-    forms = [
-        *(text[1:-1] for text in escaped),
-        html.escape(value),
-        html.escape(value, False),
-        quote(raw, safe=""),
-        quote_plus(raw),
-    ]
-    forms.append(value.replace("'", "'\"'\"'"))
-    if not _ORDINARY.fullmatch(raw):
-        forms += _base64_parts(raw)
-    return {raw, *map(_encode, forms), *(_encode(json.dumps(form, ensure_ascii=False)[1:-1]) for form in forms)}
+    parts = [] if _ORDINARY.fullmatch(raw) else _base64_parts(raw)
+    return [raw, *parts, *(part.replace(b"+", b"-").replace(b"/", b"_") for part in parts)]
 
 
-def _base64_parts(raw: bytes) -> list[str]:
+def _base64_parts(raw: bytes) -> list[bytes]:
     """Base64 encodes three bytes at a time, so a value within a longer text, such as USER:PASSWORD, has three forms."""
     aligned = (raw[skipped:] for skipped in range(3))
-    parts = (base64.b64encode(each[: len(each) // 3 * 3]).decode() for each in aligned)
-    return [base64.b64encode(raw).decode(), *parts]
+    parts = (base64.b64encode(each[: len(each) // 3 * 3]) for each in aligned)
+    return [base64.b64encode(raw), *parts]
 
 
 def _label(name: str) -> str:

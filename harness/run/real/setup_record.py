@@ -25,8 +25,9 @@ from raftstorm.harness.plugins.declarations import members
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.system import traits
 from raftstorm.results.nightly.artifacts import portable_path
-from raftstorm.results.storage.masking import looks_secret, mask_settings
+from raftstorm.results.storage.masking import mask_settings
 from raftstorm.results.storage.sanitize import to_json
+from raftstorm.results.storage.secret_names import looks_secret
 from raftstorm.results.storage.store import SOURCES, RunFolder, write_atomically
 
 MAX_FILE_BYTES: Final = 8000
