@@ -47,6 +47,9 @@ INVARIANTS: Final[Mapping[str, Invariant]] = {
         "Term persistence", "a node keeps its current term across restarts", "Raft paper, figure 2"
     ),
     "votes-are-kept": _invariant("Vote persistence", "a node keeps its vote across restarts", "Raft paper, figure 2"),
+    "votes-are-final": _invariant(
+        "Vote finality", "a node keeps its vote until its term ends", "Raft paper, figure 2", POLLS
+    ),
     "one-vote-a-term": _invariant(
         "One vote per term", "a node votes for at most one candidate in a term", "Raft paper, 5.2"
     ),

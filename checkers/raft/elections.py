@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections.abc import Iterator
-from itertools import accumulate, pairwise
+from collections.abc import Iterator, Sequence
+from itertools import accumulate, groupby, pairwise
 
 from msgspec.structs import replace
 
-from raftstorm.checkers.raft.records import START, Poll, Polls, State, States, cited, records
+from raftstorm.checkers.raft.records import LAG_NS, START, Poll, Polls, State, States, cited, records
 from raftstorm.checkers.verdict import Anomaly
 
 
@@ -84,10 +84,63 @@ def lost_terms_and_votes(traces: Polls) -> Iterator[Anomaly]:
             verb = "led" if before.role == "leader" else "voted or committed entries in"
             text = f"{node} had {verb} term {term}, and came back in term {after.term} {source}"
             yield Anomaly(kind="lost-term", text=text, details=details)
-        elif after.term == term and vote not in (None, after.vote) and not _has_adopted_leader(after):
+        elif after.was_stopped and _has_lost_vote(before, after):
             now = "without a vote" if after.vote is None else f"with a vote for {after.vote}"
             text = f"{node} had voted for {vote} in term {term}, and came back in that term {now} {source}"
             yield Anomaly(kind="lost-vote", text=text, details=details)
+
+
+def _has_lost_vote(before: Poll, after: Poll) -> bool:
+    return after.term == before.term and before.vote not in (None, after.vote) and not _has_adopted_leader(after)
+
+
+def withdrawn_votes(traces: Polls) -> Iterator[Anomaly]:
+    """Finds the votes that a node gave up within their term, and for which no restart is to blame.
+
+    After a missed poll, a supervisor may have restarted the server unnoticed, so only a synced vote counts then."""
+    losses = [pair for trace in traces.values() for pair in _cleared_votes(trace)]
+    for _, before, after in restarts(traces):
+        if not after.was_stopped and _has_lost_vote(before, after):
+            losses.append((before, after))
+    # A vote for the id 0 is stored as none, so it vanishes if that node is elected and stored as the vote.
+    leaders = {(poll.term, poll.leader) for _, poll in records(traces) if poll.is_leader}
+    for before, after in losses:
+        if after.vote is None and after.leader == "0" and (after.term, "0") in leaders:
+            continue
+        now = "no vote" if after.vote is None else f"a vote for {after.vote}"
+        yield Anomaly(
+            kind="withdrawn-vote",
+            text=f"{after.node} had voted for {before.vote} in term {after.term}, and later had {now} in that term "
+            "(Raft paper, figure 2, votedFor)",
+            details={"node": after.node, "term": after.term, **cited(before, after)},
+        )
+
+
+def _cleared_votes(trace: Sequence[Poll]) -> Iterator[tuple[Poll, Poll]]:
+    """Yields the last poll with a vote and the first without it, if both are of one process and one term.
+
+    A server may enter a term in two steps. For a moment, it then shows the old vote with the new term, or no vote with
+    the old term."""
+    states = [[*polls] for _, polls in groupby(trace, key=lambda poll: (poll.pid, poll.term, poll.vote))]
+    for position, (voted, cleared) in enumerate(pairwise(states)):
+        before, after = voted[-1], cleared[0]
+        if (before.pid, before.term) != (after.pid, after.term) or after.vote is not None:
+            continue
+        previous = states[max(0, position - 1)][-1]
+        has_old_vote = _is_next_term(previous, before) and previous.vote == before.vote
+        if has_old_vote and _is_momentary(voted):
+            continue
+        is_leaving = position + 2 < len(states) and _is_next_term(cleared[-1], states[position + 2][0])
+        if not (is_leaving and _is_momentary(cleared)):
+            yield before, after
+
+
+def _is_next_term(earlier: Poll, later: Poll) -> bool:
+    return earlier.pid == later.pid and earlier.term < later.term
+
+
+def _is_momentary(polls: Sequence[Poll]) -> bool:
+    return polls[-1].sent - polls[0].polled < LAG_NS
 
 
 # Checks leader append-only and leader completeness, using the lengths of logs.

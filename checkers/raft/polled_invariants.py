@@ -115,6 +115,8 @@ RULES: Final[Mapping[str, Rule]] = {
         "no voter restarted within its term"),
     "terms-only-grow": Rule(
         elections.term_and_vote_violations, "term-went-back", _successive(bool), (), _POLLED_TWICE),
+    "votes-are-final": Rule(
+        elections.withdrawn_votes, "withdrawn-vote", _successive(lambda each: each.vote), ("vote",), _POLLED_TWICE),
     "one-vote-a-term": Rule(
         elections.term_and_vote_violations, "voted-twice", _successive(lambda each: each.vote), ("vote",),
         _POLLED_TWICE),
@@ -191,9 +193,12 @@ PROGRESS_RULES: Final = (
     PARTIAL_PARTITION,
 )
 """A scenario waits for these, and records a `Stall` at the recovery limit."""
-_OF_TERMS: Final = ("terms-are-kept", "votes-are-kept", "terms-only-grow", "one-vote-a-term", "one-leader-a-term")
+_OF_TERMS: Final = (
+    "terms-are-kept", "votes-are-kept", "terms-only-grow", "votes-are-final", "one-vote-a-term", "one-leader-a-term"
+)  # fmt: skip
 _NEED_ONE_LEADER: Final = (
-    "one-vote-a-term", "votes-are-kept", "logs-match", "elected-by-a-quorum", "votes-are-durable-first"
+    "one-vote-a-term", "votes-are-final", "votes-are-kept", "logs-match",
+    "elected-by-a-quorum", "votes-are-durable-first",
 )  # fmt: skip
 """A system that allows several leaders in a term lets nodes vote again, and fill an index twice."""
 
@@ -260,6 +265,8 @@ class PolledInvariants:
         return {**first, **RULES, **MEMBER_RULES}
 
     def promises(self, rule: str) -> bool:
+        if rule == "votes-are-final" and "one-vote-a-term" in self.withdrawn:  # it only prevents a second vote
+            return False
         is_implied = (rule in _NEED_ONE_LEADER and "one-leader-a-term" in self.withdrawn) or (
             rule in PROGRESS_RULES and RECOVERY in self.withdrawn
         )
@@ -290,7 +297,8 @@ class PolledInvariants:
 
     def _why_unchecked(self, name: str, reported: Collection[str]) -> str:
         if name not in self._rules():
-            return "not promised" if name in self.withdrawn else "not promised, since a term may have several leaders"
+            is_implied = name not in self.withdrawn and "one-leader-a-term" in self.withdrawn
+            return "not promised, since a term may have several leaders" if is_implied else "not promised"
         missing = missing_fields(name, reported)
         return f"needs {join_and(missing)}" if missing else self._catalogue()[name].occasion
 

@@ -6,6 +6,7 @@ A poll is weaker evidence than a trace, and the records state no more than it pr
     its fields may be from different instants       it has only what two responses in a row agree on (`RaftPoll`)
     a term may be reported before it is synced      `synced` is set only once the node has acted in that term
     the node may have restarted between two polls   `pid` changes unless that is ruled out
+    a server responds until a kill takes effect     a response during the kill is one of the old process
     the node may be a new, empty member             `member` changes, and polls during the change are left out
     a starting node may not have read its term      term 0 without a log counts only if it lasts, or else `was_blank`
     each node may write the first entries itself    their contents are unknown
@@ -20,19 +21,20 @@ from dataclasses import dataclass, field, replace
 from itertools import accumulate, pairwise
 from math import inf
 from operator import itemgetter
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
 from raftstorm.checkers.checker import Recording
+from raftstorm.checkers.cluster.fault_intervals import FaultInterval, evidence_with, fault_intervals
 from raftstorm.checkers.cluster.version_changes import version_changes
-from raftstorm.checkers.events import Event
-from raftstorm.checkers.faults.effects import CRASHES, Effect, Effects
+from raftstorm.checkers.events import Event, EventType
+from raftstorm.checkers.faults.effects import CHILD, CRASHES, Effect, Effects
 from raftstorm.checkers.raft.member_changes import Period, is_by_request, periods
 from raftstorm.checkers.raft.quorums import mark_deciding_votes, mark_own_quorums
 from raftstorm.checkers.raft.records import LAG_NS, Poll, Polls, RaftPoll, records
 from raftstorm.checkers.raft.scenario_log import ScenarioLog
-from raftstorm.checkers.servers.server_exits import Downtime, downtimes
+from raftstorm.checkers.servers.server_exits import SUPERVISED, Downtime, downtimes
 
 RAFT: Final = "raft"
 """The field of a line of status.jsonl that has a `RaftPoll` for each group. A cluster of one group has the name ""."""
@@ -47,12 +49,21 @@ STARTING_NS: Final = 2_000_000_000
 LEARNERS: Final = ("learner", "nonvoter", "non-voter", "observer")
 _DELAYS_START: Final = CRASHES | {Effect.PAUSES_PROCESS, Effect.IMPAIRS_DISK}
 _MAY_EMPTY: Final = frozenset({Effect.REPLACES_NODE, Effect.CHANGES_MEMBERSHIP})
+_STOPS: Final = frozenset({Effect.STOPS_PROCESS, Effect.RESTARTS_PROCESS})
+
+
+class _Stop(NamedTuple):
+    """The period in which a fault stopped servers. Their last responses may arrive in it, and no new process starts."""
+
+    targets: Sequence[str]
+    requested_ns: int
+    over_ns: int
 
 
 @dataclass
 class _Faults:
     periods: Sequence[Downtime]
-    exits: Sequence[Mapping[str, Any]]
+    exits: Sequence[Mapping[str, Any]] = ()
 
     _spans: dict[tuple[str | None, Effects], tuple[list[int], list[float]]] = field(default_factory=dict)
     """The faults' beginnings in order, each with the latest end so far."""
@@ -88,7 +99,7 @@ class _Replica:
     node: str
     faults: _Faults
     crashes: _Faults
-    """The same without slow disks, which stop no server."""
+    """The faults and exits after which another process may respond (`_crashes`)."""
     trace: list[Poll] = field(default_factory=list)
     has_missed_poll: bool = False
     has_left_group: bool = False
@@ -112,10 +123,11 @@ class _Replica:
         if is_new and poll.voters == (self.node,):  # it leads a cluster of its own until it is added
             return
         had_crash = self.crashes.had(self.node, CRASHES, *period)
-        has_exited = self.faults.has_exited(self.node, *period)
+        has_exited = self.crashes.has_exited(self.node, *period)
         was_away = self.has_missed_poll or time_ns - last.sent > MAX_GAP_NS
         poll.pid, poll.member = (last.pid or 0) + (is_new or had_crash or has_exited or was_away), last.member + is_new
         poll.previous, poll.restarted = last.polled, has_exited or (had_crash and was_away)
+        poll.was_stopped = poll.restarted or self.crashes.had(self.node, _STOPS, *period)
         poll.joined = sent_ns if is_new else last.joined
         poll.was_blank, poll.synced = self._blank_since_ns is not None, self._has_synced(last, poll)
         self.trace.append(poll)
@@ -177,9 +189,8 @@ def poll_traces(
 ) -> dict[str, Polls]:
     """Returns the traces of each replication group. Raises ValidationError for a malformed poll."""
     nemesis = recording.history.nemesis
-    faults = _Faults(_disturbances(nemesis), recording.exits)
-    slow_disks = {event.fault for event in nemesis if isinstance(event.value, dict) and "sync_s" in event.value}
-    crashes = _Faults(downtimes(event for event in nemesis if event.fault not in slow_disks), ())
+    faults = _Faults(_disturbances(nemesis))
+    crashes = _crashes(nemesis, recording.exits)
     # Another version may well compute its hash in another way.
     upgraded_ns = min((each.time for each in version_changes(recording.history.nemesis)), default=inf)
     groups: dict[str, dict[str, _Replica]] = {}
@@ -212,6 +223,37 @@ def poll_traces(
                 polls, scenarios, faults, min(changes[0].begin if changes else inf, _first_seen_change(polls))
             )
     return traces
+
+
+def _crashes(nemesis: Sequence[Event], exits: Sequence[Mapping[str, Any]]) -> _Faults:
+    """Leaves out slow disks, which stop no server, and dates a stop and the exits that it caused by its end."""
+    slow_disks = {event.fault for event in nemesis if isinstance(event.value, dict) and "sync_s" in event.value}
+    outages = downtimes(event for event in nemesis if event.fault not in slow_disks)
+    stops = [*_stops(nemesis)]
+    over_ns = {(stop.requested_ns, *stop.targets): stop.over_ns for stop in stops}
+    for outage in outages:
+        outage.begin = over_ns.get((outage.begin, *outage.targets), outage.begin)
+    return _Faults(outages, [_dated_by_stop(each, stops) for each in exits])
+
+
+def _stops(nemesis: Sequence[Event]) -> Iterator[_Stop]:
+    """A parent process or a supervisor may start a server again at any time, so their stops are left out."""
+    for fault in fault_intervals([event for event in nemesis if isinstance(event.value, dict)], FaultInterval):
+        request, result = fault.events[0], fault.begun
+        if fault.effects & CRASHES != {Effect.STOPS_PROCESS} or result is None or result.type is not EventType.OK:
+            continue
+        if fault.details.get(CHILD) or any(evidence_with(event, SUPERVISED) for event in fault.recorded):
+            continue
+        heals_ns = (event.time for event in fault.recorded if event.value.get("action") == "end")
+        yield _Stop(request.value.get("targets", ()), request.time, min([result.time + LAG_NS, *heals_ns]))
+
+
+def _dated_by_stop(exited: Mapping[str, Any], stops: Sequence[_Stop]) -> Mapping[str, Any]:
+    for stop in stops:
+        overlaps = exited["earliest"] <= stop.over_ns and exited["time"] >= stop.requested_ns
+        if overlaps and exited["node"] in stop.targets:
+            return {**exited, "earliest": stop.over_ns, "time": max(exited["time"], stop.over_ns)}
+    return exited
 
 
 def _disturbances(nemesis: Sequence[Event]) -> list[Downtime]:

@@ -105,6 +105,8 @@ class Poll(RaftPoll, kw_only=True):
     """It changes if the node may be a new, empty member."""
     restarted: bool = False
     """The node has certainly restarted since its previous poll."""
+    was_stopped: bool = False
+    """A fault has stopped its server since then, or the server has exited. A poll that it merely missed is not that."""
     was_blank: bool = False
     """Since its previous poll, it has reported term 0 and no log, as a server does that has not read its files yet."""
     synced: bool = False

@@ -20,6 +20,7 @@ HAZARDS: Final[Mapping[str, frozenset[str]]] = {
     ),
     "terms-are-kept": frozenset({"votes-are-kept", "votes-are-durable-first", *_TWO_VOTES, *_LOST_COMMITS}),
     "votes-are-kept": _TWO_VOTES,
+    "votes-are-final": _TWO_VOTES | {"votes-are-kept"},
     "one-vote-a-term": _TWO_LEADERS,
     "elected-by-a-quorum": _TWO_LEADERS | _LOST_COMMITS,
     "votes-are-durable-first": frozenset({"terms-are-kept", "votes-are-kept", *_TWO_LEADERS}),

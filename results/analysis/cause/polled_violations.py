@@ -52,6 +52,7 @@ _TELLING_FIELDS: Final = {
     "terms-are-kept": ("term",),
     "terms-only-grow": ("term",),
     "votes-are-kept": ("vote",),
+    "votes-are-final": ("vote",),
     "one-vote-a-term": ("vote",),
     "one-leader-a-term": ("role",),
     "leader-only-appends": ("last_index",),
@@ -110,7 +111,7 @@ def _describe(poll: Poll, violation: StoredAnomaly) -> str:
     end = [] if poll.last_index is None else [f"a log up to index {poll.last_index}"]
     if (index is not None or violation.kind == "leader-cut-its-log") and (commit or end):
         return f"{text}, with {join_and([*commit, *end])}"
-    if violation.kind in ("lost-vote", "voted-twice"):
+    if violation.kind in ("lost-vote", "withdrawn-vote", "voted-twice"):
         return f"{text}, and had {'no vote' if poll.vote is None else f'voted for {plain(poll.vote, 60)}'}"
     return text
 

@@ -127,6 +127,9 @@ class ModelRaft:
                 each.state.append(None if is_wrong else value)
         if self.rng.random() < 0.02:
             server.snapshot = max(server.snapshot, server.applied)
+            if self.mistake == "a snapshot clears its vote" and server.role == "follower" and server.vote:
+                server.vote, server.disk = None, (server.term, None)
+                self.broken.add("votes-are-final")
 
     # Faults
 

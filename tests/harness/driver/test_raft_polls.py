@@ -3,6 +3,7 @@
 from random import Random
 
 import pytest
+from msgspec.structs import replace
 
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.events import NEMESIS, Event, EventType
@@ -45,6 +46,7 @@ def test_a_correct_cluster_violates_nothing_although_everything_is_checked(seeds
         ("applies wrongly", "same-log-same-state"),
         ("forgets its term", "terms-are-kept"),
         ("forgets its vote", "votes-are-kept"),
+        ("a snapshot clears its vote", "votes-are-final"),
     ],
 )
 def test_a_mistake_is_named_and_only_by_rules_that_it_has_broken(mistake, rule, seeds):
@@ -94,6 +96,8 @@ def check(polls, faults=(), withdrawn=(), exits=()):
 KILL = fault(2.1, 2.2, "n1", "stops-process")
 LED = poll(2, "n1", 3, "leader", vote="n1")
 FOLLOWED = [poll(at / 2, "n1", 3, vote="n2", commit=at) for at in range(1, 5)]
+VOTED = poll(2, "n1", 3, vote="n2")
+MISSED = {"time": 2 * S + 9, "node": "n1"}
 TWO_LEADERS = [LED, poll(3, "n2", 3, "leader")]
 COMMITTED = poll(1, "n1", 2, commit=7, applied=7, entries=[[6, 1, "a"], [7, 2, "b"]])
 BOOTSTRAPPED = [poll(1, node, 1, applied=3, entries=[[1, 1, node], [2, 1, node], [3, 1, "a"]]) for node in ("n1", "n2")]
@@ -116,7 +120,26 @@ CASES = {
     "its polls are far apart": ([poll(2, "n1", 3), poll(9, "n1", 2)], (), None),
     "a second vote": ([*FOLLOWED, poll(2.5, "n1", 3, vote="n3")], (), "one-vote-a-term"),
     "it stores the leader as its vote": ([*FOLLOWED, poll(2.5, "n1", 3, vote="n3", leader="n3")], (), None),
-    "it cleared its vote before the crash": ([LED, poll(2.05, "n1", 3), poll(2.5, "n1", 3)], KILL, None),
+    "it cleared its vote before the crash": ([LED, poll(2.05, "n1", 3), poll(2.5, "n1", 3)], KILL, "votes-are-final"),
+    "its vote vanishes": ([VOTED, poll(2.5, "n1", 3)], (), "votes-are-final"),
+    "its vote returns": ([VOTED, poll(2.1, "n1", 3), poll(2.2, "n1", 3, vote="n2")], (), "votes-are-final"),
+    "its vote vanishes, and it votes again": (
+        [VOTED, poll(2.1, "n1", 3), poll(2.2, "n1", 3, vote="n3")], (), "votes-are-final"),
+    "its vote vanishes long before the next term": (
+        [VOTED, poll(2.1, "n1", 3), poll(2.6, "n1", 3), poll(3, "n1", 4)], (), "votes-are-final"),
+    "its synced vote vanishes while it does not respond": (
+        [*FOLLOWED, MISSED, poll(3.5, "n1", 3)], (), "votes-are-final"),
+    "its synced vote vanishes on a bad disk": (
+        [*FOLLOWED, poll(2.5, "n1", 3)], fault(2.1, 3, "n1", "impairs-disk"), "votes-are-final"),
+    "its vote may have been lost in an unnoticed restart": ([VOTED, MISSED, poll(3.5, "n1", 3)], (), None),
+    "it had not synced its vote": ([VOTED, poll(2.5, "n1", 3)], KILL, None),
+    "its successor has no vote": ([LED, poll(2.5, "n1", 3)], fault(2.1, 2.2, "n1", "replaces-node"), None),
+    "it never reports a vote": ([poll(2, "n1", 3), poll(2.5, "n1", 3)], (), None),
+    "it clears its vote, and then enters a term": ([VOTED, poll(2.1, "n1", 3), poll(2.2, "n1", 4)], (), None),
+    "it enters a term, then clears its vote": ([VOTED, poll(2.1, "n1", 4, vote="n2"), poll(2.2, "n1", 4)], (), None),
+    "it stores the leader with the id 0 as its vote": (
+        [VOTED, poll(2.1, "n3", 3, "leader", leader="0"), poll(2.5, "n1", 3, leader="0")], (), None),
+    "it calls no leader 0": ([VOTED, poll(2.5, "n1", 3, leader="0")], (), "votes-are-final"),
     "its replica moved away and back": (
         [poll(2, "n1", 3, "leader", "a"), {"time": 2 * S + 9, "node": "n1", "groups": {}}, poll(9, "n1", 1, group="a")],
         (), None),
@@ -180,6 +203,28 @@ def test_a_later_violation_comes_first_only_if_it_may_have_begun_first(regressio
     polls = [COMMITTED, poll(3, "n2", 3, applied=7, entries=[[7, 1, "b"]])]
     polls += [poll(regression_s - 0.6, "n3", 3), poll(regression_s - 0.3, "n3", 3), poll(regression_s, "n3", 2)]
     assert [each.details["rule"] for each in check(sorted(polls, key=lambda each: each["time"])).anomalies] == rules
+
+
+@pytest.mark.parametrize("seconds", [2.09, 2.1001, 2.15])
+@pytest.mark.parametrize("before", [[VOTED], FOLLOWED])
+@pytest.mark.parametrize("vote_after_restart", [None, "n2"])
+def test_a_restart_is_not_blamed_for_a_vote_that_the_old_process_had_cleared(seconds, before, vote_after_restart):
+    polls = [*before, poll(seconds, "n1", 3), poll(3.2, "n1", 3, vote=vote_after_restart)]
+    exits = [{"node": "n1", "earliest": 2.05 * S, "time": 2.16 * S}]
+    (anomaly,) = check(polls, fault(2.1, 3, "n1", "stops-process"), exits=exits).anomalies
+    assert anomaly.details["rule"] == "votes-are-final"
+    assert anomaly.text.startswith("n1 had voted for n2 in term 3, and later had no vote in that term")
+
+
+def test_a_supervisor_may_restart_a_server_during_its_kill():
+    kill = fault(2.1, 3, "n1", "stops-process")
+    kill[1] = replace(kill[1], evidence={"n1": {"supervisor_restart_s": 0.02}})
+    assert not check([VOTED, poll(2.15, "n1", 3)], kill).anomalies
+
+
+@pytest.mark.parametrize("withdrawn", ["votes-are-final", "one-vote-a-term", "one-leader-a-term"])
+def test_a_system_that_may_vote_again_may_clear_its_vote(withdrawn):
+    assert not check([VOTED, poll(2.5, "n1", 3)], withdrawn=[withdrawn]).anomalies
 
 
 def test_an_exit_may_explain_a_lower_term():
@@ -256,7 +301,7 @@ def test_a_correct_cluster_violates_nothing_whichever_fields_it_leaves_out(subse
 
 def test_the_result_says_what_would_add_more():
     details = check([LED, poll(2.5, "n1", 3, "leader", vote="n1")]).details
-    assert [*details["invariants"]] == ["terms-only-grow", "one-vote-a-term", "one-leader-a-term"]
+    assert [*details["invariants"]] == ["terms-only-grow", "votes-are-final", "one-vote-a-term", "one-leader-a-term"]
     assert details["missing"] == ["log_entries()", "last_index", "commit", "applied", "hash"]
     assert details["unchecked"]["terms-are-kept"].startswith("no node with a synced term was polled")
 
@@ -269,7 +314,7 @@ HAS = poll(1, "n2", 3, vote="n1", commit=5, last_index=7, last_term=3)
 SHORT = {"vote": "n1", "commit": 5, "last_index": 5, "last_term": 2}
 RESTART = [{"time": 2 * S + 9, "node": "n2"}], fault(2.1, 2.2, "n2", "stops-process")
 OLD_ENTRY = poll(1, "n1", 3, "leader", commit=7, last_index=7, last_term=2)
-OLD_COPY = poll(1.1, "n2", 3, commit=5, last_index=7, last_term=2)
+OLD_COPY = poll(1.1, "n2", 3, vote="n1", commit=5, last_index=7, last_term=2)
 QUORUM_CASES = {
     "a bare majority": ([LEADS, HAS, ABSENT], (), None),
     "nobody voted": ([LEADS, poll(1.5, "n2", 2), ABSENT], (), "elected-by-a-quorum"),
@@ -299,7 +344,8 @@ QUORUM_CASES = {
     "figure 8": ([poll(0.9, "n2", 3, **SHORT), OLD_ENTRY, OLD_COPY, ABSENT], (), "own-term-is-counted"),
     "a stale log ends after the leader's own entry": (
         [poll(0.9, "n2", 3, **SHORT), LEADS, poll(1.01, "n2", 3, **SHORT), ABSENT | {"time": S + 9, "sent": S + 8},
-         poll(1.1, "n2", 3, last_index=7, last_term=3), poll(1.6, "n3", 3, last_index=60, last_term=1)], (), None),
+         poll(1.1, "n2", 3, vote="n1", last_index=7, last_term=3), poll(1.6, "n3", 3, last_index=60, last_term=1)],
+        (), None),
     "an earlier leader may have committed it": ([poll(0.9, "n2", 2, **SHORT), OLD_ENTRY, OLD_COPY, ABSENT], (), None),
     "the copy is in a snapshot that is still being restored": (
         [LEADS, HAS, ABSENT, *RESTART[0], poll(2.5, "n2", 3, vote="n1", applied=0, last_index=0, snapshot_index=7)],

@@ -77,7 +77,7 @@ def test_an_invariant_cannot_be_withdrawn_unless_it_is_promised(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("stated", "line"), [("true", "12 of 12 invariants can be checked"), ("false", "set implements_raft = True")]
+    ("stated", "line"), [("true", "13 of 13 invariants can be checked"), ("false", "set implements_raft = True")]
 )
 def test_doctor_says_what_can_be_checked(tmp_path, stated, line):
     _, output, _ = run(tmp_path, "doctor", *OPTIONS[:3], f"--param=implements_raft={stated}", "--nemesis=pause")
