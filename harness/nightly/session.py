@@ -128,7 +128,7 @@ class _Session:
             for _ in range(2 * clean_needed):  # some replays may be inconclusive
                 replays = [entry for entry in self.store.entries if entry.replays(schedule.group)]
                 has_failed = any(entry.shows(schedule.group) or entry.outcome is Outcome.HARNESS for entry in replays)
-                clean = sum(entry.could_show(schedule.group) for entry in replays)
+                clean = sum(entry.has_tested(schedule.group) for entry in replays)
                 if has_failed or clean >= clean_needed:
                     break
                 self.scheduler.run([replay_of(further_run(template, self.store.entries, templates), schedule)])

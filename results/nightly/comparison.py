@@ -9,7 +9,8 @@ Its *period* is the runs since it began or last came back. `compare_results` tak
 3. Describe it as a `CurrentFailure`, from tonight's runs. If a search (`raftstorm explore`) has found it, the search's
    own counts take precedence, because a night keeps only a few of its runs.
 4. Describe each earlier failure that has not recurred as an `AbsentFailure`, with the *clean* runs that lack it.
-   If the test that showed it has been changed or removed, it is an `UntestedFailure` instead.
+   If the test that showed it has been changed or removed, it is an `UntestedFailure` instead. If that test
+   still runs, but none of tonight's runs could have shown the failure, it is an `UncheckedFailure`.
 
 Across nights, a failure that may be the same counts as a recurrence, because nights differ in what they know of a
 cause. Within a night, it must be the same. An example needs an equal `key`, so that it fits the title.
@@ -160,6 +161,19 @@ class UntestedFailure(msgspec.Struct, frozen=True, kw_only=True):
     """The options that these cells have changed since. It is empty if the cells no longer run."""
 
 
+class UncheckedFailure(msgspec.Struct, frozen=True, kw_only=True):
+    """An earlier failure that is not known to be fixed, and that none of tonight's runs could have shown."""
+
+    failure: Failure
+    last_seen: str
+    cells: tuple[str, ...]
+    """The cells that have shown it, and that ran tonight."""
+    runs: int
+    """The number of their runs."""
+    cut_short: int
+    """The number of those that were simulations which another violation ended early."""
+
+
 @dataclass(frozen=True)
 class Comparison:
     failures: Sequence[CurrentFailure]
@@ -174,6 +188,7 @@ class Comparison:
     errors: list[str] = field(default_factory=list)
     """A line for each part of the summaries that could not be shown. Rendering them may add to it."""
     untested: Sequence[UntestedFailure] = ()
+    unchecked: Sequence[UncheckedFailure] = ()
 
 
 def nightly_verdict(result: NightlyResult, expected: Sequence[str]) -> Verdict:
@@ -219,6 +234,7 @@ def compare_results(current: NightlyResult, earlier: Sequence[NightlyResult], ex
     expected_tonight = expected_groups(groups, expected)
     failures, absent, errors = [], list[AbsentFailure](), list[str]()
     untested: list[UntestedFailure] = []
+    unchecked: list[UncheckedFailure] = []
     unexplained = 0
     for group in merge_by_first_bad_commit(groups, all_results, expected_tonight):
         is_expected = any(group.primary == expected_group.primary for expected_group in expected_tonight)
@@ -228,8 +244,11 @@ def compare_results(current: NightlyResult, earlier: Sequence[NightlyResult], ex
             continue
         unexplained += not is_expected
     with contained("the failures that have not recurred", errors.append):
-        periods = absent_periods(current, earlier, expected)
-        absent += (_absent_failure(period, expected) for period in periods if period.clean)
+        for period in absent_periods(current, earlier, expected):
+            if failure := _unchecked_failure(period, current):
+                unchecked.append(failure)
+            elif period.clean:
+                absent.append(_absent_failure(period, expected))
         untested += _untested_failures(current, earlier, expected)
     expected_by_cells = []
     for run in current.conclusive:
@@ -243,6 +262,7 @@ def compare_results(current: NightlyResult, earlier: Sequence[NightlyResult], ex
         unexplained=unexplained,
         errors=errors,
         untested=untested,
+        unchecked=unchecked,
     )
 
 
@@ -514,6 +534,20 @@ def absent_periods(
         if cells := period.cells_with_same_test:
             period.add_clean_night([run for run in current.runs if run.cell in cells and run.could_show(period.group)])
             yield period
+
+
+def _unchecked_failure(period: FailurePeriod, current: NightlyResult) -> UncheckedFailure | None:
+    cells = period.cells_with_same_test
+    runs = [run for run in current.runs if run.cell in cells]
+    if not runs or period.runs_that_count(runs) or any(run.has_tolerated(period.group) for run in runs):
+        return None
+    return UncheckedFailure(
+        failure=period.group.primary,
+        last_seen=period.failing[-1].ended,
+        cells=tuple(sorted({run.cell for run in runs})),
+        runs=len(runs),
+        cut_short=sum(run.was_cut_short for run in runs),
+    )
 
 
 def _untested_failures(

@@ -111,24 +111,28 @@ class FailurePeriod:
 
     def add_clean_night(self, runs: Sequence[JournalEntry]) -> None:
         """Adds runs without the failure. Only the same test on another build is evidence of a fix."""
-        failing = self.failing
-        tests = {(run.cell, options_of_test(run.tested)) for run in failing}
-        unchanged_builds = {None, *(build_key(run.tested) for run in failing)}  # an unknown one may be any of them
-        needs = [each for run in failing for each in run.needs_of(self.group)]
-        allowed = {self.schedule.forms} if self.schedule else {run.forms for run in failing}
-        for run in runs:
-            if run.was_cut_short and not self.fails_every_run:  # it may have ended before this failure could occur
-                continue
-            if needs and run.witness:  # a replay has been compared with its schedule already (`may_hide_it`)
-                counts = run.replays(self.group) or not all(missing_evidence(each, run.witness) for each in needs)
-            else:  # without a witness, as in a simulation, only the forms that the cell allowed are known
-                counts = self.fails_every_run or any(map(set(run.forms).issuperset, allowed))
-            if not counts or (run.cell, options_of_test(run.tested)) not in tests:
-                continue
+        unchanged_builds = {None, *(build_key(run.tested) for run in self.failing)}  # an unknown one may be any of them
+        for run in self.runs_that_count(runs):
             if build_key(run.tested) in unchanged_builds and not self.fails_every_run:
                 self.unfixed_runs.append(run)
             else:
                 self.clean.append(run)
+
+    def runs_that_count(self, runs: Sequence[JournalEntry]) -> list[JournalEntry]:
+        """Selects the runs that have repeated a test which showed the failure, and have done what it needs."""
+        failing = self.failing
+        tests = {(run.cell, options_of_test(run.tested)) for run in failing}
+        needs = [each for run in failing for each in run.needs_of(self.group)]
+        allowed = {self.schedule.forms} if self.schedule else {run.forms for run in failing}
+
+        def did_enough(run: JournalEntry) -> bool:
+            if needs and run.witness:  # a replay has been compared with its schedule already (`may_hide_it`)
+                return run.replays(self.group) or not all(missing_evidence(each, run.witness) for each in needs)
+            # Without a witness, as in a simulation, only the forms that the cell allowed are known.
+            return self.fails_every_run or any(map(set(run.forms).issuperset, allowed))
+
+        same_test = (run for run in runs if (run.cell, options_of_test(run.tested)) in tests)
+        return [run for run in same_test if run.has_tested(self.group) and did_enough(run)]
 
 
 def with_same_scenarios(runs: Sequence[JournalEntry], failing: Sequence[JournalEntry]) -> list[JournalEntry]:

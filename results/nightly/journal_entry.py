@@ -289,16 +289,26 @@ class JournalEntry(msgspec.Struct, frozen=True, kw_only=True):
         """Returns True if this run replayed the short schedule of the given failure."""
         return self.schedule is not None and may_be_same(group, self.schedule.group)
 
+    def has_tolerated(self, group: FailureGroup) -> bool:
+        """Returns True if the run may have shown this failure as one that its cell expects."""
+        expected_by_cell = restore_groups(self.expected) + restore_groups(self.tolerated)
+        return any(may_be_same(group, expected) for expected in expected_by_cell)
+
     def could_show(self, group: FailureGroup) -> bool:
         """Returns True if this run counts as evidence of whether the given failure exists."""
         if not self.has_verdict or (self.may_hide_it and self.replays(group)):
             return False
-        expected_by_cell = restore_groups(self.expected) + restore_groups(self.tolerated)
-        if any(may_be_same(group, expected) for expected in expected_by_cell):
+        if self.has_tolerated(group):
             return False  # the failure is not among `failures`, so the run would pass for evidence that it is gone
         if self.build_failed:
             return self.shows(group)  # a system that did not start can reveal nothing else
         return True
+
+    def has_tested(self, group: FailureGroup) -> bool:
+        """Returns True if this run shows the given failure, or has gone on for long enough to have shown it."""
+        if not self.could_show(group):
+            return False
+        return not self.was_cut_short or group.primary.checker == BUILD or self.shows(group)
 
 
 class Bisection(msgspec.Struct, frozen=True, kw_only=True):

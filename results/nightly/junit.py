@@ -1,7 +1,8 @@
 """Renders the junit.xml of a nightly run. Test names are stable, so CI systems can tell what is new, fixed or flaky.
 
 Each cell is a test class. Its `runs` test requires conclusive runs without an unexpected failure. Every failure that
-the cell has ever had is another test, which passes when the failure does not occur. So is each Raft scenario.
+the cell has ever had is another test, which passes if runs that could have shown the failure did not. So is each Raft
+scenario.
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ from xml.etree.ElementTree import Element, SubElement, indent, tostring
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.raft.scenario_log import Ending, best_known
 from raftstorm.results.analysis.expected_patterns import split_pattern
-from raftstorm.results.analysis.failure_signature import Failure, FailureGroup
+from raftstorm.results.analysis.failure_signature import FailureGroup
 from raftstorm.results.analysis.likeness import (
     is_same,
     may_be_same,
@@ -49,12 +50,11 @@ def render_junit(result: NightlyResult, earlier: Sequence[NightlyResult], compar
     for pattern in comparison.unmatched:
         SubElement(_add_case(suite, "expected", pattern), "skipped", message="the pattern matched nothing")
     past = [run for older in earlier for run in older.conclusive if run.failures]
-    untested = [each.failure for each in comparison.untested]
     for cell, runs in (result.by_cell() or {"nightly": []}).items():
         current = [failure for failure in comparison.failures if cell in failure.cells]
         _add_runs_case(suite, cell, runs, [each.group.title for each in current if not each.expected])
         past_failures = groups_of_nights(run for run in past if run.cell == cell)
-        _add_failure_cases(suite, cell, runs, current, past_failures, untested)
+        _add_failure_cases(suite, cell, runs, current, past_failures, comparison)
         _add_scenario_cases(suite, cell, runs, current)
     for reproduction in result.reproductions():
         _add_reproduction_case(suite, reproduction)
@@ -125,7 +125,7 @@ def _add_failure_cases(
     runs: Sequence[JournalEntry],
     current: Sequence[CurrentFailure],
     past: Sequence[FailureGroup],
-    untested: Sequence[Failure],
+    comparison: Comparison,
 ) -> None:
     # The clearest symptom of a bug varies between runs, so a test keeps the name of its first occurrence in the cell.
     names = {group.primary.group_key: _test_name(group) for group in [*groups_in(runs), *past]}
@@ -138,10 +138,20 @@ def _add_failure_cases(
     for group in past:
         if not any(may_be_same(group, failure.group) for failure in current):
             case = _add_case(suite, cell, _test_name(group) + _distinction(group, oldest_first))
-            if any(is_same(group.primary, seen) for seen in untested):
-                SubElement(case, "skipped", message="no longer tested: the options of its cell have changed")
-            elif not is_conclusive(sum(run.could_show(group) for run in runs), len(runs)):
-                SubElement(case, "skipped", message="not checked: too few conclusive runs")
+            if reason := _why_not_passed(group, runs, comparison):
+                SubElement(case, "skipped", message=reason)
+
+
+def _why_not_passed(group: FailureGroup, runs: Sequence[JournalEntry], comparison: Comparison) -> str:
+    """Returns why the runs of a cell, which lack an earlier failure, are no evidence against it."""
+    if any(is_same(group.primary, each.failure) for each in comparison.untested):
+        return "no longer tested: the options of its cell have changed"
+    for unchecked in comparison.unchecked:
+        if is_same(group.primary, unchecked.failure):
+            return text_summary.why_unchecked(unchecked)
+    if not is_conclusive(sum(run.has_tested(group) for run in runs), len(runs)):
+        return "not checked: too few runs could have shown it"
+    return ""
 
 
 def _test_name(group: FailureGroup) -> str:

@@ -127,6 +127,7 @@ def _json(result: NightlyResult, comparison: Comparison) -> dict[str, Any]:
         "found": comparison.failures,
         "missing": comparison.absent,
         "untested": comparison.untested,
+        "not_checked": comparison.unchecked,
         "unmatched": comparison.unmatched,
         "slower": comparison.regressions,
         "errors": [*dict.fromkeys(comparison.errors)],

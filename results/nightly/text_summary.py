@@ -24,7 +24,14 @@ from raftstorm.results.analysis.metrics import THROUGHPUT, metric_label
 from raftstorm.results.analysis.rates import RISK
 from raftstorm.results.analysis.triggers import describe
 from raftstorm.results.nightly.artifacts import portable_path
-from raftstorm.results.nightly.comparison import AbsentFailure, Comparison, CurrentFailure, Status, UntestedFailure
+from raftstorm.results.nightly.comparison import (
+    AbsentFailure,
+    Comparison,
+    CurrentFailure,
+    Status,
+    UncheckedFailure,
+    UntestedFailure,
+)
 from raftstorm.results.nightly.journal_entry import BUILD, Bisection, JournalEntry, format_counts
 from raftstorm.results.nightly.reader import NightlyResult
 from raftstorm.results.nightly.regressions import Regression
@@ -176,6 +183,8 @@ def headline(result: NightlyResult, comparison: Comparison) -> str:
     text = ", ".join(parts) or "No failures"
     if comparison.untested:
         text += f", {plural(len(comparison.untested), 'earlier failure')} no longer tested"
+    if comparison.unchecked:
+        text += f", {plural(len(comparison.unchecked), 'earlier failure')} not checked"
     if result.skipped:
         text += f", {plural(len(result.skipped), 'cell')} skipped"
     if skipped_runs := sum(result.skipped_runs().values()):
@@ -184,9 +193,10 @@ def headline(result: NightlyResult, comparison: Comparison) -> str:
 
 
 def summary_rows(comparison: Comparison) -> tuple[list[Row], list[Row], list[Row]]:
-    """Returns table rows for the current failures, the untested and absent ones, and the regressions."""
+    """Returns table rows for the current failures, the earlier ones that have not recurred, and the regressions."""
     current = [_failure_row(each, comparison) for each in comparison.failures]
     absent = [untested_row(each, comparison) for each in comparison.untested]
+    absent += [unchecked_row(each, comparison) for each in comparison.unchecked]
     absent += [absence_row(each, comparison) for each in comparison.absent]
     return current, absent, [_regression_row(each) for each in comparison.regressions]
 
@@ -414,6 +424,17 @@ def untested_row(untested: UntestedFailure, comparison: Comparison) -> Row:
         return Row("UNTESTED", what, "no longer tested, because its cell no longer runs")
     options = plain(", ".join(untested.changed_options), 200)
     return Row("UNTESTED", what, f"no longer tested, because its cell has other options: {options}")
+
+
+def unchecked_row(unchecked: UncheckedFailure, comparison: Comparison) -> Row:
+    what = f"{title(unchecked.failure, comparison)}, {_cells(unchecked.cells)}"
+    return Row("UNCHECKED", what, why_unchecked(unchecked))
+
+
+def why_unchecked(unchecked: UncheckedFailure) -> str:
+    if unchecked.cut_short:
+        return f"not checked: another violation ended {unchecked.cut_short} of {plural(unchecked.runs, 'run')} early"
+    return "not checked: no run could have shown it"
 
 
 def absence_row(absent: AbsentFailure, comparison: Comparison) -> Row:
