@@ -196,7 +196,7 @@ def _require_one_vote(stage: Stage, before: Poll, after: Poll, won: Poll, rival:
     stage.require(keeps_vote or has_refused, f"no second candidate was seen to ask {voter} in term {won.term}")
 
 
-@scenario("One vote per term", needs=["pause"])
+@scenario("One vote per term", "Vote finality", needs=["pause"])
 async def candidate_after_append(stage: Stage) -> Witness:
     """A voter has accepted the winner's first append, and then gets another request of that term (5.2)."""
     if stage.has_pre_vote and not stage.has("vote"):
@@ -246,7 +246,7 @@ async def candidate_after_append(stage: Stage) -> Witness:
     await stage.refresh()
     _require_one_vote(stage, before[voter], stage[voter], won, asking)
     text = f"{voter} followed {winner} in term {won.term}, and elected {rival} only in a later term"
-    return Witness(voter, text, [before[voter], won, asking, stage[voter]])
+    return Witness(voter, text, [before[voter], won, asking, stage[voter]], rules=["One vote per term"])
 
 
 async def _ask_after_append(stage: Stage) -> None:

@@ -128,7 +128,14 @@ def test_a_cleared_vote_is_provoked_in_spite_of_pre_vote():
     assert played.outcome is Ending.VIOLATED, played.text
 
 
-SUSPICIOUS = {"mistake": "append-clears-vote", "variations": ["first-entry"]}
+@pytest.mark.heavy
+def test_a_vote_that_polls_show_and_that_an_append_clears_is_a_violation():
+    played = play("candidate-after-append", 1, "append-clears-vote", (3, [], []))
+    assert (played.outcome, played.broken) == (Ending.VIOLATED, "votes-are-final")
+
+
+SUSPICIOUS = {"mistake": "append-clears-vote", "variations": ["first-entry", "late-vote-status"]}
+"""No poll shows the vote before it is cleared."""
 
 
 @pytest.mark.heavy
@@ -161,7 +168,7 @@ def test_a_suspicion_makes_a_night_inconclusive():
         cluster = "local"
         nodes = 3
         scenario = "healthy-cluster-commits,candidate-after-append"
-        param = ["mistake=append-clears-vote", "variations=first-entry"]
+        param = ["mistake=append-clears-vote", "variations=first-entry+late-vote-status"]
         runs = 1
     """)
     code, out, _ = command_output("nightly", "night.toml")

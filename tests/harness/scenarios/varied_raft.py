@@ -202,6 +202,8 @@ class VariedRaft(Raft):
     # Clients
 
     def status(self):
+        if "late-vote-status" in self.has and self.log[-1][0] < self.term:  # a vote shows with the first entry
+            return super().status() | {"vote": None}
         return self.published[0] if "late-status" in self.has else super().status()
 
     def request(self, request, respond):
