@@ -24,10 +24,10 @@ if TYPE_CHECKING:
 
     from raftstorm.checkers.library import AnyModel, CheckResult
     from raftstorm.harness.run.record import RunRecord
-    from raftstorm.results.storage.store import RunFolder
+    from raftstorm.outcomes import RunResult
 
 __all__ = ["check", "read_run", "run"]
-_observers: list[Callable[[RunFolder], object]] = []
+_observers: list[Callable[[RunResult], object]] = []
 """They get each result of `run`. The pytest plug-in adds one during a test."""
 
 
@@ -52,21 +52,23 @@ def check(history: str | PathLike[str] | bytes, model: AnyModel | Path | None = 
     return check_bytes(source.data, source.workload if model is None else load_model(model), **options)
 
 
-def run(experiment: str | PathLike[str] | None = None, /, **options: Any) -> RunFolder:
-    """Runs a test and checks its history, like `raftstorm run`.
+def run(experiment: str | PathLike[str] | None = None, /, **options: Any) -> RunResult:
+    """Runs a test and checks its history, like `raftstorm run`. The result is true only if the run is valid.
 
     The options are those of the command, with underscores for dashes and Python lists for lists. They override
     those of the `experiment` file. With several `runs`, it returns the first one with the worst verdict. A
     reproducer runs until there is an answer, unless `runs` is given here. The result is valid only if its failure is
     gone, and unknown if nothing was shown. What the command would warn of is passed to `warnings.warn`."""
+    import msgspec
+
     from raftstorm.harness.errors import CannotRun
     from raftstorm.harness.experiment_runs import ExperimentRuns
     from raftstorm.harness.interrupts import treat_hangup_as_sigterm
     from raftstorm.harness.options.loading import normalize, override, read_experiment
     from raftstorm.harness.progress import quiet_display
     from raftstorm.harness.run.planning import own_node, plan_with
-    from raftstorm.harness.shrink.replay.answered_run import AnsweredRun
     from raftstorm.harness.shrink.replay.confirmation import stored_baseline
+    from raftstorm.outcomes import RunResult
 
     treat_hangup_as_sigterm()
     given = normalize(options)
@@ -89,17 +91,22 @@ def run(experiment: str | PathLike[str] | None = None, /, **options: Any) -> Run
         raise KeyboardInterrupt
     for message in dict.fromkeys(message for record in runs.records for message in record.warnings):
         warnings.warn(message, stacklevel=2)
-    result = runs.worst().folder
-    assert result is not None
+    folder = runs.worst().folder
+    assert folder is not None
+    overall: dict[str, Any] = {}
+    if runs.is_series or runs.confirmation:
+        overall["verdict"] = runs.verdict().value
     if runs.confirmation:
-        result = AnsweredRun(result.path, runs.confirmation.answers()[0], runs.verdict())
+        overall["answer"] = msgspec.to_builtins(runs.confirmation.answers()[0])
+    result = RunResult(folder.path, overall)
     for observe in _observers:
         observe(result)
     return result
 
 
-def read_run(name: str = "latest", results: str | PathLike[str] = "results/runs") -> RunFolder:
-    """Opens a stored run, given its name or directory."""
+def read_run(name: str = "latest", results: str | PathLike[str] = "results/runs") -> RunResult:
+    """Opens a stored run, given its name or directory. The result is true only if the run is valid."""
+    from raftstorm.outcomes import RunResult
     from raftstorm.results.storage.store import find
 
-    return find(Path(results), name)
+    return RunResult(find(Path(results), name).path)

@@ -21,7 +21,7 @@ import raftstorm
 from raftstorm.testing import Cluster, SessionOver
 
 if TYPE_CHECKING:
-    from raftstorm.results.storage.store import RunFolder
+    from raftstorm.outcomes import RunResult
 
 SUMMARY_COLUMNS: Final = 80
 
@@ -103,7 +103,7 @@ def _report_progress(config: pytest.Config, line: str) -> None:
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_call(item: pytest.Item) -> Generator[None, object, object]:
     """Checks during the call phase, so that an anomaly is a test failure rather than a teardown error."""
-    runs: list[RunFolder] = []
+    runs: list[RunResult] = []
     raftstorm._observers.append(runs.append)
     try:
         result = yield

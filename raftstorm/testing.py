@@ -187,7 +187,11 @@ class Cluster:
         return {node["name"]: (node["host"], node["port"]) for node in nodes}
 
     def stop(self) -> dict[str, Any]:
-        """Heals all faults, makes the final reads, checks the history and returns the content of verdict.json."""
+        """Heals all faults, makes the final reads, checks the history and returns the content of verdict.json.
+
+        The result is true only if the verdict is valid."""
+        from raftstorm.outcomes import VerdictContent
+
         if self._verdict is None:
             with suppress(OSError, ValueError):  # it may have ended already
                 self.do("stop")
@@ -198,7 +202,7 @@ class Cluster:
             except ValueError:
                 self._verdict = {"verdict": "unknown", "remark": f"{UNEXPECTED_EXIT}: {self._last_line()}"}
         assert self._verdict is not None
-        return self._verdict
+        return VerdictContent(self._verdict)
 
     def _connect(self) -> socket.socket:
         connection = socket.socket(socket.AF_UNIX)
