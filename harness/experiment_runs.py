@@ -15,18 +15,22 @@ import msgspec
 
 from raftstorm.checkers.raft.scenario_log import Play
 from raftstorm.checkers.verdict import Verdict, merge
+from raftstorm.harness.batch.executors import local_executor
+from raftstorm.harness.batch.progress import show_progress
 from raftstorm.harness.batch.scenario_clusters import ScenarioClusters, play_as_one_result
 from raftstorm.harness.batch.series import Series, why_one_cluster
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.options.plan import Plan
 from raftstorm.harness.progress import Display, Progress, display
 from raftstorm.harness.run.record import RunRecord
+from raftstorm.harness.shrink.replay import variant_search
 from raftstorm.harness.shrink.replay.confirmation import (
     Baseline,
     Conclusion,
     verdict_with,
 )
 from raftstorm.harness.shrink.replay.recorded_build import Confirmation
+from raftstorm.harness.shrink.replay.variant_search import VariantSearch
 from raftstorm.results.analysis.list_verdict import lacks_only_scenarios
 
 _WORST_FIRST: Final = (Verdict.INVALID, Verdict.UNKNOWN, Verdict.VALID)
@@ -64,6 +68,7 @@ class ExperimentRuns:
             raise BadInput(f"--jobs cannot be combined with {limit}.")
         if jobs and jobs > 1 and plan.experiment.scenario and plan.backend.simulated:
             raise BadInput("--jobs cannot be combined with scenarios in the simulator.")
+        self._simulation_jobs = jobs
         if jobs is None and not (plan.experiment.scenario or baselines):
             jobs = 1  # other runs have the load that the user has chosen, which is meant for the whole machine
         self._series = Series(
@@ -75,6 +80,7 @@ class ExperimentRuns:
             create_display=create_display,
         )
         self.confirmation = Confirmation(self._series, baselines, planner, given, echo) if baselines else None
+        self.search: VariantSearch | None = None
         self._is_one_list = combines_clusters and len(plan.experiment.scenario) > 1
 
     @property
@@ -94,6 +100,23 @@ class ExperimentRuns:
                 self.requested = len(self.records)
         if not self.records:
             raise KeyboardInterrupt
+
+    def search_variants(self, search: VariantSearch, on_record: Callable[[RunRecord], object] = bool) -> None:
+        """Follows up a simulated replay that has passed. The variants that fail are repeated as runs of their own."""
+        self.search = search
+        if search.is_futile or self.was_interrupted:
+            return
+        with (
+            show_progress("searching", 60 * variant_search.MAX_MINUTES) as progress,
+            local_executor(self._simulation_jobs) as executor,
+        ):
+            search.run(executor, progress)
+            self.was_aborted = progress.interrupted()
+        for plan in search.failing_plans():
+            self._series.plan = plan
+            for record in self._series.run():
+                self.records.append(record)
+                on_record(record)
 
     def _run(self) -> Iterator[RunRecord]:
         if self.confirmation:
@@ -123,6 +146,8 @@ class ExperimentRuns:
         verdict = self.worst().verdict
         if len(self.records) < self.requested:
             verdict = merge([verdict, Verdict.UNKNOWN])
+        if self.search is not None:
+            return self.search.verdict(verdict)
         if self.confirmation is None:
             return verdict
         answers = self.confirmation.answers()

@@ -19,6 +19,7 @@ from raftstorm.harness.shrink.replay.comparison import compare_replays
 from raftstorm.harness.shrink.replay.confirmation import baselines_of
 from raftstorm.harness.shrink.replay.locate import locate_run
 from raftstorm.harness.shrink.replay.planning import plan_replay
+from raftstorm.harness.shrink.replay.variant_planning import plan_search
 from raftstorm.results.storage.store import DEFAULT_ROOT
 
 _OWN_OPTIONS: Final = {"name", "results", "keep"}
@@ -40,8 +41,8 @@ def replay(reference: str, jobs: int | None, verbose: bool, as_json: bool, **fla
     """Run a recorded test again, and report whether the same failure came back.
 
     RUN is a run name, a run directory, or a CI artifact (directory, zip or tar). A simulated run is reproduced exactly.
-    On real nodes the recorded faults are injected again. After a change, it says that the failure still occurs, that it
-    is gone, or why nothing was shown. Options of `raftstorm run` override the recording:
+    On real nodes the recorded faults are injected again. After a change, it runs until it can say that the failure
+    still occurs, that it is gone, or why nothing was shown. Options of `raftstorm run` override the recording:
 
     \b
     raftstorm replay RUN --node-source ../fixed   verify a fix
@@ -63,5 +64,9 @@ def replay(reference: str, jobs: int | None, verbose: bool, as_json: bool, **fla
         session = RunSession(plan, planner, overrides, baselines, as_json=as_json, verbose=verbose, jobs=jobs)
         verdicts = session.execute()
         scheduled_faults = len(plan.script.faults) if plan.script else 0
-        comparison = compare_replays(str(source.path), recorded_run, recorded_verdict, verdicts, scheduled_faults)
+        compare = partial(compare_replays, str(source.path), recorded_run, recorded_verdict)
+        comparison = compare(verdicts, scheduled_faults)
+        if plan.backend.simulated and comparison.needs_search:
+            verdicts = session.search_variants(plan_search(source.folder, overrides, scratch))
+            comparison = compare(verdicts, scheduled_faults)
     session.finish(comparison, command_again("replay", source.path, overrides) + (f" --jobs {jobs}" if jobs else ""))

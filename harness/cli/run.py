@@ -28,7 +28,7 @@ from raftstorm.harness.options.loading import normalize, override, read_experime
 from raftstorm.harness.options.plan import Plan
 from raftstorm.harness.run.planning import plan_with
 from raftstorm.harness.run.record import RunRecord
-from raftstorm.harness.shrink.replay.comparison import Comparison, compare_replays, with_answers
+from raftstorm.harness.shrink.replay.comparison import Comparison, compare_replays, with_answers, with_search
 from raftstorm.harness.shrink.replay.confirmation import (
     MAX_RUNS,
     Baseline,
@@ -36,6 +36,7 @@ from raftstorm.harness.shrink.replay.confirmation import (
     stored_baseline,
 )
 from raftstorm.harness.shrink.replay.recorded_build import MAX_MINUTES
+from raftstorm.harness.shrink.replay.variant_search import VariantSearch
 from raftstorm.harness.shrink.result import NotReproduced
 from raftstorm.results.analysis.failure_signature import ObservedFailure
 from raftstorm.results.analysis.list_verdict import failing_parts
@@ -148,6 +149,17 @@ class RunSession:
             if 0 < len(runs.records) < runs.requested:
                 self._echo(f"\nstopped early: {len(runs.records)} of {runs.requested} runs finished")
         return [record.content for record in runs.records]
+
+    def search_variants(self, search: VariantSearch) -> list[dict[str, Any]]:
+        """Like `execute`, it returns the verdicts of all runs."""
+        if not (search.is_futile or self._runs.was_interrupted):
+            echo("the failure did not recur, so it is searched for in variants of the run, with other timing", err=True)
+        self._runs.search_variants(search, self._print_variant)
+        return [record.content for record in self._runs.records]
+
+    def _print_variant(self, record: RunRecord) -> None:
+        self._echo("\nA variant has failed:")
+        self._print_summary(record.content)
 
     def _print_run(self, record: RunRecord) -> None:
         from raftstorm.results.views.formatting import interrupted_text
@@ -271,12 +283,14 @@ class RunSession:
             if tried := runs.confirmation:
                 verdicts = [record.content for record in runs.records]
                 comparison = with_answers(comparison, tried.baselines, verdicts, tried.attempts, tried.earlier)
+            if runs.search:
+                comparison = with_search(comparison, runs.search)
             self._echo("\n".join(["", *comparison.lines(command)]))
             combined["replay"] = msgspec.to_builtins(comparison)
         if self._as_json:
             echo_json(combined)
         verdict = Verdict(combined["verdict"])
-        is_cut_short = runs.was_aborted or (runs.until_answered and runs.was_interrupted)
+        is_cut_short = runs.was_aborted or bool((runs.until_answered or runs.search) and runs.was_interrupted)
         raise click.exceptions.Exit(
             EXIT_INTERRUPTED if is_cut_short and verdict is not Verdict.INVALID else EXIT_CODES[verdict]
         )

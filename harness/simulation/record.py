@@ -4,12 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
+from pathlib import Path
 from typing import Any, Final
 
 import msgspec
 
 from raftstorm.harness.checking.missing_files import HISTORY, LOG, TRACE, file_sizes
 from raftstorm.harness.options.plan import Plan
+from raftstorm.harness.provenance.node_copies import keep_copy
 from raftstorm.harness.provenance.run_description import describe_run
 from raftstorm.harness.schedules import write_script
 from raftstorm.harness.simulation.in_flight import MessageLog
@@ -62,6 +64,8 @@ def keep(
         write_atomically(node / "trace.jsonl", b"".join(line + b"\n" for line in trace))
         write_atomically(node / "node.log", "".join(line + "\n" for line in simulated.logs[name]).encode())
     run = _run_metadata(plan, folder, simulated, command)
+    if source := plan.experiment.node_source:
+        run["simulation"]["node_digest"] = keep_copy(Path(source))
     if by_hand:
         run["simulation"]["by_hand"] = by_hand
     folder.save_run(run)

@@ -119,6 +119,8 @@ class TrialOutcome(msgspec.Struct, frozen=True, kw_only=True):
     """The findings that `--expected` covers. They do not make the verdict invalid."""
     reasons: tuple[str, ...] = ()
     """Why the verdict is unknown."""
+    undecided: tuple[str, ...] = ()
+    """The checkers of a simulation that reached no verdict."""
     counts: dict[str, int] = {}
     """The number of successful operations of each type, and of effective faults of each kind."""
     shortfalls: dict[str, int] = {}
@@ -215,6 +217,7 @@ def _simulate(trial: Trial, seed: int) -> TrialOutcome:
         findings=tuple(finding for finding in findings if not finding.failure.pattern),
         expected=tuple(finding for finding in findings if finding.failure.pattern),
         reasons=reasons,
+        undecided=tuple(result.checker for result in results if result.verdict is Verdict.UNKNOWN),
         counts=coverage_counts(results),
         shortfalls=shortfalls(results) if is_unknown_to_checkers else {},
         windows=dict(sorted(simulated.windows.items())),

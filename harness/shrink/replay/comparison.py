@@ -13,6 +13,7 @@ from raftstorm.checkers.errors import HistoryError
 from raftstorm.checkers.events import NEMESIS
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.shrink.replay.confirmation import Answer, Attempt, Baseline, answer, distinct_failures
+from raftstorm.harness.shrink.replay.variant_search import VariantSearch
 from raftstorm.results.analysis.failure_signature import FailureGroup, ObservedFailure
 from raftstorm.results.analysis.likeness import (
     Likeness,
@@ -42,7 +43,7 @@ class Recurrence(msgspec.Struct, omit_defaults=True):
     runs: int
     id: str
     answer: Answer | None = None
-    """Only for a recorded failure on real nodes."""
+    """Only for a recorded failure on real nodes, or one that variants of its simulation have searched for."""
 
 
 class Comparison(msgspec.Struct, kw_only=True):
@@ -59,6 +60,11 @@ class Comparison(msgspec.Struct, kw_only=True):
     identical: bool | None
     """Whether the history, traces and logs equal the recorded ones. None unless both runs were simulated."""
     warnings: list[str]
+
+    @property
+    def needs_search(self) -> bool:
+        """True if a simulated replay has passed, but may only have missed the failure."""
+        return bool(self.failures) and not (self.reproduced or self.new_failures or self.identical)
 
     def lines(self, command: str = "") -> Iterator[str]:
         """Yields the conclusion for the terminal. `command` repeats the replay, and has no --runs."""
@@ -145,6 +151,13 @@ def with_answers(
     )
 
 
+def with_search(comparison: Comparison, search: VariantSearch) -> Comparison:
+    """Adds what the variants of a simulation have shown."""
+    answers = {_title(failure): search.answer(failure) for failure in search.failures}
+    failures = [msgspec.structs.replace(each, answer=answers.get(each.failure)) for each in comparison.failures]
+    return msgspec.structs.replace(comparison, failures=failures)
+
+
 def _new_groups(
     recorded: Sequence[FailureGroup], replayed: Sequence[Sequence[FailureGroup]], enough: Likeness
 ) -> list[FailureGroup]:
@@ -227,7 +240,5 @@ def _provenance_warnings(recorded: RunInfo, replay: RunInfo, identical: bool | N
         if old and old != new:
             width = 12 if label == _PROVENANCE["commit"] else 80
             yield f"the {label} differs: recorded {plain(old)[:width]}, now {plain(new or 'unknown')[:width]}."
-    if identical is False and recorded.version != replay.version:
-        yield "this version may simulate the seed differently, so a failure that does not recur need not be fixed."
     if not identical and before.get("commit") == now.get("commit") and False in (before.get("clean"), now.get("clean")):
         yield "the tested sources may differ, because of uncommitted changes."

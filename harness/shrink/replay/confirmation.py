@@ -116,6 +116,8 @@ class Answer(msgspec.Struct):
         if self.conclusion is Conclusion.GONE:
             source = " An earlier command has confirmed that." if self.is_from_journal else ""
             return f"Gone: {title}\n  It occurred in {self.before} before {change}, and in {self.after} since.{source}"
+        if self.after.failed and not (self.changes or self.before.runs):  # only variants of a simulation have run
+            return f"Still fails: {title}\n  It has occurred in {self.after} with other timing."
         if self.changes:
             text = f"Still fails: {title}\n  It has occurred in {self.after} since {change}."
             old, new = (plain("; ".join(each), 600) or "no repeated error" for each in self.errors or ((), ()))

@@ -71,15 +71,21 @@ class _Recording(NamedTuple):
     """The commands to repeat. Only the exact replay of a simulation has them."""
 
 
-def plan_replay(folder: RunFolder, overrides: Mapping[str, Any], scratch: Path) -> tuple[Plan, str]:
+def plan_replay(
+    folder: RunFolder, overrides: Mapping[str, Any], scratch: Path, *, for_variants: bool = False
+) -> tuple[Plan, str]:
     """Returns the plan for a replay, with the recorded options as defaults, and a possibly empty notice about it.
 
-    `scratch` is a directory for its schedule file. Raises BadInput, CannotRun or StoreError."""
+    `scratch` is a directory for its schedule file. A plan `for_variants` of a simulation does not depend on its timing.
+    Raises BadInput, CannotRun or StoreError."""
     source = _StoredRun(folder)
     _check_files(source.metadata, overrides)
     inherited = _inherited_options(source.experiment, overrides, Origin.of_run(folder))
     _load_plugins(normalize({**inherited, **overrides}))
-    if source.experiment.simulated and _same_backend(source.experiment, overrides):
+    if for_variants and (source.was_interactive or source.experiment.scenario):
+        recording = _read_faults(source, inherited)
+        recording.inherited_options["node-settings"] = inherited["node-settings"]
+    elif source.experiment.simulated and _same_backend(source.experiment, overrides):
         recording = _read_simulation_inputs(source, overrides)
     else:
         recording = _read_faults(source, inherited)

@@ -21,7 +21,9 @@ from raftstorm.harness.run import simulated_testbeds
 from raftstorm.harness.run.execute import execute_run
 from raftstorm.harness.run.naming import create_run
 from raftstorm.harness.run.planning import read_plan
+from raftstorm.harness.shrink.replay import variant_search
 from raftstorm.harness.shrink.replay.planning import plan_replay
+from raftstorm.harness.shrink.replay.variant_search import MIN_FAILURES
 from raftstorm.harness.simulation.record import record
 from raftstorm.results.storage.replay_command import explicit_options, replay_command
 from raftstorm.results.storage.store import RunFolder, create
@@ -78,6 +80,54 @@ def test_runs_counts_recurrences(failing: RunFolder, replay: Replay) -> None:
 def test_an_override_verifies_a_fix(failing: RunFolder, replay: Replay) -> None:
     result = replay(failing, "--bug", "none")
     assert (result["code"], result["reproduced"], result["identical"]) == (0, False, False)
+    answer = result["failures"][0]["answer"]
+    assert (answer["conclusion"], answer["after"]["failed"]) == ("gone", 0)
+    assert answer["before"]["failed"] >= MIN_FAILURES
+
+
+def edit(path: str, old: str, new: str) -> None:
+    text = Path(path).read_text()
+    assert old in text
+    Path(path).write_text(text.replace(old, new))
+
+
+@pytest.fixture
+def with_own_node() -> RunFolder:
+    """A failure that does not occur at every timing."""
+    shutil.copytree(ROOT / "node_image", "node", ignore=shutil.ignore_patterns("__pycache__"))
+    options = {"cluster": "sim", "nodes": 3, "workload": "all", "rate": 20, "time_limit": 8, "swarm": True}
+    return raftstorm.run(**options, seed=1, node_source="node", bug="vote-twice")
+
+
+@pytest.mark.heavy
+def test_a_change_of_timing_is_no_fix(with_own_node: RunFolder, replay: Replay) -> None:
+    edit("node/raft/state.py", "(1 + self.rng.random())", "(2 - self.rng.random())")
+    result = replay(with_own_node, "--jobs", "1")
+    assert (result["code"], result["failures"][0]["answer"]["conclusion"]) == (1, "still-fails")
+    assert result["folder"].info().options["fork"], "the replay itself must have passed"
+
+
+@pytest.mark.heavy
+@pytest.mark.parametrize(("has_copy", "code", "conclusion"), [(True, 0, "gone"), (False, 2, "nothing-shown")])
+def test_a_fix_in_place_needs_the_rate_of_the_node_that_failed(
+    has_copy: bool, code: int, conclusion: str, replay: Replay, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(variant_search, "MAX_UNCONTROLLED", 2)
+    shutil.copytree(ROOT / "node_image", "node", ignore=shutil.ignore_patterns("__pycache__"))
+    Path("kill.toml").write_text('[[fault]]\nat = 2\nfor = 0.5\nkind = "kill"\nvariant = "all"\n')
+    folder = raftstorm.run(**OPTIONS, node_source="node", bug="forget-vote", schedule="kill.toml", time_limit=3)
+    with Path("node/variants.py").open("a") as file:
+        file.write("\ndef variant(right, bugs):\n    return right\n")
+    if not has_copy:
+        monkeypatch.setenv("XDG_CACHE_HOME", str(Path("another machine").absolute()))
+    result = replay(folder, "--jobs", "1")
+    assert (result["code"], result["failures"][0]["answer"]["conclusion"]) == (code, conclusion)
+
+
+@pytest.mark.heavy
+def test_a_replay_without_the_faults_shows_nothing(failing: RunFolder, replay: Replay) -> None:
+    result = replay(failing, "--time-limit", "1", "--no-final-restart")
+    assert (result["code"], result["failures"][0]["answer"]["conclusion"]) == (2, "nothing-shown")
 
 
 @pytest.mark.heavy
