@@ -13,6 +13,7 @@ from typing import Any, Final
 import msgspec
 
 from raftstorm.checkers.checker import Checker
+from raftstorm.checkers.cluster.responses import STALE_SEQUENCE
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.invariants import ExactlyOnce, SetFull
 from raftstorm.checkers.objects import ObjectLinearizability
@@ -35,8 +36,6 @@ OWN_SESSION_INTERVAL: Final = 3
 """One in this many requests uses the process's own session, whose next command makes it stale. The others get separate
 sessions and can be retried at any time.
 """
-STALE: Final = "stale-sequence"
-"""The error for a retry whose session has moved on. That attempt certainly changed nothing."""
 
 
 class RetryGenerator(msgspec.Struct, frozen=True):
@@ -93,7 +92,7 @@ class RetryingCaller:
         try:
             response = await session.numbered(number).transact([["append", key, element]])
         except Indefinite as error:
-            raise (Refused(STALE) if str(error) == STALE else error) from error
+            raise (Refused(STALE_SEQUENCE) if str(error) == STALE_SEQUENCE else error) from error
         return Response(value=element, log_index=response.log_index, session=number.session)
 
 

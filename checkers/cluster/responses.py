@@ -14,7 +14,7 @@ from typing import Final
 
 import msgspec
 
-from raftstorm.checkers.events import NOT_LEADER, Event, EventType
+from raftstorm.checkers.events import NOT_LEADER, OTHER_SESSION, Event, EventType
 from raftstorm.checkers.operations.key_access import written_keys
 from raftstorm.checkers.operations.operation import BLIND_WRITES, REJECTIONS, Operation, is_read_only
 
@@ -22,6 +22,10 @@ CLIENT_BUG: Final = "exception"
 TIMEOUTS: Final = ("timeout", "no-hello", "abandoned")
 NOT_CONNECTED: Final = ("connect", "connection-refused", "no-hello")
 """The errors of requests that never left the client."""
+STALE_SEQUENCE: Final = "stale-sequence"
+"""The response to a deliberate retry whose session has moved on. That attempt certainly changed nothing."""
+_REJECTIONS: Final = REJECTIONS | {STALE_SEQUENCE, OTHER_SESSION}
+"""These are rejections even without the mark `refused`, which the bundled node's histories do not have."""
 READS_IN_A_ROW: Final = 5
 """A node may have several replicas behind it, so it takes this many reads to show its final value."""
 RECENT_WRITES: Final = 100
@@ -54,7 +58,7 @@ def classify(completion: Event | None) -> ResponseClass:
     if completion is None or completion.type is EventType.INFO:
         return ResponseClass.FAILED
     code = error_code(completion.error)
-    if completion.refused or code in REJECTIONS:
+    if completion.refused or code in _REJECTIONS:
         return ResponseClass.REJECTED
     return ResponseClass.REDIRECTED if code == NOT_LEADER else ResponseClass.FAILED
 
