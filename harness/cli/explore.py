@@ -33,6 +33,7 @@ from raftstorm.harness.run.planning import build_experiment
 from raftstorm.harness.search.explorer import Explorer
 from raftstorm.harness.search.real.retrial import last_search
 from raftstorm.harness.search.real.run_search import local_clusters, remote_clusters
+from raftstorm.harness.search.search_limits import SearchLimits, read_limits
 from raftstorm.harness.search.search_page import write_search_page
 from raftstorm.harness.search.search_store import ROOT, SearchSettings, SearchStore, create_search, open_search
 from raftstorm.harness.search.strategy import SHOWN_DEFAULTS, varied_options
@@ -42,7 +43,6 @@ from raftstorm.results.storage.masking import secret_parameters
 from raftstorm.results.storage.replay_command import explicit_options
 from raftstorm.results.views.contained import contained
 
-DEFAULT_MINUTES: Final = 10.0
 REAL_NODE_OPTIONS: Final = frozenset({"system", "compose", "cluster", "server", "inventory", "image"})
 """Any of these, or a file, selects real nodes."""
 OWN_OPTIONS: Final = ("seed", "runs", "name", "results")
@@ -85,7 +85,11 @@ class _SearchOptions(NamedTuple):
 )
 @click.option("--name", help="Name of the search.  [default: the time and the seed]")
 @click.option("--results", metavar="DIR", help=f"The directory in which searches are stored.  [default: {ROOT}]")
-@click.option("--resume", type=click.Path(path_type=Path), help="Resume the search in this directory.")
+@click.option(
+    "--resume",
+    type=click.Path(path_type=Path),
+    help="Resume the search in this directory, with what is left of its limits.",
+)
 @run_options(
     OPTIONS.keys() - NOT_OFFERED,
     {
@@ -146,12 +150,19 @@ def explore(
         is_real = store.settings.real
         given = _resumed_options(store, given, from_file=experiment is not None)
     session = _real_session(given, search, store) if is_real else _simulated_session(given, search, store)
-    if minutes is None and runs is None:
-        minutes = DEFAULT_MINUTES
-    budget_s = None if minutes is None else 60 * minutes
     session.verbose = verbose
-    session.run(budget_s, runs)
+    session.run(_limits(session.store, minutes, runs))
     _report(session, as_json)
+
+
+def _limits(store: SearchStore, minutes: float | None, runs: int | None) -> SearchLimits:
+    """New limits count from now. Without any, a resumed search has what is left of its last ones."""
+    if minutes is None and runs is None:
+        return read_limits(store.folder)
+    finished = sum(1 for _ in store.journal.read())
+    return SearchLimits(
+        total_runs=None if runs is None else finished + runs, seconds_left=None if minutes is None else 60 * minutes
+    )
 
 
 def _report(session: Session, as_json: bool) -> None:

@@ -35,6 +35,7 @@ from raftstorm.harness.search.real.run_search import Clusters, run_search
 from raftstorm.harness.search.real.scenario_runs import checklist
 from raftstorm.harness.search.real.summary import add_up, avoided_in, warnings
 from raftstorm.harness.search.real.survey_results import survey_table
+from raftstorm.harness.search.search_limits import DEFAULT_MINUTES, SearchLimits, saving_limits
 from raftstorm.harness.search.search_store import SearchStore
 from raftstorm.harness.search.strategy import with_choices
 from raftstorm.harness.trials.space import SearchSpace
@@ -79,6 +80,8 @@ class Session(ABC):
     verbose: bool = field(default=False, init=False)
     seconds: float = field(default=0.0, init=False)
     interrupted: _Interruption | None = field(default=None, init=False)
+    has_used_its_limits: bool = field(default=False, init=False)
+    """True if nothing is left of the limits that the user has given."""
     errors: set[str] = field(default_factory=set, init=False)
     """A line for each part of the results that could not be shown."""
 
@@ -107,13 +110,19 @@ class Session(ABC):
     def _run_command(self, outcome: TrialOutcome) -> str | None:
         """Returns the command that repeats one run."""
 
-    def run(self, budget_s: float | None, max_runs: int | None) -> None:
+    def run(self, limits: SearchLimits) -> None:
         explorer = self.explorer
-        with show_progress("exploring", budget_s) as progress:
+        budget_s = limits.budget_s
+        max_runs = limits.runs_left(sum(1 for _ in self.store.journal.read()))
+        with (
+            show_progress("exploring", budget_s) as progress,
+            saving_limits(self.store.folder, limits, progress),
+        ):
             progress.echo(f"search with first seed {self.store.settings.first_seed}, in {self.store.folder}")
             self._explore(progress, max_runs)
             self.seconds = round(progress.now_s(), 3)
             reached_a_limit = progress.time_left_s() <= 0 or explorer.session_runs == max_runs
+            self.has_used_its_limits = reached_a_limit and limits != SearchLimits()
             if progress.interrupted() and not reached_a_limit:
                 self.interrupted = _Interruption(self.seconds, budget_s, explorer.session_runs, max_runs)
 
@@ -152,6 +161,8 @@ class Session(ABC):
             yield f"shrink: {shlex.join(['raftstorm', 'shrink', str(run), *flags])}"
         if self.explorer.keep_going:  # a search does not store this flag
             flags.insert(0, "--keep-going")
+        if self.has_used_its_limits:
+            flags += ["--minutes", f"{DEFAULT_MINUTES:g}"]
         yield f"resume: {shlex.join(['raftstorm', 'explore', '--resume', str(self.store.folder), *flags])}"
 
     def _verdict_summary(self) -> Iterator[str]:

@@ -1,6 +1,7 @@
 """The directory of a search, from which it can be resumed.
 
 explore.json      the experiment options and the first seed
+limits.json       what is left of --runs and --minutes
 trials.jsonl      the outcome of every finished trial
 reductions.jsonl  every attempt to reduce a failure on real nodes; reduced/ has a failing run of each schedule
 earlier.jsonl     the bugs of the last search of the same test

@@ -15,8 +15,10 @@ import pytest
 
 from raftstorm.harness.batch.executors import InlineExecutor, local_executor
 from raftstorm.harness.batch.pool import Pool
+from raftstorm.harness.batch.progress import BatchProgress
 from raftstorm.harness.checking.stored_run import stored_experiment
 from raftstorm.harness.interrupts import interruptible
+from raftstorm.harness.search.search_limits import SearchLimits, read_limits, saving_limits
 from raftstorm.harness.search.search_store import open_search
 from raftstorm.harness.trials.trial import Trial, trial_runner
 from raftstorm.results.storage.run_info import decode_run
@@ -76,6 +78,28 @@ def test_clean_search_can_be_resumed(capsys: pytest.CaptureFixture[str]) -> None
     output = read_json(capsys)
     assert output["runs"] == 3
     assert output["verdict"] == "valid"
+
+
+@pytest.mark.heavy
+def test_a_resumed_search_has_what_is_left_of_its_runs(capsys: pytest.CaptureFixture[str]) -> None:
+    explore(*SMALL, "--runs", "3", "--seed", "5", "--name", "killed")
+    journal = Path("results/explore/killed/trials.jsonl")
+    journal.write_text(journal.read_text().splitlines(keepends=True)[0])
+    for _ in range(2):  # the second time, nothing is left
+        assert explore("--resume", "results/explore/killed", "--jobs", "1") == 0
+        assert len(journal.read_text().splitlines()) == 3
+    assert capsys.readouterr().out.splitlines()[-1].endswith("--resume results/explore/killed --minutes 10")
+
+
+def test_what_is_left_of_the_minutes_outlasts_a_kill(tmp_path: Path) -> None:
+    progress = BatchProgress(now_s=lambda: 0.0)
+    with saving_limits(tmp_path, SearchLimits(total_runs=7, seconds_left=60), progress):
+        progress.now_s = lambda: 45.0
+        progress.refresh()
+        left = read_limits(tmp_path)
+        progress.now_s = lambda: 61.0
+    assert (left.budget_s, left.runs_left(5)) == (15, 2)
+    assert read_limits(tmp_path).budget_s == 0
 
 
 @pytest.mark.heavy
