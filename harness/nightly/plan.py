@@ -61,6 +61,8 @@ class PlannedRun:
     """The client's forms that the cell allows."""
     options: dict[str, str] | None = None
     is_repetition: bool = False
+    has_chosen_seed: bool = False
+    """True if its cell sets `seed`, which is usually one that is known to fail."""
 
     @property
     def seed(self) -> int:
@@ -144,6 +146,7 @@ def plan_runs(cells: Sequence[Cell], nightly_seed: int, shard: Shard, folder: Pa
             expectation=cell.expectation,
             forms=cell.forms,
             options=cell.options,
+            has_chosen_seed=cell.first_seed is not None,
         )
 
     runs = [create(cell, number) for cell in cells for number in range(cell.runs)]

@@ -35,11 +35,12 @@ from raftstorm.results.analysis.failure_signature import FailureGroup
 from raftstorm.results.analysis.likeness import (
     may_be_same,
 )
-from raftstorm.results.analysis.rates import clean_runs_needed
-from raftstorm.results.nightly.comparison import absent_periods, compare_results
-from raftstorm.results.nightly.fix_detection import FailurePeriod
+from raftstorm.results.analysis.rates import ENOUGH_FAILURES, clean_runs_needed
+from raftstorm.results.nightly.comparison import absent_periods, compare_results, groups_in
+from raftstorm.results.nightly.fix_detection import FailurePeriod, latest_period
 from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome, ShortSchedule, format_counts
 from raftstorm.results.nightly.reader import BISECTIONS, PAIRS, NightlyResult, not_reached, read_result, read_results
+from raftstorm.results.nightly.reproductions import expected_groups
 from raftstorm.results.storage.store import RunFolder
 
 if TYPE_CHECKING:
@@ -104,7 +105,17 @@ class _Session:
         if confirmations := plan_confirmations(result, self.earlier, self.planned, self.store.manifest.seed):
             self.progress.begin("confirming fixes")
             self.scheduler.run(confirmations)
+        self._measure_rates()
         share_fixes(read_result(self.store.folder), self.earlier)
+
+    def _measure_rates(self) -> None:
+        while not self.progress.should_stop():
+            finished = len(self.store.entries)
+            if runs := plan_measurements(read_result(self.store.folder), self.earlier, self.planned, self.expected):
+                self.progress.begin("measuring failure rates")
+                self.scheduler.run(runs)
+            if len(self.store.entries) == finished:
+                return
 
     def _investigate(self) -> None:
         self.scheduler.run(plan_replays(read_result(self.store.folder), self.earlier, self.planned))
@@ -231,6 +242,28 @@ def plan_confirmations(
         salt = f"{cell}/confirm/{nightly_seed}/{len(result.runs)}"  # a resumed session has more runs, so other seeds
         seeds += [(cell, seed_of(salt, number, nightly_seed)) for number in range(count)]
     return _runs_for_seeds(seeds, result, planned)
+
+
+def plan_measurements(
+    result: NightlyResult, earlier: Sequence[NightlyResult], planned: Sequence[PlannedRun], expected: Sequence[str]
+) -> list[PlannedRun]:
+    """Plans further seeds for each failure that a simulated cell has shown with the seeds that it sets.
+
+    Those were chosen for failing, so their rate is far too high. Any change of timing would then pass for a fix."""
+    cells = {run.cell for run in planned if run.has_chosen_seed and run.is_simulated and not run.expectation}
+    nights = [[run for run in night.conclusive if run.cell in cells] for night in (*earlier, result)]
+    groups = groups_in(nights[-1])
+    seeds = []
+    for group in set(groups) - expected_groups(groups, expected):
+        period = latest_period(group, nights)
+        failing = _failing_seeds(period, planned) if period else []
+        if period is None or not failing or len(failing) > ENOUGH_FAILURES:
+            continue
+        cell, _ = failing[0]
+        tried = {run.seed for run in (*period.unfixed_runs, *result.runs) if run.cell == cell}
+        others = (seed_of(f"{cell}/measure", number, 0) for number in range(MAX_SEEDS))
+        seeds += [(cell, seed) for seed in others if seed not in tried][: max(ENOUGH_FAILURES, len(tried) // 2)]
+    return _runs_for_seeds(sorted(seeds), result, planned)
 
 
 def _failing_seeds(period: FailurePeriod, planned: Sequence[PlannedRun]) -> list[tuple[str, int]]:

@@ -19,6 +19,7 @@ from raftstorm.harness.nightly.cell_run import execute_real_run
 from raftstorm.harness.nightly.journal_entries import RunResult
 from raftstorm.harness.nightly.plan import PlannedRun
 from raftstorm.harness.progress import Display
+from raftstorm.results.analysis.rates import ENOUGH_FAILURES
 from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome, run_id
 from raftstorm.results.nightly.reader import ENTRY_LINES, read_entries
 from tests.command import command
@@ -90,6 +91,14 @@ def test_simulated_and_real_cells(capsys: pytest.CaptureFixture[str], monkeypatc
     ]  # valid runs are not stored
     assert command("nightly", "night.toml", "--resume") == 0
     assert journal() == entries
+
+
+def test_the_rate_of_a_chosen_seed_is_measured_with_other_seeds() -> None:
+    bad = SIMULATED.format(name="bad", runs=1) + 'bug = "forget-vote"\nseed = 1\n'
+    assert nightly(bad) == 1
+    failing_seeds = {entry.seed for entry in journal() if entry.outcome is Outcome.INVALID}
+    assert 1 in failing_seeds
+    assert len(failing_seeds) > ENOUGH_FAILURES
 
 
 def test_failure_is_stored_once_and_replays_from_the_artifact(capsys: pytest.CaptureFixture[str]) -> None:
