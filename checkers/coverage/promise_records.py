@@ -32,6 +32,14 @@ from raftstorm.checkers.raft.scenario_log import NO_PROGRESS
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 
 _OF_REAL_NODES: Final = (promises.RECOVERY, promises.NODE_RECOVERY, promises.FAILOVER, promises.REPLICATION)
+PROMISE_OF_RULE: Final = {
+    "everything-heals": promises.RECOVERY,
+    "requests-are-served": promises.RECOVERY,
+    "everybody-catches-up": promises.REPLICATION,
+    "nodes-keep-running": promises.NO_CRASHES,
+    "data-survives-a-restart": promises.DURABILITY,
+}
+"""These invariants of Raft say what another promise says, so a violation of one breaks that too."""
 _INCOMPLETE: Final = ("run", "evidence")
 """If one of these checkers is unknown, any other may have missed a part of the run."""
 
@@ -81,6 +89,14 @@ class PromiseAssessment(CheckedRun):
                     self._anomalies.setdefault(own, []).append(each)  # the workload has lost that data too
                 if each.kind == NO_PROGRESS and promises.AWAY in each.details:  # a scenario has waited for a failover
                     self._anomalies.setdefault(promises.FAILOVER, []).append(each)
+                elif same := self._promise_with_same_rule(each):
+                    self._anomalies.setdefault(same, []).append(each)
+
+    def _promise_with_same_rule(self, anomaly: Anomaly) -> str | None:
+        name = PROMISE_OF_RULE.get(str(anomaly.details.get("rule")))
+        if name is None or (self.run.simulated and name in _OF_REAL_NODES):
+            return None
+        return name if is_promised(self._terms.withdrawn, name, _node_of(anomaly)) else None
 
     def records(self) -> list[PromiseRecord]:
         judged = (name for result in self.results for name in judged_by(result))

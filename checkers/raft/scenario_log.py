@@ -127,6 +127,8 @@ class Play(msgspec.Struct, omit_defaults=True):
     """If it was not reached, what the user can change, or that nothing is needed. It has the remedies of `lacks`."""
     has_error: bool = False
     """It was given up because of a mistake in its own code."""
+    announced: Ending | None = None
+    """The outcome that was shown when it ended, if the check of the whole run has found another."""
 
     @property
     def is_skipped(self) -> bool:
@@ -144,8 +146,12 @@ class Play(msgspec.Struct, omit_defaults=True):
         if not (self.stall and found):
             return self
         text = found.excuse(self.stall.text)
+        return msgspec.structs.replace(self.corrected(Ending.NOT_REACHED, text), stall=None, is_overloaded=True)
+
+    def corrected(self, outcome: Ending, text: str, broken: str = "") -> Play:
+        announced = self.announced or self.outcome
         return msgspec.structs.replace(
-            self, outcome=Ending.NOT_REACHED, text=text, stall=None, broken="", is_overloaded=True
+            self, outcome=outcome, text=text, broken=broken, announced=None if announced is outcome else announced
         )
 
     def line(self) -> str:
@@ -184,20 +190,6 @@ def ended_by(rule: str, first: str) -> str:
     return f"it ended at the violation of {quote_rules([rule])}, which {f'{first} shows' if first else 'is expected'}"
 
 
-def listed_once(plays: Iterable[Play]) -> list[Play]:
-    """Leaves a violation to the first scenario that shows it, and to those that are for its rule."""
-    first, listed = dict[str, str](), []
-    for play in plays:
-        is_foreign = play.outcome is Ending.VIOLATED and play.broken and play.broken not in play.rules
-        name = first.setdefault(play.broken, play.name) if play.outcome is Ending.VIOLATED else play.name
-        if is_foreign and name != play.name:
-            text = ended_by(play.broken, name)
-            listed.append(msgspec.structs.replace(play, outcome=Ending.NOT_REACHED, text=text, advice=FIX_FIRST))
-        else:
-            listed.append(play)
-    return listed
-
-
 def judged(plays: Sequence[Play], results: Sequence[Result]) -> list[Play]:
     """Corrects the outcomes by the check of the whole run, which sees more than the one after each scenario."""
     anomalies, corrected = [each for result in results for each in result.anomalies], []
@@ -206,9 +198,10 @@ def judged(plays: Sequence[Play], results: Sequence[Result]) -> list[Play]:
         own = [each for each in during if each.details.get("rule") not in play.tolerated]
         if own and play.outcome is not Ending.VIOLATED and not play.broken:
             text, rule = describe(own[0]), own[0].details.get("rule", "")
-            corrected.append(msgspec.structs.replace(play, outcome=Ending.VIOLATED, text=text, broken=rule))
+            corrected.append(play.corrected(Ending.VIOLATED, text, rule))
         elif play.outcome is Ending.VIOLATED and not anomalies:
-            corrected.append(msgspec.structs.replace(play, outcome=Ending.NOT_REACHED))
+            text = f"the records of the whole run do not prove the violation at which it ended ({play.text})"
+            corrected.append(play.corrected(Ending.NOT_REACHED, text))
         else:
             corrected.append(play)
     return corrected
@@ -261,7 +254,7 @@ def best_known(plays: Iterable[Play]) -> list[Play]:
     best = dict[str, Play]()
     for play in plays:
         best[play.name] = min(best.get(play.name, play), play, key=lambda each: order.index(each.outcome))
-    return listed_once(best.values())
+    return [*best.values()]
 
 
 def violated_in(plays: Iterable[Play]) -> tuple[str, ...]:

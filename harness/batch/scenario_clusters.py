@@ -6,7 +6,9 @@ save time as long as there is CPU for them. Those start once the first cluster h
 
 from __future__ import annotations
 
+import time
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
@@ -14,9 +16,19 @@ from raftstorm.checkers.raft.scenario_log import Ending, Play
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.backends.scratch import scratch_directory
 from raftstorm.harness.batch.cluster_pool import ClusterPool
+from raftstorm.harness.batch.executors import WorkerDied
 from raftstorm.harness.batch.machine_load import ClusterLimit
 from raftstorm.harness.batch.series import Series, SeriesRun
-from raftstorm.harness.checking.stored_list import begin_list, is_one_run, save_list, unwrap_only_part
+from raftstorm.harness.checking.stored_list import (
+    begin_list,
+    end_list,
+    has_played,
+    is_one_run,
+    save_list,
+    set_aside,
+    unwrap_only_part,
+)
+from raftstorm.harness.checking.stored_run import check_run
 from raftstorm.harness.checking.time_budgets import available_cpus
 from raftstorm.harness.errors import RaftstormError, warning
 from raftstorm.harness.options.plan import Share
@@ -29,10 +41,13 @@ CLUSTERS_PER_CPU: Final = 2
 """The first scenarios are the lightest. With more clusters, later ones miss their situations and repeat them."""
 MIN_SHARE: Final = 3
 """Without --jobs, a cluster is added only if this many scenarios are left for each. Fewer would end before it is up."""
+MAX_LOST_WORKERS: Final = 2
+"""A list goes on after this many of its workers have died. Whatever ends yet another would probably end them all."""
 
 
 def play_as_one_result(series: Series) -> Iterator[RunRecord]:
-    """Yields the one record of a list. An error or an abort is raised only after that, if any cluster had a verdict."""
+    """Yields the one record of a list. An error or an abort is raised only after that, if anything was played."""
+    began_s = time.monotonic()
     whole = series.create(series.plan)
     begin_list(whole.folder, whole.experiment)
     records: list[RunRecord] = []
@@ -43,7 +58,9 @@ def play_as_one_result(series: Series) -> Iterator[RunRecord]:
                 records.append(record)  # noqa: PERF402 (an error must not lose the earlier ones)
     except (RaftstormError, KeyboardInterrupt) as raised:
         error = raised
-    if records:
+    if records or has_played(whole.folder):
+        with suppress(StoreError):  # `_combine` reports a full disk
+            end_list(whole.folder, time.monotonic() - began_s)
         yield _combine(whole, records)
     elif not whole.folder.parts():
         whole.folder.discard()
@@ -59,10 +76,20 @@ def _combine(whole: SeriesRun, records: Sequence[RunRecord]) -> RunRecord:
         may_move = not whole.experiment.keep  # kept servers still use their files
         content = unwrap_only_part(whole.folder) if may_move and is_one_run(whole.folder) else save_list(whole.folder)
     except StoreError as error:  # a full disk must not cost a violation
+        if not records:
+            raise
         invalid = (record.content for record in records if record.verdict is Verdict.INVALID)
         content = next(invalid, records[0].content | {"verdict": Verdict.UNKNOWN.value}) | {"not_kept": str(error)}
     warnings = dict.fromkeys(message for record in records for message in record.warnings)
     return RunRecord(content, any(record.was_interrupted for record in records), tuple(warnings))
+
+
+def _check_lost_run(run: SeriesRun) -> RunRecord | None:
+    """Returns None if the worker died before it had recorded enough for a verdict."""
+    try:
+        return RunRecord(check_run(run.folder))
+    except (RaftstormError, StoreError):
+        return None
 
 
 class ScenarioClusters:
@@ -81,6 +108,7 @@ class ScenarioClusters:
         self._further: set[str] = set()
         """The runs that were started beside another."""
         self._error: RaftstormError | None = None
+        self._lost_workers = 0
         self._is_over = False
         """No further cluster is started."""
 
@@ -157,11 +185,32 @@ class ScenarioClusters:
 
     def _handle_error(self, run: SeriesRun, error: RaftstormError) -> None:
         """The other clusters play the scenarios of one that has failed, or fail too."""
+        if isinstance(error, WorkerDied):
+            self._handle_lost_worker(run, error)
+            return
         self._release(run.folder.name, [])
         if run.folder.name in self._further or self._pool.jobs:
             self._stop_adding(error)
         else:
             self._error, self._is_over = error, True
+
+    def _handle_lost_worker(self, run: SeriesRun, error: WorkerDied) -> None:
+        """The run's passes lack their final checks, so another cluster repeats them. A violation stands."""
+        name = run.folder.name
+        self._lost_workers += 1
+        if self._lost_workers > MAX_LOST_WORKERS:
+            self._error, self._is_over = error, True
+        record = _check_lost_run(run)
+        notice = f"the worker of cluster {name} has died. {error}"
+        if record is not None and (record.verdict is Verdict.INVALID or self._is_over):
+            self._records[name] = record
+            self._release(name, [play for play in record.details.scenarios if play.outcome is Ending.VIOLATED])
+        else:
+            self._release(name, [])
+            if self._whole is not None and run.folder.path.exists():
+                notice += f" Its files are in {set_aside(run.folder)}."
+        if not self._is_over:
+            self._pool.show(warning(f"{notice} Another cluster takes its place."))
 
     def _stop_adding(self, reason: object) -> None:
         self._limit.lower_to(len(self._pool.jobs))
@@ -173,5 +222,6 @@ class ScenarioClusters:
         with self._list.edit() as state:
             state.owners = {name: owner for name, owner in state.owners.items() if owner != run}
             state.owners.update({play.name: run for play in played})
+            state.learnt.sweeps = {name: each for name, each in state.learnt.sweeps.items() if name in state.owners}
             if state.learnt.snapshot_trial and state.learnt.snapshot_trial not in state.owners:
                 state.learnt.snapshot_trial = None  # the other clusters must not wait for a run that has died

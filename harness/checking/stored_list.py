@@ -5,15 +5,17 @@ from __future__ import annotations
 import shutil
 from collections.abc import Callable
 from datetime import UTC, datetime
+from pathlib import Path
 from typing import Any, Final
 
 from raftstorm.harness.options.experiment import Experiment
-from raftstorm.results.analysis.list_verdict import list_verdict, read_part
+from raftstorm.results.analysis.list_verdict import DURATION, list_verdict, read_part
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.store import PARTS, RunFolder, make_folder
 from raftstorm.results.views.junit import write_junit
 from raftstorm.results.views.report import render
 
+LOST_PARTS: Final = "lost"
 _OWN_OPTIONS: Final = ("scenario", "seed")
 
 
@@ -24,6 +26,25 @@ def begin_list(folder: RunFolder, experiment: Experiment) -> None:
     options = experiment.stored_options()
     own = {name: options[name] for name in (*_OWN_OPTIONS, "system", "cluster", "workload")}
     folder.save_run({"name": folder.name, "created": created, "seed": experiment.seed, "options": own})
+
+
+def end_list(folder: RunFolder, seconds: float) -> None:
+    """Records how long the command has played the list. Raises StoreError."""
+    folder.save_run(folder.run() | {DURATION: round(seconds, 3)})
+
+
+def has_played(folder: RunFolder) -> bool:
+    return any(play.end for part in folder.parts() for play in read_part(part).plays)
+
+
+def set_aside(part: RunFolder) -> Path:
+    """Takes a cluster's run out of its list, and returns its new directory. Raises StoreError."""
+    target = part.path.parent.with_name(LOST_PARTS) / part.name
+    make_folder(target.parent)
+    try:
+        return part.path.rename(target)
+    except OSError as error:
+        raise StoreError(f"{part.path} cannot be moved: {error.strerror}.") from error
 
 
 def check_list(folder: RunFolder, check: Callable[[RunFolder], dict[str, Any]]) -> dict[str, Any]:
@@ -45,12 +66,13 @@ def save_list(folder: RunFolder) -> dict[str, Any]:
 
 
 def _description(folder: RunFolder, first: RunFolder) -> dict[str, Any]:
-    """Only a cluster that has started knows what was tested. The list keeps its own name and scenarios."""
+    """Only a cluster that has started knows what was tested. The list keeps its name, times and scenarios."""
     run, own = first.run(), folder.run()
     if "options" not in run:  # it was killed before it had described itself
         return own
     options = run["options"] | {name: own["options"][name] for name in _OWN_OPTIONS}
-    return run | {"name": folder.name, "seed": own["seed"], "options": options}
+    kept = {name: own[name] for name in ("seed", "created", DURATION) if name in own}
+    return run | kept | {"name": folder.name, "options": options}
 
 
 def is_one_run(folder: RunFolder) -> bool:
@@ -65,7 +87,10 @@ def unwrap_only_part(folder: RunFolder) -> dict[str, Any]:
     """Turns a list that one cluster has played into an ordinary run, and returns its verdict. Raises StoreError."""
     [part] = folder.parts()
     # A part leaves out the scenarios that it has not played.
-    verdict = {**read_part(part).verdict, "run": str(folder.path), "scenarios": list_verdict(folder)["scenarios"]}
+    whole = list_verdict(folder)
+    verdict = {**read_part(part).verdict, **{name: whole[name] for name in ("run", "scenarios", "seconds")}}
+    if whole["interrupted"]:
+        verdict["interrupted"] = whole["interrupted"]
     run = part.run() | {"name": folder.name}
     try:
         for path in part.path.iterdir():

@@ -169,6 +169,10 @@ class RunSession:
             for play in record.details.scenarios:  # a simulation has not shown them as they ended
                 if play.begin and not play.is_skipped:
                     echo(play.line(), err=True)
+        for play in () if runs.plan.backend.simulated else record.details.scenarios:
+            if play.announced:
+                correction = f"{play.name} was shown as {play.announced}, but the final check has corrected that"
+                echo(plain(f"{correction}: {play.line()}", 1000), err=True)
         if runs.is_series:
             outcome = ", ".join(filter(None, [verdict["verdict"], interrupted_text(verdict.get("interrupted"))]))
             size = plural(verdict["operations"]["total"], "operation")

@@ -220,7 +220,8 @@ class MainPhase:
 
     def mark_interrupted(self) -> None:
         if self.interrupted is None:
-            self.interrupted = Interruption(self.elapsed_s, self._plan.experiment.time_limit)
+            planned_s = 0.0 if self._plan.experiment.scenario else self._plan.experiment.time_limit
+            self.interrupted = Interruption(self.elapsed_s, planned_s)
 
     def is_stopped(self) -> bool:
         return self.is_over or self.interrupted is not None or self.stopped_after_s is not None

@@ -639,13 +639,10 @@ class ScenarioPlayer:
 
     def _exchange_lessons(self) -> None:
         cluster = self._cluster
-        play = self._play
         with self._learnt() as learnt:
             cluster.has_step_down = learnt.has_step_down = cluster.has_step_down and learnt.has_step_down
             cluster.starts_alone = learnt.starts_alone = cluster.starts_alone and learnt.starts_alone
             cluster.no_snapshots = learnt.no_snapshots = cluster.no_snapshots or learnt.no_snapshots
-            if play.outcome is Ending.VIOLATED and play.broken:
-                learnt.listed.setdefault(play.broken, play.name)
             self._listed = learnt.listed
 
     # Checking
@@ -689,12 +686,20 @@ class ScenarioPlayer:
         play.outcome = Ending.VIOLATED
         play.text = describe(anomaly)
         play.broken = finding.failure.rule
-        if finding in self._tolerated:
+        first = self._listed.get(play.broken, "") if finding in self._tolerated else self._claim_violation(play)
+        if finding in self._tolerated or (first != play.name and play.broken not in play.rules):
             play.outcome = Ending.NOT_REACHED
-            play.text = ended_by(play.broken, self._listed.get(play.broken, ""))
+            play.text = ended_by(play.broken, first)
             play.advice = FIX_FIRST
         self._mark_violation(anomaly)
         raise ScenarioViolated(play.name, anomaly)
+
+    def _claim_violation(self, play: Play) -> str:
+        """Returns the scenario under which a violation is listed. Another cluster may have found it just now."""
+        if not play.broken:
+            return play.name
+        with self._learnt() as learnt:
+            return learnt.listed.setdefault(play.broken, play.name)
 
     def _mark_violation(self, anomaly: Anomaly) -> None:
         """The check comes later than the violation, so its step is inserted among the others."""

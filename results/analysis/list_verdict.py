@@ -7,6 +7,8 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
+from datetime import datetime
 from typing import Any, Final, NamedTuple
 
 import msgspec
@@ -18,10 +20,13 @@ from raftstorm.checkers.raft.scenario_log import Ending, Play, best_known, reach
 from raftstorm.checkers.verdict import Result, Verdict, merge
 from raftstorm.results.analysis.cause.verdict_json import with_failures
 from raftstorm.results.storage.errors import StoreError
+from raftstorm.results.storage.run_info import RunInfo
 from raftstorm.results.storage.store import RunFolder
-from raftstorm.results.storage.stored_verdict import AVAILABILITY, decode_verdict
+from raftstorm.results.storage.stored_verdict import AVAILABILITY, Interruption, decode_verdict
 
 Json = Mapping[str, Any]
+DURATION: Final = "list_seconds"
+"""The field of a list's run.json that says how long its command has played it."""
 _WORST_FIRST: Final = (Verdict.INVALID, Verdict.UNKNOWN, Verdict.VALID)
 _PROMISE_ORDER: Final = (Outcome.VIOLATED, Outcome.HELD, Outcome.NOT_CHECKED, Outcome.NOT_PROMISED)
 
@@ -47,7 +52,9 @@ def list_verdict(folder: RunFolder, unsaved: Mapping[RunFolder, Json] | None = N
     run = folder.info()
     parts = [read_part(each, (unsaved or {}).get(each)) for each in folder.parts()]
     # In the order of the list, which decides under which scenario a violation is listed.
-    unplayed = [Play(str(name), Ending.NOT_PLAYED) for name in run.options.get("scenario", ())]
+    families = _families(parts)
+    names = map(str, run.options.get("scenario", ()))
+    unplayed = [Play(name, Ending.NOT_PLAYED, family=families.get(name, "")) for name in names]
     plays = best_known([*unplayed, *(play for part in parts for play in part.plays)])
     checked = _in_list_order([part for part in parts if part.verdict], plays)
     verdicts = [part.verdict for part in checked]
@@ -55,6 +62,8 @@ def list_verdict(folder: RunFolder, unsaved: Mapping[RunFolder, Json] | None = N
     decisive = [each for each in verdicts if not lacks_only_scenarios(each)]
     verdict = merge(Verdict(each["verdict"]) for each in (*decisive, *checkers))
     caveat = next(filter(None, (each.get("caveat") for each in verdicts)), None)
+    seconds = _duration_s(run, parts)
+    was_interrupted = any(each.get("interrupted") for each in verdicts)
     return with_failures(
         {
             "verdict": verdict.value,
@@ -68,13 +77,38 @@ def list_verdict(folder: RunFolder, unsaved: Mapping[RunFolder, Json] | None = N
             "gaps": [*{gap["kind"]: gap for each in reversed(verdicts) for gap in each.get("gaps", ())}.values()],
             "operations": _sum((each["operations"] for each in verdicts), ("total", "ok", "fail", "info")),
             "faults": _faults(verdicts),
-            "interrupted": next(filter(None, (each.get("interrupted") for each in verdicts)), None),
+            "interrupted": msgspec.to_builtins(Interruption(seconds, of=0)) if was_interrupted else None,
             "history_cut": any(each.get("history_cut") for each in verdicts),
             "run": str(folder.path),
             "seed": run.seed,
-            "seconds": round(sum(each.get("seconds", 0) for each in verdicts), 3),
+            "seconds": seconds,
         }
     )
+
+
+def _families(parts: Sequence[Part]) -> dict[str, str]:
+    """A cluster's verdict leaves out the scenarios that it has not played, but its run.json has them."""
+    families = {}
+    for part in parts:
+        with suppress(StoreError):
+            log = part.folder.info().scenarios
+            families |= {play.name: play.family for play in log.plays} if log else {}
+    return families
+
+
+def _duration_s(run: RunInfo, parts: Sequence[Part]) -> float:
+    """Clusters overlap, so a command that was killed has lasted from the first one's start to the last one's end."""
+    if isinstance(recorded := run.content.get(DURATION), int | float):
+        return recorded
+    periods = []
+    for part in parts:
+        with suppress(StoreError, ValueError):
+            began_s = datetime.fromisoformat(str(part.folder.run().get("created"))).timestamp()
+            periods.append((began_s, began_s + part.verdict.get("seconds", 0)))
+    if not periods:
+        return 0.0
+    begins_s, ends_s = zip(*periods, strict=True)
+    return round(float(max(ends_s) - min(begins_s)), 3)
 
 
 def failing_parts(folder: RunFolder) -> list[RunFolder]:

@@ -114,14 +114,17 @@ class Phase(Struct):
 
 
 class Interruption(Struct, frozen=True):
-    """The main phase was interrupted after `seconds` of its planned length `of`."""
+    """The main phase was interrupted after `seconds` of its planned length `of`.
+
+    Scenarios have no planned length, so `of` is 0. For a list of them, `seconds` is the duration of its command."""
 
     seconds: float
     of: float
 
     def __str__(self) -> str:
-        planned = f" of {self.of:g} s" if self.seconds <= self.of else ""  # scenarios outlast the time limit
-        return f"interrupted after {self.seconds:.3g} s{planned}"
+        planned = f" of {self.of:g} s" if self.of and self.seconds <= self.of else ""
+        elapsed = f"{self.seconds:.3g}" if self.seconds < 100 else f"{self.seconds:,.0f}"
+        return f"interrupted after {elapsed} s{planned}"
 
 
 class Served(Struct):

@@ -16,6 +16,7 @@ import sys
 from collections import Counter
 from math import inf
 
+from tests.audit.contradictions import contradictions
 from tests.audit.records import Records, S
 from tests.audit.witnesses import check_witnesses
 
@@ -36,6 +37,7 @@ def audit(directory, verdict=None):
     run = Records(directory)
     verdict = verdict or json.loads((run.directory / "verdict.json").read_text())
     problems = [*check_summary(verdict, run), *check_stops(verdict, run), *check_witnesses(verdict, run)]
+    problems += contradictions(verdict)
     for anomaly in verdict.get("anomalies", ()):
         problems += [f"{anomaly['text']!r}: {problem}" for problem in check_anomaly(anomaly, run)]
     checker_texts = {" ".join(anomaly["text"].split())[:100] for anomaly in verdict.get("anomalies", ())}

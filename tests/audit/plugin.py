@@ -11,6 +11,7 @@ from raftstorm.harness.checking import stored_run
 from raftstorm.harness.errors import BadInput
 from raftstorm.results.storage.store import RunFolder
 from tests.audit.auditor import audit
+from tests.audit.contradictions import check_parts, contradictions
 
 SESSION_BEGAN = time.time()
 _scanned = set()
@@ -27,6 +28,17 @@ def is_fresh_real_run(directory):
         return is_current and sizes == run["evidence"] and not run["backend"]["simulated"]
     except (OSError, ValueError, LookupError, TypeError):
         return False
+
+
+def problems_of_list(directory):
+    """Checks a list that a command of this session has played."""
+    folder = RunFolder(directory)
+    if not folder.is_list or (directory / "verdict.json").stat().st_mtime < SESSION_BEGAN:
+        return []
+    if "list_seconds" not in folder.run():
+        return []
+    verdict, parts = folder.verdict(), [part.verdict() or {} for part in folder.parts()]
+    return [f"{directory}: {problem}" for problem in (*contradictions(verdict), *check_parts(verdict, parts))]
 
 
 def differences(directory):
@@ -65,4 +77,5 @@ def _audit_real_runs(request, tmp_path_factory):
             if is_fresh_real_run(run)
             for problem in (*audit(run), *differences(run))
         ]
+        problems += [problem for run in runs for problem in problems_of_list(run)]
         assert not problems, "\n".join(problems)

@@ -35,7 +35,14 @@ def checked_again(source, tmp_path):
     return copy, msgspec.json.decode(msgspec.json.encode(check_run(RunFolder(copy))))
 
 
-@pytest.mark.parametrize("source", [*runs_in(ROOT / "tests", "**/history.jsonl"), *runs_in(SHARED, "*/history.jsonl")])
+STORED = [
+    *runs_in(ROOT / "tests", "**/history.jsonl"),
+    *runs_in(RELEASED, "**/history.jsonl"),
+    *runs_in(SHARED, "*/history.jsonl"),
+]
+
+
+@pytest.mark.parametrize("source", STORED)
 def test_no_statement_is_contradicted(source, tmp_path):
     assert audit(*checked_again(source, tmp_path)) == []
 
@@ -94,4 +101,5 @@ def test_a_forged_witness_is_found(tmp_path):
     promises["node-recovery"]["witness"]["operations"].pop()
     promises["register"]["witness"]["count"] += 1
     promises["failover"]["outcome"] = "held"
-    assert {each.split()[0].rstrip(":") for each in audit(run, verdict)} == {"register", "node-recovery", "failover"}
+    subjects = {each.split()[0].rstrip(":") for each in audit(run, verdict)}
+    assert subjects == {"register", "node-recovery", "failover", "verdict"}

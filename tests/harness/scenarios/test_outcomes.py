@@ -130,7 +130,7 @@ def test_a_cleared_vote_is_provoked_in_spite_of_pre_vote():
 
 @pytest.mark.heavy
 def test_a_vote_that_polls_show_and_that_an_append_clears_is_a_violation():
-    played = play("candidate-after-append", 1, "append-clears-vote", (3, [], []))
+    played = play("candidate-after-append", 1, "append-clears-vote", (3, ["first-entry"], []))
     assert (played.outcome, played.broken) == (Ending.VIOLATED, "votes-are-final")
 
 

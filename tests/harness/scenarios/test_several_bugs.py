@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from benchmarks.raft_invariants.textbook import Raft
-from raftstorm.checkers.raft.scenario_log import Ending, Play, listed_once
+from raftstorm.checkers.raft.scenario_log import Ending, Play, best_known, judged
 from tests.command import command_output
 from tests.harness.scenarios import pairs
 from tests.harness.scenarios.matrix import options, play
@@ -70,9 +70,15 @@ def test_a_scenario_that_a_listed_failure_ends_names_it():
     assert summary.count("✗ INVALID") == 1
 
 
-def test_a_violation_stays_with_the_first_scenario_and_with_those_of_its_rule():
+def test_a_scenario_that_was_shown_as_violated_is_counted_as_that():
     plays = [Play(name, Ending.VIOLATED, rules=[rule], broken="a") for name, rule in ("xb", "yc", "za")]
-    assert [each.outcome for each in listed_once(plays)] == [Ending.VIOLATED, Ending.NOT_REACHED, Ending.VIOLATED]
+    assert best_known(plays) == plays
+
+
+def test_a_violation_that_the_whole_run_does_not_prove_is_taken_back():
+    [play] = judged([Play("x", Ending.VIOLATED, "n1 voted twice", broken="a")], [])
+    assert (play.outcome, play.announced, play.broken) == (Ending.NOT_REACHED, Ending.VIOLATED, "")
+    assert play.text.startswith("the records of the whole run do not prove")
 
 
 @pytest.mark.parametrize("scenario", ["figure-8", "long-stale-log", "two-candidates"])

@@ -12,8 +12,8 @@ import pytest
 
 from benchmarks.raft_invariants import system
 from raftstorm.harness.batch import machine_load, scenario_clusters
-from raftstorm.harness.batch.executors import ProcessExecutor
-from raftstorm.harness.batch.mailbox import TaskStatus
+from raftstorm.harness.batch.executors import ProcessExecutor, WorkerDied
+from raftstorm.harness.batch.mailbox import ClusterCall, TaskStatus
 from raftstorm.harness.batch.scenario_clusters import ScenarioClusters
 from raftstorm.harness.batch.series import SeriesRun, why_one_cluster
 from raftstorm.harness.checking import stored_run
@@ -131,6 +131,60 @@ def test_the_share_of_a_cluster_that_cannot_start_is_played_by_another(workers, 
     monkeypatch.setattr(SeriesRun, "execute", execute)
     code, out, err = run(FOUR[:2], "--jobs=2")
     assert (code, "2 passed" in out, "no more are added. No port is free." in err) == (0, True, True), out
+
+
+@pytest.fixture
+def dying(workers, monkeypatch):
+    """The workers of the clusters with these names die, and leave their runs unchecked."""
+    names = set()
+
+    def call(cluster_call, task, call=ClusterCall.__call__):
+        finished = call(cluster_call, task)
+        if task.folder.name in names:
+            (task.folder.path / "verdict.json").unlink()
+            raise WorkerDied("It was killed.")
+        return finished
+
+    monkeypatch.setattr(ClusterCall, "__call__", call)
+    monkeypatch.setattr(ScenarioClusters, "_is_worth_adding", lambda *_: False)
+    return names
+
+
+@pytest.mark.heavy
+def test_a_new_cluster_takes_the_place_of_one_whose_worker_has_died(dying):
+    dying.add("1")
+    code, out, err = run(FOUR[:2], "--jobs=2")
+    assert (code, "2 passed" in out, "cluster 1 has died" in err) == (0, True, True), out + err
+
+
+@pytest.mark.heavy
+def test_a_violation_outlasts_its_worker(dying):
+    dying.add("1")
+    code, out, _ = run(["figure-8", "two-candidates"], "--jobs=2", "--param=mistake=commit-old-terms")
+    assert (code, "1 passed; 1 violated (figure-8)" in out) == (1, True), out
+
+
+@pytest.mark.heavy
+def test_a_list_whose_workers_keep_dying_stores_what_was_played(dying):
+    dying.update("123")
+    code, _, err = run(FOUR[:2], "--jobs=2", "--name=list")
+    folder = RunFolder(Path("results/runs/list"))
+    assert (code, sorted(each.name for each in folder.path.glob("lost/*"))) == (3, ["1", "2"]), err
+    assert [*outcomes(folder.verdict()).values()] == ["passed", "passed"]
+    assert (folder.junit_path.exists(), folder.report_path.exists()) == (True, True)
+
+
+@pytest.mark.heavy
+def test_two_clusters_that_find_one_violation_print_what_is_counted(workers, monkeypatch):
+    def exchange(player, exchange=ScenarioPlayer._exchange_lessons):
+        exchange(player)
+        player._listed = {}  # as if the other cluster had not found it yet
+
+    monkeypatch.setattr(ScenarioPlayer, "_exchange_lessons", exchange)
+    names = ["short-log-campaigns", "old-log-campaigns"]
+    _, out, err = run(names, "--jobs=2", "--param=mistake=no-back-up", "--json")
+    assert outcomes(json.loads(out)) == dict(zip(names, ["violated", "not reached"], strict=True))
+    assert ("✗ short-log-campaigns violated" in err, "? old-log-campaigns not reached" in err) == (True, True)
 
 
 @pytest.mark.heavy
