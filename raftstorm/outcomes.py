@@ -15,11 +15,11 @@ class VerdictContent(dict[str, Any]):
         return self.get("verdict") == "valid"
 
 
-@dataclass(frozen=True)
+@dataclass(frozen=True, eq=False)
 class RunResult(RunFolder):
     """A stored run. It is true only if it was checked and is valid, so `assert raftstorm.run(...)` tests that."""
 
-    overall: dict[str, Any] = field(default_factory=dict, compare=False)
+    overall: dict[str, Any] = field(default_factory=dict)
     """If the call made several runs, its `verdict`, and a reproducer's `answer`. verdict.json is the run's own."""
 
     def verdict(self) -> dict[str, Any] | None:
@@ -29,6 +29,12 @@ class RunResult(RunFolder):
 
     def __bool__(self) -> bool:
         return bool(VerdictContent(self.verdict() or {}))
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, RunFolder) and self.path == other.path
+
+    def __hash__(self) -> int:
+        return hash(RunFolder(self.path))
 
     def __repr__(self) -> str:
         """pytest shows this when an assertion fails."""

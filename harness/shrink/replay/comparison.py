@@ -85,6 +85,8 @@ class Comparison(msgspec.Struct, kw_only=True):
             yield f"Inconclusive runs: {self.inconclusive} of {self.runs}."
         if self.identical is not None:
             yield f"The simulation {'is identical to' if self.identical else 'differs from'} the recording."
+        if self.identical is False and any(not (each.runs or each.answer) for each in self.failures):
+            yield "So a failure that did not recur need not be fixed."
         if needed := max((each.answer.runs_needed for each in self.failures if each.answer), default=0):
             yield f"To find out: {command} --runs {needed}"
 
