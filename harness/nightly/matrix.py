@@ -122,7 +122,7 @@ def expand_cells(
 def count_cells(table: Mapping[str, Any]) -> int:
     """Returns the number of cells that `expand_cells` yields, without creating them."""
     choices = [_parse_choices(option, table[option]) for option in MATRIX_OPTIONS if option in table]
-    return prod(map(len, [*choices, *_parameter_axes(table.get(PARAM, ()))]))
+    return prod(map(len, choices)) * prod(map(len, _parameter_axes(table.get(PARAM, ()))))
 
 
 def keep_earlier_name(cell: Cell, earlier: Sequence[str]) -> Cell:

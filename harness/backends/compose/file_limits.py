@@ -111,7 +111,7 @@ def _require_within_limits(size: _Size, depth: int, file: Path) -> None:
 class _Loader(yaml.SafeLoader):
     """Like Compose, it accepts tags such as !override, and anchors that are defined again."""
 
-    def compose_node(self, parent: yaml.Node | None, index: Any) -> yaml.Node | None:
+    def compose_node(self, parent: yaml.Node | None, index: Any) -> yaml.Node:
         event = self.peek_event()  # type: ignore[no-untyped-call]
         if not isinstance(event, yaml.AliasEvent):
             self.anchors.pop(event.anchor, None)
@@ -123,7 +123,7 @@ class _Loader(yaml.SafeLoader):
         return self.construct_sequence(node, deep=True) if isinstance(node, yaml.SequenceNode) else node.value
 
 
-_Loader.add_constructor(None, _Loader.construct_untagged)  # type: ignore[arg-type]
+_Loader.add_constructor(None, _Loader.construct_untagged)
 
 
 def _load(data: bytes) -> list[Mapping[str, Any]]:

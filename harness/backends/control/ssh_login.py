@@ -10,20 +10,20 @@ import socket
 import threading
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import contextmanager
-from dataclasses import dataclass
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, field
 from functools import partial
 from typing import Final
 
 import paramiko
+
+from raftstorm.harness.backends.control.login_policy import LoginPolicy, signature_algorithms
 
 KEEPALIVE_S: Final = 15
 """The keepalive interval, which stops firewalls from dropping idle connections."""
 DEAD_PEER_TIMEOUT_S: Final = 120
 """How long data may stay unacknowledged before the connection is given up."""
 LOG: Final = "raftstorm.ssh"
-_RSA: Final = ("rsa-sha2-512", "rsa-sha2-256")
-"""The signature algorithms of an RSA key; the key itself is called ssh-rsa."""
 
 
 class LoginRefused(paramiko.SSHException):
@@ -45,6 +45,7 @@ class Endpoint:
     through: str = ""
     jump: Endpoint | None = None
     """The host through which this one is reached."""
+    policy: LoginPolicy = field(default_factory=LoginPolicy)
 
 
 class _Tunnel(paramiko.Transport):
@@ -94,14 +95,13 @@ def _handshake(endpoint: Endpoint, deadline: float) -> paramiko.Transport:
     if endpoint.jump is not None:
         transport = _Tunnel(endpoint.jump, (endpoint.host, endpoint.port), deadline)
     else:
-        transport = paramiko.Transport(
-            socket.create_connection((endpoint.host, endpoint.port), timeout=seconds_left(deadline))
-        )
+        transport = paramiko.Transport(_connect(endpoint, deadline))
     try:
         if isinstance(transport.sock, socket.socket):
             _enable_keepalive(transport.sock)
         transport.set_log_channel(LOG)
         transport.banner_timeout = transport.auth_timeout = transport.clear_to_send_timeout = math.inf
+        transport.disabled_algorithms = endpoint.policy.disabled_algorithms()
         options = transport.get_security_options()
         options.key_types = _algorithms(endpoint.host_keys, options.key_types)
         with abort_at_deadline(partial(_close, transport), deadline):
@@ -111,6 +111,18 @@ def _handshake(endpoint: Endpoint, deadline: float) -> paramiko.Transport:
         _close(transport)
         raise
     return transport
+
+
+def _connect(endpoint: Endpoint, deadline: float) -> socket.socket:
+    """Tries each of the host's addresses that the policy allows. Raises the error of the last."""
+    policy = endpoint.policy
+    source = None if policy.source_address is None else (policy.source_address, 0)
+    addresses = socket.getaddrinfo(endpoint.host, endpoint.port, policy.family, socket.SOCK_STREAM)
+    *others, last = [(str(address[0]), endpoint.port) for *_, address in addresses]
+    for address in others:
+        with suppress(OSError):
+            return socket.create_connection(address, seconds_left(deadline), source)
+    return socket.create_connection(last, seconds_left(deadline), source)
 
 
 def _close(transport: paramiko.Transport) -> None:
@@ -137,7 +149,7 @@ def _algorithms(keys: Iterable[paramiko.PKey], others: Iterable[str]) -> tuple[s
     """Returns the host key algorithms with the known key types first.
 
     The others follow, so that an error can show an unexpected key."""
-    known = [name for key in keys for name in (_RSA if key.get_name() == "ssh-rsa" else (key.get_name(),))]
+    known = [name for key in keys for name in signature_algorithms(key.get_name())]
     return tuple(dict.fromkeys([*known, *others]))
 
 

@@ -5,25 +5,27 @@ Key files are read too, so that every error is reported with its line before any
 
 from __future__ import annotations
 
-import os
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import cache
-from os.path import expandvars
 from pathlib import Path
 from typing import Any, Final
 
 import msgspec
 import paramiko
+from paramiko.pkey import PublicBlob
 
 from raftstorm.checkers.errors import describe_validation_error
 from raftstorm.harness.backends.control.known_hosts import SSH_PORT, known_keys, parse_key
-from raftstorm.harness.backends.ssh.ssh_config import host_options
+from raftstorm.harness.backends.control.login_policy import LoginPolicy
+from raftstorm.harness.backends.ssh.revoked_keys import without_revoked
+from raftstorm.harness.backends.ssh.ssh_config import HOP, HostOptions, host_options
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.plugins.node.layout import CLIENT_PORT, PEER_PORT
 from raftstorm.harness.toml_file import TomlFile, check_names, read_toml, with_final_period
+from raftstorm.results.storage.file_bytes import MIB, TooLarge, read_limited
 
 SUDO: Final = "sudo"
 NONE: Final = "none"
@@ -32,8 +34,9 @@ _NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,62}")
 FOLDER: Final = re.compile(r"/[A-Za-z0-9_.-]+(/[A-Za-z0-9_.-]+)*")
 """The allowed directory names. LD_PRELOAD cannot contain spaces or colons."""
 _ADDRESS: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]*|\[?[0-9A-Fa-f:.]+\]?")
-_HOP: Final = re.compile(r"(ssh://)?((?P<user>.+)@)?(?P<alias>\[.+\]|[^:]+)(:(?P<port>\d+))?")
 
+MAX_FILE_BYTES: Final = 64 * MIB
+"""The limit for a file of keys."""
 MAX_NESTING: Final = 8
 """The limit for jump hosts, which may form a loop."""
 KNOWN_HOSTS: Final = "~/.ssh/known_hosts"
@@ -68,6 +71,11 @@ class Host:
     identities: tuple[paramiko.PKey, ...] = ()
     """That configuration's login keys. Unless `identities_only` is set, the agent's other keys follow them."""
     identities_only: bool = False
+    certificates: tuple[PublicBlob, ...] = ()
+    """A login key that has one of these presents it first."""
+    agent_socket: str | None = None
+    """The path of the agent's socket, "" for no agent, or None for that of the environment."""
+    policy: LoginPolicy = field(default_factory=LoginPolicy)
 
     @property
     def description(self) -> str:
@@ -125,8 +133,8 @@ class _Entry(_Defaults, kw_only=True, frozen=True, rename="kebab"):
     client_address: str | None = None
 
 
-_SHARED_KEYS: Final = tuple(field.encode_name for field in msgspec.structs.fields(_Defaults))
-_HOST_KEYS: Final = tuple(field.encode_name for field in msgspec.structs.fields(_Entry))
+_SHARED_KEYS: Final = tuple(each.encode_name for each in msgspec.structs.fields(_Defaults))
+_HOST_KEYS: Final = tuple(each.encode_name for each in msgspec.structs.fields(_Entry))
 
 
 def read_inventory(path: str, defaults: Mapping[str, int] | None = None) -> Inventory:
@@ -193,7 +201,7 @@ def _resolved(entry: _Entry, folder: Path, key_alias: str | None = None, files: 
         port=entry.port,
         user=entry.user,
         become=NONE if entry.user == ROOT else entry.become,
-        host_keys=_host_keys(entry, key_alias or address, folder, files),
+        host_keys=_host_keys(entry, key_alias, folder, files),
         client_key=None if key_path is None else private_key(key_path),
         key_path=None if key_path is None else str(key_path),
         peer_address=(entry.peer_address or entry.address).strip("[]"),
@@ -205,10 +213,11 @@ def _resolved(entry: _Entry, folder: Path, key_alias: str | None = None, files: 
     )
 
 
-def _host_keys(entry: _Entry, address: str, folder: Path, files: Sequence[str]) -> tuple[paramiko.PKey, ...]:
+def _host_keys(entry: _Entry, key_alias: str | None, folder: Path, files: Sequence[str]) -> tuple[paramiko.PKey, ...]:
     if entry.host_key is not None:
         return pinned_host_key(entry.host_key)
-    return known_host_keys(address, entry.port, entry.known_hosts, folder, files or (KNOWN_HOSTS, *OTHER_KNOWN_HOSTS))
+    address, port = (key_alias, SSH_PORT) if key_alias else (entry.address.strip("[]"), entry.port)  # as ssh saves it
+    return known_host_keys(address, port, entry.known_hosts, folder, files or (KNOWN_HOSTS, *OTHER_KNOWN_HOSTS))
 
 
 def _client_address(entry: _Entry) -> tuple[str, int]:
@@ -251,28 +260,19 @@ def _configured_host(settings: Mapping[str, Any], folder: Path, depth: int = 0, 
     try:
         overrides = {"user": settings.get("user"), "port": settings.get("port"), "proxyjump": via}
         options = host_options(path, given.address, overrides)
-        found = {name: values[0] for name, values in options.items() if values}
-        entry = msgspec.structs.replace(given, address=found["hostname"], user=found["user"], port=int(found["port"]))
-        earlier, _, last = found.get("proxyjump", NONE).rpartition(",")
-        if not (hop := _HOP.fullmatch(last)):
+        address, user, port = options.get("HostName"), options.get("User"), int(options.get("Port"))
+        entry = msgspec.structs.replace(given, address=address, user=user, port=port)
+        earlier, _, last = options.get("ProxyJump", NONE).rpartition(",")
+        if not (hop := HOP.fullmatch(last)):
             raise ValueError(f"{last!r} is no jump host")
-    except (OSError, ValueError, KeyError) as error:
+    except (OSError, ValueError) as error:
         raise BadInput(f"'ssh-config' {path} cannot be read: {getattr(error, 'strerror', error)}") from error
-    if found.get("proxycommand"):
-        raise BadInput(f"{path} gives {given.address} a ProxyCommand, which is not supported: use ProxyJump")
+    if unsupported := options.unsupported():
+        raise BadInput(f"{path} gives {given.address} {unsupported}")
     if depth > MAX_NESTING:
         raise BadInput(f"the ProxyJump settings of {path} form a loop")
     _check_entry(entry)
-    # ssh prints the files without their quotes, so a space may separate two of them or be part of one.
-    listed = f"{found.get('userknownhostsfile', '')} {found.get('globalknownhostsfile', '')}".strip()
-    paths = re.split(r" +(?=[/~])", listed)
-    files = [each for path in paths for each in ([path] if os.path.isfile(path) else path.split())]
-    host = replace(
-        _resolved(entry, folder, found.get("hostkeyalias"), files),
-        ssh_config=(str(path), given.address),
-        identities=tuple(_usable_keys(options["identityfile"], folder)),
-        identities_only=found.get("identitiesonly") == "yes",
-    )
+    host = replace(_with_options(entry, options, folder), ssh_config=(str(path), given.address))
     if last == NONE:
         return host
     jump_settings = {"name": "jump-host", "address": hop["alias"].strip("[]"), "user": hop["user"]}
@@ -282,10 +282,49 @@ def _configured_host(settings: Mapping[str, Any], folder: Path, depth: int = 0, 
     return replace(host, jump=replace(jump, identities=identities))
 
 
+def _with_options(entry: _Entry, options: HostOptions, folder: Path) -> Host:
+    host = _resolved(entry, folder, options.get("HostKeyAlias"), options.known_hosts_files())
+    return replace(
+        host,
+        host_keys=_trusted_keys(host, options, folder),
+        identities=tuple(_usable_keys(options.all("IdentityFile"), folder)),
+        identities_only=options.get("IdentitiesOnly") == "yes",
+        certificates=tuple(_certificates(options.all("CertificateFile"), folder)),
+        agent_socket=options.agent_socket(),
+        policy=options.policy(),
+    )
+
+
+def _trusted_keys(host: Host, options: HostOptions, folder: Path) -> tuple[paramiko.PKey, ...]:
+    """Returns those of the host's keys that the configuration accepts. Raises BadInput if there is none."""
+    keys = [*filter(options.policy().allows_host_key, host.host_keys)]
+    if not keys:
+        raise BadInput(f"every known key of {host.address} is ruled out by HostKeyAlgorithms or RequiredRSASize")
+    revoked = options.get("RevokedHostKeys", NONE)
+    if revoked != NONE:
+        keys = without_revoked(keys, resolve_path(folder, revoked))
+    if not keys:
+        raise BadInput(f"the host key of {host.address} is revoked: RevokedHostKeys {revoked} lists it")
+    return tuple(keys)
+
+
+def _certificates(paths: Sequence[str], folder: Path) -> Iterator[PublicBlob]:
+    for path in (resolve_path(folder, each) for each in paths):
+        try:
+            certificate = PublicBlob.from_string(_read_text(path))
+        except FileNotFoundError:
+            continue  # ssh skips it too
+        except (OSError, ValueError) as error:
+            raise BadInput(f"the CertificateFile {path} cannot be read as a certificate") from error
+        if "-cert-" not in certificate.key_type:
+            raise BadInput(f"the CertificateFile {path} has a plain key, and no certificate")
+        yield certificate
+
+
 def _usable_keys(paths: Sequence[str], folder: Path) -> Iterator[paramiko.PKey]:
     for path in paths:
         with suppress(BadInput):  # ssh skips it too
-            yield private_key(resolve_path(folder, expandvars(path)))
+            yield private_key(resolve_path(folder, path))
 
 
 # Loads the host keys and login keys of an inventory. Errors are clauses, to which the caller adds the location.
@@ -313,7 +352,7 @@ def known_host_keys(
         text = "\n".join(_read_or_empty(resolve_path(folder, default)) for default in defaults)
     else:
         try:
-            text = path.read_text("utf-8", "replace")
+            text = _read_text(path)
         except OSError as error:
             raise BadInput(f"'known-hosts' {path} cannot be read: {error.strerror}") from error
     keys = known_keys(text, address, port)
@@ -327,15 +366,22 @@ def known_host_keys(
 
 def _read_or_empty(path: Path) -> str:
     try:
-        return path.read_text("utf-8", "replace")
+        return _read_text(path)
+    except TooLarge as error:  # it may revoke a key
+        raise BadInput(f"{path} cannot be read: {error.strerror}") from error
     except OSError:
         return ""
+
+
+def _read_text(path: Path) -> str:
+    return read_limited(path, MAX_FILE_BYTES).decode(errors="replace")
 
 
 @cache
 def private_key(path: Path) -> paramiko.PKey:
     """Loads a login key. For a public or encrypted key, return the public half for an agent. Raises BadInput."""
     try:
+        _read_text(path)  # paramiko reads without a limit
         return paramiko.PKey.from_path(path)
     except OSError as error:
         raise BadInput(f"'key' {path} cannot be read: {error.strerror}") from error
@@ -351,6 +397,6 @@ def private_key(path: Path) -> paramiko.PKey:
 
 def _public_key(path: Path) -> paramiko.PKey | None:
     try:
-        return parse_key(path.read_text("utf-8"))
+        return parse_key(_read_text(path))
     except (OSError, ValueError):
         return None
