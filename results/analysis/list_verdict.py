@@ -88,7 +88,7 @@ def list_verdict(folder: RunFolder, unsaved: Mapping[RunFolder, Json] | None = N
 
 def _families(parts: Sequence[Part]) -> dict[str, str]:
     """A cluster's verdict leaves out the scenarios that it has not played, but its run.json has them."""
-    families = {}
+    families: dict[str, str] = {}
     for part in parts:
         with suppress(StoreError):
             log = part.folder.info().scenarios

@@ -87,7 +87,8 @@ def test_a_scenario_passes_the_correct_server_and_exposes_its_mistake(scenario, 
     combination = 5 if scenario == "late-acknowledgement" else 3, variations.split(), left_out.split()
     correct, wrong = (play(scenario, 1, each, combination) for each in ("none", mistake))
     assert (correct.outcome, wrong.outcome) == (Ending.PASSED, Ending.VIOLATED), (correct.text, wrong.text)
-    assert correct.rules == [*SCENARIOS[scenario].rules]
+    untestable = ["votes-are-final"] if "vote" in left_out.split() else []
+    assert correct.rules == [rule for rule in SCENARIOS[scenario].rules if rule not in untestable]
 
 
 @pytest.mark.heavy
