@@ -112,6 +112,10 @@ class ControlError(CannotRun):
     pass
 
 
+class AgentExited(ControlError):
+    """A node's agent has died, although the node could still be reached."""
+
+
 class DiskUnusable(ControlError):
     """A faulty disk cannot be mounted, or the servers do not work on it. A run that can do without it starts again."""
 

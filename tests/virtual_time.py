@@ -11,8 +11,6 @@ So a limit of a minute costs little, and no outcome depends on the speed of the 
 
 import asyncio
 import gc
-import json
-import re
 import selectors
 import threading
 import time
@@ -35,11 +33,12 @@ from raftstorm.harness.plugins.backend import Cluster
 from raftstorm.harness.plugins.node import CommandResult, Node
 from raftstorm.harness.plugins.node.capabilities import Capabilities
 from raftstorm.harness.shell.process_faults import ShellProcesses
-from raftstorm.harness.shell.server import EXITS_FILE, LOG
+from raftstorm.harness.shell.server import LOG
 from raftstorm.harness.shell.user_defined_faults import ShellCommands
 from raftstorm.harness.systems.custom.client_thread import CallResult, ClientThread, Job
 from raftstorm.harness.world import Unreachable, load_meter
 from raftstorm.harness.world.real import RealWorld
+from tests.fake_agent import FakeAgent
 
 LATENCY_S = 0.002
 """Each request and each response takes this long."""
@@ -47,8 +46,8 @@ COMMAND_S = 0.02
 START_S = 0.1
 
 
-class FakeMachine:
-    """The `Control` of a node. It answers the commands that inspect and signal a server; others have no effect."""
+class FakeMachine(FakeAgent):
+    """The `Control` of a node. Its agent inspects and signals a server, and commands have no effect."""
 
     def __init__(self):
         self.starts, self.is_listening, self.is_paused, self.pid = 0, False, False, None
@@ -63,28 +62,63 @@ class FakeMachine:
 
     def exit(self, code, *last_lines):
         self.log += last_lines
-        tail = "".join(f" {line}\n" for line in self.log[-5:])
-        self._exits.append(f"exit {code} {self._started_s} {time.monotonic()}\n{tail}")
+        self._exits.append([code, self._started_s, time.monotonic(), self.log[-5:]])
         self.pid, self.is_listening = None, False
 
     async def run(self, command, **options):
         await asyncio.sleep(COMMAND_S)
-        return CommandResult(0, self._output(command), "")
+        return CommandResult(0, "", "")
 
-    def _output(self, command):
-        if signal := re.search(r" (KILL|STOP|CONT) \S+ \d+$", command):
-            self.is_paused = signal[1] == "STOP"
-            if signal[1] == "KILL" and self.pid:
-                self.exit(137)
-        if signal or f"/proc/{self.pid}/status" in command:
-            return "" if self.pid is None else "T" if self.is_paused else "S"
-        if command.startswith("node-disk "):
-            ages_s = [time.monotonic() - at for at in self.failed_calls_s]
-            refused = dict.fromkeys(self.refused, 0)
-            return json.dumps({"off": False, "points": [], "ages_s": ages_s, "unsupported_ages_s": refused})
-        if first := re.search(rf"{EXITS_FILE} \| tail -n \+(\d+)", command):
-            return "".join(self._exits[int(first[1]) - 1 :]) + str(time.monotonic())
+    async def before_call(self, name):
+        await asyncio.sleep(COMMAND_S)
+
+    def on_signal_server(self, name, state, pid):
+        self.is_paused = name == "STOP"
+        if name == "KILL" and self.pid:
+            self.exit(137)
+        return self.on_state_of(self.pid)
+
+    def on_state_of(self, pid):
+        return "gone" if self.pid is None or pid != self.pid else "T" if self.is_paused else "S"
+
+    def on_request(self, state, data, commands, timeout_s):
+        ages_s = [time.monotonic() - at for at in self.failed_calls_s]
+        refused = dict.fromkeys(self.refused, 0)
+        return [{"off": False, "points": [], "ages_s": ages_s, "unsupported_ages_s": refused}]
+
+    def on_read_exits(self, state, skip):
+        return self._exits[skip:], time.monotonic()
+
+    def on_wait_for_exit(self, pid, within_s):
+        return pid != self.pid
+
+    def on_is_listening(self, ports):
+        return True
+
+    def _no_effect(self, *arguments):
+        return None
+
+    on_adopt = on_send_signal = on_sync_tree = on_write_text = on_main_pid = on_age_s = on_kill_child = _no_effect
+
+    def _nothing(self, *arguments):
+        return []
+
+    on_list_server = on_list_launched = on_tcp_sockets = on_neighbours = _nothing
+
+    def _no_text(self, *arguments):
         return ""
+
+    on_read_text = on_tail = _no_text
+
+    def _no_time(self, *arguments):
+        return 0.0
+
+    on_cpu_s = on_cpu_wait_s = _no_time
+
+    def _is_false(self, *arguments):
+        return False
+
+    on_changes_user = on_has_yet_to_connect = _is_false
 
     async def read_file(self, path):
         return "".join(f"{line}\n" for line in self.log).encode() if path.endswith(LOG) else b""

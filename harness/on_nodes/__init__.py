@@ -1,5 +1,5 @@
-"""Small programs that run on nodes: the harness sends them along with the command that starts them.
+"""The code that runs on nodes. It needs only Python there: these modules import the standard library and each other.
 
-They need only Python there: modules in here import the standard library and each other. `archive.py`, which stays on
-the harness's machine, packs them.
+The agent (agent.py) calls their functions for the harness. A few are also programs of their own, which archive.py packs
+on the harness's machine.
 """

@@ -1,6 +1,6 @@
-"""Lists the IP addresses of this machine's interfaces. As a script, it prints each with its interface's name."""
+"""Lists the IP addresses of this machine's interfaces."""
 
-import _socket  # importing socket would take longer than all the rest
+import socket
 import struct
 
 _GET_ADDRESSES, _NEW_ADDRESS = 22, 20
@@ -13,19 +13,19 @@ _ATTRIBUTE = struct.Struct("=HH")
 
 
 def list_addresses() -> list[tuple[str, str]]:
-    """Leaves out those that only this machine can use, such as 127.0.0.1. See rtnetlink(7)."""
+    """Returns each with its interface, except those of only this machine, such as 127.0.0.1. See rtnetlink(7)."""
     addresses = []
     for message in _dump():
         family, scope, index = _INTERFACE.unpack_from(message)
         attributes = _attributes(message[_INTERFACE.size :])
-        if family in (_socket.AF_INET, _socket.AF_INET6) and scope != _HOST_SCOPE:
+        if family in (socket.AF_INET, socket.AF_INET6) and scope != _HOST_SCOPE:
             packed = attributes.get(_LOCAL) or attributes[_ADDRESS]  # on a tunnel, the latter is the other end's
-            addresses.append((_socket.inet_ntop(family, packed), _socket.if_indextoname(index)))
+            addresses.append((socket.inet_ntop(family, packed), socket.if_indextoname(index)))
     return addresses
 
 
 def _dump() -> list[bytes]:
-    kernel = _socket.socket(_socket.AF_NETLINK, _socket.SOCK_RAW)
+    kernel = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW)
     kernel.send(_HEADER.pack(_HEADER.size + _INTERFACE.size, _GET_ADDRESSES, _DUMP_REQUEST) + bytes(_INTERFACE.size))
     messages: list[bytes] = []
     received = b""
@@ -50,8 +50,3 @@ def _attributes(data: bytes) -> dict[int, bytes]:
 
 def _aligned(size: int) -> int:
     return size + -size % 4
-
-
-if __name__ == "__main__":
-    for address, interface in list_addresses():
-        print(address, interface)

@@ -1,8 +1,9 @@
-"""Packs a program of this package into a zip application, for nodes that do not have raftstorm installed."""
+"""Packs modules of this package for nodes, which do not have raftstorm installed."""
 
 from __future__ import annotations
 
 import io
+import json
 import marshal
 from functools import cache
 from importlib.util import MAGIC_NUMBER
@@ -32,6 +33,16 @@ def archive(name: str) -> bytes:
             if path.startswith(f"{_FOLDER}/{name}/"):
                 zipped.writestr(ZipInfo(f"{path}c"), _bytecode(path, text), ZIP_DEFLATED)
     return packed.getvalue()
+
+
+@cache
+def module_sources() -> bytes:
+    """Returns the line with which the agent's input begins."""
+    sources = {"raftstorm": "", "raftstorm.harness": ""}
+    for path in _HERE.rglob("*.py"):
+        name = ".".join((*_FOLDER.split("/"), *path.relative_to(_HERE).with_suffix("").parts))
+        sources[name.removesuffix(".__init__")] = path.read_text("utf-8")
+    return json.dumps(sources).encode() + b"\n"
 
 
 @cache

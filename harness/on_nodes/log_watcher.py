@@ -1,22 +1,22 @@
-"""Waits for a line in a server's log, and stops the server with SIGSTOP. It runs on the node.
+"""Waits for a line in a server's log, and stops the server with SIGSTOP.
 
-The arguments are OFFSET, where in the log to start, and the keyword arguments of `watch` as JSON. It prints one JSON
-object for a matching line, and nothing if the stop file appears first.
-
-A round trip to the harness takes tens of milliseconds or more, by which time the server has finished what it logged.
+A round trip to the harness takes a millisecond or much more, by which time the server has finished what it logged.
 Stopping it here keeps that moment until the fault arrives.
 """
 
 from __future__ import annotations
 
 import ctypes
-import json
 import os
 import re
 import select
-import sys
 import time
-from _signal import SIGSTOP  # type: ignore[import-not-found]  # `signal` takes longer to import
+from contextlib import closing
+from signal import SIGSTOP
+from typing import NamedTuple
+
+from raftstorm.harness.on_nodes.server_launch import living
+from raftstorm.harness.on_nodes.server_processes import list_server
 
 IN_MODIFY = 0x2
 IN_CREATE = 0x100
@@ -24,6 +24,14 @@ POLL_INTERVAL_S = 0.002
 """Used only if the kernel has no inotify instance left."""
 MAX_LINE_CHARS = 2000
 """The rest of a line is ignored, which bounds the time that a pattern can take."""
+
+
+class Match(NamedTuple):
+    line: str
+    pids: list[int]
+    """The processes that were stopped."""
+    after_s: float
+    """How long after the line that was."""
 
 
 class Log:
@@ -34,11 +42,15 @@ class Log:
         self.age_s = 0.0
         """How long before the latest read the file was last written."""
         libc = ctypes.CDLL(None)
-        self._changes = libc.inotify_init()
+        self._changes = libc.inotify_init1(os.O_CLOEXEC)
         watched = {os.path.dirname(stop_file): IN_CREATE, os.path.dirname(path): IN_CREATE, path: IN_MODIFY}
         self._notified = all(
             libc.inotify_add_watch(self._changes, os.fsencode(name), mask) >= 0 for name, mask in watched.items()
         )
+
+    def close(self) -> None:
+        if self._changes >= 0:
+            os.close(self._changes)
 
     def next_lines(self, deadline: float) -> list[str] | None:
         """Waits for new lines. Returns None at the deadline, or once the stop file exists."""
@@ -66,18 +78,6 @@ class Log:
         return [line.rstrip("\r") for line in text.decode(errors="replace").split("\n")] if newline else []
 
 
-def main_pid(pid_file: str) -> list[int]:
-    """Returns the pid that node-start recorded, unless another process has it by now."""
-    try:
-        with open(pid_file) as file:
-            pid, started = file.read().split()
-        with open(f"/proc/{pid}/stat") as file:
-            fields = file.read().rpartition(") ")[2].split()
-    except (OSError, ValueError):
-        return []
-    return [int(pid)] if fields[19] == started else []
-
-
 def stop_all(pids: list[int]) -> list[int]:
     """Returns those that still existed."""
     stopped = []
@@ -90,14 +90,14 @@ def stop_all(pids: list[int]) -> list[int]:
     return stopped
 
 
-def freeze(pid_file: str, list_pids: str | None) -> tuple[list[int], float]:
+def freeze(state: str, holder_mount: str | None) -> tuple[list[int], float]:
     """Stops the server's processes. Returns them, and the time at which the last one got its signal."""
-    stopped, stopped_at = stop_all(main_pid(pid_file)), time.monotonic()
-    if list_pids is not None:  # the main process may be only an entrypoint script
-        with os.popen(list_pids) as listing:
-            others = stop_all([pid for pid in map(int, listing) if pid not in stopped])
-        if others:
-            stopped, stopped_at = stopped + others, time.monotonic()
+    main = living(f"{state}/server.pid")
+    stopped = stop_all([main] if main else [])
+    stopped_at = time.monotonic()
+    # The main process may be only an entrypoint script.
+    if others := stop_all([pid for pid in list_server(state, holder_mount) if pid not in stopped]):
+        return stopped + others, time.monotonic()
     return stopped, stopped_at
 
 
@@ -110,36 +110,34 @@ def compile_pattern(pattern: str) -> re.Pattern[str]:
     return re.compile(pattern)
 
 
+def size_of(path: str) -> int:
+    return os.path.getsize(path) if os.path.exists(path) else 0
+
+
 def watch(
-    offset: int,
-    *,
     path: str,
+    offset: int,
     pattern: str,
     skip: int,
     delay_s: float,
     stop_file: str,
     timeout_s: float,
-    pid_file: str | None,
-    list_pids: str | None,
-) -> dict[str, object] | None:
-    """Returns the line and the processes that were stopped, which are none without a `pid_file`."""
-    search, log, deadline = compile_pattern(pattern).search, Log(path, offset, stop_file), time.monotonic() + timeout_s
-    while (lines := log.next_lines(deadline)) is not None:
-        read_at = time.monotonic()
-        matches = [line for line in lines if search(line, 0, MAX_LINE_CHARS)]
-        if len(matches) <= skip:
-            skip -= len(matches)
-            continue
-        while (left_s := read_at + delay_s - time.monotonic()) > 0:
-            if os.path.exists(stop_file):
-                return None
-            time.sleep(min(left_s, 0.05))
-        pids, stopped_at = ([], read_at) if pid_file is None else freeze(pid_file, list_pids)
-        after_s = round(log.age_s + stopped_at - read_at, 4)
-        return {"line": matches[skip][:MAX_LINE_CHARS], "pids": pids, "after_s": after_s}
+    server: tuple[str, str | None] | None,
+) -> Match | None:
+    """Returns None if the stop file appears first. It stops the `server`, if any, which is as for `list_server`."""
+    search = compile_pattern(pattern).search
+    deadline = time.monotonic() + timeout_s
+    with closing(Log(path, offset, stop_file)) as log:
+        while (lines := log.next_lines(deadline)) is not None:
+            read_at = time.monotonic()
+            matches = [line for line in lines if search(line, 0, MAX_LINE_CHARS)]
+            if len(matches) <= skip:
+                skip -= len(matches)
+                continue
+            while (left_s := read_at + delay_s - time.monotonic()) > 0:
+                if os.path.exists(stop_file):
+                    return None
+                time.sleep(min(left_s, 0.05))
+            pids, stopped_at = ([], read_at) if server is None else freeze(*server)
+            return Match(matches[skip][:MAX_LINE_CHARS], pids, round(log.age_s + stopped_at - read_at, 4))
     return None
-
-
-if __name__ == "__main__":
-    if found := watch(int(sys.argv[1]), **json.loads(sys.argv[2])):
-        print(json.dumps(found))

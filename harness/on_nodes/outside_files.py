@@ -1,16 +1,13 @@
 """Finds the files outside the faulty disk that may hold a server's data. No power loss reaches those.
 
 Such a file has been written along with the last requests, and is read again after a restart. That tells it from a log,
-which is only written, and from a configuration, which is written at the start. As a script, it takes the name of one of
-its two steps and that function's arguments as JSON, and prints the result.
+which is only written, and from a configuration, which is written at the start.
 """
 
 from __future__ import annotations
 
-import json
 import os
 import stat
-import sys
 import time
 from collections import deque
 from collections.abc import Iterator, Mapping, Sequence
@@ -97,8 +94,3 @@ def _files_below(root: str, directory: str, disk_device: int, skipped: Sequence[
 
 def _is_below(path: str, directories: Sequence[str]) -> bool:
     return any(f"{path}/".startswith(f"{directory}/") for directory in directories)
-
-
-if __name__ == "__main__":
-    arguments = json.loads(sys.argv[2])
-    print(json.dumps(recently_written(*arguments) if sys.argv[1] == "recently_written" else read_again(*arguments)))

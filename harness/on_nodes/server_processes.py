@@ -2,20 +2,15 @@
 
 A server is its main process and that one's descendants, the descendants of its node-parent (node_image/bin), and the
 rest of a systemd unit that has been started during the run. A run has its servers, the processes with its tag in their
-environment, and their descendants. As a script, it takes an action, the node's state directory and the main pid:
+environment, and their descendants. A compose service has the processes of its own container instead.
 
-    KILL, STOP, CONT    signals the server's processes, and prints the state of one that has not followed, if any
-    list                prints their pids, parents first
-    age                 prints the seconds since the main process started, if it is alive
-    adopt               records a server that node-start has not started, or fails if it is older than the run
-
-Every kill and pause waits for the imports, so there are few.
+The functions take the node's state directory, in which node-parent and `adopt` record processes.
 """
 
 import os
-import sys
+import signal
 import time
-from _signal import SIGCONT, SIGKILL, SIGSTOP  # type: ignore[import-not-found]
+from signal import SIGCONT, SIGKILL, SIGSTOP
 
 RUN_VARIABLE = "RAFTSTORM_RUN"
 NODE_VARIABLE = "RAFTSTORM_NODE"
@@ -25,6 +20,8 @@ ADOPTED = "server.adopted"
 TRACER = "raftstorm-clock"
 """The name of the clock launcher's tracer, which has to keep running for a pause to reach all threads."""
 TIMEOUT_S = 3.0
+GONE = "gone"
+STOPPED = "T"
 
 
 def read(path: str) -> str:
@@ -41,10 +38,13 @@ class Process:
 
     def __init__(self, pid: int) -> None:
         self.name, _, rest = read(f"/proc/{pid}/stat").partition("(")[2].rpartition(")")
-        fields = rest.split() or ["X", *"0" * 19]
+        fields = rest.split() or ["X", *"0" * 21]
         self.pid, self.state, self.parent, self.start = pid, fields[0], int(fields[1]), int(fields[19])
         self.is_alive = self.state not in "ZX"
         self.start_s = self.start / os.sysconf("SC_CLK_TCK")
+        self.cpu_s = sum(map(int, fields[11:15])) / os.sysconf("SC_CLK_TCK")
+        """This includes the children that it has waited for."""
+        self.resident_pages = int(fields[21])
 
     @property
     def identity(self) -> str:
@@ -78,6 +78,11 @@ def recorded(path: str) -> list[int]:
     """Returns the living processes whose identities a file lists."""
     lines = {line: Process(int(line.split()[0])) for line in read(path).splitlines()}
     return [each.pid for line, each in lines.items() if each.is_alive and each.identity == line]
+
+
+def mark_deployed(state: str) -> None:
+    with open(f"{state}/{DEPLOYED}", "w") as file:
+        file.write(read("/proc/uptime"))
 
 
 def predates_run(process: Process, state: str) -> bool:
@@ -139,7 +144,7 @@ def freeze(state: str, main: int) -> list[Process]:
 
 
 def signal_server(name: str, state: str, main: int) -> str:
-    """Returns the state of a process on which the signal has had no effect, or else that of the main process."""
+    """Sends KILL, STOP or CONT. Returns the state of a process on which the signal has had no effect, or of `main`."""
     # Children resume first, because su stops itself when it sees a stopped child.
     processes = server_processes(state, [main])[::-1] if name == "CONT" else freeze(state, main)
     number, wanted = {"KILL": (SIGKILL, "ZX"), "STOP": (SIGSTOP, "TtZX"), "CONT": (SIGCONT, "RSDIZX")}[name]
@@ -151,28 +156,144 @@ def signal_server(name: str, state: str, main: int) -> str:
         left = [each for each in processes if each.state_now() not in wanted]
     if name == "STOP":  # one that waits in the kernel, as in vfork, stops before it runs any code of its own
         left = [each for each in left if each.state_now() != "D"]
-    return (left[0].state_now() if left else Process(main).state).upper()
+    return state_of(left[0].pid if left else main)
+
+
+def state_of(pid: int) -> str:
+    """Returns a process's state letter (R, S, T, ...), or GONE. One that the clock launcher traces has t for T."""
+    process = Process(pid)
+    return process.state.upper() if process.is_alive else GONE
+
+
+def container_processes(holder_mount: str) -> list[Process]:
+    """Returns the processes of a compose service: those that lack a mount of the container that this one is in.
+
+    Unlike namespace links, mountinfo is readable without CAP_SYS_PTRACE, and unlike cgroups it also differs on rootless
+    engines."""
+    mounts = {process: read(f"/proc/{process.pid}/mountinfo") for process in process_table().values()}
+    return [process for process, table in mounts.items() if table and f" {holder_mount} " not in table]
+
+
+def signal_container(name: str, holder_mount: str, main: int) -> str:
+    """Like `signal_server`. It waits only for the main process, since others may be those of a health check."""
+    for _ in range(2):  # the second pass catches a child that was forked during the first
+        for process in container_processes(holder_mount):
+            process.send(signal.Signals[f"SIG{name}"])
+    deadline = time.monotonic() + TIMEOUT_S
+    while not _has_followed(state := state_of(main), name) and time.monotonic() < deadline:
+        time.sleep(0.002)
+    return state
+
+
+def _has_followed(state: str, name: str) -> bool:
+    return state == GONE or {"KILL": False, "STOP": state == STOPPED, "CONT": state != STOPPED}[name]
+
+
+def record_container(state: str, holder_mount: str) -> int | None:
+    """Writes the pid file for a container's first process: the oldest whose parent is outside the PID namespace."""
+    roots = [process for process in container_processes(holder_mount) if process.parent == 0]
+    if not roots:
+        return None
+    first = min(roots, key=lambda process: process.start)
+    with open(f"{state}/server.pid.new", "w") as file:
+        print(first.pid, first.start, file=file)
+    os.replace(f"{state}/server.pid.new", f"{state}/server.pid")
+    return first.pid
+
+
+def list_server(state: str, holder_mount: str | None) -> list[int]:
+    """Returns the pids of a server. `holder_mount` is given for a compose service, as for `container_processes`."""
+    if holder_mount is not None:
+        return [process.pid for process in container_processes(holder_mount)]
+    return [each.pid for each in server_processes(state, [*main_process(state), *recorded(f"{state}/{ADOPTED}")])]
+
+
+def list_launched(state: str) -> list[int]:
+    """Returns the pids of only those processes that descend from node-parent."""
+    return [each.pid for each in server_processes(state, [])]
+
+
+def changes_user(state: str) -> bool:
+    """Returns True if this process may not inspect one that descends from node-parent."""
+    for pid in list_launched(state):
+        try:
+            os.readlink(f"/proc/{pid}/exe")
+        except PermissionError:
+            return True
+        except OSError:  # it has ended
+            continue
+    return False
+
+
+def cpu_s(state: str, holder_mount: str | None) -> float:
+    """Returns the CPU time that a server has used."""
+    return sum(Process(pid).cpu_s for pid in list_server(state, holder_mount))
+
+
+def cpu_wait_s(pid: int) -> float:
+    """Returns how long a process has waited for a CPU in total, or 0 if the kernel does not track that."""
+    fields = read(f"/proc/{pid}/schedstat").split()
+    return int(fields[1]) / 1e9 if len(fields) == 3 else 0.0
+
+
+def age_s(pid: int) -> float | None:
+    process = Process(pid)
+    return time.clock_gettime(time.CLOCK_BOOTTIME) - process.start_s if process.is_alive else None
+
+
+def signal_number(name: str) -> int:
+    """Takes a number, or a name without "SIG", such as TERM or RTMIN+3."""
+    base, _, offset = name.partition("+")
+    try:
+        return int(name) if name.isdecimal() else signal.Signals[f"SIG{base}"] + int(offset or 0)
+    except (KeyError, ValueError):
+        raise OSError(f"there is no signal {name}") from None
+
+
+def send_signal(name: str, pids: list[int]) -> None:
+    """A process that has ended is no error."""
+    for pid in pids:
+        Process(pid).send(signal_number(name))
+
+
+def is_ignored_by_pid_1(pid: int, name: str) -> bool:
+    """Returns True if a signal would have no effect on this process, were it PID 1 of a container.
+
+    The kernel drops a signal to PID 1, other than SIGKILL, unless the process catches, blocks or awaits that signal.
+    A process in sigtimedwait(2), such as tini, does not show which signals it awaits, so it is assumed to await all."""
+    number = signal_number(name)
+    status = dict(line.partition(":")[::2] for line in read(f"/proc/{pid}/status").splitlines())
+    if not status:  # the process has just exited
+        return False
+    is_handled = (int(status["SigBlk"], 16) | int(status["SigCgt"], 16)) & (1 << (number - 1))
+    return number != SIGKILL and not is_handled and "sigtimedwait" not in read(f"/proc/{pid}/wchan")
+
+
+def kill_child(main: int) -> tuple[int, str] | None:
+    """Kills one descendant of a process, and returns its pid and name, or None if there is none.
+
+    Like the kernel's OOM killer, it takes the one with the most resident memory. It spares those with children of their
+    own, which are supervisors or wrappers."""
+    table = process_table()
+    parents = {process.parent for process in table.values()}
+    leaves = [table[pid] for pid in with_descendants([main], table)[1:] if pid not in parents]
+    for child in sorted(leaves, key=lambda process: -process.resident_pages):
+        if state_of(child.pid) != GONE:
+            child.send(SIGKILL)
+            deadline = time.monotonic() + TIMEOUT_S
+            while child.state_now() not in "ZX":
+                if time.monotonic() > deadline:
+                    raise OSError(f"process {child.pid} survived SIGKILL")
+                time.sleep(0.002)
+            return child.pid, child.name
+    return None
 
 
 def adopt(state: str, main: int) -> None:
+    """Records a server that has no node-parent. Raises OSError if it is older than the run."""
+    if os.path.exists(f"{state}/server.pid"):
+        return
     if (process := Process(main)).is_alive and predates_run(process, state):
-        sys.exit(f"process {main} was running before this run began: stop it, or correct the system's pid().")
+        raise OSError(f"process {main} was running before this run began: stop it, or correct the system's pid().")
     with open(f"{state}/{ADOPTED}", "a") as file:
         print(process.identity, file=file)
-
-
-def run_action(action: str, state: str, pid: str = "0") -> None:
-    if action == "adopt":
-        adopt(state, int(pid))
-    elif action == "age":
-        if (process := Process(int(pid))).is_alive:
-            print(time.clock_gettime(time.CLOCK_BOOTTIME) - process.start_s)
-    elif action in ("list", "descendants"):  # of node-parent
-        mains = [int(pid), *main_process(state), *recorded(f"{state}/{ADOPTED}")] if action == "list" else []
-        sys.stdout.writelines(f"{each.pid}\n" for each in server_processes(state, mains))
-    else:
-        print(signal_server(action, state, int(pid)))
-
-
-if __name__ == "__main__":
-    run_action(*sys.argv[1:])

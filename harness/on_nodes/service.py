@@ -21,6 +21,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
+from raftstorm.harness.on_nodes.disk_client import heal_disk
 from raftstorm.harness.on_nodes.server_processes import (
     Process,
     environment,
@@ -275,8 +276,7 @@ class BorrowedService:
                 f"`{stop}` there, and try again."
             )
         has_disk = mounts().get(str(self._data)) == "raftstorm"
-        heal = [f"{self.state}/node-disk", "wait", '{"do": "power"}', '{"do": "set"}']
-        must_copy = has_disk and not by_owner and subprocess.run(heal, capture_output=True).returncode == 0
+        must_copy = has_disk and not by_owner and heal_disk(self.state)
         if process is not None and not by_owner and (must_copy or not has_disk):
             notes += self._copy_before_stop(process.pid)
         self.stop()

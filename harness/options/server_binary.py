@@ -11,11 +11,12 @@ from pathlib import Path
 from typing import Final
 
 from raftstorm.harness.errors import BadInput, ControlError
+from raftstorm.harness.on_nodes.executables import NAME_FILE
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.node.capabilities import Version
 from raftstorm.harness.plugins.system import Program, System, traits
 from raftstorm.harness.shell.server import PROGRAMS, error_summary, run_checked
-from raftstorm.harness.shell.upgrades import NAME_FILE, select_executable, version_directory
+from raftstorm.harness.shell.upgrades import select_executable, version_directory
 from raftstorm.results.storage.file_bytes import MIB, read_limited
 
 _MAGIC_BYTES: Final = (b"\x7fELF", b"#!")

@@ -1,4 +1,4 @@
-"""Injects and verifies faults by running shell commands on nodes, on any real backend."""
+"""Injects and verifies faults on any real backend, through the agent of each node (on_nodes/)."""
 
 from __future__ import annotations
 

@@ -7,26 +7,22 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 from contextlib import suppress
-from pathlib import Path
 from typing import Final, NamedTuple, Protocol
 
 from raftstorm.checkers.coverage.fault_coverage import AFFECTED
-from raftstorm.harness.on_nodes import reset_forwarder
+from raftstorm.harness.on_nodes import iptables, reset_forwarder
+from raftstorm.harness.on_nodes.iptables import Chain
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.node.capabilities import Evidence, Link
 from raftstorm.harness.plugins.node.client_access import ClientService
-from raftstorm.harness.shell.execution import Details, FaultError, evidence, python_command, run
-from raftstorm.harness.shell.firewall import INPUT_CHAIN, PREFIX, BuiltInChain, parse_chain_names
+from raftstorm.harness.shell.execution import Details, FaultError, call, evidence
+from raftstorm.harness.shell.firewall import INPUT_CHAIN, PREFIX, BuiltInChain
 from raftstorm.harness.world import World
 from raftstorm.harness.world.sync import gather
 
 FIRST_TRAFFIC_S: Final = 0.2
 """How long a new fault waits for traffic, so that it is not taken for idle."""
 OUTPUT_CHAIN: Final = BuiltInChain("filter", "OUTPUT")
-_FORWARDER: Final = Path(reset_forwarder.__file__).read_text("utf-8")
-_FORWARDER_RUNS: Final = 'pid=$(cat "$f") && grep -qs . "/proc/$pid/cmdline"'
-_STOP_FORWARDER: Final = f'if {_FORWARDER_RUNS}; then rm "$f"; kill "$pid"; fi'
-"""The pid file of one that has died stays, for `has_lost_forwarder`."""
 
 
 class ClientRule(NamedTuple):
@@ -94,14 +90,6 @@ class ClientFaults:
         return evidence({}, [f"the client fault {fault} is still in force" for fault in self._rules])
 
 
-async def has_lost_forwarder(node: Node) -> bool:
-    """Returns whether a reset forwarder has died before its fault ended. Raises FaultError or ControlError."""
-    is_lost = f'[ -s "$f" ] && ! {{ {_FORWARDER_RUNS}; }} && [ -s "$f" ]'  # it may have been stopped in between
-    return bool(
-        await run(node, f"for f in {node.layout.state}/reset-forwarder-*.pid; do {is_lost} && echo $f; done; true")
-    )
-
-
 class ClientFirewall:
     """A `ClientBarrier` for a client program inside the cluster's network.
 
@@ -117,47 +105,42 @@ class ClientFirewall:
         addresses = {group: await self._service.address(group) for group in {link.source for link in rule.links}}
         if None in addresses.values():
             raise FaultError("the client program is not running")
-        commands = {}
-        for node, groups in _groups_by_node(rule).items():
-            incoming = [f"-s {addresses[group]} -j DROP" for group in groups]
-            outgoing = [f"-d {addresses[group]} {_outgoing_action(rule)}" for group in groups]
-            chains = {OUTPUT_CHAIN: outgoing} | ({INPUT_CHAIN: incoming} if rule.response_loss is None else {})
-            commands[node] = " && ".join(
-                f"{hook.restore_command(_chain(fault, hook), rules)} && {hook.jump(_chain(fault, hook))}"
-                for hook, rules in chains.items()
-            )
-            if rule.response_loss is not None:
-                forwarder = python_command(self._nodes[node], _FORWARDER, *(str(addresses[group]) for group in groups))
-                commands[node] = f"{forwarder} > {self._pid_file(node, fault)} && {commands[node]}"
-        await self._run(commands)
+        steps = {
+            name: self._add(self._nodes[name], fault, rule, [str(addresses[group]) for group in groups])
+            for name, groups in _groups_by_node(rule).items()
+        }
+        await gather(self._world, steps, name="client-rules")
+
+    async def _add(self, node: Node, fault: str, rule: ClientRule, clients: list[str]) -> None:
+        if rule.response_loss is not None:
+            await call(node, reset_forwarder.begin, fault, clients)
+        rules = {
+            OUTPUT_CHAIN: [f"-d {client} {_outgoing_action(rule)}" for client in clients],
+            INPUT_CHAIN: [f"-s {client} -j DROP" for client in clients],
+        }
+        await call(node, iptables.set_chains, [hook.chain(_chain(fault, hook), rules[hook]) for hook in _hooks(rule)])
 
     async def count(self, fault: str, rule: ClientRule) -> Mapping[Link, int]:
-        groups, hooks = _groups_by_node(rule), _hooks(rule)
-        listing = " && ".join(f"{hook.iptables} -nvxL {_chain(fault, hook)}" for hook in hooks)
+        groups = _groups_by_node(rule)
+        steps = {name: call(self._nodes[name], iptables.count_packets, _chains(fault, rule)) for name in groups}
         counts = {}
-        for node, output in (await self._run(dict.fromkeys(groups, listing))).items():
-            packets = [int(row[0]) for row in map(str.split, output.splitlines()) if row and row[0].isdecimal()]
-            if len(packets) != len(hooks) * len(groups[node]):
-                raise FaultError(f"{node} has lost rules of {fault}")
-            for index, group in enumerate(groups[node]):
-                counts[Link(group, node)] = sum(packets[index :: len(groups[node])])
+        for name, by_chain in (await gather(self._world, steps, name="client-rules")).items():
+            if any(len(counters) != len(groups[name]) for counters in by_chain):
+                raise FaultError(f"{name} has lost rules of {fault}")
+            for index, group in enumerate(groups[name]):
+                counts[Link(group, name)] = sum(counters[index] for counters in by_chain)
         return counts
 
     async def remove(self, fault: str, rule: ClientRule) -> None:
-        chains = {hook: _chain(fault, hook) for hook in _hooks(rule)}
-        command = "; ".join([*(hook.removal(chain) for hook, chain in chains.items()), INPUT_CHAIN.listing])
-        pid_files = {node: self._pid_file(node, fault) for node in _groups_by_node(rule)}
-        commands = {node: f"{command} && f={file} && {{ {_STOP_FORWARDER}; }}" for node, file in pid_files.items()}
-        for node, listing in (await self._run(commands)).items():
-            if set(parse_chain_names(listing)).intersection(chains.values()):
-                raise FaultError(f"{node} still has the rules of {fault}")
+        steps = {name: self._remove(self._nodes[name], fault, rule) for name in _groups_by_node(rule)}
+        await gather(self._world, steps, name="client-rules")
 
-    def _pid_file(self, node: str, fault: str) -> str:
-        return f"{self._nodes[node].layout.state}/reset-forwarder-{fault}.pid"
-
-    async def _run(self, commands: Mapping[str, str]) -> dict[str, str]:
-        runs = {node: run(self._nodes[node], command) for node, command in commands.items()}
-        return await gather(self._world, runs, name="client-rules")
+    async def _remove(self, node: Node, fault: str, rule: ClientRule) -> None:
+        chains = _chains(fault, rule)
+        left = await call(node, iptables.remove_chains, chains)
+        await call(node, reset_forwarder.end, fault)
+        if any(chain.name in left for chain in chains):
+            raise FaultError(f"{node.name} still has the rules of {fault}")
 
 
 def _outgoing_action(rule: ClientRule) -> str:
@@ -174,6 +157,10 @@ def _hooks(rule: ClientRule) -> list[BuiltInChain]:
 
 def _chain(fault: str, hook: BuiltInChain) -> str:
     return f"{PREFIX}{hook.hook[:2].lower()}-{fault}"
+
+
+def _chains(fault: str, rule: ClientRule) -> list[Chain]:
+    return [hook.chain(_chain(fault, hook)) for hook in _hooks(rule)]
 
 
 def _groups_by_node(rule: ClientRule) -> dict[str, list[str]]:

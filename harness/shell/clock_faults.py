@@ -6,20 +6,22 @@ the process that serves clients. A fault does not count if any such process has 
 
 from __future__ import annotations
 
-import shlex
 from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
 from raftstorm.checkers.faults.outcomes import UNSEEN
+from raftstorm.harness.on_nodes import files
+from raftstorm.harness.on_nodes.clock import offsets
 from raftstorm.harness.on_nodes.clock.offset_files import LOG
+from raftstorm.harness.on_nodes.server_processes import GONE, STOPPED
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.node.capabilities import Evidence
 from raftstorm.harness.plugins.system import System
-from raftstorm.harness.shell.execution import Details, FaultError, on_each, python_command, run
+from raftstorm.harness.shell.execution import Details, FaultError, call, on_each
 from raftstorm.harness.shell.node_status import is_listening, wake
-from raftstorm.harness.shell.process_state import GONE, STOPPED, process_state
+from raftstorm.harness.shell.process_state import process_state
 from raftstorm.harness.shell.server import node_pid
 from raftstorm.harness.world import World
 from raftstorm.harness.world.sync import Lock
@@ -33,13 +35,6 @@ RECORD_TIMEOUTS_S: Final = (0.2, 0.5, 1.0, 3.0)
 EPOCH_AGE_NS: Final = 10_000_000_000
 """How long the kernel's difference of wall and monotonic clock is assumed to stay the same: the host's clock is
 disciplined."""
-_EPOCH_SCRIPT: Final = """\
-from time import monotonic_ns, time_ns
-readings = [(monotonic_ns(), time_ns(), monotonic_ns()) for _ in range(20)]
-before, wall, after = min(readings, key=lambda reading: reading[2] - reading[0])
-print(wall - (before + after) // 2)
-"""
-"""Takes the tightest of twenty readings, because the script can be preempted too."""
 
 
 @dataclass
@@ -95,36 +90,36 @@ class _VdsoClock(_NodeClock):
         return False  # any reading would be recorded, so without one the server has not seen a wrong time
 
     async def write(self) -> None:
-        await self._call("set", round(self.total_s * 1e9))
+        await call(self.node, offsets.set_offset, self._directory, round(self.total_s * 1e9))
 
     async def read(self) -> float | None:
-        recorded = await self._call("read", RECORD_TIMEOUTS_S[0])
+        recorded_ns = await call(self.node, offsets.read_offset, self._directory, RECORD_TIMEOUTS_S[0])
         for timeout_s in RECORD_TIMEOUTS_S[1:]:
             if (
-                recorded
+                recorded_ns is not None
                 or await self.process_state() in (GONE, STOPPED)
                 or (not self.total_s and await self.may_be_idle())
             ):
                 break
             # An idle server may read no clock until a request wakes it.
             await wake(self.world, self.system, self.node, timeout_s=STATUS_TIMEOUT_S)
-            recorded = await self._call("wait", timeout_s)
-        return int(recorded) / 1e9 if recorded else None
+            recorded_ns = await call(self.node, offsets.await_offset, self._directory, timeout_s)
+        return None if recorded_ns is None else recorded_ns / 1e9
 
     async def explain_silence(self) -> str:
-        log = shlex.quote(f"{self.node.layout.clock_directory}/{LOG}")
-        last_line = (await run(self.node, f"tail -n 1 {log}")).strip()
+        last_line = (await call(self.node, files.tail, f"{self._directory}/{LOG}", 1)).strip()
         return "the server did not read the skewed clock" + (f": {last_line}" if last_line else "")
 
     async def unskewed_servers(self) -> list[str]:
-        if not await self._call("unskewed"):
+        if not await call(self.node, offsets.list_unskewed, self._directory):
             return []
         await self.world.sleep(RECORD_TIMEOUTS_S[0])  # a program that has just begun may be about to get its clock
-        return (await self._call("unskewed")).splitlines()
+        unskewed = await call(self.node, offsets.list_unskewed, self._directory)
+        return [f"{name} (process {pid})" for pid, name in unskewed]
 
-    async def _call(self, action: str, *arguments: float) -> str:
-        command = self.node.layout.clock_command(action, *map(str, arguments))
-        return (await run(self.node, shlex.join(command))).strip()
+    @property
+    def _directory(self) -> str:
+        return self.node.layout.clock_directory
 
 
 class _FaketimeClock(_NodeClock):
@@ -138,8 +133,7 @@ class _FaketimeClock(_NodeClock):
     _epoch_read_ns: int | None = None
 
     async def write(self) -> None:
-        file = shlex.quote(self.node.layout.clock_file)
-        await run(self.node, f"echo '{self.total_s:+.6f}' > {file}.new && mv -f {file}.new {file}")
+        await call(self.node, files.write_text, self.node.layout.clock_file, f"{self.total_s:+.6f}\n")
 
     async def read(self) -> float | None:
         best: float | None = None
@@ -159,7 +153,7 @@ class _FaketimeClock(_NodeClock):
     async def _epoch(self) -> int:
         now = self.world.now()
         if self._epoch_read_ns is None or now - self._epoch_read_ns > EPOCH_AGE_NS:
-            self._epoch_ns = int(await run(self.node, python_command(self.node, _EPOCH_SCRIPT)))
+            self._epoch_ns = await call(self.node, offsets.epoch_ns)
             self._epoch_read_ns = now
         return self._epoch_ns
 

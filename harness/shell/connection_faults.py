@@ -10,16 +10,17 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
-from pathlib import Path
 from typing import Final, NamedTuple
 
 from raftstorm.checkers.faults.outcomes import Obstacle
 from raftstorm.harness.errors import ControlError
-from raftstorm.harness.on_nodes import syn_sender
+from raftstorm.harness.on_nodes import connections as on_node
+from raftstorm.harness.on_nodes import iptables
+from raftstorm.harness.on_nodes.iptables import Chain
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.node.capabilities import Evidence, Link
-from raftstorm.harness.shell.execution import FaultError, by_name, evidence, python_command, run
-from raftstorm.harness.shell.firewall import INPUT_CHAIN, BuiltInChain, packet_counts
+from raftstorm.harness.shell.execution import FaultError, by_name, call, evidence
+from raftstorm.harness.shell.firewall import INPUT_CHAIN, BuiltInChain
 from raftstorm.harness.shell.peer_addresses import PeerAddresses
 from raftstorm.harness.shell.reachability_probe import peer_host_and_port
 from raftstorm.harness.shell.sockets import read_sockets
@@ -29,7 +30,6 @@ from raftstorm.harness.world.sync import gather
 CONNECTION_TIMEOUT_S: Final = 2.0
 """How long a fault waits for a connection to exist."""
 POLL_INTERVAL_S: Final = 0.05
-_SYN_SENDER: Final = Path(syn_sender.__file__).read_text("utf-8")
 
 
 class Connection(NamedTuple):
@@ -66,17 +66,19 @@ def _by_family(ends: Sequence[_End]) -> dict[BuiltInChain, list[_End]]:
     return families
 
 
-def _output(hook: BuiltInChain) -> BuiltInChain:
-    return hook._replace(hook="OUTPUT")
+def _both_ways(hook: BuiltInChain, name: str, rules: Sequence[str] = ()) -> Chain:
+    return hook.chain(name, rules)._replace(hooks=["OUTPUT", hook.hook])
 
 
-def _silence_command(hook: BuiltInChain, chain: str, ends: Sequence[_End], mark: int) -> str:
+async def _silence(node: Node, hook: BuiltInChain, name: str, ends: Sequence[_End], mark: int) -> None:
     """A SYN marks a new connection that reuses the ports, and so exempts it, if the kernel has connection marks."""
     drops = [f"{end.incoming} -j DROP" for end in ends]
     marks = [f"{match} --syn -j CONNMARK --set-mark {mark}" for end in ends for match in (end.incoming, end.outgoing)]
-    with_marks = hook.restore_command(chain, [*marks, f"-m connmark --mark {mark} -j RETURN", *drops])
-    create = f"{{ {with_marks} || {hook.restore_command(chain, drops)}; }}"
-    return f"{create} && {_output(hook).jump(chain)} && {hook.jump(chain)}"
+    exemption = f"-m connmark --mark {mark} -j RETURN"
+    try:
+        await call(node, iptables.set_chains, [_both_ways(hook, name, [*marks, exemption, *drops])])
+    except FaultError:
+        await call(node, iptables.set_chains, [_both_ways(hook, name, drops)])
 
 
 def _no_connection(links: Collection[Link]) -> Evidence:
@@ -136,7 +138,7 @@ class ShellResets:
         try:
             for name in ends:
                 for hook, own in ends[name].items():
-                    await run(self._nodes[name], _silence_command(hook, chain, own, mark=len(self._silenced)))
+                    await _silence(self._nodes[name], hook, chain, own, mark=len(self._silenced))
         except FaultError as error:
             return evidence({}, [str(error)])
         self._incomplete.remove(fault)
@@ -149,24 +151,24 @@ class ShellResets:
         if fault not in self._silenced:
             return evidence({"resets": dict(self._resets.get(fault, {}))}, [])
         chain = self._chain_name(f"silent-{fault}")
-        listings = {}
+        counts: dict[str, list[int]] = {}
         try:
             if fault in self._incomplete:
                 await self._remove_silence(fault, chain)
             for name, hooks in self._silenced[fault].items():
-                commands = [f"{hook.iptables} -nvxL {chain}" for hook in hooks]
-                listings[name] = await run(self._nodes[name], "; ".join([*commands, "true"]))
+                by_family = await call(self._nodes[name], iptables.count_packets, [hook.chain(chain) for hook in hooks])
+                counts[name] = [count for family in by_family for count in family]
         except FaultError as error:
             return evidence({}, [str(error)])
-        dropped = {name: sum(packet_counts(listings[name])) for name in listings}
-        lost = (f"{name} had lost its rules" for name in listings if not packet_counts(listings[name]))
+        dropped = {name: sum(counts[name]) for name in counts}
+        lost = (f"{name} had lost its rules" for name in counts if not counts[name])
         return Evidence(effective=True, details={"dropped_packets": dropped}, lapsed=next(lost, None))
 
     async def _remove_silence(self, fault: str, chain: str) -> None:
         for name, hooks in self._silenced[fault].items():
-            for hook in hooks:
-                removal = f"{_output(hook).removal(chain)}; {hook.removal(chain)}"
-                await run(self._nodes[name], f"{removal}; ! {hook.iptables} -nvxL {chain}")
+            left = await call(self._nodes[name], iptables.remove_chains, [_both_ways(hook, chain) for hook in hooks])
+            if chain in left:
+                raise FaultError(f"{name} still has the rules of {fault}")
         self._incomplete.remove(fault)
         self._silenced[fault] = {}
 
@@ -210,18 +212,16 @@ class ShellResets:
         ]
 
     async def _reset(self, fault: str, connections: Sequence[Connection]) -> Counter[str]:
-        """Resets connections, and returns their number by link. `ss -K` prints one line per destroyed socket."""
-        filters: dict[Link, list[str]] = {}
+        """Resets connections, and returns their number by link."""
+        filters: dict[Link, list[_End]] = {}
         for link, source_port, target_port, host in connections:
-            peer = f"[{host}]" if ":" in host else host
-            filters.setdefault(link, []).append(f"( dst {peer} and dport = {source_port} and sport = {target_port} )")
-        commands = {link.label: run(self._nodes[link.target], self._destroy_command(filters[link])) for link in filters}
-        destroyed = await gather(self._world, commands, name="reset")
+            filters.setdefault(link, []).append(_End(target_port, host, source_port))
+        calls = {link.label: call(self._nodes[link.target], on_node.destroy, filters[link]) for link in filters}
+        destroyed = await gather(self._world, calls, name="reset")
         if any(destroyed.values()):
-            return Counter({label: len(listing.splitlines()) for label, listing in destroyed.items()})
-        # Without CONFIG_INET_DIAG_DESTROY, `ss -K` succeeds and does nothing.
+            return Counter(destroyed)
         survivors = [each for each in await self._connections(filters) if each in connections]
-        over_ipv4 = [each for each in survivors if ":" not in each.source_host]  # syn_sender knows no IPv6
+        over_ipv4 = [each for each in survivors if ":" not in each.source_host]  # `reject` knows no IPv6
         ends = await self._ends(over_ipv4)
         rejections = {name: self._reject(fault, name, own) for name, own in ends.items()}
         await gather(self._world, rejections, name="reject")
@@ -229,15 +229,10 @@ class ShellResets:
         return Counter(each.link.label for each in survivors if each not in remaining)
 
     async def _reject(self, fault: str, name: str, ends: Sequence[_End]) -> None:
-        """Resets the peers' ends. It takes a single command, so that no rule stays if this is cancelled."""
+        """Resets the peers' ends. It takes a single call, so that no rule stays if this is cancelled."""
         node, chain = self._nodes[name], self._chain_name(f"reset-{fault}")
         rules = [f"{end.incoming} --tcp-flags SYN,RST NONE -j REJECT --reject-with tcp-reset" for end in ends]
-        send = python_command(node, _SYN_SENDER, self._addresses[name], *(",".join(map(str, end)) for end in ends))
-        reject = f"{INPUT_CHAIN.restore_command(chain, rules)} && {INPUT_CHAIN.jump(chain)} && {send}"
         try:
-            await run(node, f"{reject}; code=$?; {INPUT_CHAIN.removal(chain)}; exit $code")
+            await call(node, on_node.reject, INPUT_CHAIN.chain(chain, rules), self._addresses[name], ends)
         except FaultError as error:
             raise FaultError(f"the kernel lacks CONFIG_INET_DIAG_DESTROY, and the firewall failed: {error}") from error
-
-    def _destroy_command(self, filters: Sequence[str]) -> str:
-        return f"ss -HKtn state established '{' or '.join(filters)}'"

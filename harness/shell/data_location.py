@@ -2,19 +2,16 @@
 
 from __future__ import annotations
 
-import json
 import logging
-from collections.abc import Sequence
-from contextlib import suppress
-from typing import Any
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
 
 from raftstorm.checkers.coverage.run_outline import DataLocation
-from raftstorm.harness.on_nodes import outside_files
-from raftstorm.harness.on_nodes.archive import script
+from raftstorm.harness.on_nodes.outside_files import read_again, recently_written
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.system import System, traits
 from raftstorm.harness.shell.disk_faults import STATUS, ShellPower, request_disk
-from raftstorm.harness.shell.execution import FaultError, run_python
+from raftstorm.harness.shell.execution import FaultError, call
 from raftstorm.harness.shell.process_state import server_pids
 from raftstorm.harness.world import World
 from raftstorm.harness.world.sync import gather
@@ -45,25 +42,26 @@ class LocatingPower(ShellPower):
         if service is not None and service.log_file:
             ignored.append(service.log_file)
         search_from = "/" if node.server else layout.code  # only in a container of its own are all files the server's
-        if pids := await server_pids(node):
-            within_s = (self._world.now() - since_ns) / 1e9
-            return dict(await _call(node, "recently_written", pids, layout.data, within_s, search_from, ignored) or {})
+        with _logging_failure():
+            if pids := await server_pids(node):
+                within_s = (self._world.now() - since_ns) / 1e9
+                return await call(node, recently_written, pids, layout.data, within_s, search_from, ignored)
         return {}
 
     async def _read_again(self, node: Node) -> list[str]:
-        written = self._written.get(node.name)
-        if written and (pids := await server_pids(node)):
-            return list(await _call(node, "read_again", pids[0], written) or ())
+        with _logging_failure():
+            if self._written.get(node.name) and (pids := await server_pids(node)):
+                return await call(node, read_again, pids[0], self._written[node.name])
         return []
 
 
-async def _call(node: Node, step: str, *arguments: Any) -> Any:
-    """Returns None if the step has failed, as when the server has just exited."""
+@contextmanager
+def _logging_failure() -> Iterator[None]:
+    """A step fails if the server has just exited."""
     try:
-        return json.loads(await run_python(node, script(outside_files), step, json.dumps(arguments), imports=["json"]))
+        yield
     except FaultError as error:
         log.warning("the files outside the faulty disk were not examined: %s", error)
-        return None
 
 
 async def _reread_bytes(node: Node) -> int:

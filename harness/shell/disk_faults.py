@@ -1,4 +1,4 @@
-"""Power and disk faults, injected by the FUSE disk (node_image/disk) through the `node-disk` command.
+"""Power and disk faults, injected by the FUSE disk (node_image/disk).
 
 The disk reports what it lost or changed, and a probe confirms that I/O fails as requested. An unresponsive disk is a
 harness error, never a finding.
@@ -7,7 +7,6 @@ harness error, never a finding.
 from __future__ import annotations
 
 import math
-import shlex
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable, Sequence
 from contextlib import asynccontextmanager
@@ -23,7 +22,10 @@ from raftstorm.checkers.faults.crash_points import LINUX, POSIX, crash_point_of,
 from raftstorm.checkers.faults.outcomes import DISK_UNUSED, Done, Obstacle
 from raftstorm.checkers.servers.server_exits import FAILED_CALLS, READ_ONLY_FOR, SILENT_FOR
 from raftstorm.harness.errors import ControlError, DiskUnusable, HelperFailed, ServerEnded, StartFailed
-from raftstorm.harness.plugins.node import CommandResult, Node
+from raftstorm.harness.on_nodes import disk_client, files
+from raftstorm.harness.on_nodes.disk_client import PROBE
+from raftstorm.harness.on_nodes.server_processes import GONE
+from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.node.capabilities import Corruption, DiskFailure, Evidence, FileKind, Torn
 from raftstorm.harness.plugins.node.trigger_steps import Step
 from raftstorm.harness.plugins.system import System, traits
@@ -31,14 +33,16 @@ from raftstorm.harness.shell.execution import (
     Details,
     FaultError,
     NodeCapability,
+    call,
+    call_within,
     evidence,
-    reason,
+    required,
     run,
     took_effect,
 )
 from raftstorm.harness.shell.node_status import node_status
 from raftstorm.harness.shell.process_faults import POLL_INTERVAL_S, STATUS_TIMEOUT_S, ShellProcesses, running_pid
-from raftstorm.harness.shell.process_state import GONE, UNTIL_GONE, signal
+from raftstorm.harness.shell.process_state import signal
 from raftstorm.harness.shell.server import is_child_of_manager, log_tail, node_pid, service_command, start_node
 from raftstorm.harness.world import World
 
@@ -46,6 +50,7 @@ DISK_VERSION: Final = 2
 """The version of the commands in node_image/disk/control.py. A user's --image may have been built with another."""
 REQUEST_TIMEOUT_S: Final = 30.0
 """The request timeout. Responses usually take milliseconds, but up to ten seconds under heavy load."""
+SYNC_TIMEOUT_S: Final = 60.0
 OPERATION_WAIT_S: Final = 3.0
 """How long a power fault waits for the targeted disk operation before it cuts the power anyway."""
 RESUME_WAIT_S: Final = 10
@@ -55,7 +60,6 @@ SEEDED_MARKER: Final = "disk-seeded"
 STATUS: Final = {"do": "status"}
 POWER_ON: Final = {"do": "power"}
 REPAIR: Final = {"do": "repair"}
-PROBE: Final = "probe"
 _CLEAR_FAULTS: Final = {"do": "set"}
 _SETTINGS: Final = {
     DiskFailure.FULL: {"no_space": True},
@@ -73,10 +77,6 @@ _EXPECTED_ERRORS: Final = {
 _FAULTS: Final = ("sync_s", "stalled", *(name for setting in _SETTINGS.values() for name in setting))
 _MIN_SYNC_FRACTION: Final = 0.75
 """The file system makes a slow sync take at least four fifths of the requested time."""
-_REFUSED_EXIT_CODE: Final = 1
-"""The exit code of `node-disk` when the disk rejects a command."""
-_NO_RESPONSE_EXIT_CODE: Final = 2
-"""The exit code of `node-disk` when the disk does not respond."""
 _UNSEEN_SYNCS: Final = (
     "This node's kernel did not let the faulty disk observe sync(2) and syncfs(2), so data that was synced only with "
     "those counts as unsynced."
@@ -86,29 +86,51 @@ ANY: Final = ("*",)
 """The glob patterns that match every file."""
 
 
-def sync_command(directory: str) -> str:
-    """Returns a command that makes all content durable. A file that a running server removes meanwhile is no error."""
-    sync = f"find {shlex.quote(directory)} -type f,d -exec sync {{}} + 2>&1"
-    return f"! LC_ALL=C {sync} | grep -v -e 'No such file' -e 'Stale file' >&2"
+async def sync_disk(node: Node) -> None:
+    """Makes all of a node's data durable. Raises ControlError."""
+    with required("sync the disk"):
+        await call_within(SYNC_TIMEOUT_S, node, files.sync_tree, node.layout.data)
+
+
+async def mark_seeded(node: Node) -> None:
+    """Call it once the disk has its initial content. Raises ControlError."""
+    with required("prepare the faulty disk"):
+        await call(node, files.write_text, f"{node.layout.state}/{SEEDED_MARKER}", "")
 
 
 async def wait_for_disk(node: Node) -> None:
-    """Waits until the node's FUSE disk is mounted, and checks its version. Raises DiskUnusable."""
-    command = shlex.join(["node-disk", "wait", '{"do": "version"}'])
-    result = await node.control.run(command, timeout_s=REQUEST_TIMEOUT_S)
-    if result.exit_code not in (0, _REFUSED_EXIT_CODE):
-        raise DiskUnusable(f"Node {node.name} could not mount its faulty disk: {reason(result)}")
-    if result.exit_code == _REFUSED_EXIT_CODE or _responses(node, result) != [{"version": DISK_VERSION}]:
+    """Waits until the node's FUSE disk is mounted, and checks its version. Raises DiskUnusable or ControlError."""
+    if not await call(node, disk_client.wait_until_mounted, node.layout.state):
+        raise DiskUnusable(f"Node {node.name} could not mount its faulty disk: {await _last_words(node)}")
+    try:
+        [response] = await request_disk(node, {"do": "version"})
+    except FaultError:  # the first disks lacked that command
+        response = {}
+    if response != {"version": DISK_VERSION}:
         raise DiskUnusable(
             f"The image of node {node.name} has the faulty disk of another raftstorm version: "
             "build your --image again on the image that `raftstorm image build` prints."
         )
 
 
-async def request_disk(node: Node, *requests: dict[str, Any] | str) -> list[Details]:
+async def request_disk(
+    node: Node, *requests: dict[str, Any] | str, timeout_s: float = REQUEST_TIMEOUT_S
+) -> list[Details]:
     """Sends requests to a node's disk and returns one response each. Raises FaultError or ControlError."""
-    arguments = [request if isinstance(request, str) else msgspec.json.encode(request).decode() for request in requests]
-    return _responses(node, await node.control.run(shlex.join(["node-disk", *arguments]), timeout_s=REQUEST_TIMEOUT_S))
+    layout = node.layout
+    commands = msgspec.to_builtins(requests)
+    responses = await call_within(
+        timeout_s + 1, node, disk_client.request, layout.state, layout.data, commands, timeout_s
+    )
+    if responses is None:
+        problem = f"the disk does not answer; {await _last_words(node)}"
+        raise ControlError(f"The disk of node {node.name} could not be controlled: {problem}")
+    return [*map(_with_text, responses)]
+
+
+async def _last_words(node: Node) -> str:
+    lines = (await call(node, files.read_text, f"{node.layout.logs}/disk.log")).splitlines()
+    return f"its log ends with: {lines[-1]}" if lines else "its log is empty"
 
 
 async def wait_for_call(node: Node, step: Step, watch: dict[str, Any], within_s: float) -> Details:
@@ -117,10 +139,9 @@ async def wait_for_call(node: Node, step: Step, watch: dict[str, Any], within_s:
     Returns the call, or an empty dict if none came in time. Raises FaultError or ControlError."""
     among = [*map(read_crash_point, step.points)]
     not_among = [*map(read_crash_point, step.other_than)]
-    request = msgspec.json.encode(
-        {"do": "watch", "within_s": within_s, **watch, "among": among, "not_among": not_among}
-    )
-    return _responses(node, await node.control.run("node-disk -", input=request, timeout_s=2 * within_s))[0]
+    request = {"do": "watch", "within_s": within_s, **watch, "among": among, "not_among": not_among}
+    [found] = await request_disk(node, request, timeout_s=2 * within_s)
+    return found
 
 
 async def describe_unsupported_calls(node: Node, within_s: float = math.inf) -> str | None:
@@ -158,14 +179,6 @@ async def excusing_unsupported_calls(nodes_with_disks: Callable[[], Sequence[Nod
         raise
 
 
-def _responses(node: Node, result: CommandResult) -> list[Details]:
-    if result.exit_code == _NO_RESPONSE_EXIT_CODE:
-        raise ControlError(f"The disk of node {node.name} could not be controlled: {reason(result)}")
-    if result.exit_code != 0:
-        raise FaultError(f"{node.name}: {reason(result)}")
-    return [_with_text(msgspec.json.decode(line, type=dict[str, Any])) for line in result.stdout.splitlines()]
-
-
 def _with_text(response: Details) -> Details:
     """Adds the printed form of a response's records, for the readers of a history."""
     if point := crash_point_of(response):
@@ -194,11 +207,9 @@ class DiskCapability(NodeCapability):
 
     async def _is_disk_used(self, node: Node) -> bool:
         is_seeded = node.server is not None or traits(self._system).host_service is not None
-        data = shlex.quote(node.layout.data)
-        is_new = f" -newer {node.layout.state}/{SEEDED_MARKER}" if is_seeded else ""
-        find_written = f"find {data} -type f{is_new} -print -quit; true"
-        # The result is remembered, because `find` would block later while a trigger holds a call in that directory.
-        if node.name in self._in_use or await run(node, find_written):
+        marker = f"{node.layout.state}/{SEEDED_MARKER}" if is_seeded else None
+        # The result is remembered, because the search would block later while a trigger holds a call in that directory.
+        if node.name in self._in_use or await call(node, files.has_file, node.layout.data, marker):
             self._in_use.add(node.name)
         return node.name in self._in_use
 
@@ -283,7 +294,7 @@ class ShellPower(DiskCapability):
         start_ns = self._world.now()
         outage = await self._request_cut(node, {**command, "within_s": OPERATION_WAIT_S})
         outage |= took_effect(self._world, start_ns)
-        state = await signal(node, pid, "KILL", UNTIL_GONE)
+        state = await signal(node, pid, "KILL")
         if state != GONE:
             raise FaultError(f"{node.name}: process {pid} still runs without power, in state {state}")
         node.stopped_ns.append(start_ns)
@@ -338,7 +349,7 @@ class Damage(NamedTuple):
 
 
 def choose_damage(
-    files: Iterable[SyncedFile], corruption: Corruption, rng: Random, among: Sequence[str] = ANY
+    synced: Iterable[SyncedFile], corruption: Corruption, rng: Random, among: Sequence[str] = ANY
 ) -> Damage | None:
     """Chooses random damage in a file that matches one of the patterns, or returns None if there is none.
 
@@ -346,7 +357,7 @@ def choose_damage(
     the newest log file looks like a torn write, which a correct system discards. So the last file by path is never
     truncated, and its bits are flipped only before data that was synced later.
     """
-    by_path = sorted(files)
+    by_path = sorted(synced)
     if not by_path:
         return None
     *older, last = by_path
@@ -443,15 +454,15 @@ class ShellDisks(CorruptibleDisks):
         return await self._each(self._nodes, self._verify, "verify")
 
     async def _disturb_call(self, node: Node, outcome: str) -> Details:
-        [call] = await request_disk(node, {"do": "disturb", "outcome": outcome, "within_s": OPERATION_WAIT_S})
-        if not call:
+        [disturbed] = await request_disk(node, {"do": "disturb", "outcome": outcome, "within_s": OPERATION_WAIT_S})
+        if not disturbed:
             raise FaultError(
                 f"{node.name}: the server did not change or sync a file within {OPERATION_WAIT_S:g} s", Done.NOTHING
             )
         if outcome != "stall":
             self._failed.add(node.name)
         effect = "was stalled" if outcome == "stall" else f"failed with {outcome.upper()}"
-        return {**call, "summary": f"one {call['call']} call on {call['path']} {effect}"}
+        return {**disturbed, "summary": f"one {disturbed['call']} call on {disturbed['path']} {effect}"}
 
     async def _slow(self, node: Node, sync_s: float) -> Details:
         await self._check_disk_used(node)

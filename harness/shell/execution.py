@@ -1,21 +1,29 @@
-"""Helpers that run fault commands and scripts on nodes, and collect their evidence."""
+"""Calls functions in the agents of nodes, and collects the evidence of faults."""
 
 from __future__ import annotations
 
 import shlex
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
-from typing import Any, Final, Protocol, runtime_checkable
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
+from contextlib import contextmanager
+from functools import cache
+from typing import Any, Final, ParamSpec, TypeVar, get_type_hints
+
+import msgspec
 
 from raftstorm.checkers.cluster.fault_intervals import LAPSED, TOOK_EFFECT
 from raftstorm.checkers.faults.outcomes import Done, Obstacle
+from raftstorm.harness.errors import ControlError
 from raftstorm.harness.plugins.node import CommandResult, Node
 from raftstorm.harness.plugins.node.capabilities import Evidence
 from raftstorm.harness.plugins.system import System
 from raftstorm.harness.world import World
 from raftstorm.harness.world.sync import gather
 
+P = ParamSpec("P")
+R = TypeVar("R")
+
 TIMEOUT_S: Final = 30.0
-"""A generous timeout for a remote program."""
+"""A generous timeout for a call or a remote program."""
 
 Details = dict[str, Any]
 """One node's observations, as JSON values by name."""
@@ -33,40 +41,42 @@ class FaultError(Exception):
         self.details = {**(details or {}), "trouble": message}
 
 
+async def call(node: Node, function: Callable[P, R], *arguments: P.args, **_: P.kwargs) -> R:
+    """Calls a function of on_nodes/ in a node's agent. Its arguments are positional, and they and its result are JSON.
+
+    Raises FaultError if the function does, and ControlError if the agent is unreachable."""
+    return await call_within(TIMEOUT_S, node, function, *arguments, **_)
+
+
+async def call_within(timeout_s: float, node: Node, function: Callable[P, R], *arguments: P.args, **_: P.kwargs) -> R:
+    name = f"{function.__module__}:{function.__name__}"
+    result = await node.control.call(node.layout.python, name, arguments, timeout_s=timeout_s)
+    if result.error is not None:
+        raise FaultError(f"{node.name}: {result.error}")
+    value: R = msgspec.convert(result.value, _return_type(function))
+    return value
+
+
+@cache
+def _return_type(function: Callable[..., Any]) -> Any:
+    return get_type_hints(function)["return"]
+
+
+@contextmanager
+def required(action: str) -> Iterator[None]:
+    """Turns the failure of a call into ControlError("Could not {action} on NODE: ..."), for what is no fault."""
+    try:
+        yield
+    except FaultError as error:
+        raise ControlError(f"Could not {action} on {error}") from error
+
+
 async def run(node: Node, command: str, *, input: bytes = b"", timeout_s: float = 10.0) -> str:
-    """Returns a command's stdout. Raises FaultError if it fails, and ControlError if the node is unreachable."""
-    return _output(node, await node.control.run(command, input=input, timeout_s=timeout_s))
-
-
-def _output(node: Node, result: CommandResult) -> str:
+    """Returns a shell command's stdout. Raises FaultError if it fails, and ControlError if the node is unreachable."""
+    result = await node.control.run(command, input=input, timeout_s=timeout_s)
     if result.exit_code != 0:
         raise FaultError(f"{node.name}: {reason(result)}")
     return result.stdout
-
-
-def python_command(node: Node, source: str, *arguments: str) -> str:
-    """Returns a command that runs a standard-library script with minimal start-up time."""
-    # -I keeps the working directory, which for a local node is the user's, off sys.path.
-    return shlex.join([node.layout.python, "-S", "-I", "-c", source, *arguments])
-
-
-@runtime_checkable
-class RunsPython(Protocol):
-    """A `Control` that runs a script sooner than a new interpreter would."""
-
-    async def run_python(
-        self, python: str, source: str, arguments: Sequence[str], *, imports: Sequence[str], timeout_s: float
-    ) -> CommandResult: ...
-
-
-async def run_python(
-    node: Node, source: str, *arguments: str, imports: Sequence[str] = (), timeout_s: float = 10.0
-) -> str:
-    """Like `run`, for a script that leaves no process behind. `imports` are the slow modules that it needs."""
-    if not isinstance(node.control, RunsPython):
-        return await run(node, python_command(node, source, *arguments), timeout_s=timeout_s)
-    python = node.layout.python
-    return _output(node, await node.control.run_python(python, source, arguments, imports=imports, timeout_s=timeout_s))
 
 
 def reason(result: CommandResult) -> str:

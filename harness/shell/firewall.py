@@ -9,17 +9,17 @@ same name.
 
 from __future__ import annotations
 
-import shlex
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping
 from typing import Final, NamedTuple
 
+from raftstorm.harness.on_nodes import iptables
+from raftstorm.harness.on_nodes.iptables import Chain
 from raftstorm.harness.plugins.node import Node
-from raftstorm.harness.shell.execution import FaultError, run
+from raftstorm.harness.shell.execution import FaultError, call
 from raftstorm.harness.shell.peer_addresses import is_ipv6
 from raftstorm.harness.shell.reachability_probe import DEFAULT_PROBE_PORTS, ProbePorts
 
 PREFIX: Final = "raftstorm-"
-_WAIT: Final = "-w 5"
 _NEIGHBOUR_DISCOVERY: Final = range(133, 137)
 """The ICMPv6 types with which hosts find routers and each other."""
 
@@ -45,34 +45,9 @@ class BuiltInChain(NamedTuple):
         types = () if self.program == "iptables" else _NEIGHBOUR_DISCOVERY
         return [f"-p ipv6-icmp --icmpv6-type {number} -j RETURN" for number in types]
 
-    @property
-    def iptables(self) -> str:
-        return f"{self.program} {_WAIT}" + (f" -t {self.table}" if self.table != "filter" else "")
-
-    @property
-    def _restore_program(self) -> str:
-        return f"{self.program}-restore {_WAIT} --noflush"
-
-    def restore(self, chain: str, rules: Iterable[str]) -> str:
-        """Returns the `iptables-restore` input that sets the chain's rules."""
-        lines = "".join(f"-A {chain} {rule}\n" for rule in rules)
-        return f"*{self.table}\n:{chain} - [0:0]\n{lines}COMMIT\n"
-
-    def restore_command(self, chain: str, rules: Iterable[str]) -> str:
-        return f"printf %s {shlex.quote(self.restore(chain, rules))} | {self._restore_program}"
-
-    def jump(self, chain: str) -> str:
-        """Returns an idempotent command that adds the jump to `chain`."""
-        rule = f"{self.hook} -j {chain}"
-        return f"{{ {self.iptables} -C {rule} 2>/dev/null || {self.iptables} -I {rule}; }}"
-
-    def removal(self, chain: str) -> str:
-        """Returns a command that removes the chain, and succeeds even if it does not exist."""
-        steps = (f"-D {self.hook} -j {chain}", f"-F {chain}", f"-X {chain}")
-        # With nftables, each transaction that deletes something takes about 15 ms. One fails if any of its steps does.
-        at_once = shlex.quote("\n".join([f"*{self.table}", *steps, "COMMIT\n"]))
-        singly = "; ".join(f"{self.iptables} {step}" for step in steps)
-        return f"{{ printf %s {at_once} | {self._restore_program} || {{ {singly}; }}; }} 2>/dev/null; true"
+    def chain(self, name: str, rules: Iterable[str] = ()) -> Chain:
+        """Returns a chain of ours to which this one jumps."""
+        return Chain(self.program, self.table, name, [self.hook], [*rules])
 
     def by_family(self, addresses: Iterable[str]) -> dict[BuiltInChain, list[str]]:
         """Returns this chain with the IPv4 addresses, and its twin with the IPv6 addresses, unless it has none."""
@@ -83,11 +58,6 @@ class BuiltInChain(NamedTuple):
 
     def families(self, *, with_ipv6: bool) -> list[BuiltInChain]:
         return [self, self.ipv6] if with_ipv6 else [self]
-
-    @property
-    def listing(self) -> str:
-        """A command that prints all rules."""
-        return f"{self.iptables} -S"
 
 
 INPUT_CHAIN: Final = BuiltInChain("filter", "INPUT")
@@ -122,17 +92,16 @@ class Chains:
         return list(names)
 
 
-async def block(
-    node: Node,
-    chain: str,
+def dropping_chain(
+    hook: BuiltInChain,
+    name: str,
     sources: Iterable[str],
     *,
-    hook: BuiltInChain = INPUT_CHAIN,
     exempt_ports: Iterable[int] = (),
     reply_ports: Mapping[str, int] | None = None,
     probes: ProbePorts = DEFAULT_PROBE_PORTS,
-) -> None:
-    """Drops packets from `sources`, except those on `exempt_ports` or from each source's reply port. Idempotent."""
+) -> Chain:
+    """Returns a chain that drops packets from `sources`, except on `exempt_ports` or from each source's reply port."""
     rules = hook.neighbour_discovery
     rules += [f"-p tcp --{end} {port} -j RETURN" for port in exempt_ports for end in ("sport", "dport")]
     for address in sources:
@@ -140,25 +109,19 @@ async def block(
             rules.append(f"-s {address} -p tcp --sport {reply_ports[address]} -j RETURN")
         rules += [f"-s {address} -p tcp --{end} {probes.iptables_range} -j DROP" for end in ("sport", "dport")]
         rules += [f"-s {address} -p {hook.icmp} -j DROP", f"-s {address} -j DROP"]
-    # A command with input would need a new SSH channel.
-    await run(node, f"{hook.restore_command(chain, rules)} && {hook.jump(chain)}")
+    return hook.chain(name, rules)
 
 
-async def remove_chain(node: Node, chain: str, *, with_ipv6: bool) -> None:
-    """Removes a chain if it exists. Use `leftovers` to verify the result."""
-    await run(node, "; ".join(hook.removal(chain) for hook in INPUT_CHAIN.families(with_ipv6=with_ipv6)))
-
-
-def queue_rules(
-    chain: str,
+def queueing_chain(
+    hook: BuiltInChain,
+    name: str,
     sources: Iterable[str],
     queue: int,
     *,
-    hook: BuiltInChain = PREROUTING_CHAIN,
     exempt_ports: Iterable[int] = (),
     probes: ProbePorts = DEFAULT_PROBE_PORTS,
-) -> str:
-    """Returns a command that queues packets from `sources`, or lets them pass if no agent is running.
+) -> Chain:
+    """Returns a chain that queues packets from `sources`, or lets them pass if no daemon is running.
 
     Injected duplicates, ping replies, reachability probes and `exempt_ports` are exempt."""
     rules = (
@@ -173,47 +136,34 @@ def queue_rules(
             for match in (f"-p {hook.icmp} ", "")
         ),
     )
-    return f"{hook.restore_command(chain, rules)} && {hook.jump(chain)}"
+    return hook.chain(name, rules)
 
 
-async def count_packets(node: Node, hook: BuiltInChain, chain: str, sources: Sequence[str]) -> dict[str, Traffic]:
-    """Returns the packets that a chain has dropped or queued, given the names of its sources in the order of its rules.
+async def count_by_peer(node: Node, hook: BuiltInChain, name: str, senders: Mapping[str, str]) -> dict[str, Traffic]:
+    """Returns the packets of each peer that a chain has dropped or queued. `senders` maps each address to its node's
+    name, in the order of the rules.
 
     Raises FaultError if the chain is gone, or no packet is led through it."""
-    counts = packet_counts(await run(node, f"{hook.iptables} -nvxL {chain}"))
-    rules, extra = divmod(len(counts), len(sources))
-    if extra or not rules:
-        raise FaultError(f"{node.name} has lost rules of {chain}")
-    by_source = (counts[first : first + rules] for first in range(0, len(counts), rules))
-    return {name: Traffic(sum(own), own[-1], own[0]) for name, own in zip(sources, by_source, strict=True)}
-
-
-async def count_by_peer(node: Node, hook: BuiltInChain, chain: str, senders: Mapping[str, str]) -> dict[str, Traffic]:
-    """Adds up the traffic from each peer. `senders` maps each address to its node's name, in the order of the rules.
-
-    Only the probes from a peer's first address count, since that is where they must be dropped."""
+    families = hook.by_family(senders)
+    counters = await call(node, iptables.count_packets, [family.chain(name) for family in families])
     traffic: dict[str, Traffic] = {}
-    for family, addresses in hook.by_family(senders).items():
-        for address, counted in (await count_packets(node, family, chain, addresses)).items():
-            own = traffic.get(senders[address], Traffic(0, 0, counted.probes))
-            traffic[senders[address]] = Traffic(own.total + counted.total, own.affected + counted.affected, own.probes)
+    for addresses, counts in zip(families.values(), counters, strict=True):
+        rules, extra = divmod(len(counts), len(addresses))
+        if extra or not rules:
+            raise FaultError(f"{node.name} has lost rules of {name}")
+        for index, address in enumerate(addresses):
+            own = counts[index * rules : (index + 1) * rules]
+            # Only the probes from a peer's first address count, since that is where they must be dropped.
+            total, affected, probes = traffic.get(senders[address], Traffic(0, 0, own[0]))
+            traffic[senders[address]] = Traffic(total + sum(own), affected + own[-1], probes)
     return traffic
 
 
-def packet_counts(listing: str) -> list[int]:
-    """Parses the packet counters of a chain's DROP and NFQUEUE rules, in order. A chain that is not in use has none."""
-    if "(0 references)" in listing:
-        return []
-    rows = (line.split() for line in listing.splitlines())
-    return [int(row[0]) for row in rows if len(row) > 2 and row[2] in ("DROP", "NFQUEUE")]
+async def leftovers(node: Node, hook: BuiltInChain, *, with_ipv6: bool) -> list[str]:
+    """Returns the names of the chains of all runs in this hook's table."""
+    programs = [family.program for family in hook.families(with_ipv6=with_ipv6)]
+    return own_chains(await call(node, iptables.list_chains, programs, hook.table))
 
 
-async def leftovers(node: Node, *, with_ipv6: bool) -> list[str]:
-    """Returns the names of the partition chains of all runs on the node."""
-    listings = [hook.listing for hook in INPUT_CHAIN.families(with_ipv6=with_ipv6)]
-    return parse_chain_names(await run(node, " && ".join(listings)))
-
-
-def parse_chain_names(rules: str) -> list[str]:
-    """Extracts raftstorm's chain names from the output of `iptables -S`."""
-    return sorted({word for line in rules.splitlines() for word in line.split() if word.startswith(PREFIX)})
+def own_chains(names: Iterable[str]) -> list[str]:
+    return [name for name in names if name.startswith(PREFIX)]

@@ -5,8 +5,10 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Protocol
 
+from raftstorm.harness.on_nodes import iptables
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.shell import firewall
+from raftstorm.harness.shell.execution import call
 from raftstorm.harness.shell.firewall import INPUT_CHAIN, Chains, Traffic
 from raftstorm.harness.shell.peer_addresses import PeerAddresses
 from raftstorm.harness.shell.reachability_probe import REACHED, peer_host_and_port, probe, probe_addresses
@@ -68,26 +70,29 @@ class PacketFilter:
     async def block(self, node: Node, fault: str, sources: Mapping[str, Node]) -> None:
         senders = await self.covered(fault).of(sources.values(), seen_by=node)
         reply_ports = {address: peer_host_and_port(sources[name])[1] for address, name in senders.items()}
-        for hook, addresses in INPUT_CHAIN.by_family(senders).items():
-            await firewall.block(
-                node,
+        chains = [
+            firewall.dropping_chain(
+                hook,
                 self._chains.of(fault),
                 addresses,
-                hook=hook,
                 exempt_ports=self._chains.exempt_ports,
                 reply_ports=reply_ports if self._allow_replies else None,
                 probes=self._chains.probes,
             )
+            for hook, addresses in INPUT_CHAIN.by_family(senders).items()
+        ]
+        await call(node, iptables.set_chains, chains)
 
     async def unblock(self, node: Node, fault: str) -> None:
-        await firewall.remove_chain(node, self._chains.of(fault), with_ipv6=self._has_ipv6)
+        hooks = INPUT_CHAIN.families(with_ipv6=self._has_ipv6)
+        await call(node, iptables.remove_chains, [hook.chain(self._chains.of(fault)) for hook in hooks])
 
     async def held(self, node: Node, fault: str, sources: Mapping[str, Node]) -> Mapping[str, Traffic]:
         senders = await self.covered(fault).of(sources.values(), seen_by=node)
         return await firewall.count_by_peer(node, INPUT_CHAIN, self._chains.of(fault), senders)
 
     async def leftovers(self, node: Node) -> list[str]:
-        return self._chains.among(await firewall.leftovers(node, with_ipv6=self._has_ipv6))
+        return self._chains.among(await firewall.leftovers(node, INPUT_CHAIN, with_ipv6=self._has_ipv6))
 
     async def open_over_ipv6(
         self, fault: str, source: Node, targets: Mapping[str, Node], timeout_s: float

@@ -1,32 +1,30 @@
 """Observes the events on real nodes that a trigger can wait for: log lines, disk calls and changes of status.
 
-A log is watched by a program on the node (on_nodes/log_watcher.py), which freezes the server. A disk call is held by
+A log is watched by the node's agent (on_nodes/log_watcher.py), which freezes the server. A disk call is held by
 the faulty disk. The result of either is always awaited, never cancelled, since only it tells whether there is a server
 to thaw.
 """
 
 from __future__ import annotations
 
-import json
-import shlex
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from itertools import count
-from pathlib import Path
 from typing import Final, TypeVar
 
 from raftstorm.harness.errors import ControlError
-from raftstorm.harness.on_nodes import log_watcher
+from raftstorm.harness.on_nodes import files, log_watcher, server_processes
+from raftstorm.harness.on_nodes.server_launch import PID_FILE
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.node.capabilities import Evidence, NodeEvent
 from raftstorm.harness.plugins.node.trigger_steps import Step
 from raftstorm.harness.plugins.system import Status, System
 from raftstorm.harness.shell.disk_faults import wait_for_call
-from raftstorm.harness.shell.execution import FaultError, NodeCapability, python_command, reason
+from raftstorm.harness.shell.execution import FaultError, NodeCapability, call, call_within, required
 from raftstorm.harness.shell.node_status import node_status
 from raftstorm.harness.shell.process_faults import STATUS_TIMEOUT_S
-from raftstorm.harness.shell.process_state import list_command
-from raftstorm.harness.shell.server import LOG, PID_FILE, log_path, node_pid
+from raftstorm.harness.shell.process_state import holder_mount
+from raftstorm.harness.shell.server import LOG, log_path, node_pid
 from raftstorm.harness.world import Cancelled, Future, World
 from raftstorm.harness.world.sync import wait_at_most
 
@@ -36,7 +34,6 @@ POLL_INTERVAL_S: Final = 0.05
 WATCH_S: Final = 3600.0
 """How long one watcher runs, so that it cannot outlive a killed harness for ever."""
 PID_POLLS: Final = 40
-_WATCHER: Final = Path(log_watcher.__file__).read_text("utf-8")
 _CHANGES: Final[Mapping[str, Callable[[Status, Status], bool]]] = {
     "elected": lambda old, new: new.role == "leader" and (old.role != "leader" or new.term > old.term),
     "campaign": lambda old, new: new.role == "candidate" and (old.role != "candidate" or new.term > old.term),
@@ -67,7 +64,7 @@ class ShellNodeEvents(NodeCapability):
 
     async def thaw(self, event: NodeEvent) -> None:
         if event.frozen:  # children first, because su stops itself when it sees a stopped child
-            await self._nodes[event.node].control.run(f"kill -CONT {' '.join(map(str, reversed(event.frozen)))}")
+            await call(self._nodes[event.node], server_processes.send_signal, "CONT", [*reversed(event.frozen)])
         if event.held:
             await self._stop_watcher(self._nodes[event.node], event.held)
 
@@ -77,34 +74,25 @@ class ShellNodeEvents(NodeCapability):
 
     async def _wait_for_line(self, node: Node, step: Step, stop: Future[None], freeze: bool) -> NodeEvent | None:
         path, stop_file = await self._log_path(node), self._new_stop_file(node)
-        arguments = {
-            "path": path,
-            "pattern": step.pattern,
-            "skip": step.skip,
-            "delay_s": step.delay_s,
-            "stop_file": stop_file,
-            "timeout_s": WATCH_S,
-            "pid_file": f"{node.layout.state}/{PID_FILE}" if freeze else None,
-            "list_pids": list_command(node),
-        }
-        # The shell measures the log, so that no line is missed while Python starts.
-        offset = f'"$(stat -Lc %s {shlex.quote(path)} 2>/dev/null || echo 0)"'
-        command = f"exec {python_command(node, _WATCHER)} {offset} {shlex.quote(json.dumps(arguments))}"
-        watcher = node.control.run(command, timeout_s=2 * WATCH_S + step.delay_s)
-        result = await self._run_watcher(node, watcher, stop_file, stop)
-        if result.exit_code != 0:
-            raise ControlError(f"Could not watch the log of {node.name}: {reason(result)}")
-        if not result.stdout:
+        assert step.pattern is not None
+        server = (node.layout.state, holder_mount(node)) if freeze else None
+        with required("watch the log"):
+            offset = await call(node, log_watcher.size_of, path)
+            line = path, offset, step.pattern, step.skip, step.delay_s
+            watcher = call_within(
+                2 * WATCH_S + step.delay_s, node, log_watcher.watch, *line, stop_file, WATCH_S, server
+            )
+            found = await self._run_watcher(node, watcher, stop_file, stop)
+        if found is None:
             return None
-        found = json.loads(result.stdout)
-        details = {"line": found["line"], **({"frozen_after_s": found["after_s"]} if found["pids"] else {})}
-        return NodeEvent(node.name, details, tuple(found["pids"]))
+        details = {"line": found.line, **({"frozen_after_s": found.after_s} if found.pids else {})}
+        return NodeEvent(node.name, details, tuple(found.pids))
 
     async def _wait_for_call(self, node: Node, step: Step, stop: Future[None]) -> NodeEvent | None:
         assert step.disk_call is not None
-        (call, path), stop_file = step.disk_call, self._new_stop_file(node)
+        (name, path), stop_file = step.disk_call, self._new_stop_file(node)
         watch = {
-            "call": call,
+            "call": name,
             "path": path,
             "skip": step.skip,
             "hold": not step.delay_s,
@@ -139,8 +127,8 @@ class ShellNodeEvents(NodeCapability):
     async def _stop_watcher(self, node: Node, stop_file: str, after: Future[None] | None = None) -> None:
         if after is not None:
             await after
-        with suppress(ControlError):  # the watcher's own command fails too
-            await node.control.run(f": > {shlex.quote(stop_file)}")
+        with suppress(ControlError, FaultError):  # the watcher's own call fails too
+            await call(node, files.write_text, stop_file, "")
 
     async def _log_path(self, node: Node) -> str:
         if node.server is not None:

@@ -14,10 +14,12 @@ from typing import Final
 
 from raftstorm.checkers.cluster.node_timelines import COLD_STANDBY
 from raftstorm.harness.errors import ControlError
+from raftstorm.harness.on_nodes import probes, sockets
+from raftstorm.harness.on_nodes.server_processes import GONE, STOPPED
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.system import SUPPORTING, Status, System, traits
-from raftstorm.harness.shell.execution import FaultError, python_command
-from raftstorm.harness.shell.process_state import GONE, STOPPED, process_state
+from raftstorm.harness.shell.execution import FaultError, call
+from raftstorm.harness.shell.process_state import process_state
 from raftstorm.harness.shell.server import node_pid
 from raftstorm.harness.shell.sockets import is_starting
 from raftstorm.harness.world import World
@@ -25,17 +27,6 @@ from raftstorm.harness.world import World
 MIN_CONNECT_WAIT_S: Final = 8.0
 CONNECT_WAIT_SHARE: Final = 0.8
 """A worker that never connects counts as up after this share of its start-up timeout, so that it does not time out."""
-_LISTEN: Final = "0A"
-"""The state of a listening socket in /proc/net/tcp."""
-_CONNECT_SCRIPT: Final = """\
-import sys
-from _socket import socket
-host, timeout_s, *ports = sys.argv[1:]
-for port in ports:
-    connection = socket()
-    connection.settimeout(float(timeout_s))
-    connection.connect_ex((host, int(port)))
-"""
 
 
 def protocol_servers(system: System, nodes: Sequence[Node]) -> list[Node]:
@@ -98,9 +89,7 @@ async def is_listening(node: Node) -> bool:
     ports = [node.layout.client_port] if node.layout.supporting_ports is None else node.layout.supporting_ports
     if not ports:  # a worker
         return True
-    any_port = "|".join(f"{port:04X}" for port in ports)
-    find_listener = f"grep -qsE ':({any_port}) [0-9A-F]+:0000 {_LISTEN} ' /proc/net/tcp /proc/net/tcp6"
-    return (await node.control.run(find_listener)).exit_code == 0
+    return await call(node, sockets.is_listening, [*ports])
 
 
 async def wake(world: World, system: System, node: Node, *, timeout_s: float) -> None:
@@ -108,5 +97,5 @@ async def wake(world: World, system: System, node: Node, *, timeout_s: float) ->
     if node.layout.supporting_ports is None:
         await system.status(world, node, timeout_s=timeout_s)
         return
-    arguments = map(str, (node.peer_address.rpartition(":")[0], timeout_s, *node.layout.supporting_ports))
-    await node.control.run(python_command(node, _CONNECT_SCRIPT, *arguments))
+    host = node.peer_address.rpartition(":")[0]
+    await call(node, probes.touch_ports, host, [*node.layout.supporting_ports], timeout_s)

@@ -24,20 +24,23 @@ from typing import Any, Final
 
 from raftstorm.checkers.coverage.fault_coverage import AFFECTED
 from raftstorm.harness.on_nodes.link_impairment import NO_IMPAIRMENT, Impairment, combine
+from raftstorm.harness.on_nodes.packets.pings import measure
+from raftstorm.harness.on_nodes.probes import SILENT
+from raftstorm.harness.on_nodes.sockets import protocol_counters
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.node.capabilities import IN_FORCE, Evidence, Link
 from raftstorm.harness.shell.execution import (
     Details,
     FaultError,
     by_name,
+    call,
     evidence,
     on_each,
-    run,
     took_effect,
 )
 from raftstorm.harness.shell.nfqueue_rules import Queueing, held_count
 from raftstorm.harness.shell.partitions import affected_evidence, by_link
-from raftstorm.harness.shell.reachability_probe import SILENT, peer_host_and_port, probe
+from raftstorm.harness.shell.reachability_probe import peer_host_and_port, probe
 from raftstorm.harness.world import World
 from raftstorm.harness.world.sync import Lock, gather
 
@@ -110,11 +113,9 @@ class _LinkMeter:
         async def ping_from(source: str) -> dict[str, PingStats]:
             links = [link for link in address_of if link.source == source]
             max_delay_s = max(total[link].delay_s + total[link].jitter_s + total[link].slow_s for link in links)
-            request = {
-                "links": {address_of[link]: [expected[link].as_dict(), total[link].as_dict()] for link in links},
-                "seconds": min(MAX_MEASURE_S, MEASURE_S + 3 * max_delay_s),
-            }
-            return await self._queue.measure(source, request)
+            impairments = {address_of[link]: [expected[link].as_dict(), total[link].as_dict()] for link in links}
+            seconds = min(MAX_MEASURE_S, MEASURE_S + 3 * max_delay_s)
+            return await call(self._nodes[source], measure, impairments, seconds)
 
         sources = sorted({link.source for link in expected})
         stats = await gather(self._world, {source: ping_from(source) for source in sources}, name="measure")
@@ -144,9 +145,9 @@ class _LinkMeter:
         return [Link(source, to) for source in outcomes for to in outcomes[source] if outcomes[source][to] == SILENT]
 
     async def checksum_errors(self, targets: Collection[str]) -> dict[str, int]:
-        reads = {name: run(self._nodes[name], "grep ^Icmp: /proc/net/snmp") for name in sorted(targets)}
+        reads = {name: call(self._nodes[name], protocol_counters, "Icmp") for name in sorted(targets)}
         output = await gather(self._world, reads, name="checksums")
-        return {name: _snmp(output[name])["InCsumErrors"] for name in output}
+        return {name: output[name]["InCsumErrors"] for name in output}
 
     async def verify_unimpaired(self, links: Iterable[Link]) -> tuple[dict[Link, PingStats], list[str]]:
         """Measures healed links. Returns the statistics, and an error for each link that is still impaired."""
@@ -345,9 +346,3 @@ def missing_effect(measured: PingStats, expected: Impairment, total: Impairment)
 
 def missing_checksum_errors(checksum_errors: Mapping[str, int]) -> list[str]:
     return [f"{name} has counted no checksum error" for name, count in checksum_errors.items() if count <= 0]
-
-
-def _snmp(text: str) -> dict[str, int]:
-    """Parses one protocol's counters from /proc/net/snmp: a line of names, then a line of values."""
-    names, numbers = (line.split()[1:] for line in text.splitlines()[:2])
-    return dict(zip(names, map(int, numbers), strict=True))

@@ -21,15 +21,15 @@ from dataclasses import replace
 from typing import Any, Final, NamedTuple, Protocol
 
 from raftstorm.checkers.coverage.fault_coverage import AFFECTED, BYPASS
-from raftstorm.harness.on_nodes.sockets import ESTABLISHED, LISTEN, Socket
+from raftstorm.harness.on_nodes.probes import SILENT
+from raftstorm.harness.on_nodes.sockets import ESTABLISHED, LISTEN, Socket, backed_off_peers
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.node.capabilities import Evidence, Link
-from raftstorm.harness.shell.execution import Details, FaultError, by_name, evidence, run, took_effect
+from raftstorm.harness.shell.execution import Details, FaultError, by_name, call, evidence, took_effect
 from raftstorm.harness.shell.firewall import Traffic
 from raftstorm.harness.shell.link_blocking import Barrier, PacketFilter
 from raftstorm.harness.shell.peer_addresses import PeerAddresses
-from raftstorm.harness.shell.reachability_probe import REACHED, SILENT, peer_host_and_port
-from raftstorm.harness.shell.sockets import backed_off_peers
+from raftstorm.harness.shell.reachability_probe import REACHED, peer_host_and_port
 from raftstorm.harness.world import World
 from raftstorm.harness.world.sync import gather
 
@@ -218,8 +218,8 @@ class ShellNetwork:
     async def is_backing_off(self) -> bool:
         if not isinstance(self._barrier, PacketFilter):  # a relay acknowledges what it holds back
             return False
-        listings = {name: run(node, "ss -Htno; true") for name, node in self._nodes.items()}
-        peers = backed_off_peers("\n".join((await gather(self._world, listings, name="sockets")).values()))
+        listings = {name: call(node, backed_off_peers) for name, node in self._nodes.items()}
+        peers = {peer for own in (await gather(self._world, listings, name="sockets")).values() for peer in own}
         return any(peer_host_and_port(node)[0] in peers for node in self._nodes.values())
 
     def _nodes_of(self, links: Iterable[Link]) -> list[Node]:

@@ -9,9 +9,8 @@ from collections.abc import Collection, Iterable
 from typing import Final, NamedTuple
 
 from raftstorm.harness.on_nodes import addresses
-from raftstorm.harness.on_nodes.archive import script
 from raftstorm.harness.plugins.node import Node
-from raftstorm.harness.shell.execution import run_python
+from raftstorm.harness.shell.execution import call
 from raftstorm.harness.shell.reachability_probe import peer_host_and_port
 from raftstorm.harness.world import World
 from raftstorm.harness.world.sync import gather
@@ -64,8 +63,7 @@ class PeerAddresses:
 
     async def _read(self, node: Node) -> list[_Address]:
         if node.name not in self._by_node:
-            output = await run_python(node, script(addresses), imports=("_socket", "struct"))
-            self._by_node[node.name] = [_Address(*line.split()) for line in output.splitlines()]
+            self._by_node[node.name] = [_Address(*each) for each in await call(node, addresses.list_addresses)]
         return self._by_node[node.name]
 
     async def _foreign(self, peer: Node, node: Node) -> list[_Address]:

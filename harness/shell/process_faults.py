@@ -2,34 +2,31 @@
 
 from __future__ import annotations
 
-import json
-import shlex
 from collections.abc import Collection, Iterable
 from contextlib import suppress
-from pathlib import Path
 from typing import Final
 
 from raftstorm.checkers.cluster.fault_intervals import FORCED, LAPSED, UNDONE
 from raftstorm.checkers.faults.outcomes import Done, Obstacle
 from raftstorm.checkers.servers.server_exits import SUPERVISED, UNHANDLED, UNRESPONSIVE
 from raftstorm.harness.errors import ControlError, ServerEnded
-from raftstorm.harness.on_nodes import child_killer
+from raftstorm.harness.on_nodes import server_launch, server_processes
+from raftstorm.harness.on_nodes.server_processes import GONE, STOPPED
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.node.capabilities import Evidence
 from raftstorm.harness.plugins.system import System, traits
-from raftstorm.harness.shell.execution import Details, FaultError, NodeCapability, python_command, run, took_effect
-from raftstorm.harness.shell.node_status import node_status
-from raftstorm.harness.shell.process_state import (
-    GONE,
-    STOPPED,
-    UNTIL_GONE,
-    UNTIL_RESUMED,
-    cpu_wait_s,
-    is_ignored_by_pid_1,
-    process_state,
-    processes_command,
-    signal,
+from raftstorm.harness.shell.execution import (
+    TIMEOUT_S,
+    Details,
+    FaultError,
+    NodeCapability,
+    call,
+    call_within,
+    run,
+    took_effect,
 )
+from raftstorm.harness.shell.node_status import node_status
+from raftstorm.harness.shell.process_state import process_state, signal
 from raftstorm.harness.shell.server import is_adopted, is_still_running, node_pid, service_command, start_node
 from raftstorm.harness.world import World
 
@@ -38,7 +35,6 @@ STARTUP_TIMEOUT_S: Final = 10.0
 STATUS_TIMEOUT_S: Final = 1.0
 POLL_INTERVAL_S: Final = 0.1
 SUPERVISOR_INTERVAL_S: Final = 0.5
-_CHILD_KILLER: Final = Path(child_killer.__file__).read_text("utf-8")
 POLICY_DELAY_S: Final = 0.5
 """The pause between attempts to start a service whose restart policy retries after a failure."""
 
@@ -66,10 +62,9 @@ class ShellProcesses(NodeCapability):
         """Takes the start time of a server that runs, although a fault has ended it and we have not started it."""
         stopped_ns, sent_ns = node.stopped_ns[-1], self._world.now()
         node.stopped_ns.clear()
-        if await self._is_supervised(node) and (
-            age_s := (await run(node, processes_command(node, "age", pid))).strip()
-        ):
-            started = [max(stopped_ns, now - round(float(age_s) * 1e9)) for now in (sent_ns, self._world.now())]
+        age_s = await call(node, server_processes.age_s, pid) if await self._is_supervised(node) else None
+        if age_s is not None:
+            started = [max(stopped_ns, now - round(age_s * 1e9)) for now in (sent_ns, self._world.now())]
             self._supervised[node.name] = {SUPERVISED: round((started[1] - stopped_ns) / 1e9, 2), UNDONE: started}
 
     async def kill(self, names: Collection[str]) -> Evidence:
@@ -101,11 +96,13 @@ class ShellProcesses(NodeCapability):
         return {"pid": pid, "state": GONE, **took_effect(self._world, start_ns)}
 
     async def _kill_child(self, node: Node) -> Details:
-        command = python_command(node, _CHILD_KILLER, str(await running_pid(self._system, node)))
+        main = await running_pid(self._system, node)
         start_ns = self._world.now()
-        if not (child := json.loads(await run(node, command))):
+        child = await call(node, server_processes.kill_child, main)
+        if child is None:
             raise FaultError(f"{node.name}: {Obstacle.NO_CHILD.text}", Done.NOTHING, Obstacle.NO_CHILD)
-        return {**child, "state": GONE, **took_effect(self._world, start_ns)}
+        pid, name = child
+        return {"pid": pid, "name": name, "state": GONE, **took_effect(self._world, start_ns)}
 
     async def _stop(self, node: Node) -> Details:
         """Like `docker stop`, signals only the main process, which is responsible for its children."""
@@ -113,12 +110,14 @@ class ShellProcesses(NodeCapability):
         name, grace_s = self._stop_settings(node)
         start_ns = self._world.now()
         short_name = name.upper().removeprefix("SIG")
-        is_ignored = node.layout.stands_for_pid_1 and await is_ignored_by_pid_1(node, pid, short_name)
+        is_ignored = node.layout.stands_for_pid_1 and await call(
+            node, server_processes.is_ignored_by_pid_1, pid, short_name
+        )
         if service := traits(self._system).host_service:  # its manager would take a signal for a failure
             name = service.stop_command
             await run(node, f"flock -o {node.layout.state} {service_command(node, 'stop')} > /dev/null 2>&1 &")
         elif not is_ignored:  # under Compose the process would be PID 1, for which the kernel drops unhandled signals
-            await run(node, f"kill -{shlex.quote(short_name)} {pid}")
+            await call(node, server_processes.send_signal, short_name, [pid])
         sent_ns = self._world.now()
         timing = took_effect(self._world, start_ns)
         has_exited = await self._exits_by(node, pid, sent_ns + grace_s * 1e9)
@@ -138,7 +137,9 @@ class ShellProcesses(NodeCapability):
         return name or declared.stop_signal, grace_s
 
     async def _exits_by(self, node: Node, pid: int, deadline_ns: float) -> bool:
-        while not await self._has_exited(node, pid):
+        left_s = (deadline_ns - self._world.now()) / 1e9
+        await call_within(left_s + TIMEOUT_S, node, server_launch.wait_for_exit, pid, left_s)
+        while not await self._has_exited(node, pid):  # a daemon that it has launched may still run
             if self._world.now() >= deadline_ns:
                 return False
             await self._world.sleep(POLL_INTERVAL_S)
@@ -182,14 +183,14 @@ class ShellProcesses(NodeCapability):
             if await self._has_exited(node, pid):
                 raise FaultError(f"{node.name}: the server process {pid} exited unexpectedly; see its log")
             late_ns = self._world.now() - deadline_ns
-            if late_ns > 0 and late_ns > await cpu_wait_s(node, pid) * 1e9:  # waiting for a CPU extends the deadline
+            if late_ns > 0 and late_ns > await call(node, server_processes.cpu_wait_s, pid) * 1e9:
                 raise FaultError(f"{node.name}: process {pid} has not responded for {timeout_s:g} s")
             await self._world.sleep(POLL_INTERVAL_S)
 
     async def _pause(self, node: Node) -> Details:
         pid = await running_pid(self._system, node)
         start_ns = self._world.now()
-        state = await signal(node, pid, "STOP", STOPPED)
+        state = await signal(node, pid, "STOP")
         if state != STOPPED:
             raise FaultError(f"{node.name}: process {pid} is in state {state} after SIGSTOP")
         return {"pid": pid, "state": state, **took_effect(self._world, start_ns)}
@@ -198,7 +199,7 @@ class ShellProcesses(NodeCapability):
         pid = await running_pid(self._system, node)
         lapse = {} if await process_state(node, pid) == STOPPED else {LAPSED: f"the server on {node.name} was running"}
         start_ns = self._world.now()
-        state = await signal(node, pid, "CONT", UNTIL_RESUMED)
+        state = await signal(node, pid, "CONT")
         if state in (STOPPED, GONE):
             raise FaultError(f"{node.name}: process {pid} is in state {state} after SIGCONT")
         return {"pid": pid, "state": state, **lapse, **took_effect(self._world, start_ns)}
@@ -214,7 +215,7 @@ class ShellProcesses(NodeCapability):
 
 
 async def _kill_process(node: Node, pid: int) -> None:
-    if (state := await signal(node, pid, "KILL", UNTIL_GONE)) != GONE:
+    if (state := await signal(node, pid, "KILL")) != GONE:
         raise FaultError(f"{node.name}: process {pid} survived SIGKILL in state {state}")
 
 

@@ -10,55 +10,12 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping
 from typing import Final, NamedTuple
 
+from raftstorm.harness.on_nodes import probes
 from raftstorm.harness.on_nodes.link_impairment import FIRST_PROBE_PORT
 from raftstorm.harness.plugins.node import Node
-from raftstorm.harness.shell.execution import run_python
+from raftstorm.harness.shell.execution import call
 
-SILENT: Final = "silent"
-"""The outcome of a probe without a response, and the only one that a cut allows."""
 REACHED: Final = ("open", "refused")
-
-# Importing socket and os instead of their C modules would take longer than the rest of the script.
-_SCRIPT: Final = """\
-import errno, select, sys, time
-from posix import urandom
-from _socket import AF_INET, AF_INET6, SOL_SOCKET, SO_ERROR, if_nametoindex, socket
-deadline, first, count = time.monotonic() + float(sys.argv[1]), int(sys.argv[2]), int(sys.argv[3])
-poll, dialing = select.poll(), {}
-for word in sys.argv[4:]:
-    name, host, port = word.split(",")
-    host, _, interface = host.partition("%")
-    scope = (0, if_nametoindex(interface)) if interface else ()
-    dial = socket(AF_INET6 if ":" in host else AF_INET)
-    dial.setblocking(False)
-    for _ in range(50):
-        try:
-            dial.bind(("", first + int.from_bytes(urandom(2), "big") % count))
-            break
-        except OSError:
-            continue
-    begun = dial.connect_ex((host, int(port), *scope))
-    if begun not in (0, errno.EINPROGRESS):
-        print(name, errno.errorcode[begun])
-        continue
-    poll.register(dial, select.POLLOUT)
-    dialing[dial.fileno()] = name, dial
-while dialing:
-    left = deadline - time.monotonic()
-    ready = poll.poll(max(0, left) * 1000)  # poll even past the deadline, in case we were descheduled
-    if left <= 0 and not ready:
-        break
-    for number, _ in ready:
-        name, dial = dialing.pop(number)
-        poll.unregister(number)
-        error = dial.getsockopt(SOL_SOCKET, SO_ERROR)
-        known = {0: "open", errno.ECONNREFUSED: "refused", errno.ETIMEDOUT: "silent"}
-        print(name, known.get(error) or errno.errorcode[error])
-for name, _ in dialing.values():
-    print(name, "silent")
-"""
-_IMPORTS: Final = ("select", "_socket")
-
 
 PORT_COUNT: Final = 1 << 16
 MIN_RANGE_SIZE: Final = 512
@@ -115,6 +72,4 @@ async def probe_addresses(
     source: Node, addresses: Mapping[str, tuple[str, int]], *, timeout_s: float, ports: ProbePorts
 ) -> dict[str, str]:
     """Like `probe`, for hosts and ports of either address family."""
-    arguments = [f"{name},{host},{port}" for name, (host, port) in addresses.items()]
-    output = await run_python(source, _SCRIPT, str(timeout_s), *map(str, ports), *arguments, imports=_IMPORTS)
-    return {name: outcome for name, _, outcome in (line.partition(" ") for line in output.splitlines())}
+    return await call(source, probes.probe, addresses, timeout_s, ports.first, ports.size)

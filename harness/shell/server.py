@@ -1,4 +1,4 @@
-"""Starts, finds and kills a node's server process through the node-start and node-pid scripts."""
+"""Starts, finds and kills a node's server process through its agent."""
 
 from __future__ import annotations
 
@@ -8,19 +8,17 @@ from typing import Any, Final
 
 from raftstorm.checkers.servers.server_exits import ServerExit
 from raftstorm.harness.errors import ControlError, ServerEnded
+from raftstorm.harness.on_nodes import files, server_launch, server_processes
 from raftstorm.harness.on_nodes.server_processes import ADOPTED
 from raftstorm.harness.plugins.node import CommandResult, Node
 from raftstorm.harness.plugins.node.layout import Layout
 from raftstorm.harness.plugins.system import HasStartHooks, System
-from raftstorm.harness.shell.assertion_files import output_environment, rotate_command
-from raftstorm.harness.shell.process_state import list_command, processes_command
+from raftstorm.harness.shell.assertion_files import output_environment, rotate_assertions
+from raftstorm.harness.shell.execution import FaultError, call, call_within, required
 
 START_TIMEOUT_S: Final = 60.0
+KILL_TIMEOUT_S: Final = 25.0
 LOG: Final = "node.log"
-PID_FILE: Final = "server.pid"
-"""The file in the state directory that holds the server's pid and start time."""
-EXITS_FILE: Final = "server.exits"
-"""The file in the state directory to which node-start appends each exit of the server."""
 _UPTIME_STEP_NS: Final = 10_000_000
 """The resolution of /proc/uptime."""
 PROGRAMS: Final = "programs"
@@ -40,13 +38,20 @@ async def start_server(node: Node, command: Sequence[str], *, environment: Mappi
         command = layout.clock_command("launch", *command)
     environment = {**_faketime(layout), **environment, **output_environment(layout)}
     variables = [f"{name}={value}" for name, value in environment.items()]
-    start = [f"{layout.tools}/node-start", layout.state, log_path(node), str(layout.client_port), *variables, *command]
-    line = f'cd {shlex.quote(layout.code)} && PATH="$PWD/{PROGRAMS}:$PATH" sh {shlex.join(start)}'
-    python = f"export RAFTSTORM_PYTHON={shlex.quote(layout.python)}"
-    started = await node.control.run(f"{python}; {rotate_command(layout)}; {line}", timeout_s=START_TIMEOUT_S)
-    if started.exit_code != 0 or not started.stdout.strip().isdecimal():
-        raise ServerEnded(node.name, started.stderr)
-    return int(started.stdout)
+    with required("start the server"):
+        await rotate_assertions(node)
+        pid = await launch(node, [*variables, *command], layout.code, programs=f"{layout.code}/{PROGRAMS}")
+    if pid is None:
+        raise ServerEnded(node.name, await log_tail(node))
+    return pid
+
+
+async def launch(node: Node, command: Sequence[str], directory: str, *, programs: str | None = None) -> int | None:
+    """Starts a command under node-parent. Returns the server's pid, or None if it has ended. Raises FaultError."""
+    layout = node.layout
+    parent = [layout.python, "-S", "-I", f"{layout.tools}/node-parent"]
+    where = layout.state, log_path(node), layout.client_port, directory, programs
+    return await call_within(START_TIMEOUT_S, node, server_launch.start, parent, *where, [*map(str, command)])
 
 
 def _faketime(layout: Layout) -> dict[str, str]:
@@ -68,8 +73,8 @@ def _faketime(layout: Layout) -> dict[str, str]:
 
 async def server_pid(node: Node) -> int | None:
     """Returns the pid of the running or paused server that `start_server` started, or None."""
-    output = await run_checked(node, "find the server process", _pid_command(node))
-    return int(output) if output.strip() else None
+    with required("find the server process"):
+        return await call(node, server_launch.main_pid, node.layout.state)
 
 
 async def start_node(system: System, node: Node) -> int:
@@ -88,14 +93,9 @@ async def start_and_adopt(system: System, node: Node) -> int:
     """Calls the system's `start`. A server that it starts without `start_server` is recorded for the cleanup."""
     pid = await system.start(node)
     if isinstance(pid, int):
-        adopt = f"[ -e {state_file(node, PID_FILE)} ] || {processes_command(node, 'adopt', pid)}"
-        await run_checked(node, "use the server", adopt)
+        with required("use the server"):
+            await call(node, server_processes.adopt, node.layout.state, pid)
     return pid
-
-
-def state_file(node: Node, name: str) -> str:
-    """Returns the quoted path of a file in the node's state directory."""
-    return shlex.quote(f"{node.layout.state}/{name}")
 
 
 def service_command(node: Node, *arguments: str) -> str:
@@ -103,17 +103,13 @@ def service_command(node: Node, *arguments: str) -> str:
     return shlex.join([node.layout.python, "-SI", f"{node.layout.state}/service.py", node.layout.state, *arguments])
 
 
-async def _succeeds(node: Node, command: str) -> bool:
-    return bool(await run_checked(node, "inspect the server", f"if {command}; then echo yes; fi"))
-
-
 async def is_adopted(node: Node) -> bool:
-    return node.server is None and await _succeeds(node, f"[ -e {state_file(node, ADOPTED)} ]")
+    return node.server is None and await call(node, files.exists, f"{node.layout.state}/{ADOPTED}")
 
 
 async def is_child_of_manager(node: Node, pid: int) -> bool:
     """Returns True if a process is no descendant of node-parent, so that whatever started it survives a kill."""
-    return not await _succeeds(node, f"{list_command(node, only_descendants=True)} | grep -qx {pid}")
+    return pid not in await call(node, server_processes.list_launched, node.layout.state)
 
 
 async def why_clock_is_fixed(node: Node) -> str | None:
@@ -122,8 +118,7 @@ async def why_clock_is_fixed(node: Node) -> str | None:
         return None
     if await is_adopted(node):
         return "only a server that start_server() starts gets a clock of its own"
-    links = f"{list_command(node, only_descendants=True)} | LC_ALL=C xargs -I@ readlink -v /proc/@/exe 2>&1"
-    if await _succeeds(node, f"{links} | grep -q 'Permission denied'"):
+    if await call(node, server_processes.changes_user, node.layout.state):
         return f"the server changes its user, and {node.name} lacks CAP_SYS_PTRACE"
     return None
 
@@ -133,7 +128,7 @@ async def is_still_running(system: System, node: Node, pid: int) -> bool:
     current = await node_pid(system, node)
     if current in (None, pid) or node.server is not None:
         return current == pid
-    return await _succeeds(node, f"grep -qsx {pid} {state_file(node, 'server.mains')}")
+    return str(pid) in (await call(node, files.read_text, f"{node.layout.state}/server.mains")).split()
 
 
 async def run_after_start(system: System, node: Node, pid: int) -> None:
@@ -150,30 +145,24 @@ async def node_pid(system: System, node: Node) -> int | None:
 async def read_exits(node: Node, now: Callable[[], int], *, skip: int = 0) -> list[ServerExit]:
     """Returns the exits of a node's server after the first `skip`, timed by the clock `now`. Raises CannotRun.
 
-    In EXITS_FILE, each exit is a line "exit CODE START END", followed by the end of the log, indented by a space.
-    START and END are in seconds of the node's uptime. Their age now gives their time on the harness's clock."""
+    The node records them by its uptime. Their age now gives their time on the harness's clock."""
     if node.server is not None:
         return (await node.server.exits(now))[skip:]
-    file = shlex.quote(f"{node.layout.state}/{EXITS_FILE}")
-    first = f"first=$(grep -asn '^exit ' {file} | tail -n +{skip + 1})"
-    new = f'{first}; [ -z "$first" ] || tail -n "+${{first%%:*}}" {file}'
     sent = now()
-    output = await run_checked(node, "read the server's exits", f"{new} 2>/dev/null; cat /proc/uptime")
+    with required("read the server's exits"):
+        records, uptime_s = await call(node, server_launch.read_exits, node.layout.state, skip)
     received = now()  # the node read its uptime between `sent` and `received`
-    records, _, uptime = output.rstrip().rpartition("\n")
-    uptime_s = float(uptime.split()[0])
     exits = []
-    for record in f"\n{records}".split("\nexit ")[1:]:
-        header, *log = record.split("\n")
-        code, *times = header.split()
-        since_start, since_end = (round((uptime_s - float(time)) * 1e9) for time in times)
+    for record in records:
+        since_start = round((uptime_s - record.started_s) * 1e9)
+        since_end = round((uptime_s - record.ended_s) * 1e9)
         exited = ServerExit(
             node=node.name,
-            code=int(code) if code.isdecimal() else None,
+            code=record.code,
             started=received - since_start + _UPTIME_STEP_NS,
             earliest=sent - since_end - _UPTIME_STEP_NS,
             time=received - since_end + _UPTIME_STEP_NS,
-            log=[line[1:] for line in log if line],
+            log=record.log,
         )
         exits.append(exited)
     return exits
@@ -181,27 +170,18 @@ async def read_exits(node: Node, now: Callable[[], int], *, skip: int = 0) -> li
 
 async def kill_server(node: Node) -> None:
     """Kills the server if it is running, and waits until it is gone. Raises ControlError."""
-    kill = 'kill -KILL "$pid" 2>/dev/null; sleep 0.05'
-    is_running = f'pid=$( {_pid_command(node)} ) && [ -n "$pid" ]'
-    await run_checked(node, "kill the server", f"while {is_running}; do {kill}; done")
+    with required("kill the server"):
+        while (pid := await server_pid(node)) is not None:
+            await call(node, server_processes.send_signal, "KILL", [pid])
+            if not await call(node, server_launch.wait_for_exit, pid, KILL_TIMEOUT_S):
+                raise FaultError(f"{node.name}: process {pid} survived SIGKILL")
 
 
 async def remove_data(node: Node) -> dict[str, Any]:
     """Empties the node's data directory. Returns the number of files that it had, and any that remain."""
-    data = shlex.quote(node.layout.data)
-    output = await run_checked(
-        node,
-        "remove the data",
-        f"find {data} -type f | wc -l && find {data} -mindepth 1 -delete && sync {data} && find {data} -mindepth 1",
-    )
-    files, *left = output.split()
-    return {"files": int(files), "left": left}
-
-
-def _pid_command(node: Node) -> str:
-    """This is the most frequent command, so it reads the script in a subshell instead of starting a program."""
-    script = shlex.quote(f"{node.layout.tools}/node-pid")
-    return f"(set -- {shlex.quote(node.layout.state)}; . {script})"
+    with required("remove the data"):
+        count, left = await call_within(START_TIMEOUT_S, node, files.empty_directory, node.layout.data)
+    return {"files": count, "left": left}
 
 
 def log_path(node: Node) -> str:
@@ -213,7 +193,8 @@ async def log_tail(node: Node) -> str:
     """Returns the last lines of the server's log. Raises ControlError."""
     if node.server is not None:
         return await node.server.log_tail()
-    return await run_checked(node, "read the server's log", f"tail -n 5 {shlex.quote(log_path(node))}")
+    with required("read the server's log"):
+        return await call(node, files.tail, log_path(node), 5)
 
 
 async def run_beside_server(node: Node, command: str | Sequence[str], *, timeout_s: float) -> CommandResult:
@@ -224,9 +205,8 @@ async def run_beside_server(node: Node, command: str | Sequence[str], *, timeout
     if node.server is not None:
         return await node.server.execute(argv, timeout_s=timeout_s)
     line = f'cd {shlex.quote(node.layout.code)} && PATH="$PWD/{PROGRAMS}:$PATH" {shlex.join(argv)}'
-    return await node.control.run(
-        with_own_output(f'export PID="$( {_pid_command(node)} )"; {line}'), timeout_s=timeout_s
-    )
+    pid = await server_pid(node) or ""
+    return await node.control.run(with_own_output(f"export PID={pid}; {line}"), timeout_s=timeout_s)
 
 
 def with_own_output(command: str) -> str:

@@ -2,41 +2,19 @@
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
-from typing import Final
 
 from raftstorm.checkers.cluster.version_changes import NOT_LAUNCHED, VERSIONS
+from raftstorm.harness.on_nodes import executables, files
+from raftstorm.harness.on_nodes.executables import NAME_FILE
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.node.capabilities import Evidence, Version
 from raftstorm.harness.plugins.system import ReportsVersion, System, traits
-from raftstorm.harness.shell.execution import TIMEOUT_S, Details, FaultError, NodeCapability, run
+from raftstorm.harness.shell.execution import Details, FaultError, NodeCapability, call, required
 from raftstorm.harness.shell.process_faults import ShellProcesses
-from raftstorm.harness.shell.server import PROGRAMS, run_checked
+from raftstorm.harness.shell.server import PROGRAMS
 from raftstorm.harness.world import World
-
-NAME_FILE: Final = ".name"
-_WAS_LAUNCHED: Final = r"""
-file=$1
-runs() {
-    cmp -s "/proc/$1/exe" "$file" && return
-    tr '\0' '\n' < "/proc/$1/cmdline" |
-        (cd "/proc/$1/cwd" && while read -r word; do [ -f "$word" ] && cmp -s -- "$word" "$file" && echo; done) |
-        grep -q '' && return
-    for child in $(cat "/proc/$1/task/"*/children); do runs "$child" && return; done
-    return 1
-}
-for _ in $(seq 20); do
-    [ -e "$file" ] && [ "$(stat -c %X "$file")" = 0 ] || exit 0
-    sleep 0.1
-done
-runs "$2"
-"""
-"""A script that succeeds if the server with the pid $2 was launched from the file $1, or if that is the installed one.
-
-Selecting the file clears its access time, so a new one shows that the start loaded it, even if it is a wrapper that has
-since replaced itself. Where access times are not kept, it must be the executable or an argument of a server process."""
 
 
 def version_directory(node: Node, version: Version) -> str:
@@ -46,11 +24,8 @@ def version_directory(node: Node, version: Version) -> str:
 
 async def select_executable(node: Node, command: str, version: Version) -> None:
     """Links a version's executable into the directory that comes first on PATH. Raises ControlError."""
-    source, file = shlex.quote(version_directory(node, version)), shlex.quote(command)
-    link = f"{{ [ ! -e {source}/{file} ] || {{ ln {source}/{file} . && touch -a -d @0 {file}; }}; }}"
-    await run_checked(
-        node, "select the executable", f"cd {source}/.. && rm -f {file} && {link} && cp {source}/{NAME_FILE} ."
-    )
+    with required("select the executable"):
+        await call(node, executables.select, version_directory(node, version), command)
 
 
 class ShellUpgrades(NodeCapability):
@@ -109,8 +84,7 @@ class ShellUpgrades(NodeCapability):
         if node.server is not None or (program := traits(self._system).program) is None:
             return {}
         file = f"{PROGRAMS}/{program.command}"
-        check = ["sh", "-c", _WAS_LAUNCHED, "sh", f"{node.layout.code}/{file}", str(restart["pid"])]
-        if (await node.control.run(shlex.join(check), timeout_s=TIMEOUT_S)).exit_code != 0:
+        if not await call(node, executables.was_launched, f"{node.layout.code}/{file}", restart["pid"]):
             raise FaultError(
                 f"{node.name} restarted without running the new file: start() must give start_server the command "
                 f'"{program.command}", or give an interpreter the path "{file}"'
@@ -121,7 +95,7 @@ class ShellUpgrades(NodeCapability):
         if node.server is not None:
             program = await node.server.image_name()
         else:
-            program = await run(node, f"cat {shlex.quote(f'{node.layout.code}/{PROGRAMS}/{NAME_FILE}')}")
+            program = await call(node, files.read_text, f"{node.layout.code}/{PROGRAMS}/{NAME_FILE}")
         self._programs[node.name] = program
         system = self._system if node.layout.supporting_ports is None else None
         if isinstance(system, ReportsVersion) and (number := await system.version(self._world, node, timeout_s=1.0)):

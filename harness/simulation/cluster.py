@@ -15,7 +15,7 @@ import msgspec
 
 from raftstorm.checkers.units import NS
 from raftstorm.harness.errors import ControlError
-from raftstorm.harness.plugins.node import CommandResult, Control, Node
+from raftstorm.harness.plugins.node import CallResult, CommandResult, Control, Node
 from raftstorm.harness.plugins.system import Status
 from raftstorm.harness.simulation.bundled.implementation import BundledImplementation
 from raftstorm.harness.simulation.interface import (
@@ -49,6 +49,9 @@ class NoShell(Control):
 
     async def run(self, command: str, *, input: bytes = b"", timeout_s: float = 10.0) -> CommandResult:
         raise ControlError("a simulated machine runs no commands")
+
+    async def call(self, python: str, function: str, arguments: Sequence[Any], *, timeout_s: float) -> CallResult:
+        raise ControlError("a simulated machine has no agent")
 
     async def read_file(self, path: str) -> bytes:
         raise ControlError("a simulated machine has no files to fetch")

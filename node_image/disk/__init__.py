@@ -19,6 +19,6 @@ without writing them, and a power failure loses them unless they have been chang
 This package knows nothing about Raft or any particular server. Reading order: `unsynced_changes`, `extents` and `node`
 (one file), `namespace` (directory entries), `backing_store`, `volume` (all together, with crashes), `corruption`,
 `crash_points` and `held_calls` (faults at one call), `filesystem` (FUSE requests and their faults), `sync_calls` (the
-syncs that are no requests), `control` (the control socket), `fuse` and `event_loop`, `__main__`. The script
-node_image/bin/node-disk is its client.
+syncs that are no requests), `control` (the control socket), `fuse` and `event_loop`, `__main__`. Its client is
+harness/on_nodes/disk_client.py.
 """

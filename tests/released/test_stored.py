@@ -28,9 +28,9 @@ from raftstorm.results.storage.comments import read_comments
 from raftstorm.results.storage.store import RunFolder
 from tests.audit.plugin import differences
 from tests.command import command
+from tests.harness.on_nodes.test_server_launch import free_port
 from tests.harness.scenarios.member_textbook import with_member_changes
 from tests.harness.scenarios.virtual_textbook import use_textbook_backend
-from tests.harness.shell.test_server_scripts import free_port
 from tests.released.conftest import oldest_and_newest_by_default, releases_with
 from tests.virtual_time import use_virtual_time
 

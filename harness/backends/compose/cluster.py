@@ -37,7 +37,7 @@ from raftstorm.harness.backends.compose.software import configuration
 from raftstorm.harness.backends.compose.startup import READY_TIMEOUT_S, Startup
 from raftstorm.harness.backends.compose.subnet import random_ipv6_subnet
 from raftstorm.harness.backends.compose.topology import infer_topology, possible_jobs
-from raftstorm.harness.backends.compose.volumes import COPY_TO_DISK, SYNC_AND_MARK_SEEDED, SYNC_DISK, Volumes
+from raftstorm.harness.backends.compose.volumes import COPY_TO_DISK, Volumes
 from raftstorm.harness.backends.docker.cluster import DockerCluster, NodeSpec, image_record
 from raftstorm.harness.backends.docker.podman_workarounds import is_podman
 from raftstorm.harness.backends.docker.published_ports import wait_published
@@ -51,7 +51,7 @@ from raftstorm.harness.plugins.node.layout import IMAGE, DeclaredPorts
 from raftstorm.harness.plugins.system import System, Traits
 from raftstorm.harness.plugins.topology import Topology
 from raftstorm.harness.shell.assertion_files import output_environment
-from raftstorm.harness.shell.disk_faults import excusing_unsupported_calls
+from raftstorm.harness.shell.disk_faults import excusing_unsupported_calls, mark_seeded, sync_disk
 from raftstorm.harness.shell.server import run_checked
 from raftstorm.harness.shell.sockets import read_sockets
 from raftstorm.harness.world import World
@@ -178,7 +178,7 @@ class ComposeCluster(DockerCluster):
         Entrypoints write files such as pg_hba.conf without fsync. A real kernel has long written them back when the
         power fails, but the faulty disk never does."""
         if self._faulty_disks:
-            await gather_all([run_checked(node, "sync the faulty disk", SYNC_DISK) for node in self.nodes])
+            await gather_all([sync_disk(node) for node in self.nodes])
 
     async def check_helpers(self) -> None:
         await super().check_helpers()
@@ -305,7 +305,8 @@ class ComposeCluster(DockerCluster):
         await container.call("copy files to", partial(self._volumes.copy_files, self.client, name, container.name))
         for node in self.nodes:
             if self._faulty_disks and node.name == name:
-                await run_checked(node, "sync the faulty disk", SYNC_AND_MARK_SEEDED)
+                await sync_disk(node)
+                await mark_seeded(node)
 
     def _service_spec(self, name: str) -> ContainerSpec:
         """Assembles the entrypoint, environment, mounts and namespaces of a service's container."""

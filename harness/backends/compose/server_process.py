@@ -27,27 +27,15 @@ from raftstorm.harness.backends.compose import log_mirror
 from raftstorm.harness.backends.compose.container import POLL_INTERVAL_S, ServiceContainer, container_spec
 from raftstorm.harness.backends.compose.images import Image, Upgrade
 from raftstorm.harness.errors import CannotRun, ControlError, ServerEnded
+from raftstorm.harness.on_nodes import server_processes, sockets
 from raftstorm.harness.plugins.node import CommandResult, Node, RestartPolicy
 from raftstorm.harness.plugins.node.capabilities import Version
 from raftstorm.harness.plugins.node.layout import IMAGE
-from raftstorm.harness.shell.assertion_files import rotate_command
-from raftstorm.harness.shell.server import PID_FILE, run_checked, server_pid
-from raftstorm.harness.shell.sockets import mark_start_command
+from raftstorm.harness.shell.assertion_files import rotate_assertions
+from raftstorm.harness.shell.execution import call, required
+from raftstorm.harness.shell.server import run_checked, server_pid
 
 EXIT_TIMEOUT_S: Final = 30.0
-
-# Lists the service's processes: those that do not have the holder's log volume mounted. Unlike namespace links,
-# mountinfo is readable without CAP_SYS_PTRACE, and unlike cgroups it also differs on rootless engines.
-_LIST_PIDS: Final = f"grep -sL ' {IMAGE.logs} ' /proc/[0-9]*/mountinfo | cut -d/ -f3"
-
-# Writes the pid and start time of the container's first process to the pid file, as node-start does on other nodes.
-# That process is the oldest one whose parent is outside the PID namespace, and so appears as 0.
-_RECORD_PID: Final = f"""\
-for pid in $({_LIST_PIDS}); do
-    read -r stat 2>/dev/null < /proc/$pid/stat || continue
-    set -- ${{stat##*) }}
-    [ "$2" = 0 ] && echo "$pid ${{20}}"
-done | sort -n -k2 | head -n 1 | tee {IMAGE.state}/{PID_FILE}"""
 
 _PLACEHOLDER: Final = f"{IMAGE.clock_directory}/sleep"
 PLACEHOLDER_COMMAND: Final = (_PLACEHOLDER, "120")
@@ -68,8 +56,6 @@ class ContainerServer:
     If it is `skewed`, the container starts a placeholder, which the clock launcher replaces with the real command.
     For an upgrade, `recreate` replaces the stopped container by one from another image.
     """
-
-    list_pids = _LIST_PIDS
 
     def __init__(
         self,
@@ -101,19 +87,22 @@ class ContainerServer:
         with _as_control_error():
             await self._wait_exited()
             await self._record_exit()
-            await node.control.run(f"{rotate_command(node.layout)}; {mark_start_command(node)}")
+            await rotate_assertions(node)
+            with required("count the connections"):
+                await call(node, sockets.mark_start, node.layout.state)
             before_ns = time.monotonic_ns()
             await self._container.start()
             self._started_ns = before_ns, time.monotonic_ns()
-        recorded = (await run_checked(node, "find the service's process", _RECORD_PID)).split()
-        if not recorded:
+        with required("find the service's process"):
+            pid = await call(node, server_processes.record_container, node.layout.state, node.layout.logs)
+        if pid is None:
             await self._wait_exited()
             raise ServerEnded(node.name, await self.log_tail())
-        self._pid = recorded[0]
+        self._pid = str(pid)
         if self._skewed:
             command = container_spec(self._container.service, self._container.image, ()).argv
-            await replace_placeholder(node, int(recorded[0]), command)
-        return int(recorded[0])
+            await replace_placeholder(node, pid, command)
+        return pid
 
     @property
     def stop_settings(self) -> tuple[str | None, float | None]:

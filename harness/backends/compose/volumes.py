@@ -31,14 +31,11 @@ from raftstorm.harness.backends.compose.project import Project
 from raftstorm.harness.backends.compose.service_definition import Volume
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.plugins.node.layout import IMAGE
-from raftstorm.harness.shell.disk_faults import SEEDED_MARKER, sync_command
 
 MAX_COPY_BYTES: Final = 512 << 20
 _SEED: Final = "/var/lib/raftstorm-seed"
 """The directory in which volumes are mounted while they are filled, or copied to the FUSE disk."""
 COPY_TO_DISK: Final = f"[ ! -d {_SEED} ] || cp -a {_SEED}/* {IMAGE.data}/"
-SYNC_DISK: Final = sync_command(IMAGE.data)
-SYNC_AND_MARK_SEEDED: Final = f"{SYNC_DISK} && touch {IMAGE.state}/{SEEDED_MARKER}"
 
 
 @dataclass(frozen=True)

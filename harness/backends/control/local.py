@@ -8,14 +8,20 @@ from __future__ import annotations
 import asyncio
 import os
 import signal
+import socket
+import subprocess
+import weakref
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
+from functools import partial
 from itertools import count
 from pathlib import Path
 from tempfile import TemporaryFile
+from typing import Any
 
+from raftstorm.harness.backends.control.agent_connection import AgentConnection, Channel, agent_command
 from raftstorm.harness.errors import ControlError
-from raftstorm.harness.plugins.node import CommandResult
+from raftstorm.harness.plugins.node import CallResult, CommandResult
 
 
 class LocalControl:
@@ -35,6 +41,7 @@ class LocalControl:
         self._name = name
         self._environment = {**os.environ, **environment}
         self._names = count(1)
+        self._agent: AgentConnection | None = None
 
     async def run(self, command: str, *, input: bytes = b"", timeout_s: float = 10.0) -> CommandResult:
         try:
@@ -62,6 +69,13 @@ class LocalControl:
         if shell.returncode and self.through and stderr.startswith(f"{self.through[0]}:".encode()):
             raise self._error("its FUSE disk process has exited, so no more commands can run on it")
         return CommandResult(shell.returncode or 0, stdout.decode(errors="replace"), stderr.decode(errors="replace"))
+
+    async def call(self, python: str, function: str, arguments: Sequence[Any], *, timeout_s: float) -> CallResult:
+        if self._agent is None:
+            start = partial(_start_agent, self._name, [*self.through, *agent_command(python)], self._environment)
+            self._agent = AgentConnection(self._name, start)
+            weakref.finalize(self, self._agent.close)
+        return await self._agent.call(function, arguments, timeout_s)
 
     async def read_file(self, path: str) -> bytes:
         try:
@@ -98,6 +112,31 @@ class LocalControl:
 
     def _error(self, problem: str) -> ControlError:
         return ControlError(f"Node {self._name} could not be controlled: {problem}.")
+
+
+def _start_agent(name: str, command: Sequence[str], environment: Mapping[str, str]) -> Channel:
+    ours, theirs = socket.socketpair()
+    try:
+        with theirs:
+            pipe = theirs.fileno()
+            process = subprocess.Popen(
+                command, stdin=pipe, stdout=pipe, stderr=pipe, env=environment, start_new_session=True
+            )
+    except OSError as error:
+        ours.close()
+        raise ControlError(f"Node {name} could not be controlled: its agent did not start ({error}).") from error
+
+    def receive() -> bytes:
+        with suppress(OSError):
+            return ours.recv(1 << 16)
+        return b""
+
+    def close() -> None:
+        with ours, suppress(OSError):
+            ours.shutdown(socket.SHUT_RDWR)
+        process.wait()
+
+    return Channel(ours.sendall, receive, close, lambda: True)
 
 
 @contextmanager

@@ -1,4 +1,4 @@
-"""Controls a node over one persistent SSH connection, with a channel per command or with reusable shells.
+"""Controls a node over one persistent SSH connection, with a channel for the agent and one for each command.
 
 paramiko blocks, so it runs in a thread pool. A channel opens in 1-2 ms, while a new connection or `docker exec` takes
 100 ms. After a disconnect the next command reconnects; the interrupted one is not retried, as it may have run.
@@ -21,11 +21,13 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from dataclasses import replace
+from functools import partial
 from secrets import token_hex
-from typing import Final, TypeVar
+from typing import Any, Final, TypeVar
 
 import paramiko
 
+from raftstorm.harness.backends.control.agent_connection import AgentConnection, Channel, agent_command
 from raftstorm.harness.backends.control.ssh_login import (
     LOG,
     Endpoint,
@@ -34,9 +36,8 @@ from raftstorm.harness.backends.control.ssh_login import (
     connect_and_log_in,
     seconds_left,
 )
-from raftstorm.harness.backends.control.ssh_shell import OpenProgram, Request, python_request, shell_request
 from raftstorm.harness.errors import ControlError
-from raftstorm.harness.plugins.node import CommandResult
+from raftstorm.harness.plugins.node import CallResult, CommandResult
 from raftstorm.harness.shell.execution import atomic_write_command
 
 T = TypeVar("T")
@@ -68,6 +69,7 @@ class SshControl:
         """A separate pool for opening channels, which cannot be cancelled."""
         self._connect_lock = threading.Lock()
         self._transport: paramiko.Transport | None = None
+        self._agent: AgentConnection | None = None
         self._closed = False
         self._closed_because = "the connection is closed"
         self.tags: Mapping[str, str] = {}
@@ -83,6 +85,18 @@ class SshControl:
 
     async def run(self, command: str, *, input: bytes = b"", timeout_s: float = 10.0) -> CommandResult:
         return _result(*await self._execute(command, input, timeout_s))
+
+    async def call(self, python: str, function: str, arguments: Sequence[Any], *, timeout_s: float) -> CallResult:
+        if self._closed:
+            raise self._error(self._closed_because)
+        if self._agent is None or self._agent.is_disconnected:
+            self._agent = AgentConnection(self.name, lambda: self._translate_errors(lambda: self._start_agent(python)))
+        try:
+            return await self._agent.call(function, arguments, timeout_s)
+        except ControlError:
+            if self._closed:
+                raise self._error(self._closed_because) from None
+            raise
 
     async def read_file(self, path: str) -> bytes:
         timeout_s = max(FILE_TIMEOUT_S, (time.monotonic() - self._created_s) / 10)  # logs grow with the run
@@ -137,6 +151,16 @@ class SshControl:
         if code != 0:
             raise self._error(f"could not {action}: {stderr.decode(errors='replace').strip() or f'exit code {code}'}")
 
+    def _start_agent(self, python: str) -> Channel:
+        deadline = time.monotonic() + CONNECT_TIMEOUT_S
+        channel = self._open_channel(deadline)
+        channel.set_combine_stderr(True)
+        with abort_at_deadline(lambda: _close(channel), deadline):
+            channel.exec_command(self._command_line(f"exec {shlex.join(agent_command(python))}"))
+        # The channel of a broken connection closes without the agent's exit status, or the end of its output.
+        has_ended_there = partial(getattr, channel, "eof_received")
+        return Channel(channel.sendall, partial(channel.recv, _CHUNK_BYTES), partial(_close, channel), has_ended_there)
+
     async def _execute(self, command: str, data: bytes, timeout_s: float) -> tuple[int, bytes, bytes]:
         return await self._in_thread(lambda: self._execute_blocking(command, data, timeout_s))
 
@@ -144,7 +168,7 @@ class SshControl:
         deadline = time.monotonic() + timeout_s
         try:
             with self._channel(deadline) as channel:
-                channel.exec_command(self._command_line(command, data))
+                channel.exec_command(self._command_line(_script(command, data)))
                 if data:
                     _send(channel, data)
                 stdout = b"".join(_read(channel.recv))
@@ -156,9 +180,8 @@ class SshControl:
     def _timed_out(self, command: str, timeout_s: float) -> ControlError:
         return self._error(f"`{_short(command)}` timed out after {timeout_s:g} s")
 
-    def _command_line(self, command: str, data: bytes) -> str:
+    def _command_line(self, script: str) -> str:
         """Returns what sshd executes. `Endpoint.through` is an `env` prefix, which also sets the tags."""
-        script = _script(command, data)
         if not self._endpoint.through:
             return script
         tags = [f"{name}={value}" for name, value in self.tags.items()]
@@ -234,55 +257,6 @@ class SshControl:
             transport.close()
         self._threads.shutdown(wait=True, cancel_futures=True)
         self._channel_openers.shutdown(wait=True, cancel_futures=True)
-
-
-class ContainerControl(SshControl):
-    """Keeps channels open for further commands and scripts (ssh_shell.py). Only our own sshd is sure to allow that."""
-
-    def __init__(self, endpoint: Endpoint, *, threads: int = THREADS) -> None:
-        super().__init__(endpoint, threads=threads)
-        self._idle: dict[str, list[OpenProgram]] = {}
-        """By the command that has started them."""
-
-    async def run_python(
-        self, python: str, source: str, arguments: Sequence[str], *, imports: Sequence[str], timeout_s: float
-    ) -> CommandResult:
-        request = python_request(python, source, arguments, imports)
-        description = shlex.join([python, *arguments])
-        return _result(*await self._in_thread(lambda: self._send(request, description, timeout_s)))
-
-    def _execute_blocking(self, command: str, data: bytes, timeout_s: float) -> tuple[int, bytes, bytes]:
-        if data:
-            return super()._execute_blocking(command, data, timeout_s)
-        return self._send(shell_request(command), command, timeout_s)
-
-    def _send(self, request: Request, description: str, timeout_s: float) -> tuple[int, bytes, bytes]:
-        deadline = time.monotonic() + timeout_s
-        idle = self._idle.setdefault(request.program, [])
-        try:
-            program = _take_open(idle) or OpenProgram(self._open_channel(deadline))
-            try:
-                with abort_at_deadline(lambda: _close(program.channel), deadline):
-                    result = program.run(request)
-            except BaseException:
-                _close(program.channel)
-                raise
-        except TimeoutError as error:
-            raise self._timed_out(description, timeout_s) from error
-        idle.append(program)
-        return result
-
-
-def _take_open(idle: list[OpenProgram]) -> OpenProgram | None:
-    """Takes a program that no other thread is using, if there is one. Those of a broken connection are dropped."""
-    while True:
-        try:
-            program = idle.pop()  # atomic, unlike a test for emptiness followed by a pop
-        except IndexError:
-            return None
-        if program.is_open:
-            return program
-        _close(program.channel)
 
 
 def _result(code: int, stdout: bytes, stderr: bytes) -> CommandResult:

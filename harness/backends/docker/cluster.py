@@ -23,7 +23,7 @@ import paramiko
 from docker.types import IPAMConfig, Mount
 
 from raftstorm.harness.backends.clock_setup import DEFAULT_CLOCKS, ClockSetup
-from raftstorm.harness.backends.control.ssh import ContainerControl, Endpoint, SshControl
+from raftstorm.harness.backends.control.ssh import Endpoint, SshControl
 from raftstorm.harness.backends.control.ssh_keys import generate, private_text, public_text
 from raftstorm.harness.backends.docker.cleanup import remove_run
 from raftstorm.harness.backends.docker.engine import (
@@ -303,7 +303,7 @@ class DockerCluster(Cluster):
                 self._direct_routes[self._host, published_port(container, port)] = network["IPAddress"], port
         ssh_address = self._host, published_port(container, SSH_PORT)
         endpoint = Endpoint(name, *self._direct_routes.get(ssh_address, ssh_address), (host_key,), (client_key,))
-        self._controls[name] = ContainerControl(endpoint, threads=CONTROL_CHANNELS)
+        self._controls[name] = SshControl(endpoint, threads=CONTROL_CHANNELS)
         return Node(
             name=name,
             host=self._host,

@@ -6,7 +6,6 @@ downloaded.
 
 from __future__ import annotations
 
-import json
 import shlex
 from base64 import b64encode
 from collections.abc import Callable, Iterator
@@ -34,12 +33,10 @@ from raftstorm.harness.backends.docker.shared_fuse_mounts import propagation_pro
 from raftstorm.harness.backends.owner_process import owner
 from raftstorm.harness.backends.prerequisites import GB, free_space_row, leftovers_row
 from raftstorm.harness.errors import CannotRun, RaftstormError
-from raftstorm.harness.on_nodes.archive import archive
-from raftstorm.harness.on_nodes.packets.nfqueue import DEFAULT_QUEUE_NUMBER
+from raftstorm.harness.on_nodes import disk_client
+from raftstorm.harness.on_nodes.archive import archive, script
 from raftstorm.harness.plugins.backend import Row
 from raftstorm.harness.plugins.node.layout import IMAGE
-from raftstorm.harness.shell.firewall import Chains, queue_rules
-from raftstorm.harness.shell.nfqueue_rules import UNUSED_ADDRESS
 
 _ENGINE_DISK_GB: Final = 2.0
 _MEMORY_GB: Final = 1.0
@@ -169,18 +166,16 @@ def _packet_filter(client: docker.DockerClient) -> Row:
 
 
 def _packet_queue(client: docker.DockerClient) -> Row:
-    """Checks that the packet fault agent can bind an NFQUEUE inside a container."""
+    """Checks that the packet daemon can bind an NFQUEUE inside a container."""
     row = Row(
         item="packet queue",
         ok=True,
         found="NFQUEUE works inside containers",
         hint="packets faults need nfnetlink_queue and xt_NFQUEUE in the engine's kernel; other faults do not",
     )
-    given = shlex.quote(json.dumps({"path": "/run/queue.sock", "impairments": {UNUSED_ADDRESS: {"loss": 1.0}}}))
     install = f"echo {b64encode(archive('packets')).decode()} | base64 -d > /run/packets.pyz"
-    begin = f"python3 -S -E /run/packets.pyz impair {given} > /dev/null"
-    fill = queue_rules(Chains().of("doctor"), [UNUSED_ADDRESS], DEFAULT_QUEUE_NUMBER)
-    return _try_in_container(client, row, f"{install} && {begin} && {fill}", privileges(client, mounting=False))
+    test = "python3 -S -E /run/packets.pyz"
+    return _try_in_container(client, row, f"{install} && {test}", privileges(client, mounting=False))
 
 
 def _faulty_disks(client: docker.DockerClient) -> Row:
@@ -194,10 +189,11 @@ def _faulty_disks(client: docker.DockerClient) -> Row:
         return replace(row, ok=False, found=MISSING)
     disk = f"python3 -m node_image.disk --store /mnt --mount {IMAGE.data} --control {IMAGE.state}/disk.sock"
     log = f"{IMAGE.logs}/disk.log"
+    probe = shlex.join(["python3", "-c", script(disk_client), IMAGE.state, IMAGE.data])
     return _try_in_container(
         client,
         row,
-        f"cd {IMAGE.code} && {{ {disk} > {log} 2>&1 & node-disk wait probe; }} || {{ tail -n 1 {log} >&2; exit 1; }}",
+        f"cd {IMAGE.code} && {{ {disk} > {log} 2>&1 & {probe}; }} || {{ tail -n 1 {log} >&2; exit 1; }}",
         privileges(client, mounting=True),
     )
 

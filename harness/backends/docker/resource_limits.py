@@ -9,22 +9,23 @@ memory until the server is killed. The server stays down until the fault is heal
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
-from pathlib import Path
 from typing import Any, Final
 
-import msgspec
 from docker import DockerClient
 
 from raftstorm.checkers.cluster.fault_intervals import LAPSED
 from raftstorm.checkers.faults.outcomes import Done
 from raftstorm.harness.backends.docker.engine import engine_errors
 from raftstorm.harness.errors import BadInput, CannotRun
-from raftstorm.harness.on_nodes import memory_hog
+from raftstorm.harness.on_nodes import cgroup, memory_hog
+from raftstorm.harness.on_nodes.archive import script
+from raftstorm.harness.on_nodes.cgroup import CgroupStats
+from raftstorm.harness.on_nodes.server_processes import GONE
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.node.capabilities import Evidence, Processes
 from raftstorm.harness.plugins.system import System
-from raftstorm.harness.shell.execution import TIMEOUT_S, Details, FaultError, NodeCapability, run
-from raftstorm.harness.shell.process_state import GONE, process_state, state_command, state_letter
+from raftstorm.harness.shell.execution import Details, FaultError, NodeCapability, call
+from raftstorm.harness.shell.process_state import process_state
 from raftstorm.harness.world import World
 from raftstorm.harness.world.sync import gather
 
@@ -38,24 +39,6 @@ HEADROOM_BYTES: Final = 8 << 20
 VERIFY_TIMEOUT_S: Final = 3.0
 """How long the effect of a limit may take to show."""
 POLL_INTERVAL_S: Final = 0.05
-_MEMORY_HOG: Final = Path(memory_hog.__file__).read_bytes()
-
-_READ_CGROUP: Final = """\
-c=/sys/fs/cgroup
-if [ -e $c/cpu.max ]; then
-    read -r quota _ < $c/cpu.max; read -r limit < $c/memory.max; read -r used < $c/memory.current
-    cpu=$c/cpu.stat; memory=$c/memory.events
-else
-    read -r quota < $c/cpu/cpu.cfs_quota_us; read -r limit < $c/memory/memory.limit_in_bytes
-    read -r used < $c/memory/memory.usage_in_bytes; cpu=$c/cpu/cpu.stat; memory=$c/memory/memory.oom_control
-fi
-throttled=0; kills=0
-while read -r name value; do [ $name = nr_throttled ] && throttled=$value; done < $cpu
-while read -r name value; do [ $name = oom_kill ] && kills=$value; done < $memory
-while read -r name value _; do [ $name = MemTotal: ] && break; done < /proc/meminfo
-echo "$quota $throttled $limit $used $kills $value"
-"""
-"""Uses only shell built-ins, because starting a program is very slow on a throttled node."""
 
 
 def check_limits(faults: Mapping[str, str], client: DockerClient) -> None:
@@ -81,22 +64,6 @@ def unsupported_reason(engine: Mapping[str, Any]) -> str:
     if engine.get("CpuCfsQuota") and engine.get("MemoryLimit") and not ignores_limits:
         return ""
     return "this engine cannot limit containers (rootless engines need cgroup v2)"
-
-
-class CgroupStats(msgspec.Struct, frozen=True, kw_only=True):
-    """A node's cgroup counters. `quota_us` is per 100 ms period, and `throttled` counts exhausted periods."""
-
-    quota_us: int | None
-    throttled: int
-    limit_bytes: int
-    used_bytes: int
-    oom_kills: int
-    machine_bytes: int
-    """The machine's memory: a limit of this or more is no limit."""
-
-    @property
-    def memory_limited(self) -> bool:
-        return self.limit_bytes < self.machine_bytes
 
 
 class ContainerLimits(NodeCapability):
@@ -154,7 +121,8 @@ class ContainerLimits(NodeCapability):
             raise FaultError(f"{node.name}: no server process is running", Done.NOTHING)
         limit = before.used_bytes + HEADROOM_BYTES
         await self._set(node, mem_limit=limit, memswap_limit=limit)
-        now, state, hog_output = await _exhaust_memory(node, pid, limit)
+        hog = node.layout.python, script(memory_hog)
+        now, state, hog_output = await call(node, cgroup.exhaust_memory, *hog, pid, limit)
         deadline_ns = self._world.now() + int(VERIFY_TIMEOUT_S * 1e9)
         while not (killed := now.oom_kills > before.oom_kills and state == GONE) and self._world.now() < deadline_ns:
             await self._world.sleep(POLL_INTERVAL_S)
@@ -199,32 +167,6 @@ class ContainerLimits(NodeCapability):
         return now
 
 
-async def _exhaust_memory(node: Node, pid: int, limit_bytes: int) -> tuple[CgroupStats, str, str]:
-    """Exhausts the node's memory. Returns the cgroup, the server's process state and the allocator's output."""
-    command = (
-        f"kill -STOP {pid}; {node.layout.python} -S -E - {pid} {limit_bytes} 2>&1; kill -CONT {pid} 2> /dev/null; echo"
-    )
-    command = f"{command}; {_READ_CGROUP}{state_command(pid)}; true"
-    output = await run(node, command, input=_MEMORY_HOG, timeout_s=TIMEOUT_S)
-    hog_output, _, rest = output.rpartition("\n\n") if "\n\n" in output else ("", "", output.lstrip())
-    numbers, _, state = rest.partition("\n")
-    return parse_cgroup(numbers), state_letter(state), hog_output.strip()
-
-
 async def read_cgroup(node: Node) -> CgroupStats:
     """Reads a node's cgroup. Raises FaultError or ControlError."""
-    return parse_cgroup(await run(node, _READ_CGROUP))
-
-
-def parse_cgroup(output: str) -> CgroupStats:
-    """Parses the script's output: quota, throttled periods, limit, usage, OOM kills and total memory in KiB."""
-    quota, throttled, limit, used, kills, machine_kib = output.split()
-    machine_bytes = int(machine_kib) * 1024
-    return CgroupStats(
-        quota_us=None if quota in ("max", "-1") else int(quota),
-        throttled=int(throttled),
-        limit_bytes=machine_bytes if limit == "max" else int(limit),
-        used_bytes=int(used),
-        oom_kills=int(kills),
-        machine_bytes=machine_bytes,
-    )
+    return await call(node, cgroup.read_stats)

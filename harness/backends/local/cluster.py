@@ -35,6 +35,7 @@ from raftstorm.harness.backends.local.run_processes import NODE, RUN
 from raftstorm.harness.backends.prerequisites import check_script, describe_missing
 from raftstorm.harness.backends.uncancellable_tasks import gather_all
 from raftstorm.harness.errors import CannotRun, HelperFailed
+from raftstorm.harness.on_nodes.server_launch import PID_FILE
 from raftstorm.harness.plugins.backend import Cluster
 from raftstorm.harness.plugins.node import Address, Node
 from raftstorm.harness.plugins.node.bundle import shipped_source
@@ -43,7 +44,6 @@ from raftstorm.harness.plugins.node.layout import ClockSkew, DeclaredPorts, Layo
 from raftstorm.harness.plugins.system import System, traits
 from raftstorm.harness.shell import capabilities
 from raftstorm.harness.shell.partitions import ShellNetwork
-from raftstorm.harness.shell.server import PID_FILE
 from raftstorm.harness.world import World
 from raftstorm.python_child import python_argv
 
@@ -199,7 +199,7 @@ class LocalCluster(Cluster):
         tags = {RUN: str(folder), NODE: name}
         if not self._faulty_disks:
             return LocalControl(name, tags)
-        return await faulty_disk.mount(name, {**tags, **faulty_disk.environment(layout)}, layout)
+        return await faulty_disk.mount(name, tags, layout)
 
     def _relay_config(self, name: str, layout: Layout) -> NodeConfig:
         return NodeConfig(

@@ -18,6 +18,8 @@ from typing import Final
 from raftstorm.harness.backends.control.local import LocalControl
 from raftstorm.harness.backends.docker.fuse_check import DEVICE
 from raftstorm.harness.errors import DiskUnusable
+from raftstorm.harness.on_nodes.disk_client import wait_until_mounted
+from raftstorm.harness.on_nodes.files import tail
 from raftstorm.harness.plugins.node import Control, Node
 from raftstorm.harness.plugins.node.capabilities import DiskFailure, Evidence
 from raftstorm.harness.plugins.node.layout import Layout
@@ -43,16 +45,6 @@ def unavailable_reason() -> str | None:
     return None
 
 
-def environment(layout: Layout, path: str = "") -> dict[str, str]:
-    """Returns the variables that the `node-disk` command needs."""
-    return {
-        "RAFTSTORM_DISK_STATE": layout.state,
-        "RAFTSTORM_DISK_DATA": layout.data,
-        "RAFTSTORM_DISK_LOGS": layout.logs,
-        "PATH": f"{layout.state}:{path or os.environ.get('PATH', os.defpath)}",
-    }
-
-
 def _socket_from_code(layout: Layout) -> str:
     """Returns a relative path for the control socket, since socket paths are limited to about 100 bytes."""
     return os.path.relpath(f"{layout.state}/disk.sock", layout.code)
@@ -60,26 +52,25 @@ def _socket_from_code(layout: Layout) -> str:
 
 async def mount(name: str, variables: Mapping[str, str], layout: Layout) -> LocalControl:
     """Mounts a node's disk, and returns a control whose commands and files are in its namespace. Raises CannotRun."""
-    pid = await start_disk(
-        name, LocalControl(name, variables), layout, "unshare", "--mount", "--propagation", "private"
-    )
+    control = LocalControl(name, variables)
+    pid = await start_disk(name, control, layout, "unshare", "--mount", "--propagation", "private")
+    if not await asyncio.to_thread(wait_until_mounted, layout.state):
+        last_words = tail(f"{layout.logs}/disk.log", 1).strip() or "its log is empty"
+        raise DiskUnusable(f"Could not mount the faulty disk of {name}: {last_words}.")
     enter = ["nsenter", f"--mount=/proc/{pid}/ns/mnt", "--"]
     return LocalControl(name, variables, enter, {layout.data: f"/proc/{pid}/root{layout.data}"})
 
 
 async def start_disk(name: str, control: Control, layout: Layout, *through: str) -> int:
-    """Starts the disk's process and returns its pid. The control must set the `environment`. Raises CannotRun."""
+    """Starts the disk's process and returns its pid. Raises CannotRun."""
     store = f"{os.path.dirname(layout.state)}/data-store"
-    log, tool = f"{layout.logs}/disk.log", f"{layout.tools}/node-disk"
+    log = f"{layout.logs}/disk.log"
     arguments = ["--store", store, "--mount", layout.data, "--control", _socket_from_code(layout)]
     serve = [*through, layout.python, "-B", "-m", "node_image.disk", *arguments]
-    enter_state = f"cd {shlex.quote(layout.state)} && export RAFTSTORM_DISK_STATE=. || exit 2"
-    wrapper = f'#!/bin/sh\n{enter_state}\nexec {shlex.join([layout.python, "-SE", tool])} "$@"\n'
-    await control.write_file(f"{layout.state}/node-disk", wrapper.encode(), mode=0o755)
     result = await control.run(
         f"mkdir {shlex.quote(store)} && cd {shlex.quote(layout.code)} || exit 1\n"
         f"setsid {shlex.join(serve)} < /dev/null > {shlex.quote(log)} 2>&1 &\n"
-        "echo $!; exec node-disk wait",
+        "echo $!",
         timeout_s=_MOUNT_TIMEOUT_S,
     )
     if result.exit_code != 0:

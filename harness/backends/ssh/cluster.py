@@ -37,7 +37,7 @@ from raftstorm.harness.backends.ssh.preflight import (
 from raftstorm.harness.backends.ssh.remote_helper import reset_prefix
 from raftstorm.harness.backends.uncancellable_tasks import gather_all, uninterruptible
 from raftstorm.harness.errors import CannotRun, ControlError
-from raftstorm.harness.on_nodes import server_processes, sockets
+from raftstorm.harness.on_nodes import disk_client, server_processes, sockets
 from raftstorm.harness.on_nodes import service as service_program
 from raftstorm.harness.on_nodes.archive import script
 from raftstorm.harness.plugins.backend import Cluster
@@ -47,8 +47,8 @@ from raftstorm.harness.plugins.node.layout import DeclaredPorts, under
 from raftstorm.harness.plugins.system import Service, System, traits
 from raftstorm.harness.shell import capabilities
 from raftstorm.harness.shell.connection_faults import ShellResets
-from raftstorm.harness.shell.disk_faults import SEEDED_MARKER, sync_command
-from raftstorm.harness.shell.execution import FaultError, python_command, run
+from raftstorm.harness.shell.disk_faults import mark_seeded, sync_disk, wait_for_disk
+from raftstorm.harness.shell.execution import FaultError, call
 from raftstorm.harness.shell.firewall import PREFIX, Chains
 from raftstorm.harness.shell.link_blocking import PacketFilter
 from raftstorm.harness.shell.nfqueue_rules import Queueing
@@ -62,11 +62,10 @@ from raftstorm.harness.shell.reachability_probe import (
     free_ports,
     probe,
 )
-from raftstorm.harness.shell.server import log_path, run_checked, service_command, state_file
+from raftstorm.harness.shell.server import log_path, run_checked, service_command
 from raftstorm.harness.world import World
 
 CONNECTIVITY_TIMEOUT_S: Final = 3.0
-_SOCKETS_SCRIPT: Final = script(sockets, server_processes)
 _ARCHIVE: Final = "sent.tar"
 _QUEUE_NUMBERS: Final = range(8192, 65536)
 """The NFQUEUE numbers that a run may use. Other software usually picks low ones."""
@@ -83,7 +82,6 @@ class _HostState:
     """The directory on the host that holds the claim and the run's files."""
     claim: Claim | None = None
     ephemeral_ports: tuple[int, int] = DEFAULT_EPHEMERAL_PORTS
-    search_path: str = ""
     watch: HostWatch | None = None
 
     @property
@@ -161,7 +159,7 @@ class HostsCluster(Cluster):
         async def finish(node: Node) -> None:
             await run_checked(node, "use the service", service_command(node, "check_data"))
             if self._faulty_disks:
-                await run_checked(node, "sync the disk", sync_command(node.layout.data))
+                await sync_disk(node)
 
         if self._service is not None:
             await gather_all(list(map(finish, self.nodes)))
@@ -265,11 +263,11 @@ class HostsCluster(Cluster):
         else:
             await _check_ports_are_free(state, node)
         if self._faulty_disks:
-            state.control.tags = {**state.control.tags, **faulty_disk.environment(node.layout, state.search_path)}
             state.watch.disk_pid = await faulty_disk.start_disk(node.name, state.control, node.layout)
+            await wait_for_disk(node)
             if self._service is not None:
-                command = f"{service_command(node, 'restore_access')} && touch {state_file(node, SEEDED_MARKER)}"
-                await run_checked(node, "prepare the faulty disk", command)
+                await run_checked(node, "prepare the faulty disk", service_command(node, "restore_access"))
+                await mark_seeded(node)
         return node
 
     async def _check_queues(self, state: _HostState) -> None:
@@ -286,7 +284,6 @@ class HostsCluster(Cluster):
         facts = await query_host(state.control, state.host, prerequisites, packet_filter=self._packet_filter)
         check(facts, state.host)
         state.base, state.ephemeral_ports = base_directory(facts, state.host), facts.ports
-        state.search_path = facts.path
 
     async def _claim(self, state: _HostState) -> None:
         """Locks a host for this run, first removing the leftovers of a dead run.
@@ -387,7 +384,9 @@ async def _check_ports_are_free(state: _HostState, node: Node) -> None:
 async def _borrow_service(state: _HostState, node: Node, service: Service) -> Node:
     """Returns the node with the service's data directory. From now on, its new log lines are copied to node.log."""
     directory, definition = node.layout.state, msgspec.json.encode(service).decode()
-    await node.control.write_file(f"{directory}/service.py", script(service_program, server_processes).encode())
+    await node.control.write_file(
+        f"{directory}/service.py", script(service_program, server_processes, disk_client).encode()
+    )
     await node.control.write_file(f"{directory}/service-pid", service_command(node, "pid").encode())
     await run_checked(node, "use the service", service_command(node, "require_stopped", definition))
     await _check_ports_are_free(state, node)  # with a wrong pid file, only this reveals that the service is in use
@@ -488,5 +487,4 @@ class FirewallBypassDetector:
 
 async def _list_sockets(node: Node) -> list[sockets.Socket]:
     run_directory = node.layout.state.rpartition("/")[0]
-    output = await run(node, python_command(node, _SOCKETS_SCRIPT, run_directory, node.name))
-    return msgspec.json.decode(output, type=list[sockets.Socket])
+    return await call(node, sockets.list_sockets, run_directory, node.name)

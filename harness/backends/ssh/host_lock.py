@@ -20,14 +20,14 @@ from raftstorm.harness.backends import owner_process
 from raftstorm.harness.backends.control.ssh import SshControl
 from raftstorm.harness.backends.ssh import remote_helper
 from raftstorm.harness.errors import ControlError
-from raftstorm.harness.on_nodes import server_processes, service
+from raftstorm.harness.on_nodes import disk_client, server_processes, service
 from raftstorm.harness.on_nodes.archive import script
 from raftstorm.harness.shell.firewall import PREFIX
 from raftstorm.harness.shell.server import error_summary
 
 RUN_VARIABLE: Final = server_processes.RUN_VARIABLE
 """The environment variable that tags every process of a run with its directory."""
-_SOURCE: Final = script(remote_helper, server_processes, service).encode()
+_SOURCE: Final = script(remote_helper, server_processes, disk_client, service).encode()
 _TIMEOUT_S: Final = 300.0
 """A cleanup may have to stop a service, and to copy its data."""
 _SUFFIX_LENGTH: Final = 6

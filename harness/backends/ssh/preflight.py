@@ -17,19 +17,19 @@ from raftstorm.harness.backends.ssh.connections import HostConnections
 from raftstorm.harness.backends.ssh.inventory import FOLDER, Host
 from raftstorm.harness.backends.uncancellable_tasks import gather_all
 from raftstorm.harness.errors import CannotRun
-from raftstorm.harness.shell.firewall import INPUT_CHAIN, PREROUTING_CHAIN
 from raftstorm.harness.shell.server import error_summary
 
 PYTHON: Final = (3, 11)
 TOOLS: Final = ("tar", "setsid", "tail", "env")
 PACKET_FILTER: Final = ("iptables", "iptables-restore")
-QUEUES_TEST: Final = {"iptables' table raw (for packets faults)": PREROUTING_CHAIN.listing}
+_LIST_RAW: Final = "iptables -w 5 -t raw -S"
+QUEUES_TEST: Final = {"iptables' table raw (for packets faults)": _LIST_RAW}
 """Checked before the host is claimed, since a claim with queues makes the cleanup look at that table."""
 _FAULT_NEEDS: Final = (
     ("iptables", "command -v iptables", ("network", "packets", "resets")),
-    ("the permission to use iptables (CAP_NET_ADMIN)", INPUT_CHAIN.listing, ("network", "packets", "resets")),
-    ("iptables' table raw", PREROUTING_CHAIN.listing, ("packets",)),
-    ("iproute2", "command -v ss && command -v ip", ("resets",)),
+    ("the permission to use iptables (CAP_NET_ADMIN)", "iptables -w 5 -S", ("network", "packets", "resets")),
+    ("iptables' table raw", _LIST_RAW, ("packets",)),
+    ("iproute2", "command -v ss", ("resets",)),
     ("/dev/fuse", "[ -c /dev/fuse ] && : < /dev/fuse", ("power", "disks")),
     ("the permission to mount (CAP_SYS_ADMIN)", "unshare --mount true", ("power", "disks")),
 )
@@ -41,7 +41,6 @@ echo "machine=$(uname -m)"
 echo "kernel=$(uname -s)"
 echo "uid=$(id -u)"
 echo "home=$HOME"
-echo "path=$PATH"
 echo "ports=$(cat /proc/sys/net/ipv4/ip_local_port_range)"
 python3 -S -E -c 'import sys; print("python=%d.%d" % sys.version_info[:2])' 2>/dev/null"""
 TIMEOUT_S: Final = 20.0
@@ -60,7 +59,6 @@ class HostFacts:
     ports: tuple[int, int]
     """The host's ephemeral port range."""
     missing: str
-    path: str = ""
 
 
 async def query_host(
@@ -150,7 +148,6 @@ def _parse_facts(output: str, missing: str) -> HostFacts:
         python=tuple(int(part) for part in values.get("python", "0").split(".")),
         ports=_parse_port_range(values.get("ports", "")),
         missing=missing,
-        path=values.get("path", ""),
     )
 
 

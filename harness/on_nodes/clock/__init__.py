@@ -5,5 +5,5 @@ the auxiliary vector. The launcher stops a program at exec with ptrace, and anno
 clock functions lead to a stub (harness/backends/clock_stub.ll). The stub adds an offset from a shared file.
 
 Reading order: offset_files (shared with the harness); ptrace and elf (tools); vdso and timed_waits (what happens at
-exec); serving; tracer.
+exec); serving; tracer; offsets (what the agent calls).
 """

@@ -30,7 +30,7 @@ def become_node(config: Config, stdin: int, stdout: int) -> NoReturn:
     os.dup2(stdin, 0)
     os.dup2(stdout, 1)
     os.chdir(config.data)
-    # node-start does not look for the port of a process without sockets during its first second.
+    # The agent does not look for the port of a process without sockets during its first second.
     os.set_inheritable(socket.socket(socket.AF_UNIX).detach(), True)
     for number in (signal.SIGPIPE, signal.SIGXFSZ):  # Python ignores these, which exec would pass on
         signal.signal(number, signal.SIG_DFL)

@@ -182,7 +182,7 @@ def _open() -> tuple[socket.socket, int]:
     try:
         icmp = socket.socket(socket.AF_INET, socket.SOCK_DGRAM, socket.IPPROTO_ICMP)
     except PermissionError:
-        return socket.socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_ICMP), os.getpid() & 0xFFFF
+        return socket.socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_ICMP), int.from_bytes(os.urandom(2))
     icmp.bind(("", 0))
     return icmp, icmp.getsockname()[1]
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import NamedTuple, Protocol
+from typing import Any, NamedTuple, Protocol
 
 from raftstorm.checkers.servers.server_exits import ServerExit
 from raftstorm.harness.plugins.node.capabilities import Version
@@ -22,11 +22,20 @@ class CommandResult(NamedTuple):
     stderr: str
 
 
+class CallResult(NamedTuple):
+    value: Any
+    error: str | None = None
+    """The message of the exception that the function has raised, if any."""
+
+
 class Control(Protocol):
     """A persistent connection to one node. All methods raise ControlError if the connection or the host is lost."""
 
     async def run(self, command: str, *, input: bytes = b"", timeout_s: float = 10.0) -> CommandResult:
         """Runs a shell command, as root except on the local backend. A non-zero exit code is returned, not raised."""
+
+    async def call(self, python: str, function: str, arguments: Sequence[Any], *, timeout_s: float) -> CallResult:
+        """Calls "MODULE:FUNCTION" in the node's agent (on_nodes/agent.py), which `python` runs."""
 
     async def read_file(self, path: str) -> bytes: ...
     async def write_file(self, path: str, data: bytes, *, mode: int = 0o644) -> None: ...
@@ -46,10 +55,6 @@ class RestartPolicy(NamedTuple):
 
 class ManagedServer(Protocol):
     """A server that the backend runs instead of the system, such as a compose service."""
-
-    @property
-    def list_pids(self) -> str:
-        """A shell command that prints the pids of all of the server's processes."""
 
     async def start(self, node: Node) -> int:
         """Starts the server unless it is running, and returns its main pid. Raises ServerEnded or ControlError."""

@@ -30,7 +30,7 @@ class Layout:
     code: str = "/opt/raftstorm"
     """The server's working directory, which holds node_image and the system's uploads."""
     tools: str = "/usr/local/bin"
-    """The folder with the scripts node-start and node-pid."""
+    """The folder with the programs of node_image/bin."""
     python: str = "python3"
     faketime: str = "/usr/local/lib/raftstorm/libfaketime.so.1"
     listen: str = "0.0.0.0"
@@ -59,7 +59,7 @@ class Layout:
 
     @property
     def clock_file(self) -> str:
-        """The file from which the server's libfaketime reads its offset. node-start creates it if it is missing."""
+        """The file from which the server's libfaketime reads its offset. The first start creates it."""
         return f"{self.state}/faketime"
 
     @property

@@ -13,12 +13,12 @@ from typing import Final
 
 from raftstorm.checkers.coverage.accident import ERROR_REPORT_LINES, Accident
 from raftstorm.checkers.servers.server_exits import ServerExit
-from raftstorm.harness.errors import ControlError, HelperFailed
+from raftstorm.harness.errors import AgentExited, ControlError, HelperFailed
+from raftstorm.harness.on_nodes import disk_client, files
 from raftstorm.harness.plugins.backend import Cluster, HasHelpers
 from raftstorm.harness.plugins.node import Node
-from raftstorm.harness.shell.client_faults import has_lost_forwarder
 from raftstorm.harness.shell.disk_faults import STATUS, describe_unsupported_calls, request_disk
-from raftstorm.harness.shell.execution import FaultError
+from raftstorm.harness.shell.execution import FaultError, call
 
 INTERVAL_NS: Final = 2_000_000_000
 """The time between checks. What happened after the last good check does not count against the system."""
@@ -47,7 +47,7 @@ class AccidentDetector:
             await self.check(probe=self._now() > self._last_probe_ns + PROBE_INTERVAL_NS)
 
     async def check(self, *, probe: bool = True) -> None:
-        """Asks the backend about its helpers. With `probe`, it also runs a command on each node that has helpers."""
+        """Asks the backend about its helpers. With `probe`, it also asks each node's agent and disk."""
         if self.accident is not None:
             return
         began_ns = self._now()
@@ -72,18 +72,22 @@ class AccidentDetector:
 
     async def _probe(self, node: Node) -> HelperFailed | None:
         """Returns the failure of a node's helpers, if any. A failed command is ignored, since a fault can cause one."""
+        try:
+            await call(node, files.exists, node.layout.state)
+        except AgentExited as error:
+            return HelperFailed(str(error))
+        except ControlError:
+            return None
         with suppress(ControlError, FaultError):
             if self._faulty_disks:
                 try:
                     await asyncio.wait_for(request_disk(node, STATUS), HUNG_AFTER_S)
                 except TimeoutError:
                     # Unless the hung process is killed, everything that touches the disk waits for a timeout.
-                    with suppress(ControlError):
-                        await node.control.run("node-disk kill")
+                    with suppress(ControlError, FaultError):
+                        await call(node, disk_client.kill, node.layout.state)
                     message = f"raftstorm's disk process on {node.name} did not respond within {HUNG_AFTER_S:g} s."
                     return HelperFailed(message, disk_of=node.name)
-            if node.client_service is not None and await has_lost_forwarder(node):
-                return HelperFailed(f"raftstorm's process on {node.name} that resets the clients' connections exited.")
         return None
 
     async def check_unsupported_calls(self, crash: ServerExit, log: str) -> None:

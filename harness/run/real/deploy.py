@@ -36,7 +36,7 @@ from raftstorm.harness.errors import (
 )
 from raftstorm.harness.nemesis.clock import FAULT as CLOCK
 from raftstorm.harness.nemesis.power import FAULT as POWER
-from raftstorm.harness.on_nodes.server_processes import DEPLOYED
+from raftstorm.harness.on_nodes import server_processes
 from raftstorm.harness.options import server_binary
 from raftstorm.harness.options.plan import Plan, optional_capabilities
 from raftstorm.harness.options.plugin_selection import resolve_faults
@@ -58,14 +58,13 @@ from raftstorm.harness.run.real.crash_points import recording_crash_points
 from raftstorm.harness.run.real.guesses import ClientProbes, corrected_plan, settled_plan
 from raftstorm.harness.run.real.log_collection import collect_logs
 from raftstorm.harness.shell.disk_faults import excusing_unsupported_calls
+from raftstorm.harness.shell.execution import call, required
 from raftstorm.harness.shell.server import (
     is_still_running,
     node_pid,
     read_exits,
     run_after_start,
-    run_checked,
     start_and_adopt,
-    state_file,
     why_clock_is_fixed,
 )
 from raftstorm.results.storage.store import RunFolder
@@ -268,10 +267,8 @@ async def _install_and_start(plan: Plan, system: System, nodes: Sequence[Node]) 
     elif plan.server is not None:
         await server_binary.upload(plan.server, nodes, system)
     if not plan.backend.provides_servers:
-        marks = [
-            run_checked(node, "read the uptime", f"cat /proc/uptime > {state_file(node, DEPLOYED)}") for node in nodes
-        ]
-        await gather_all(marks)
+        with required("read the uptime"):
+            await gather_all([call(node, server_processes.mark_deployed, node.layout.state) for node in nodes])
         await system.install(nodes, plan.system_options)
         await gather_all([start_and_adopt(system, node) for node in nodes])  # the cleanup must not overtake a start
 

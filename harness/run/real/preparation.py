@@ -31,9 +31,8 @@ from raftstorm.harness.run.real.settings_reader import SettingsReader
 from raftstorm.harness.run.real.setup_record import describe_setup
 from raftstorm.harness.run.real.startup import complete_startup, require_formed, startup_timeout_s
 from raftstorm.harness.run.real.wake_up import WakeUp
-from raftstorm.harness.shell.disk_faults import sync_command
+from raftstorm.harness.shell.disk_faults import sync_disk
 from raftstorm.harness.shell.node_status import idle_worker_advice
-from raftstorm.harness.shell.server import run_checked
 from raftstorm.harness.world.real import RealWorld
 from raftstorm.results.analysis.triggers import RESTART
 from raftstorm.results.storage.masking import mask
@@ -91,9 +90,7 @@ class Preparation:
         declared = traits(self._run.system)
         is_synced_by_backend = self._run.plan.backend.provides_servers or declared.host_service
         if self._run.plan.faulty_disks and declared.client and not is_synced_by_backend:
-            await gather_all(
-                [run_checked(node, "sync the disk", sync_command(node.layout.data)) for node in cluster.nodes]
-            )
+            await gather_all([sync_disk(node) for node in cluster.nodes])
 
     async def _record_version(self, world: RealWorld, cluster: Cluster) -> None:
         if isinstance(self._run.system, ReportsVersion) and self._run.file.content["tested"]["version"] is None:

@@ -15,7 +15,8 @@ from typing import Final
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.run.real.log_collection import save_log
-from raftstorm.harness.shell.process_state import list_command
+from raftstorm.harness.shell.execution import FaultError
+from raftstorm.harness.shell.process_state import server_pids
 from raftstorm.results.storage.store import STACKS, RunFolder
 
 log = logging.getLogger("raftstorm")
@@ -71,7 +72,12 @@ class StackCapture:
 
 
 async def _for_each_process(node: Node, command: str) -> str:
-    return await _run(node, f"for pid in $({list_command(node)}); do {command}; done")
+    try:
+        pids = " ".join(map(str, await server_pids(node)))
+    except (CannotRun, FaultError) as error:
+        log.warning("the stacks of %s were not taken: %s", node.name, error)
+        return ""
+    return await _run(node, f"for pid in {pids}; do {command}; done")
 
 
 async def _run(node: Node, command: str) -> str:

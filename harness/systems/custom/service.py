@@ -9,7 +9,8 @@ from typing import Any
 from raftstorm.harness.errors import BadInput, ServerEnded
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.system import Service
-from raftstorm.harness.shell.server import log_path, log_tail, run_checked, server_pid, service_command
+from raftstorm.harness.shell.execution import required
+from raftstorm.harness.shell.server import launch, log_tail, run_checked, server_pid, service_command
 from raftstorm.harness.systems.custom.system import ClientSystem
 
 
@@ -56,8 +57,8 @@ class ServiceSystem(ClientSystem):
         node.command[:] = ["sh", "-c", command := "".join([*exports, self.start_command])]
         if is_first and "systemd-run" not in self.start_command:  # a transient unit does not exist yet
             await run_checked(node, "use the service", service_command(node, "check_stop_command"))
-        launch = self._launch_command(node, f"exec {service_command(node, 'launch', command)}")
-        await run_checked(node, "start the service", launch)
+        with required("start the service"):
+            await launch(node, ["sh", "-c", f"exec {service_command(node, 'launch', command)}"], "/")
         if is_first:
             await run_checked(node, "use the service", service_command(node, "take_over", str(node.layout.client_port)))
         if (pid := await server_pid(node)) is None:
@@ -69,11 +70,8 @@ class ServiceSystem(ClientSystem):
         if (pid := await server_pid(node)) is not None:
             return pid
         # A supervisor may have restarted it. The new process then needs a node-parent, which records its exit.
-        is_down = f'[ -z "$({service_command(node, "pid")})" ]'
-        await run_checked(node, "find the service", f"{is_down} || {{ {self._launch_command(node, 'true')}; }}")
+        if not (await node.control.run(service_command(node, "pid"))).stdout.strip():
+            return None
+        with required("find the service"):
+            await launch(node, ["true"], "/")
         return await server_pid(node)
-
-    def _launch_command(self, node: Node, script: str) -> str:
-        layout = node.layout
-        start = [f"{layout.tools}/node-start", layout.state, log_path(node), str(layout.client_port)]
-        return f"cd / && flock -o {layout.state} sh {shlex.join([*start, 'sh', '-c', script])} || [ $? = 1 ]"

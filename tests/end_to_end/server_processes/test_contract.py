@@ -25,7 +25,7 @@ from tests.command import clean_run, command
 from tests.end_to_end.processes import finish, lines, run, start, wait
 from tests.end_to_end.server_processes import system
 from tests.end_to_end.server_processes.system import WAYS, server_command
-from tests.harness.shell.test_server_scripts import free_port
+from tests.harness.on_nodes.test_server_launch import free_port
 from tests.hosts import SUDOER, hosts
 
 pytestmark = [pytest.mark.processes, pytest.mark.skipif(not Path("/proc/self").exists(), reason="it needs Linux")]

@@ -27,11 +27,12 @@ from raftstorm.harness.backends.local.cluster import LocalCluster
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.on_nodes.clock.cpu_architectures import MACHINES
 from raftstorm.harness.on_nodes.clock.elf import Elf
+from raftstorm.harness.on_nodes.server_processes import GONE, STOPPED
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.system import Status
 from raftstorm.harness.shell import clock_faults
 from raftstorm.harness.shell.clock_faults import ShellClocks
-from raftstorm.harness.shell.process_state import GONE, STOPPED, UNTIL_RESUMED, signal
+from raftstorm.harness.shell.process_state import signal
 from raftstorm.harness.shell.server import kill_server, server_pid, start_server
 from raftstorm.harness.world.real import RealWorld
 
@@ -242,8 +243,8 @@ def test_skew_survives_a_restart(build: Callable[[str], str], kind: str, preload
 def test_a_traced_script_can_be_paused(build: Callable[[str], str]) -> None:
     async def check(server: Server, faults: ShellClocks) -> None:
         pid = await server.start()
-        assert await signal(server.node, pid, "STOP", STOPPED) == STOPPED
-        assert await signal(server.node, pid, "CONT", UNTIL_RESUMED) not in (STOPPED, GONE)
+        assert await signal(server.node, pid, "STOP") == STOPPED
+        assert await signal(server.node, pid, "CONT") not in (STOPPED, GONE)
         await server.assert_offset(0)
 
     with_server(["sh", "-c", '"$0" "$1"; true', build("static")], check)
@@ -254,11 +255,11 @@ def test_a_traced_script_can_be_paused(build: Callable[[str], str]) -> None:
 def test_a_paused_servers_clock_is_proven_once_it_runs_again(build: Callable[[str], str], resumes: bool) -> None:
     async def check(server: Server, faults: ShellClocks) -> None:
         pid = await server.start()
-        await signal(server.node, pid, "STOP", STOPPED)
+        await signal(server.node, pid, "STOP")
         begun = await faults.shift("fault", {"n1": -DAY_S})
         assert (begun.effective, begun.details) == (True, {"n1": {"set_s": -DAY_S, "process": STOPPED}})
         if resumes:
-            await signal(server.node, pid, "CONT", UNTIL_RESUMED)
+            await signal(server.node, pid, "CONT")
             await server.assert_offset(-DAY_S)
         ended = await faults.shift("fault", {"n1": 0})
         assert ended.effective
@@ -271,12 +272,12 @@ def test_a_paused_servers_clock_is_proven_once_it_runs_again(build: Callable[[st
 @pytest.mark.processes
 def test_helper_processes_are_no_evidence(build: Callable[[str], str]) -> None:
     async def check(server: Server, faults: ShellClocks) -> None:
-        await signal(server.node, pid := await server.start(), "STOP", STOPPED)
+        await signal(server.node, pid := await server.start(), "STOP")
         evidence = await faults.shift("fault", {"n1": 5})
         assert evidence.details == {"n1": {"set_s": 5, "process": "T"}}
         ended = await faults.shift("fault", {"n1": 0})
         assert ended.details == {"n1": {"set_s": 0, "process": "T", "unseen": True}}
-        await signal(server.node, pid, "CONT", UNTIL_RESUMED)
+        await signal(server.node, pid, "CONT")
 
     script = '(while sleep 0.05; do date; done > /dev/null &); exec "$0" "$1"'
     with_server(["sh", "-c", script, build("static")], check)
@@ -287,7 +288,7 @@ def test_a_fault_can_end_while_the_server_starts(build: Callable[[str], str], mo
     async def check(server: Server, faults: ShellClocks) -> None:
         assert (await faults.shift("fault", {"n1": 5})).effective
         await kill_server(server.node)
-        layout = replace(server.node.layout, client_port=listener.getsockname()[1])  # ends node-start's wait
+        layout = replace(server.node.layout, client_port=listener.getsockname()[1])  # ends the wait for the port
         await start_server(replace(server.node, layout=layout), ["sleep", "600"])
         monkeypatch.setattr(clock_faults, "RECORD_TIMEOUTS_S", (0.01,))
         assert (await faults.shift("fault", {"n1": 0})).details["n1"].keys() == {"set_s", "process"}

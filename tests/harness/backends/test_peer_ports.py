@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import shlex
 import socket
 from collections.abc import Awaitable, Callable
 from pathlib import Path
@@ -24,7 +25,6 @@ from raftstorm.harness.plugins.backend import Cluster
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.node.capabilities import Link, Network
 from raftstorm.harness.plugins.node.layout import IMAGE, DeclaredPorts
-from raftstorm.harness.shell.execution import python_command
 from raftstorm.harness.world.real import RealWorld
 from tests.end_to_end.processes import run
 from tests.hosts import hosts
@@ -54,7 +54,7 @@ listener.bind(("127.0.0.1", 0)){DETACH}signal.pause()"""
 
 
 async def python(node: Node, source: str, *arguments: object) -> str:
-    return (await node.control.run(python_command(node, source, *map(str, arguments)))).stdout.strip()
+    return (await node.control.run(shlex.join([node.layout.python, "-c", source, *map(str, arguments)]))).stdout.strip()
 
 
 def on(cluster: Cluster, *checks: Callable[[Node, Node, Network], Awaitable[None]]) -> None:

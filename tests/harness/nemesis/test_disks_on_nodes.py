@@ -29,7 +29,7 @@ from raftstorm.harness.nemesis.power import Outage
 from raftstorm.harness.nemesis.variant_subset import VariantSubset
 from raftstorm.harness.plugins.node.capabilities import Corruption, DiskFailure, FileKind
 from raftstorm.harness.shell.disk_faults import POWER_ON, request_disk
-from raftstorm.harness.shell.execution import python_command, run
+from raftstorm.harness.shell.execution import run
 from raftstorm.harness.systems.raft.system import config_path
 from tests.end_to_end.conformance.checks import every_variant, offers
 from tests.end_to_end.conformance.sites import FAULT, NAMES, Check, Site, on_one, on_one_local, verified
@@ -157,7 +157,8 @@ def test_programs_that_use_the_disk_directly(on_site: Callable[[Check], None], p
         node, outage = site.node(THREE[0]), Outage(THREE[:1])
         await outage.begin(FAULT, site.capabilities)  # the server must not write meanwhile
         await request_disk(node, POWER_ON)
-        command = f"cd {shlex.quote(node.layout.state)} && {python_command(node, program, node.layout.data)}"
+        python = shlex.join([node.layout.python, "-SIc", program, node.layout.data])
+        command = f"cd {shlex.quote(node.layout.state)} && {python}"
         await run(node, f"{command} && rm -f {shlex.quote(node.layout.data)}/[0-5]", timeout_s=120)
         assert (await outage.end(FAULT, site.capabilities)).effective
 

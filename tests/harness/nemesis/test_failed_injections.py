@@ -1,6 +1,5 @@
 """Every built-in fault fails at each of its commands in turn, and its record is compared with the fake nodes' state."""
 
-import re
 from dataclasses import replace
 from importlib.metadata import distribution
 from itertools import count
@@ -13,7 +12,8 @@ from raftstorm.checkers.faults.effects import CRASHES, Effect
 from raftstorm.harness.backends.docker.resource_limits import ContainerLimits
 from raftstorm.harness.errors import ControlError
 from raftstorm.harness.nemesis import Begin, End, Nemesis, load_kinds
-from raftstorm.harness.plugins.node import CommandResult
+from raftstorm.harness.on_nodes.sockets import ESTABLISHED, LISTEN, Socket
+from raftstorm.harness.plugins.node import CallResult, CommandResult
 from raftstorm.harness.plugins.node.capabilities import Evidence, NodeEvent, Version
 from raftstorm.harness.shell import capabilities
 from raftstorm.harness.shell.client_faults import ClientFaults
@@ -46,6 +46,7 @@ FAULTS = [
     ("trigger", {"steps": [{"on": "log ready", "node": "n1", "do": "kill", "for": 1}]}),
 ]
 KINDS = load_kinds([*dict.fromkeys(kind for kind, _ in FAULTS)])
+SILENT = "raftstorm.silent"
 EFFECTS = {"down": CRASHES, "off": {Effect.LOSES_UNSYNCED_DATA}, "damaged": {Effect.DAMAGES_FILES}}
 
 
@@ -71,40 +72,78 @@ class Machine(FaultyDiskMachine):
         }
         return self.flags | {name for name, is_present in aspects.items() if is_present}
 
-    async def run(self, command, **options):
+    async def call(self, python, function, arguments, **options):
         failure = self.site.next_failure()
         if failure != "rejected":
-            output = self._more_commands(command)
-            result = await super().run(command, **options) if output is None else CommandResult(0, output, "")
+            result = await super().call(python, function, arguments, **options)
             self.suffered |= self.condition
         if failure == "disconnected":
             raise ControlError("the connection is gone")
-        return CommandResult(1, "", "it failed") if failure else result
+        return CallResult(None, "it failed") if failure else result
 
-    def _more_commands(self, command):
-        if "child_killer" in command:
-            self.suffered |= {"child"} if self.has_child else set()
-            return '{"pid": 7}' if self.has_child else "{}"
-        if command.startswith("ss -Htan"):
-            return "LISTEN 0 0 *:7000 *:*\n" + "ESTAB 0 0 *:7000 10.0.0.1:40000\n" * self.has_connection + "-\n"
-        if "MemTotal" in command:
-            output = self.cgroup._respond(command)
-            self.pid, self.cgroup.server = self.pid if self.cgroup.server else None, True
-            return output
-        changes = {
-            "^ss -HK": lambda: self.suffered.add("reset"),
-            "-I INPUT -j raftstorm.silent": lambda: self.flags.add("silent"),
-            "-D INPUT -j raftstorm.silent": lambda: self.flags.discard("silent"),
-            "^kill -TERM": lambda: setattr(self, "pid", None),
-            "^flag ": lambda: self.flags.add(command.split()[1]),
-            "^unflag ": lambda: self.flags.discard(command.split()[1]),
-            "/programs/|^find ": lambda: None,
-        }
-        for pattern, change in changes.items():
-            if re.search(pattern, command):
-                change()
-                return "1\n"
+    async def run(self, command, **options):
+        result = await self.call("python3", "flags:set_flag", command.split(), timeout_s=1)
+        return CommandResult(int(bool(result.error)), "", result.error or "")
+
+    def on_set_flag(self, action, name):
+        (self.flags.add if action == "flag" else self.flags.discard)(name)
+
+    def on_kill_child(self, pid):
+        self.suffered |= {"child"} if self.has_child else set()
+        return (7, "worker") if self.has_child else None
+
+    def on_tcp_sockets(self):
+        listener = Socket(None, "tcp", LISTEN, "0.0.0.0", 7000, "0.0.0.0", 0)
+        accepted = Socket(None, "tcp", ESTABLISHED, self.address, 7000, "10.0.0.1", 40000)
+        return [listener, accepted] if self.has_connection else [listener]
+
+    def on_neighbours(self):
+        return []
+
+    def on_destroy(self, ends):
+        self.suffered.add("reset")
+        return 1
+
+    def on_set_chains(self, chains):
+        if chains[0][2].startswith(SILENT):
+            self.flags.add("silent")
+        else:
+            super().on_set_chains(chains)
+
+    def on_remove_chains(self, chains):
+        if chains[0][2].startswith(SILENT):
+            self.flags.discard("silent")
+        return super().on_remove_chains(chains)
+
+    def on_count_packets(self, chains):
+        return [[1]] if chains[0][2].startswith(SILENT) else super().on_count_packets(chains)
+
+    def on_read_stats(self):
+        return self.cgroup.on_read_stats()
+
+    def on_exhaust_memory(self, *arguments):
+        result = self.cgroup.on_exhaust_memory(*arguments)
+        self.pid = self.pid if self.cgroup.server else None
+        self.cgroup.server = True
+        return result
+
+    def on_send_signal(self, name, pids):
+        self.pid = None
+
+    def on_wait_for_exit(self, pid, within_s):
+        return pid != self.pid
+
+    def on_select(self, version_directory, command):
         return None
+
+    def on_was_launched(self, file, pid):
+        return True
+
+    def on_empty_directory(self, directory):
+        return 1, []
+
+    def on_main_pid(self, state):
+        return self.pid
 
 
 class Flag:

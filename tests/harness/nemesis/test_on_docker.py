@@ -21,10 +21,11 @@ from raftstorm.harness.nemesis.membership import FAULT as MEMBERSHIP
 from raftstorm.harness.nemesis.membership import LeadershipTransfer
 from raftstorm.harness.nemesis.partition import FAULT as PARTITION
 from raftstorm.harness.nemesis.process import KILL, PAUSE
+from raftstorm.harness.on_nodes.connections import destroy
 from raftstorm.harness.plugins.fault import Injection
 from raftstorm.harness.plugins.node.capabilities import Evidence
-from raftstorm.harness.shell.connection_faults import ShellResets
-from raftstorm.harness.shell.firewall import INPUT_CHAIN
+from raftstorm.harness.shell import connection_faults
+from raftstorm.harness.shell.execution import call
 from tests.end_to_end.conformance.checks import off_by_s
 from tests.end_to_end.conformance.sites import FAULT, NAMES, Check, Site, on_one, verified
 
@@ -102,6 +103,11 @@ except OSError as error:
 """
 
 
+async def without_destroying(node, function, *arguments):
+    """Stands in for a kernel without CONFIG_INET_DIAG_DESTROY."""
+    return 0 if function is destroy else await call(node, function, *arguments)
+
+
 def test_connections_are_reset_or_die_silently(on_site: Callable[[Check], None]) -> None:
     on_site(connections)
 
@@ -125,15 +131,15 @@ async def connections(site: Site) -> None:
         injection = RESET.from_schedule(details, site.view)
         with pytest.MonkeyPatch.context() as patch:
             if details is without_socket_destroy:
-                patch.setattr(ShellResets, "_destroy_command", lambda *_: "true")
+                patch.setattr(connection_faults, "call", without_destroying)
             verified(await injection.begin(f"r{number}", site.capabilities))
         verified(await injection.end(f"r{number}", site.capabilities))
         seen = await site.shell("n1", "touch /tmp/go; until [ -s /tmp/seen ]; do sleep 0.02; done; cat /tmp/seen")
         assert seen.strip() == expected
     await site.shell("n2", f"kill {server.strip()}")
     for node in ("n1", "n2"):  # the other tests share the cluster, whose own connections have died too
-        await site.shell(node, INPUT_CHAIN.removal("raftstorm.silent-r3"))
-        assert "REJECT" not in await site.shell(node, INPUT_CHAIN.listing)
+        await site.shell(node, "iptables -D INPUT -j raftstorm.silent-r3")
+        assert "REJECT" not in await site.shell(node, "iptables -S")
     await site.verify()
 
 

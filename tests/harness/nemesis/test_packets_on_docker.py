@@ -185,10 +185,10 @@ async def fastest_trip_below(site: Site, limit_s: float) -> float:
 async def agent_killed(site: Site) -> None:
     unimpaired_s = min((await traffic(site, chunks=5))["trips"])
     verified(await site.packets.impair("f1", [LINK], Impairment(delay_s=0.2)))
-    pid = (await site.shell(TARGET, "pgrep -f 'packets.pyz impair'")).split()[0]
+    pid = (await site.shell(TARGET, "pgrep -x raftstorm-queue")).split()[0]
     await site.shell(TARGET, f"kill -9 {pid}; while kill -0 {pid} 2>/dev/null; do sleep 0.01; done")
     await fastest_trip_below(site, unimpaired_s + 0.2)  # the kernel lets packets pass
-    assert "the packet agent exited unexpectedly" in str((await site.packets.verify_active("f1")).reason)
+    assert "the packet daemon exited unexpectedly" in str((await site.packets.verify_active("f1")).reason)
     verified(await site.packets.heal("f1"))
 
 

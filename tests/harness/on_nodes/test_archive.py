@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import subprocess
 import sys
 from importlib.util import MAGIC_NUMBER
@@ -13,6 +12,7 @@ import pytest
 
 from raftstorm.harness import on_nodes
 from raftstorm.harness.on_nodes.archive import archive
+from raftstorm.harness.on_nodes.clock.offset_files import Control
 from tests.test_sans_io import imports
 
 HERE = Path(on_nodes.__file__).parent
@@ -20,19 +20,10 @@ HERE = Path(on_nodes.__file__).parent
 
 @pytest.mark.processes
 def test_it_runs_without_anything_installed(tmp_path: Path) -> None:
-    program = tmp_path / "packets.pyz"
-    program.write_bytes(archive("packets"))
-    given = json.dumps({"path": str(tmp_path / "socket"), "impairments": {}})
-    ran = subprocess.run(
-        [sys.executable, "-S", "-E", "-I", str(program), "impair", given],
-        capture_output=True,
-        text=True,
-        cwd="/",
-        check=True,
-    )
-    result = json.loads(ran.stdout)
-    assert result["counts"] == {}
-    assert set(result["kernel"]) == {"tcp_retransmitted", "tcp_checksum_errors", "icmp_checksum_errors"}
+    program = tmp_path / "clock.pyz"
+    program.write_bytes(archive("clock"))
+    subprocess.run([sys.executable, "-S", "-E", "-I", program, "init", tmp_path, "8000"], cwd="/", check=True)
+    assert Control(str(tmp_path)).client_port == 8000
 
 
 @pytest.mark.parametrize(

@@ -1,6 +1,5 @@
 """Which process the fault `kill` with `child` hits."""
 
-import json
 import os
 import signal
 import subprocess
@@ -9,15 +8,11 @@ from contextlib import suppress
 
 import pytest
 
-from raftstorm.harness.on_nodes import child_killer
+from raftstorm.harness.on_nodes.server_processes import GONE, kill_child, state_of
 
 pytestmark = [pytest.mark.processes, pytest.mark.skipif(sys.platform != "linux", reason="it reads /proc")]
 
 LARGE = "import os, time; memory = b'x' * 50_000_000; print(os.getpid(), flush=True); time.sleep(60)"
-
-
-def kill_child(pid):
-    return subprocess.run([sys.executable, child_killer.__file__, str(pid)], capture_output=True, text=True)
 
 
 def test_the_largest_process_without_children_dies_and_the_others_live_on():
@@ -25,9 +20,9 @@ def test_the_largest_process_without_children_dies_and_the_others_live_on():
     with subprocess.Popen(["sh", "-c", script, sys.executable], stdout=subprocess.PIPE, start_new_session=True) as tree:
         try:
             large = int(tree.stdout.readline())
-            assert json.loads(kill_child(large).stdout) == {}
-            assert json.loads(kill_child(tree.pid).stdout)["pid"] == large
-            assert large not in child_killer.running_processes()
+            assert kill_child(large) is None
+            assert kill_child(tree.pid)[0] == large
+            assert state_of(large) == GONE
             assert tree.poll() is None
         finally:
             with suppress(ProcessLookupError):

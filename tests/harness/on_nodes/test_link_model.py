@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from raftstorm.harness.on_nodes.link_impairment import Impairment
-from raftstorm.harness.on_nodes.packets.agent import PacketScheduler
+from raftstorm.harness.on_nodes.packets.daemon import PacketScheduler
 from raftstorm.harness.on_nodes.packets.link_model import MAX_BACKLOG_NS, NS, Delivery, LinkModel, flip_bit
 from raftstorm.harness.on_nodes.packets.nfqueue import Packet
 
@@ -169,10 +169,8 @@ def test_healing_releases_only_that_peers_packets() -> None:
     counts = bench.impair(MS, other={"delay_s": 1.0})
     assert bench.kernel.let_go == [first]
     assert (counts[PEER]["delayed"], counts[OTHER]["delayed"]) == (1, 1)
-    assert bench.holder.has_impairments
     bench.impair(2 * MS)
     assert bench.kernel.let_go == [first, second]
-    assert not bench.holder.has_impairments
 
 
 class Accepted(list):

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from raftstorm.harness.on_nodes.log_watcher import Log, watch
+from raftstorm.harness.on_nodes.server_processes import ADOPTED, Process
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="it needs inotify and /proc")
 
@@ -16,32 +17,30 @@ pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="it needs inotif
 def servers(tmp_path):
     processes = [subprocess.Popen(["sleep", "600"]) for _ in range(2)]
     pid = processes[0].pid
-    (tmp_path / "pid").write_text(f"{pid} {Path(f'/proc/{pid}/stat').read_text().split()[21]}\n")
+    (tmp_path / "server.pid").write_text(f"{pid} {Path(f'/proc/{pid}/stat').read_text().split()[21]}\n")
     yield [process.pid for process in processes]
     for process in processes:
         process.kill()
         process.wait()
 
 
-def run(tmp_path, text, offset=0, **overrides):
+def run(tmp_path, text, offset=0, skip=0):
     (tmp_path / "log").write_bytes(text)
-    files = {"path": f"{tmp_path}/log", "stop_file": f"{tmp_path}/stop", "pid_file": f"{tmp_path}/pid"}
-    return watch(
-        offset, **{"pattern": "^vote", "skip": 0, "delay_s": 0, "timeout_s": 60, "list_pids": None} | files | overrides
-    )
+    return watch(f"{tmp_path}/log", offset, "^vote", skip, 0, f"{tmp_path}/stop", 60, (str(tmp_path), None))
 
 
 @pytest.mark.processes
 def test_a_matching_line_stops_every_process_of_the_server(tmp_path, servers):
-    found = run(tmp_path, b"vote 1\n\xff vote\nvote 2\r\nvote 3\r\n", 7, skip=1, list_pids=f"echo {servers[1]}")
-    assert (found["line"], found["pids"]) == ("vote 3", servers)
+    (tmp_path / ADOPTED).write_text(Process(servers[1]).identity)
+    found = run(tmp_path, b"vote 1\n\xff vote\nvote 2\r\nvote 3\r\n", 7, skip=1)
+    assert (found.line, found.pids) == ("vote 3", servers)
     assert all(os.WIFSTOPPED(os.waitpid(pid, os.WUNTRACED)[1]) for pid in servers)
 
 
 @pytest.mark.processes
 def test_a_reused_pid_is_left_alone(tmp_path, servers):
-    (tmp_path / "pid").write_text(f"{servers[0]} 1\n")
-    assert run(tmp_path, b"vote\n")["pids"] == []
+    (tmp_path / "server.pid").write_text(f"{servers[0]} 1\n")
+    assert run(tmp_path, b"vote\n").pids == []
 
 
 def test_the_stop_file_disarms_it(tmp_path):
@@ -58,3 +57,4 @@ def test_it_waits_for_the_end_of_a_line_and_follows_a_truncated_log(tmp_path):
     assert log.next_lines(forever) == ["two"]
     path.write_text("new\n")
     assert log.next_lines(forever) == ["new"]
+    log.close()

@@ -5,14 +5,12 @@ import sys
 
 import pytest
 
-from raftstorm.harness.on_nodes.server_processes import run_action
+from raftstorm.harness.on_nodes.server_processes import adopt, list_launched, list_server
 
 pytestmark = [pytest.mark.processes, pytest.mark.skipif(sys.platform != "linux", reason="needs /proc")]
 
 
-@pytest.mark.parametrize(("action", "is_listed"), [("list", True), ("descendants", False)])
-def test_an_adopted_server_is_listed_but_is_no_descendant(tmp_path, capsys, action, is_listed):
+def test_an_adopted_server_is_listed_but_is_no_descendant(tmp_path):
     with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as server:
-        run_action("adopt", str(tmp_path), str(server.pid))
-        run_action(action, str(tmp_path))
-    assert capsys.readouterr().out.split() == ([str(server.pid)] if is_listed else [])
+        adopt(str(tmp_path), server.pid)
+        assert (list_server(str(tmp_path), None), list_launched(str(tmp_path))) == ([server.pid], [])

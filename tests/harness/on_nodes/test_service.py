@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from raftstorm.harness.backends.ssh import remote_helper
-from raftstorm.harness.on_nodes import server_processes, service
+from raftstorm.harness.on_nodes import disk_client, server_processes, service
 from raftstorm.harness.on_nodes.archive import script
 from tests.released.archives import RELEASED
 
@@ -41,7 +41,7 @@ def stranger():
 
 
 def call(*arguments, text=""):
-    command = [sys.executable, "-SI", "-c", script(service, server_processes), STATE, *arguments]
+    command = [sys.executable, "-SI", "-c", script(service, server_processes, disk_client), STATE, *arguments]
     return subprocess.run(command, input=text, capture_output=True, text=True)
 
 
@@ -80,7 +80,7 @@ def test_a_reused_pid_is_not_the_service(stranger):
 
 def test_a_process_that_is_older_than_the_run_is_not_adopted(stranger):
     Path(STATE, server_processes.DEPLOYED).write_text(str(time.clock_gettime(time.CLOCK_BOOTTIME) + 1))
-    with pytest.raises(SystemExit, match="was running before this run began"):
+    with pytest.raises(OSError, match="was running before this run began"):
         server_processes.adopt(STATE, stranger.pid)
     assert server_processes.signal_server("KILL", STATE, stranger.pid) in "RSD"
 
@@ -126,7 +126,7 @@ def test_a_cleanup_that_has_lost_its_harness_deletes_nothing():
     (DATA / "table").write_text("theirs")
     reader, writer = os.pipe()
     os.close(reader)
-    helper = [sys.executable, "-c", script(remote_helper, server_processes, service)]
+    helper = [sys.executable, "-c", script(remote_helper, server_processes, disk_client, service)]
     subprocess.run([*helper, "release", "base", Path("base/claim").read_text(), "owner"], stdout=writer)
     os.close(writer)
     [note] = release("other")

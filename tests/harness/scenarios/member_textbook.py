@@ -38,21 +38,22 @@ class Changing(Varied):
         await self.call("promote_learner", node=node.name)
 
 
-def _run_command(machine, output, command):
-    """Adds the two commands that empty a node."""
-    if "kill -KILL" in command and machine.pid:
-        machine.exit(137)
-    if "-delete" in command:
-        machine.disk = {"emptied": True}
-        return "1"
-    return output(command)
+def _kill(machine, name, pids):
+    machine.exit(137)
+
+
+def _empty(machine, directory):
+    machine.disk = {"emptied": True}
+    return 1, []
 
 
 class ChangingSystem(VariedSystem):
     async def install(self, nodes, options):
         await super().install(nodes, options)
         for machine in (node.control for node in nodes):
-            machine._output = partial(_run_command, machine, machine._output)
+            machine.on_main_pid = lambda state, machine=machine: machine.pid
+            machine.on_send_signal = partial(_kill, machine)
+            machine.on_empty_directory = partial(_empty, machine)
 
     async def boot(self, machine):
         *others, config = machine.arguments

@@ -1,10 +1,8 @@
-"""Fake nodes whose shell understands exactly the commands that the fault capabilities send."""
+"""Fake nodes whose agents have exactly the functions that the fault capabilities call."""
 
 from __future__ import annotations
 
-import json
 import re
-import shlex
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from random import Random
@@ -13,13 +11,13 @@ from typing import Any
 from raftstorm.harness.errors import ControlError
 from raftstorm.harness.on_nodes.link_impairment import Impairment
 from raftstorm.harness.on_nodes.packets.link_model import LinkModel
-from raftstorm.harness.on_nodes.packets.nfqueue import DEFAULT_QUEUE_NUMBER
 from raftstorm.harness.on_nodes.packets.pings import LARGE_BYTES, SMALL_BYTES, Train
-from raftstorm.harness.plugins.node import CommandResult, Node
+from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.node.capabilities import Link
 from raftstorm.harness.plugins.system import Bug, Status
 from raftstorm.harness.world import World
 from raftstorm.harness.world.virtual import VirtualWorld
+from tests.fake_agent import FakeAgent
 
 EPOCH_NS = 1_700_000_000_000_000_000
 
@@ -29,7 +27,7 @@ PINGING_S = 0.5
 
 
 @dataclass
-class Machine:
+class Machine(FakeAgent):
     """A fake node with a firewall, a server process and a clock. Its flags simulate failures."""
 
     name: str
@@ -67,122 +65,107 @@ class Machine:
     preempted_s: list[float] = field(default_factory=list)
     """The delays between the server's two clock readings in its next responses."""
 
-    async def run(self, command: str, *, input: bytes = b"", timeout_s: float = 10.0) -> CommandResult:
-        await self.site.world.sleep(self.slowness_s + (PINGING_S if "measure" in command else 0.0))
+    async def before_call(self, name):
+        await self.site.world.sleep(self.slowness_s + (PINGING_S if name == "measure" else 0.0))
         if not self.reachable:
             raise ControlError(f"{self.name}: the connection is gone")
-        if "def list_addresses" in command:
-            return CommandResult(0, "".join(f"{each} eth0\n" for each in (self.address, *self.other_addresses)), "")
-        if "def signal_server" in command:
-            action, _, pid = command.split()[-3:]
-            command = f"kill -{action} {pid}; /proc/{pid}/"
-        elif command.endswith("then echo yes; fi"):  # the server is one process, which node-start has started
-            return CommandResult(0, "", "")
-        return CommandResult(0, self._respond(command), "")
 
-    async def read_file(self, path: str) -> bytes:
-        raise AssertionError("no capability reads files")
+    # Processes and clocks.
 
-    async def write_file(self, path: str, data: bytes, *, mode: int = 0o644) -> None:
-        raise AssertionError("no capability writes files")
+    def on_adopt(self, state, pid):
+        return None
 
-    def _respond(self, command: str) -> str:
-        if "-nvxL" in command:
-            chain = command.split()[-1]
-            return self._listing(chain, *((self.queues, "NFQUEUE") if "-t raw" in command else (self.chains, "DROP")))
-        if "packets" in command:
-            return self._packets(command)
-        if "-t raw" in command:
-            return self._queue_listing()
-        if "-I INPUT" in command:
-            return self._restore(shlex.split(command)[2], command)
-        if "-D INPUT" in command:
-            return self._delete(command.split("-X ")[1].split()[0])
-        if command.endswith("-S"):
-            return "".join(f"-A INPUT -j {chain}\n" for chain in self.jumps)
-        if "/proc/net/snmp" in command:
-            return f"Icmp: InMsgs InCsumErrors\nIcmp: 1000 {self.checksum_errors}\n"
-        if "schedstat" in command:
-            return f"5000 {round(self.starved_s * 1e9)} 12\n"
-        if "/proc/" in command:
-            return self._signalled(command)
-        if command.startswith("python3") and "time_ns" in command:
-            return str(EPOCH_NS)
-        if command.startswith("python3"):
-            return self.site.probed(self, shlex.split(command)[5:])
-        if command.startswith("echo"):
-            self.offset_file = shlex.split(command)[1]
-            return ""
-        raise AssertionError(f"not understood: {command}")
+    def on_read_text(self, path):
+        return ""
 
-    def _packets(self, command: str) -> str:
-        """Handle a command of the packet agent, or a check for leftovers."""
-        words = shlex.split(command)
-        if command.startswith("cat > "):
-            return ""
-        if ".pyz" not in command:
-            return self._queue_listing()
-        if "measure" in words:
-            requested = json.loads(words[words.index("measure") + 1])["links"]
-            return json.dumps({address: self.site.pinged(self, address, both) for address, both in requested.items()})
-        self._requeue(command)
-        return f"{self._impair(json.loads(words[words.index('impair') + 1])['impairments'])}\n{self._queue_listing()}"
+    def on_state_of(self, pid):
+        return self.state if pid == self.pid else "gone"
 
-    def _requeue(self, command: str) -> None:
-        if removed := re.search(r"-D PREROUTING -j (\S+)", command):
+    def on_signal_server(self, name, state, pid):
+        if pid == self.pid and name == "KILL":
+            self.pid = self.pid if self.unkillable else None
+        elif pid == self.pid:
+            self.state = "T" if name == "STOP" else "S"
+        return self.on_state_of(pid)
+
+    def on_list_launched(self, state):
+        return [self.pid]
+
+    def on_cpu_wait_s(self, pid):
+        return self.starved_s
+
+    def on_is_listening(self, ports):
+        return True
+
+    def on_epoch_ns(self):
+        return EPOCH_NS
+
+    def on_write_text(self, path, text):
+        self.offset_file = text.strip()
+
+    # The network.
+
+    def on_list_addresses(self):
+        return [(each, "eth0") for each in (self.address, *self.other_addresses)]
+
+    def on_probe(self, targets, timeout_s, first_port, ports):
+        return self.site.probed(self, targets, timeout_s)
+
+    def on_measure(self, links, seconds):
+        return {address: self.site.pinged(self, address, both) for address, both in links.items()}
+
+    def on_protocol_counters(self, protocol):
+        return {"InCsumErrors": self.checksum_errors}
+
+    def on_set_chains(self, chains):
+        for _, table, name, _, rules in chains:
+            sources = re.findall(r"^-s (\S+) -j (?:DROP|NFQUEUE)", "\n".join(rules), re.M)
+            self._table(table)[name] = sources
+            if table == "filter" and name not in self.jumps:
+                self.jumps.insert(0, name)
+
+    def on_remove_chains(self, chains):
+        for _, table, name, *_ in chains:
             if not self.stuck_rules:
-                self.queues.pop(removed[1], None)
-        elif added := re.search(r"^:(\S+)", command, re.M):
-            self.queues[added[1]] = re.findall(r"-s (\S+) -j NFQUEUE", command)
+                self._table(table).pop(name, None)
+                self.jumps = [each for each in self.jumps if each != name]
+        return self.on_list_chains([], table)
 
-    def _impair(self, ways: Mapping[str, Any]) -> str:
+    def on_list_chains(self, programs, table):
+        return [*self._table(table)]
+
+    def on_count_packets(self, chains):
+        return [
+            [
+                count
+                for source in self._table(table).get(name, ())
+                for count in (self.counts.get((name, source), 0), self.traffic.get(source, 0))
+            ]
+            for _, table, name, *_ in chains
+        ]
+
+    def _table(self, table):
+        return self.queues if table == "raw" else self.chains
+
+    def on_begin(self, number, impairments, chains):
+        self.on_set_chains(chains)
+        return self._impair(impairments)
+
+    def on_end(self, number, impairments, chains):
+        left = self.on_remove_chains(chains)
+        return self._impair(impairments), left
+
+    def on_is_bound(self, number):
+        return self.agent is not None
+
+    def _impair(self, ways):
         before = self.agent or {}
         now = {address: before.get(address, LinkModel(self.site.rng)) for address in ways}
         for address, fields in ways.items():
             now[address].impairment = Impairment(**fields)
         self.agent = now or None
         counts = {address: channel.counts.as_dict() for address, channel in {**before, **now}.items()}
-        kernel = dict.fromkeys(("tcp_checksum_errors", "icmp_checksum_errors"), self.checksum_errors)
-        return json.dumps({"counts": counts, "kernel": kernel})
-
-    def _queue_listing(self) -> str:
-        chains = "".join(f"-A PREROUTING -j {chain}\n" for chain in self.queues)
-        return chains + ("" if self.agent is None else f" {DEFAULT_QUEUE_NUMBER}  1  0 2 65531  0  0  0  1\n")
-
-    def _restore(self, table: str, command: str) -> str:
-        (chain,) = re.findall(r"^:(\S+)", table, re.M)
-        self.chains[chain] = re.findall(rf"^-A {re.escape(chain)} -s (\S+) -j DROP", table, re.M)
-        if f"-I INPUT -j {chain}" in command and chain not in self.jumps:
-            self.jumps.insert(0, chain)
-        return ""
-
-    def _delete(self, chain: str) -> str:
-        if not self.stuck_rules and chain in self.jumps:
-            self.jumps.remove(chain)
-            del self.chains[chain]
-        return ""
-
-    def _listing(self, chain: str, chains: Mapping[str, list[str]], target: str) -> str:
-        rows = [
-            f"{count} 60 {target} all -- * * {source} 0.0.0.0/0"
-            for source in chains.get(chain, ())
-            for count in (self.counts.get((chain, source), 0), self.traffic.get(source, 0))
-        ]
-        return "\n".join(
-            [f"Chain {chain} (1 references)", "pkts bytes target prot opt in out source destination", *rows]
-        )
-
-    def _signalled(self, command: str) -> str:
-        if self.pid is None or f"/proc/{self.pid}/" not in command:
-            return ""
-        if command.startswith("kill -KILL") and not self.unkillable:
-            self.pid = None
-            return ""
-        if command.startswith("kill -STOP"):
-            self.state = "T"
-        if command.startswith("kill -CONT"):
-            self.state = "S"
-        return self.state
+        return counts, dict.fromkeys(("tcp_checksum_errors", "icmp_checksum_errors"), self.checksum_errors)
 
     def arrivals(self, source: Machine, size: int, now_ns: int) -> list[int]:
         """Return the reply times, in nanoseconds, of a ping from an address."""
@@ -223,9 +206,8 @@ class Site:
     def __getitem__(self, name: str) -> Machine:
         return self.machines[name]
 
-    def probed(self, source: Machine, words: Sequence[str]) -> str:
-        names = [word.split(",")[0] for word in words if word.count(",") == 2]
-        return "".join(f"{name} {self._dialled(source, self[name])}\n" for name in names)
+    def probed(self, source, targets, timeout_s):
+        return {name: self._dialled(source, self[name]) for name in targets}
 
     def pinged(self, source: Machine, address: str, both: Sequence[Mapping[str, Any]]) -> dict[str, Any]:
         """Return the statistics of a hundred pings, 5 ms apart."""

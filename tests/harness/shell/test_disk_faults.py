@@ -2,16 +2,14 @@
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Callable, Coroutine
 from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
-import msgspec
 import pytest
 
 from raftstorm.harness.errors import ControlError, DiskUnusable, ServerEnded
-from raftstorm.harness.plugins.node import CommandResult, Node
+from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.node.capabilities import (
     Capabilities,
     Corruption,
@@ -32,7 +30,7 @@ FAILS = {"write_fails": ("write", "EIO"), "sync_fails": ("sync", "EIO"), "read_f
 
 @dataclass
 class FaultyDiskMachine(Machine):
-    """A fake node that implements `node-disk`. Its flags simulate failures."""
+    """A fake node with a faulty disk. Its flags simulate failures."""
 
     settings: dict[str, Any] = field(default_factory=dict)
     off: bool = False
@@ -50,30 +48,25 @@ class FaultyDiskMachine(Machine):
     ignores_corruption: bool = False
     """The server starts despite corrupt files."""
 
-    async def run(self, command: str, *, input: bytes = b"", timeout_s: float = 10.0) -> CommandResult:
-        program, *words = shlex.split(command)
-        if program == "tail":
-            return CommandResult(0, "10:00 INFO starting\n10:11 CRITICAL cannot start\n", "")
-        if program == "find":
-            return CommandResult(0, "wal-1\n", "")
-        if program != "node-disk":
-            return await super().run(command, input=input, timeout_s=timeout_s)
-        words = [word for word in words if word != "wait"]
+    def on_tail(self, path, lines):
+        return "10:00 INFO starting\n10:11 CRITICAL cannot start\n"
+
+    def on_has_file(self, directory, newer_than):
+        return True
+
+    def on_wait_until_mounted(self, state):
+        return not self.no_disk
+
+    def on_request(self, state, data, commands, timeout_s):
         if self.no_disk:
-            return CommandResult(2, "", "the disk does not answer (gone); it has said nothing")
-        try:
-            responses = [
-                self.probed() if word == "probe" else self.respond(msgspec.json.decode(word)) for word in words
-            ]
-        except ValueError as error:
-            return CommandResult(1, "", str(error))
-        return CommandResult(0, "".join(f"{msgspec.json.encode(response).decode()}\n" for response in responses), "")
+            return None
+        return [self.probed() if command == "probe" else self.respond(command) for command in commands]
 
     def respond(self, command: dict[str, Any]) -> dict[str, Any]:
         match command.pop("do"):
             case "version":
                 if self.version is None:
-                    raise ValueError("unknown command 'version'")
+                    raise OSError("unknown command 'version'")
                 return {"version": self.version}
             case "set":
                 before, self.settings = self.status(), {} if self.ignores_faults else command
@@ -174,7 +167,7 @@ def test_power_is_cut_and_comes_back() -> None:
         cut = verified(await power(capability_set).cut(["n2", "n3"], after_effects=4))
         assert "sync(2)" in cut["n2"].pop("caveat")
         assert cut["n2"].pop("semantics") == "linux"
-        assert cut["n2"].pop("took_effect_ns") == [0, 0]
+        assert cut["n2"].pop("took_effect_ns") == [2_000_000, 4_000_000]
         assert cut["n2"] == {"pid": 100, "state": "gone", "lost_bytes": 30, "kept_bytes": 4, "at_work": True}
         assert (await power(capability_set).verify_healed()).reason == "n2 has no power; n3 has no power"
         assert verified(await power(capability_set).restore(["n2", "n3"]))["n3"]["pid"] == 200

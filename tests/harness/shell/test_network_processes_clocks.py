@@ -11,7 +11,7 @@ from raftstorm.harness.errors import ControlError
 from raftstorm.harness.nemesis import partition_shapes
 from raftstorm.harness.plugins.node.capabilities import Capabilities, Clocks, Evidence, Network, Processes
 from raftstorm.harness.shell import capabilities
-from raftstorm.harness.shell.firewall import packet_counts, parse_chain_names
+from raftstorm.harness.shell.firewall import own_chains
 from tests.harness.shell.fake_nodes import Site
 
 T = TypeVar("T")
@@ -82,11 +82,6 @@ def test_healing_notices_that_a_fault_no_longer_held(is_undone) -> None:
             assert (healed.effective, "n1" in str(healed.lapsed)) == (True, is_undone)
 
     do(site, work)
-
-
-def test_a_chain_without_a_jump_drops_nothing() -> None:
-    listing = "Chain raftstorm-f1 ({} references)\n 7 420 DROP all\n"
-    assert [packet_counts(listing.format(jumps)) for jumps in (1, 0)] == [[7], []]
 
 
 def test_cuts_add_up_and_are_healed_one_by_one() -> None:
@@ -163,26 +158,8 @@ def test_partial_cut_can_be_healed() -> None:
     do(site, work)
 
 
-@pytest.mark.parametrize(
-    ("rules", "chains"),
-    [
-        ("-P INPUT ACCEPT\n-A INPUT -s 10.0.0.1/32 -j DROP\n", []),
-        ("-N raftstorm-f1\n-N raftstorm-f1.2\n-A INPUT -j raftstorm-f1\n", ["raftstorm-f1", "raftstorm-f1.2"]),
-        ("-N foreign\n-A INPUT -j foreign\n", []),
-    ],
-)
-def test_foreign_chains_are_ignored(rules: str, chains: list[str]) -> None:
-    assert parse_chain_names(rules) == chains
-
-
-def test_drop_counters() -> None:
-    listing = """\
-Chain raftstorm-f1 (1 references)
-    pkts      bytes target     prot opt in     out     source               destination
-       6      360 DROP       0    --  *      *       172.17.0.2           0.0.0.0/0
-       0        0 DROP       0    --  *      *       172.17.0.3           0.0.0.0/0
-"""
-    assert packet_counts(listing) == [6, 0]
+def test_foreign_chains_are_ignored() -> None:
+    assert own_chains(["DOCKER", "raftstorm-f1", "raftstorm.silent-f2"]) == ["raftstorm-f1"]
 
 
 # Processes

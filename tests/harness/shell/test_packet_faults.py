@@ -13,7 +13,7 @@ from raftstorm.harness.nemesis import partition_shapes
 from raftstorm.harness.on_nodes.link_impairment import Impairment
 from raftstorm.harness.plugins.node.capabilities import Evidence, Link, Packets
 from raftstorm.harness.shell import capabilities
-from raftstorm.harness.shell.firewall import Chains, queue_rules
+from raftstorm.harness.shell.firewall import PREROUTING_CHAIN, Chains, queueing_chain
 from raftstorm.harness.shell.nfqueue_rules import Queueing
 from raftstorm.harness.shell.packet_faults import ShellPackets, missing_effect
 from raftstorm.harness.world.sync import gather
@@ -194,7 +194,7 @@ def test_agent_crash_is_detected() -> None:
     async def work(packets: Packets) -> None:
         verified(await packets.impair("f1", [FORWARD], IMPAIRMENTS["delay"]))
         site["n2"].agent = None
-        assert "n2: the packet agent exited unexpectedly" in failure_reason(await packets.verify_active("f1"))
+        assert "n2: the packet daemon exited unexpectedly" in failure_reason(await packets.verify_active("f1"))
         verified(await packets.heal("f1"))
         verified(await packets.verify_healed())
 
@@ -318,12 +318,12 @@ def test_chains_of_other_runs_are_ignored() -> None:
 
 
 def test_spared_ports_pass_before_anything_is_queued() -> None:
-    rules = queue_rules("raftstorm-f1", ["10.0.0.2"], 7, exempt_ports=[22, 8000]).splitlines()
+    rules = queueing_chain(PREROUTING_CHAIN, "raftstorm-f1", ["10.0.0.2"], 7, exempt_ports=[22, 8000]).rules
     queued = next(number for number, rule in enumerate(rules) if "NFQUEUE" in rule)
     for port in (22, 8000):
         for end in ("sport", "dport"):
             assert any(f"-p tcp --{end} {port} -j RETURN" in rule for rule in rules[:queued])
-    assert not any("22" in rule for rule in queue_rules("raftstorm-f1", ["10.0.0.1"], 7).splitlines())
+    assert not any("22" in rule for rule in queueing_chain(PREROUTING_CHAIN, "raftstorm-f1", ["10.0.0.1"], 7).rules)
 
 
 @pytest.mark.parametrize("capability", ["network", "packets"])

@@ -27,10 +27,11 @@ def site():
     site.network, site.timeouts, site.before_probe = ShellNetwork(site.world, site.nodes), [], lambda: None
     probed = site.probed
 
-    def probe(source, words):
+    def probe(source, targets, timeout_s):
         site.before_probe()
-        site.timeouts.append(float(words[0]))
-        return probed(source, words) if site.timeouts[-1] else probed(source, words).replace("open", "silent")
+        site.timeouts.append(timeout_s)
+        outcomes = probed(source, targets, timeout_s)
+        return outcomes if timeout_s else dict.fromkeys(outcomes, "silent")
 
     site.probed = probe
     return site

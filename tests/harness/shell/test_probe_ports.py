@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from raftstorm.harness.shell.firewall import queue_rules
+from raftstorm.harness.shell.firewall import PREROUTING_CHAIN, queueing_chain
 from raftstorm.harness.shell.reachability_probe import DEFAULT_PROBE_PORTS, free_ports
 
 
@@ -30,7 +30,7 @@ def test_free_ports(given_out: list[tuple[int, int]], used: list[int], ports: tu
 def test_queue_rules_exempt_probe_ports() -> None:
     found = free_ports([(1024, 65535)], [])
     assert found is not None
-    rules = queue_rules("raftstorm-f1", ["10.0.0.2"], 7, probes=found)
+    rules = " ".join(queueing_chain(PREROUTING_CHAIN, "raftstorm-f1", ["10.0.0.2"], 7, probes=found).rules)
     assert "--sport 512:1023 -j RETURN" in rules
     assert "--dport 512:1023 -j RETURN" in rules
     assert "65535" not in rules

@@ -109,12 +109,12 @@ def test_firewall_faults_reach_a_client_service_and_leave_no_client_waiting(tmp_
     [
         (
             'kind = "client-network"\nshape = "drop-responses"\nnodes = ["db"]\nprobability = 0.1',
-            "reset_forwarder",
-            "resets",
+            "^python3 -S -I -c",
+            "agent on db exited",
         ),
         ('kind = "trigger"\nsteps = [{on = "log never", do = "kill", for = 1}]', "^cat$", "copy of the log"),
     ],
-    ids=["reset forwarder", "log mirror"],
+    ids=["agent", "log mirror"],
 )
 def test_the_death_of_a_faults_helper_ends_the_run_as_unknown(
     tmp_path, init, node_image, name, engine, fault, pattern, reason

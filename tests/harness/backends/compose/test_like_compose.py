@@ -60,7 +60,7 @@ services:
     volumes: ["./src:/usr/local", /usr/local/bin, "state:/usr/local/var", "./one.txt:/one.txt"]
     script: |
       cd /usr/local
-      see from-image $(ls bin | grep -x -e node-pid -e old.txt)
+      see from-image $(ls bin | grep -x -e node-parent -e old.txt)
       see named-volume $(ls var)
       for file in /one.txt flag.txt missing/new.txt uploads/new.txt; do echo new > $file; done
       {SERVE}
@@ -84,7 +84,7 @@ volumes: {{state: {{}}}}
         ),
         nodes=("worker",),
         sees={
-            "from-image": "node-pid",
+            "from-image": "node-parent",
             "named-volume": "",
             "inner": "new.txt new.txt old.txt new",
             "shared-file": "new",

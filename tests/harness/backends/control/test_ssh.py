@@ -16,64 +16,36 @@ from raftstorm.harness.backends.control.ssh import Endpoint, SshControl
 from raftstorm.harness.backends.control.ssh_keys import generate
 from raftstorm.harness.backends.docker.cluster import DockerCluster
 from raftstorm.harness.errors import ControlError
+from raftstorm.harness.on_nodes.server_launch import wait_for_exit
 from raftstorm.harness.plugins.node import CommandResult
+from raftstorm.harness.shell.execution import call
+from tests.harness.backends.control.test_agent import agent_pid, serves_calls, stays_dead
 
 Use = Callable[[SshControl], Awaitable[None]]
 
 
 @pytest.mark.docker
-def test_reusable_shells(node_image: str) -> None:
+def test_agent(node_image: str) -> None:
     async def main() -> None:
         cluster = DockerCluster(f"test-{uuid4().hex[:8]}", ["n1"], image=node_image)
         try:
             await cluster.up()
-            for use in (
-                commands_in_one_shell,
-                scripts_in_one_interpreter,
-                files,
-                time_limits,
-                broken_connection,
-                closing,
-            ):
-                await use(cluster.nodes[0].control)
+            for use in (serves_calls, is_replaced_after_a_disconnect, stays_dead):
+                await use(cluster.nodes[0])
         finally:
             await cluster.down()
 
     asyncio.run(main())
 
 
-async def commands_in_one_shell(control: SshControl) -> None:
-    shell = await control.run("echo $PPID")
-    for command, finished in (
-        ("echo out; echo err >&2; exit 3", CommandResult(3, "out\n", "err\n")),
-        ("printf 1; printf 2 >&2; exec false", CommandResult(1, "1", "2")),
-        ("cat", CommandResult(0, "", "")),
-        ("cd /tmp; x=1; set -e; echo 'two\nlines' # a comment", CommandResult(0, "two\nlines\n", "")),
-        ("false; echo $PWD$x", CommandResult(0, "/root\n", "")),
-        ("head -c 3000000 /dev/zero | tr '\\0' e >&2; echo out", CommandResult(0, "out\n", "e" * 3_000_000)),
-    ):
-        assert await control.run(command) == finished, command
-    assert (await control.run("echo 'unfinished")).exit_code == 2
-    assert await control.run("echo $PPID") == shell
+async def is_replaced_after_a_disconnect(node) -> None:
+    before = await agent_pid(node)
+    waiting = asyncio.ensure_future(call(node, wait_for_exit, before, 60))
     with pytest.raises(ControlError, match="broke"):
-        await control.run("kill -9 $PPID")
-    assert await control.run("echo $PPID") != shell
-
-
-async def scripts_in_one_interpreter(control) -> None:
-    async def run(source, *arguments, timeout_s=10):
-        return await control.run_python("python3", source, arguments, imports=["json"], timeout_s=timeout_s)
-
-    parent = await run("import os; print(os.getppid())")
-    assert await run("import sys; print(sys.argv[1:])", "é\n", "'") == CommandResult(0, repr(["é\n", "'"]) + "\n", "")
-    assert await run("import sys, json; json.mark = 1; sys.exit('no')") == CommandResult(1, "", "no\n")
-    assert await run("import sys, json; print(hasattr(json, 'mark'), sys.stdin.read())") == (0, "False \n", "")
-    assert (await run("1 / 0")).stderr.endswith("ZeroDivisionError: division by zero\n")
-    assert (await run("import os; os.kill(os.getpid(), 9)")).exit_code == 137
-    assert await run("import os; print(os.getppid())") == parent
-    with pytest.raises(ControlError, match="timed out"):
-        await run("import time; time.sleep(30)", timeout_s=0.2)
-    assert (await run("print(1)")).stdout == "1\n"
+        await node.control.run("kill -9 $PPID; sleep 5")
+    with pytest.raises(ControlError, match="broke"):
+        await waiting
+    assert await agent_pid(node) != before
 
 
 @pytest.mark.docker
@@ -86,7 +58,7 @@ def test_control(node_image: str) -> None:
             await cluster.up()
             [node] = cluster.nodes
             assert isinstance(node.control, SshControl)
-            control = node.control.second_connection()  # with a channel for each command
+            control = node.control.second_connection()
             for use in (
                 commands,
                 files,

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 
 import pytest
 
@@ -11,13 +11,14 @@ from raftstorm.harness.backends.docker.resource_limits import (
     HEADROOM_BYTES,
     CgroupStats,
     ContainerLimits,
-    parse_cgroup,
     unsupported_reason,
 )
 from raftstorm.harness.errors import CannotRun
-from raftstorm.harness.plugins.node import CommandResult, Node
+from raftstorm.harness.on_nodes import cgroup
+from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.node.capabilities import Evidence
 from raftstorm.harness.world.virtual import VirtualWorld
+from tests.fake_agent import FakeAgent
 
 MACHINE_KIB = 8_000_000
 MACHINE_BYTES = MACHINE_KIB * 1024
@@ -25,7 +26,7 @@ USED_BYTES = 50_000_000
 
 
 @dataclass
-class Container:
+class Container(FakeAgent):
     """A fake cgroup with a server in it. Its flags simulate failures."""
 
     world: VirtualWorld
@@ -43,37 +44,23 @@ class Container:
     refusing: bool = False
     allocator_survives: bool = False
     """The allocator survives the OOM kill."""
-    commands: list[str] = field(default_factory=list)
 
-    async def run(self, command: str, *, input: bytes = b"", timeout_s: float = 10.0) -> CommandResult:
+    async def before_call(self, name):
         await self.world.sleep(0.01)
-        self.commands.append(command)
-        return CommandResult(0, self._respond(command), "")
 
-    async def read_file(self, path: str) -> bytes:
-        raise AssertionError("limits read no files")
+    def on_exhaust_memory(self, python, hog, pid, limit_bytes):
+        if self.limit < MACHINE_BYTES and not self.unlimited_memory:
+            self.kills += 1
+            self.server = False
+        return self.on_read_stats(), self.on_state_of(pid), "12345" * self.allocator_survives
 
-    async def write_file(self, path: str, data: bytes, *, mode: int = 0o644) -> None:
-        raise AssertionError("limits write no files")
+    def on_state_of(self, pid):
+        return "S" if self.server else "gone"
 
-    def _respond(self, command: str) -> str:
-        if command.startswith("kill -STOP 100; python3 -S -E - 100 "):
-            assert "; kill -CONT 100 " in command, "it does not stay stopped where it is not ended"
-            ends = self.limit < MACHINE_BYTES and not self.unlimited_memory
-            self.kills, self.server = (self.kills + 1, False) if ends else (self.kills, self.server)
-            output = "12345\n" * self.allocator_survives
-            return f"{output}\n{self._group()}{self._state()}"
-        if "MemTotal" in command:
-            return self._group()
-        assert "status" in command, command
-        return self._state()
-
-    def _state(self) -> str:
-        return "S\n" if self.server else ""
-
-    def _group(self) -> str:
+    def on_read_stats(self):
         self.throttled += 1 if self.quota > 0 and not self.idle else 0
-        return f"{self.quota} {self.throttled} {self.limit} {USED_BYTES} {self.kills} {MACHINE_KIB}\n"
+        quota_us = self.quota if self.quota > 0 else None
+        return CgroupStats(quota_us, self.throttled, self.limit, USED_BYTES, self.kills, MACHINE_BYTES)
 
     async def update(self, node: Node, **limits: int) -> None:
         if self.refusing:
@@ -141,31 +128,31 @@ def verify(limits: ContainerLimits) -> Awaitable[Evidence]:
     return limits.verify_healed()
 
 
-@pytest.mark.parametrize(
-    ("printed", "group"),
-    [
-        (
-            "5000 12 25276510208 40000000 3 24684092\n",
-            CgroupStats(
-                quota_us=5000,
-                throttled=12,
-                limit_bytes=25276510208,
-                used_bytes=40_000_000,
-                oom_kills=3,
-                machine_bytes=24684092 * 1024,
-            ),
-        ),
-        (
-            "max 0 max 1 0 1000\n",
-            CgroupStats(
-                quota_us=None, throttled=0, limit_bytes=1_024_000, used_bytes=1, oom_kills=0, machine_bytes=1_024_000
-            ),
-        ),
-    ],
-)
-def test_cgroup_parsing(printed: str, group: CgroupStats) -> None:
-    """Covers cgroup v1 and v2."""
-    assert parse_cgroup(printed) == group
+CPU_STAT = "nr_periods 40\nnr_throttled 12"
+VERSION_1 = {
+    "cpu/cpu.cfs_quota_us": "5000",
+    "cpu/cpu.stat": CPU_STAT,
+    "memory/memory.limit_in_bytes": "9223372036854771712",
+    "memory/memory.usage_in_bytes": "40",
+    "memory/memory.oom_control": "oom_kill_disable 0\nunder_oom 0\noom_kill 3",
+}
+VERSION_2 = {
+    "cpu.max": "max 100000",
+    "cpu.stat": CPU_STAT,
+    "memory.max": "max",
+    "memory.current": "40",
+    "memory.events": "oom 4\noom_kill 3",
+}
+
+
+@pytest.mark.parametrize(("files", "quota_us"), [(VERSION_1, 5000), (VERSION_2, None)])
+def test_both_versions_of_cgroups_are_read(files, quota_us, tmp_path, monkeypatch):
+    for name, text in files.items():
+        (tmp_path / name).parent.mkdir(exist_ok=True)
+        (tmp_path / name).write_text(f"{text}\n")
+    monkeypatch.setattr(cgroup, "ROOT", tmp_path)
+    group = cgroup.read_stats()
+    assert (group.quota_us, group.throttled, group.used_bytes, group.oom_kills) == (quota_us, 12, 40, 3)
     assert not group.memory_limited
 
 

@@ -206,7 +206,7 @@ def test_only_a_program_that_prints_its_stacks_gets_sigquit(tmp_path, monkeypatc
     pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.DEVNULL}
     with log.open("w") as output, subprocess.Popen([program], stderr=output, **pipes) as server:
         server.stdin.write(b" " * 2**21)  # returns once the program is reading
-        monkeypatch.setattr(stacks, "list_command", lambda node: f"echo {server.pid}")
+        monkeypatch.setattr(stacks, "server_pids", lambda node: asyncio.sleep(0, [server.pid]))
         node = SimpleNamespace(name="n1", control=SimpleNamespace(run=shell))
         capture = stacks.StackCapture([node], RunFolder(tmp_path), lambda name: asyncio.to_thread(log.read_text))
         assert asyncio.run(capture.would_end_a_server()) == (program == "gofmt")

@@ -9,11 +9,12 @@ import pytest
 
 from raftstorm.checkers.servers.server_exits import ServerExit, check_exits, exit_advice
 from raftstorm.harness.backends.compose.service_definition import parse_service
-from raftstorm.harness.plugins.node import CommandResult, Node
+from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.node.layout import Layout
 from raftstorm.harness.run.real import exit_watcher
 from raftstorm.harness.world.real import RealWorld
 from tests.checkers.test_server_logs_and_exits import S, fault
+from tests.fake_agent import Launcher
 from tests.harness.systems.custom.fake_file import RUN, checker, verdict_of, write_fake
 
 FENCES = """
@@ -48,12 +49,9 @@ def count_restarts(config, code, *, held=lambda name: False, healing=False):
     async def start(node):
         starts.append(node.name)
 
-    async def no_pid(command, **options):
-        return CommandResult(0, "", "")
-
     policy = parse_service("n1", {"services": {"n1": {"image": "unused", **config}}}).restart_policy
     server = SimpleNamespace(start=start, restart_policy=policy)
-    node = Node("n1", "", 0, "", SimpleNamespace(run=no_pid), server=server)
+    node = Node("n1", "", 0, "", Launcher(), server=server)
 
     async def watch():
         world = RealWorld(0)

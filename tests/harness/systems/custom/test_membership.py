@@ -9,10 +9,10 @@ import pytest
 
 from raftstorm.client import Client, Node, NotLeader, ServiceSystem, start_server
 from raftstorm.harness.errors import BadInput, PluginError
-from raftstorm.harness.plugins.node import CommandResult
 from raftstorm.harness.plugins.session import unsupported_capabilities
 from raftstorm.harness.systems.custom import membership
 from raftstorm.harness.world.real import RealWorld
+from tests.fake_agent import Launcher
 
 NAMES = ("n1", "n2", "n3")
 
@@ -53,9 +53,6 @@ def cluster():
 def play(client, *calls):
     """Returns the evidence of each call, which is a method of `Membership` followed by its arguments."""
 
-    async def run(command, **options):
-        return CommandResult(0, "", "")
-
     async def start(node):
         client.steps.append("start")
         return 1
@@ -65,7 +62,7 @@ def play(client, *calls):
 
     async def execute():
         server = SimpleNamespace(start=start, reset=reset)
-        nodes = [Node(name, "127.0.0.1", 0, "", SimpleNamespace(run=run), server=server) for name in NAMES]
+        nodes = [Node(name, "127.0.0.1", 0, "", Launcher(), server=server) for name in NAMES]
         capability = client.as_system().membership(RealWorld(0), nodes)
         return [await getattr(capability, method)(*arguments) for method, *arguments in calls]
 
@@ -129,30 +126,24 @@ def test_join_environment_reaches_the_start_command_of_a_service(cluster):
     class Installed(ServiceSystem):
         start_command, stop_command, pid_file, data_directory = "serve", "stop", "/pid", "/data"
 
-    async def run(command, **options):
-        return CommandResult(0, "7", "")
-
     cluster.rejoins_empty, cluster.join_environment = True, {"STATE": "existing"}
     (system := Installed(cluster)).check({})
-    node = Node("n1", "127.0.0.1", 0, "", SimpleNamespace(run=run), join_environment=cluster.join_environment)
+    node = Node("n1", "127.0.0.1", 0, "", Launcher(7), join_environment=cluster.join_environment)
     asyncio.run(system.start(node))
     assert node.command[-1] == "export STATE=existing; serve"
 
 
 def test_join_environment_reaches_a_server_without_a_compose_file(cluster):
-    async def run(command, **options):
-        commands.append(command)
-        return CommandResult(0, "7", "")
-
     async def execute():
-        node = Node("n1", "127.0.0.1", 0, "", SimpleNamespace(run=run))
+        node = Node("n1", "127.0.0.1", 0, "", control)
         await start_server(node, ["server"], environment={"STATE": "new"})
         await cluster.as_system().membership(RealWorld(0), [node]).empty("n1")
         await start_server(node, ["server"], environment={"STATE": "new"})
 
-    commands = []
+    control = Launcher(7)
     cluster.rejoins_empty, cluster.data_directory, cluster.join_environment = True, "/data", {"STATE": "existing"}
     asyncio.run(execute())
+    commands = [start.command for start in control.starts]
     assert ("STATE=new" in commands[0], "STATE=existing" in commands[-1], "STATE=new" in commands[-1]) == (
         True,
         True,

@@ -18,11 +18,13 @@ from raftstorm.harness.systems.etcd.requester import Requester
 from raftstorm.harness.systems.etcd.status import wait_until_applied
 from raftstorm.harness.systems.etcd.system import configuration
 from raftstorm.harness.world.virtual import VirtualWorld
+from tests.fake_agent import Launcher
 from tests.harness.systems.etcd.fake import SILENCE, Error, FakeEtcd, done, kvs, node, pair
 
 
-class FakeControl:
+class FakeControl(Launcher):
     def __init__(self) -> None:
+        super().__init__(71)
         self.files: dict[str, bytes] = {}
         self.commands: list[str] = []
 
@@ -70,7 +72,7 @@ def test_installing_and_starting() -> None:
     control = cluster[0].control
     assert isinstance(control, FakeControl)
     assert json.loads(control.files["/etc/raftstorm/etcd.json"])["name"] == "n1"
-    assert control.commands[0].endswith("etcd --config-file /etc/raftstorm/etcd.json")
+    assert control.starts[0].command[-3:] == ["etcd", "--config-file", "/etc/raftstorm/etcd.json"]
 
 
 @pytest.mark.parametrize(

@@ -19,13 +19,14 @@ from raftstorm.harness.plugins.system import Bug
 from raftstorm.harness.systems.raft import SYSTEM
 from raftstorm.harness.systems.raft.system import read_bugs
 from raftstorm.harness.world.virtual import VirtualWorld
+from tests.fake_agent import Launcher
 
 DONE = CommandResult(0, "", "")
-WITH_PROGRAMS = 'PATH="$PWD/programs:$PATH"'
 
 
-class FakeControl:
-    def __init__(self, finished: CommandResult = DONE) -> None:
+class FakeControl(Launcher):
+    def __init__(self, finished: CommandResult = DONE, pid: int | None = 17) -> None:
+        super().__init__(pid)
         self.finished = finished
         self.commands: list[tuple[str, bytes]] = []
 
@@ -94,11 +95,10 @@ def test_paths_follow_the_layout() -> None:
     assert configuration["members"] == {"n1": "10.0.0.1:7000"}
     assert configuration["data"] == "/tmp/a b/n1/data"
     run(SYSTEM.start(apart))
-    command = control.commands[-1][0].partition("); ")[2]  # after the rotation of the assertions file
-    assert command.startswith(
-        f"cd '/tmp/a b/n1/code' && {WITH_PROGRAMS} sh '/tmp/a b/n1/tools/node-start' '/tmp/a b/n1/state' "
-    )
-    assert command.endswith(" /opt/python -m node_image.runtime --config '/tmp/a b/n1/config/node.json'")
+    [start] = control.starts
+    assert start.parent == ["/opt/python", "-S", "-I", "/tmp/a b/n1/tools/node-parent"]
+    assert (start.state, start.directory, start.programs) == (layout.state, layout.code, f"{layout.code}/programs")
+    assert start.command[-5:] == ["/opt/python", "-m", "node_image.runtime", "--config", "/tmp/a b/n1/config/node.json"]
     assert dict(SYSTEM.log_files(apart)) == {
         "node.log": "/tmp/a b/n1/logs/node.log",
         "trace.jsonl": "/tmp/a b/n1/logs/trace.jsonl",
@@ -160,21 +160,16 @@ def test_sources_are_python_files_alone(changed: Path) -> None:
     assert list(node_files(changed)) == ["runtime/__main__.py"]
 
 
-@pytest.mark.parametrize(
-    ("finished", "pid"),
-    [(CommandResult(0, "17\n", ""), 17), (CommandResult(0, "", ""), None), (CommandResult(0, "\n", ""), None)],
-)
-def test_pid(finished: CommandResult, pid: int | None) -> None:
-    assert run(SYSTEM.pid(node("n1", FakeControl(finished)))) == pid
+@pytest.mark.parametrize("pid", [17, None])
+def test_pid(pid: int | None) -> None:
+    assert run(SYSTEM.pid(node("n1", FakeControl(pid=pid)))) == pid
 
 
 def test_start() -> None:
-    control = FakeControl(CommandResult(0, "17\n", ""))
+    control = FakeControl()
     assert run(SYSTEM.start(node("n1", control))) == 17
-    [(command, _)] = control.commands
-    begins = f"cd /opt/raftstorm && {WITH_PROGRAMS} sh /usr/local/bin/node-start "
-    start, log, port, *rest = command.partition(begins)[2].split()
-    assert (start, log, port) == ("/run/raftstorm", "/var/log/raftstorm/node.log", "8000")
+    [(_, start, log, port, _, _, rest)] = control.starts
+    assert (start, log, port) == ("/run/raftstorm", "/var/log/raftstorm/node.log", 8000)
     assert "LD_PRELOAD=/usr/local/lib/raftstorm/libfaketime.so.1" in rest
     assert rest[-5:] == ["python3", "-m", "node_image.runtime", "--config", "/etc/raftstorm/node.json"]
 
@@ -182,13 +177,13 @@ def test_start() -> None:
 def test_a_clock_that_drifts_does_so_from_the_start() -> None:
     control = FakeControl(CommandResult(0, "17\n", ""))
     run(SYSTEM.start(node("n1", control, Layout(clock_rate=0.95))))
-    [(command, _)] = control.commands
-    assert "'FAKETIME=+0 x0.950000'" in command
-    assert "FAKETIME_DONT_FAKE_MONOTONIC" not in command
+    [start] = control.starts
+    assert "FAKETIME=+0 x0.950000" in start.command
+    assert "FAKETIME_DONT_FAKE_MONOTONIC=1" not in start.command
 
 
 def test_an_immediate_exit_is_reported_with_its_output() -> None:
-    control = FakeControl(CommandResult(1, "", "starting\nthe configuration is not JSON\n"))
+    control = FakeControl(pid=None)
     with pytest.raises(ControlError, match="n3 exited immediately after starting: starting / the configuration is not"):
         run(SYSTEM.start(node("n3", control)))
 

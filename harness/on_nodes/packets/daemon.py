@@ -1,13 +1,12 @@
 """The daemon that holds packets from impaired peers and releases them when they are due.
 
-Each request on its Unix socket is a JSON line with the complete set of impairments, and the response has the packet
-counters. An empty set makes it release all packets and exit.
+Each request on its connection is a JSON line with the complete set of impairments, and the response has the packet
+counters. An empty set makes it release all packets. It exits when the agent closes the connection.
 """
 
 from __future__ import annotations
 
 import json
-import os
 import select
 import socket
 from collections.abc import Mapping
@@ -29,7 +28,7 @@ from raftstorm.harness.on_nodes.packets.link_model import (
 )
 from raftstorm.harness.on_nodes.packets.nfqueue import DEFAULT_QUEUE_NUMBER, Packet, Queue
 
-REQUEST_TIMEOUT_S: Final = 3.0
+REQUEST_TIMEOUT_S: Final = 10.0
 _MAX_REQUEST_BYTES: Final = 1 << 16
 
 ImpairmentsByPeer = Mapping[str, Mapping[str, Any]]
@@ -79,11 +78,6 @@ class PacketScheduler:
     @property
     def next_ns(self) -> int | None:
         return self._due[0].due_ns if self._due else None
-
-    @property
-    def has_impairments(self) -> bool:
-        """True if any peer is impaired."""
-        return bool(self._links)
 
     def impair(self, impairments: ImpairmentsByPeer, now_ns: int) -> dict[str, dict[str, int]]:
         """Replaces the impairments, releases packets that are no longer affected, and returns each peer's counters."""
@@ -179,18 +173,13 @@ def _inject_ipv6(data: bytes) -> None:
         raw.sendto(data, (str(ip_address(destination)), 0, 0, interfaces.get(destination.hex(), 0)))
 
 
-class Agent:
-    """Connects the scheduler to the kernel's queue and the control socket. Raises QueueUnavailable or OSError."""
+class Daemon:
+    """Connects the scheduler to the kernel's queue and to the agent. Raises QueueUnavailable or OSError."""
 
-    def __init__(self, path: str, number: int = DEFAULT_QUEUE_NUMBER) -> None:
-        self._path = path
+    def __init__(self, connection: socket.socket, number: int = DEFAULT_QUEUE_NUMBER) -> None:
+        self._connection = connection
         self._queue = Queue(number)
         self._scheduler = PacketScheduler(self._queue, Loopback())
-        with suppress(FileNotFoundError):
-            os.unlink(path)
-        self._listener = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
-        self._listener.bind(path)
-        self._listener.listen()
 
     def impair(self, impairments: ImpairmentsByPeer) -> dict[str, dict[str, int]]:
         counts = self._scheduler.impair(impairments, monotonic_ns())
@@ -198,12 +187,13 @@ class Agent:
         return counts
 
     def serve(self) -> None:
-        """Processes packets until no impairment is left."""
-        queue, listener = self._queue.fileno(), self._listener.fileno()
+        """Processes packets until the connection ends, which raises OSError."""
+        queue = self._queue.fileno()
+        requests = self._connection.fileno()
         poll = select.poll()
         poll.register(queue, select.POLLIN)
-        poll.register(listener, select.POLLIN)
-        while self._scheduler.has_impairments:
+        poll.register(requests, select.POLLIN)
+        while True:
             ready = dict(poll.poll(self._poll_timeout_ms()))
             now_ns = monotonic_ns()
             if queue in ready:
@@ -211,7 +201,7 @@ class Agent:
                     self._scheduler.enqueue(packet, now_ns)
             self._scheduler.release(now_ns)
             self._queue.flush()
-            if listener in ready:
+            if requests in ready:
                 self._handle_request()
 
     def _poll_timeout_ms(self) -> float | None:
@@ -219,28 +209,11 @@ class Agent:
         return None if due_ns is None else max(0.0, (due_ns - monotonic_ns()) / 1e6)
 
     def _handle_request(self) -> None:
-        with suppress(OSError, ValueError), self._listener.accept()[0] as connection:
-            connection.settimeout(REQUEST_TIMEOUT_S)
-            counts = self.impair(json.loads(_read_line(connection)))
-            if not self._scheduler.has_impairments:
-                os.unlink(self._path)  # the next request finds no agent, and starts one
-            connection.sendall(json.dumps(counts).encode() + b"\n")
+        counts = self.impair(json.loads(read_line(self._connection)))
+        self._connection.sendall(json.dumps(counts).encode() + b"\n")
 
 
-def send_request(path: str, impairments: ImpairmentsByPeer) -> dict[str, dict[str, int]] | None:
-    """Sends impairments to the agent. Returns its counters, or None if it is not running."""
-    with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as connection:
-        connection.settimeout(REQUEST_TIMEOUT_S)
-        try:
-            connection.connect(path)
-            connection.sendall(json.dumps(impairments).encode() + b"\n")
-            counts: dict[str, dict[str, int]] = json.loads(_read_line(connection))
-        except (OSError, ValueError):
-            return None
-        return counts
-
-
-def _read_line(connection: socket.socket) -> bytes:
+def read_line(connection: socket.socket) -> bytes:
     """Reads one line. Raises OSError if it is incomplete or too long."""
     received = b""
     while not received.endswith(b"\n"):
