@@ -35,6 +35,12 @@ def has_false_response(history: History, functions: Collection[str]) -> bool:
     return any(_response(op) is False is not op.invoke.value for op in updates)
 
 
+def has_acknowledgements(history: History) -> bool:
+    """Returns True if an update returned a boolean or "OK" in place of its argument, which a run never records."""
+    responses = (_response(op) for op in history.irregular_operations if op.f in UPDATES)
+    return any(isinstance(response, bool) or response in ACKNOWLEDGEMENTS for response in responses)
+
+
 def _response(op: Operation) -> Any:
     assert op.completion is not None
     return op.completion.value

@@ -29,6 +29,15 @@ def without_refusals(actions: Sequence[Action]) -> list[Action]:
 
 def refusal_of_held_value(actions: Sequence[Action], initial: Value) -> Violation[Action] | None:
     """Finds the first refusal whose expected value has one writer, and was there both before and after it."""
+    proven = with_proven_updates(actions, (initial,))
+    returns = {action.returned for action in _around_held_value(proven, initial)}
+    # A proven update shares its return with the actions that prove it, which the violation needs too.
+    involved = [action for action, as_proven in zip(actions, proven, strict=True) if as_proven.returned in returns]
+    return Violation(involved) if involved else None
+
+
+def _around_held_value(actions: Sequence[Action], initial: Value) -> list[Action]:
+    """Returns such a refusal with the actions that show its value before and after it, or nothing."""
     unique = _written_once(actions, (initial,))
     leaving: dict[Value, list[Action]] = defaultdict(list)
     requiring: dict[Value, list[Action]] = defaultdict(list)
@@ -44,10 +53,10 @@ def refusal_of_held_value(actions: Sequence[Action], initial: Value) -> Violatio
         if value not in unique or value not in last or last[value].invoked < refusal.returned:
             continue
         if value == initial:
-            return Violation([refusal, last[value]])
+            return [refusal, last[value]]
         if value in first and first[value].returned < refusal.invoked:
-            return Violation([first[value], refusal, last[value]])
-    return None
+            return [first[value], refusal, last[value]]
+    return []
 
 
 def with_proven_updates(actions: Sequence[Action], starts: Sequence[Value]) -> list[Action]:

@@ -13,7 +13,7 @@ from typing import Any
 
 from raftstorm.checkers import library
 from raftstorm.checkers.catalog.model_catalog import infer_model
-from raftstorm.checkers.catalog.response_validation import validate_transactions
+from raftstorm.checkers.catalog.response_validation import has_acknowledgements, validate_transactions
 from raftstorm.checkers.checker import CHECK_TIME_LIMIT_S
 from raftstorm.checkers.coverage.gaps import assess_file
 from raftstorm.checkers.formats import AUTO, UnknownFormat
@@ -132,6 +132,8 @@ def _check(history: History, model: Model, options: CheckOptions) -> list[Result
 def _belongs_to_workloads(history: History) -> bool:
     from raftstorm.harness import plugins
 
+    if has_acknowledgements(history):  # only the models interpret those
+        return False
     workloads = [plugins.load("workload", name) for name in plugins.names("workload")]
     operations = history.operations
     for op in map(operations.__getitem__, range(len(operations))):  # iterating would keep them all in memory

@@ -11,7 +11,7 @@ from raftstorm.checkers.library import MODELS
 from raftstorm.results.storage.stored_verdict import decode_verdict
 from raftstorm.results.views.junit import junit
 from tests.checkers.planted.forms import FORMATS, Writer
-from tests.checkers.planted.violations import VIOLATIONS
+from tests.checkers.planted.violations import VIOLATIONS, Step
 from tests.command import command_output
 
 CONTAINED_ERRORS = ("raftstorm could not", "the analysis failed", "the checker itself failed")
@@ -42,6 +42,15 @@ def check_every_output(model, format, seed, directory):
     assert anomalies[0]["text"] in page
     # An acknowledgement is not the value that was written.
     assert not [text for text in ('wrote "OK"', "wrote true", "added true", 'd "OK"') if text in terminal]
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_a_file_with_the_keys_of_a_workload_may_have_any_responses(seed, tmp_path):
+    steps = [Step("write", 1), Step("cas", [1, 2]), Step("cas", [1, 3], False), Step("read", None, 2)]
+    writer = Writer("cas-register", steps, Random(seed), tmp_path)
+    writer.key = "r1"
+    code, out, _ = command_output("check", *writer.raftstorm())
+    assert code == 0, out
 
 
 def test_every_model_has_a_violation():
