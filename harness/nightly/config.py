@@ -10,9 +10,10 @@ import os
 import re
 import subprocess
 import sys
-from collections.abc import Iterator, Mapping, Sequence, Set
+from collections.abc import Callable, Iterator, Mapping, Sequence, Set
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
@@ -245,6 +246,8 @@ def read_config(
     table_names: list[str] = []
     skipped: dict[str, str] = {}
     requirements = Requirements(folder)
+    count = len(cells)
+    expansions: dict[int, Callable[[], list[Cell]]] = {}
     for number, table in enumerate(tables):
         with _errors_at(file, "[[cell]]", number):
             name, options, cell_settings = _read_table(table, {CANARY, *table_names})
@@ -255,8 +258,12 @@ def read_config(
             if reason := requirements.unmet(cell_settings.requires):
                 skipped[name] = reason
             else:
-                _check_cell_count(len(cells) + (1 if cell_settings.explore else count_cells(options)))
-                cells += _expand(name, options, cell_settings, folder, settings)
+                count += 1 if cell_settings.explore else count_cells(options)
+                _check_cell_count(count)
+                expansions[number] = partial(_expand, name, options, cell_settings, folder, settings)
+    for number, expand in expansions.items():  # only once all are counted, because this is slow
+        with _errors_at(file, "[[cell]]", number):
+            cells += expand()
     cells = [keep_earlier_name(cell, earlier) for cell in cells]
     if prefixes:
         selected = {name for prefix in prefixes for name in _selected_by(file, prefix, cells, table_names, skipped)}
