@@ -6,6 +6,7 @@ import json
 import re
 from collections import Counter
 from contextlib import nullcontext
+from dataclasses import replace
 from pathlib import Path
 
 import msgspec
@@ -53,13 +54,15 @@ class Project:
             outcome = Outcome.INVALID if found else Outcome.VALID
             yield run, msgspec.structs.replace(error_entry(run, ""), outcome=outcome, failures=found)
 
-    def night(self, first_seed: int = 0, runs: int = 4) -> list[str]:
-        """Returns the status and frequency of each failure."""
+    def night(self, first_seed: int = 0, runs: int = 4, *, is_chosen: bool = False) -> list[str]:
+        """Returns the status and frequency of each failure. Unless they are chosen, the seeds stand for random ones."""
         self.nights += 1
         root = LATEST.parent
         cell = Cell("own", Experiment(cluster="sim", node_source="node"), None, runs, first_seed)
         with create_store(root, "night.toml", "", self.nights, Shard()) as store:
-            session.run_session(store, plan_runs([cell], self.nights, Shard(), store.runs), None, Settings(), None)
+            planned = plan_runs([cell], self.nights, Shard(), store.runs)
+            planned = [replace(run, has_chosen_seed=is_chosen) for run in planned]
+            session.run_session(store, planned, None, Settings(), None)
         self.summary = write_outputs(store.folder, result_folders(root, "night.toml"), [])
         self.result = json.loads((LATEST / "night.json").read_text())
         return [f"{each['word']} {each['seen']} of {each['of']}" for each in self.result["found"]] + [
@@ -178,6 +181,15 @@ def test_a_change_that_only_moves_a_failure_to_other_seeds_is_no_fix(project: Pr
     project.commit({"logs-match": (5, 4)})
     [row] = project.night()
     assert row.startswith("KNOWN")
+
+
+@pytest.mark.heavy
+@pytest.mark.parametrize(("bugs", "status"), [({"logs-match": (20, 7)}, "KNOWN"), ({}, "GONE")])
+def test_a_seed_that_was_chosen_for_failing_does_not_give_the_rate(project: Project, bugs, status) -> None:
+    project.commit({"logs-match": (20, 0)})
+    project.night(runs=1, is_chosen=True)
+    project.commit(bugs)
+    assert [row.split()[0] for row in project.night(runs=1, is_chosen=True)] == [status]
 
 
 @pytest.mark.heavy
