@@ -147,7 +147,7 @@ def _report_simulated(source: RunFolder, shrunk: ShrunkSimulation, as_json: bool
         "before": shrunk.before._asdict(),
         "after": shrunk.after._asdict(),
         "anomalies": shrunk.verdict["anomalies"],
-        "failures": shrunk.verdict["failures"],
+        "failures": shrunk.verdict.get("failures", []),
     }
 
 
@@ -271,5 +271,5 @@ def _real_json(
         "unconfirmed": shrunk.unconfirmed,
         "needed_forms": shrunk.needed_forms,
         "anomalies": verdict["anomalies"],
-        "failures": verdict["failures"],
+        "failures": verdict.get("failures", []),
     }
