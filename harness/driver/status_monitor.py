@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import ExitStack
 from typing import Any
 
 import msgspec
@@ -23,7 +24,16 @@ from raftstorm.harness.errors import PluginError
 from raftstorm.harness.nemesis.catch_up import Lag
 from raftstorm.harness.nemesis.leadership import Leadership
 from raftstorm.harness.plugins.node import Node
-from raftstorm.harness.plugins.system import READY, SUPPORTING, UNAVAILABLE, LocatesKeys, Status, System, traits
+from raftstorm.harness.plugins.system import (
+    READY,
+    SUPPORTING,
+    UNAVAILABLE,
+    KeepsPollsOpen,
+    LocatesKeys,
+    Status,
+    System,
+    traits,
+)
 from raftstorm.harness.plugins.topology import Topology
 from raftstorm.harness.shell.node_status import node_status, protocol_servers
 from raftstorm.harness.world import Task, World
@@ -89,6 +99,7 @@ class Monitor:
         self._write = write
         self._wall_base_ns = wall_base_ns
         self._tasks: list[Task[None]] = []
+        self._connections = ExitStack()
         self._samples: dict[str, StatusSample] = {}
         self._fast_until = 0
         self._fast_tasks: dict[str, Task[None]] = {}
@@ -103,6 +114,8 @@ class Monitor:
         """The simulator runs one Raft group, in which a second leader is a bug."""
 
     def start(self) -> None:
+        if isinstance(self._system, KeepsPollsOpen) and not self._is_simulated:  # there, a connection costs nothing
+            self._connections.enter_context(self._system.keeping_polls_open(self._world))
         self._tasks = [self._world.spawn(self._watch(node), name=f"monitor-{node.name}") for node in self._nodes]
         if isinstance(self._system, LocatesKeys):
             self._tasks.append(self._world.spawn(self._locate_keys(), name="monitor-keys"))
@@ -115,6 +128,7 @@ class Monitor:
     def stop(self) -> None:
         for task in self._tasks:
             task.cancel()
+        self._connections.close()
 
     @property
     def samples(self) -> Mapping[str, StatusSample]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import AbstractContextManager
 from dataclasses import dataclass, field, fields
 from enum import IntEnum
 from pathlib import Path
@@ -279,6 +280,12 @@ class ReportsVersion(Protocol):
 
     async def version(self, world: World, node: Node, *, timeout_s: float) -> str | None:
         """Returns the server's version, or None if it does not respond in time."""
+
+
+@runtime_checkable
+class KeepsPollsOpen(Protocol):
+    def keeping_polls_open(self, world: World) -> AbstractContextManager[None]:
+        """Until this context ends, `status` and `log_entries` may keep their connections for the next call."""
 
 
 @runtime_checkable

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import closing
+from contextlib import AbstractContextManager, closing
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
@@ -26,6 +26,7 @@ from raftstorm.harness.systems.etcd.key_operations import READ_MODES
 from raftstorm.harness.systems.etcd.membership import EtcdMembership, EtcdReplacements, peer_url
 from raftstorm.harness.systems.etcd.requester import Requester
 from raftstorm.harness.systems.etcd.status import query_state, query_status, request_transfer, wait_until_applied
+from raftstorm.harness.systems.poll_sessions import PollSessions
 from raftstorm.harness.world import World
 from raftstorm.harness.world.real import RealWorld
 from raftstorm.harness.world.sync import gather
@@ -40,6 +41,8 @@ CATCH_UP_SINCE: Final = (3, 6)
 
 REMOVED: Final = '"data-dir used by this member must be removed"'
 BEGINS: Final = '"starting an etcd server"'
+
+_POLLS: Final = PollSessions(lambda world, node, timeout_s: Requester(world, node, timeout_s=timeout_s))
 
 
 class EtcdSystem(TunableSystem):
@@ -138,10 +141,12 @@ class EtcdSystem(TunableSystem):
         config["initial-cluster-state"] = "existing"
         await node.control.write_file(config_path(node), msgspec.json.encode(config))
 
+    def keeping_polls_open(self, world: World) -> AbstractContextManager[None]:
+        return _POLLS.kept_open(world)
+
     async def status(self, world: World, node: Node, *, timeout_s: float) -> Status | None:
-        """Queries the status over a new connection, which also proves that the node accepts clients."""
         try:
-            with closing(Requester(world, node, timeout_s=timeout_s)) as requester:
+            with _POLLS.session(world, node, timeout_s) as requester:
                 return await query_status(requester, node.name, self._names_by_url)
         except (Definite, Indefinite):
             return None

@@ -5,7 +5,7 @@ from __future__ import annotations
 import runpy
 import shlex
 from collections.abc import Mapping, Sequence
-from contextlib import closing, suppress
+from contextlib import AbstractContextManager, closing, suppress
 from pathlib import Path
 from typing import Any, Final
 
@@ -22,6 +22,7 @@ from raftstorm.harness.plugins.node.bundle import node_files, pack, shipped_sour
 from raftstorm.harness.plugins.node.capabilities import FileKind, Membership, Processes
 from raftstorm.harness.plugins.system import Bug, Definite, Indefinite, ReplicaSummary, Status
 from raftstorm.harness.shell.server import log_path, remove_data, run_checked, server_pid, start_server
+from raftstorm.harness.systems.poll_sessions import PollSessions
 from raftstorm.harness.systems.raft.client import RaftSession
 from raftstorm.harness.systems.raft.membership import RaftMembership
 from raftstorm.harness.systems.raft.replacement import RaftReplacements
@@ -36,6 +37,8 @@ SMALL_FILES: Final = {"segment_bytes": 32 << 10, "snapshot_every_entries": 500, 
 """Settings that produce a snapshot every few seconds and several log segments, for disk faults to hit."""
 
 _BUGS: Final = "bugs.py"
+
+_POLLS: Final = PollSessions(lambda world, node, timeout_s: RaftSession(world, node, timeout_s=timeout_s, session=""))
 
 
 class Digests(msgspec.Struct):
@@ -126,10 +129,12 @@ class RaftSystem:
         await node.control.write_file(config_path(node), msgspec.json.encode(config))
         return await remove_data(node)
 
+    def keeping_polls_open(self, world: World) -> AbstractContextManager[None]:
+        return _POLLS.kept_open(world)
+
     async def status(self, world: World, node: Node, *, timeout_s: float) -> Status | None:
-        """Queries the status over a new connection, which also proves that the node accepts clients."""
         try:
-            with closing(RaftSession(world, node, timeout_s=timeout_s, session="")) as client:
+            with _POLLS.session(world, node, timeout_s) as client:
                 response = await client.status()
                 return msgspec.convert({**response, "id": response.get("node")}, Status)
         except (Definite, Indefinite, msgspec.ValidationError):
@@ -138,10 +143,7 @@ class RaftSystem:
     async def log_entries(
         self, world: World, node: Node, first: int, last: int, *, group: str, timeout_s: float
     ) -> list[tuple[int, int, Any]] | None:
-        with (
-            suppress(Definite, Indefinite),
-            closing(RaftSession(world, node, timeout_s=timeout_s, session="")) as client,
-        ):
+        with suppress(Definite, Indefinite), _POLLS.session(world, node, timeout_s) as client:
             return [*(await client.request({"op": "log", "first": first, "last": last}))["entries"]]
         return None
 
