@@ -77,6 +77,10 @@ _EXPECTED_ERRORS: Final = {
 _FAULTS: Final = ("sync_s", "stalled", *(name for setting in _SETTINGS.values() for name in setting))
 _MIN_SYNC_FRACTION: Final = 0.75
 """The file system makes a slow sync take at least four fifths of the requested time."""
+_NOTHING_DISCARDED: Final = (
+    "no data was discarded, because the server has not called fsync, and its kernel does not let the faulty disk "
+    "observe sync(2) and syncfs(2). Use an engine that runs as root"
+)
 _UNSEEN_SYNCS: Final = (
     "This node's kernel did not let the faulty disk observe sync(2) and syncfs(2), so data that was synced only with "
     "those counts as unsynced."
@@ -305,7 +309,10 @@ class ShellPower(DiskCapability):
         sees_all_syncs = outage.pop("sees_all_syncs", False)
         if not sees_all_syncs and (outage["lost_bytes"] or outage["names"]):
             outage["caveat"] = _UNSEEN_SYNCS
+        may_sync_unseen = outage.pop("may_sync_unseen", False)
         details = {"pid": pid, "state": state, **outage}
+        if may_sync_unseen:
+            raise FaultError(f"{node.name}: {_NOTHING_DISCARDED}", Done.POWER, details=details)
         if torn and not outage["at_work"]:  # the timeout cut the power, rather than a call of the server
             message = f"{node.name}: the server did not sync anything that could be torn within {OPERATION_WAIT_S:g} s"
             raise FaultError(message, Done.POWER, details=details)

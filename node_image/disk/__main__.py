@@ -22,6 +22,7 @@ def main() -> None:
     arguments = parser.parse_args()
     sync_calls = _observe_sync_calls()
     filesystem = FileSystem(Volume(FolderStore(arguments.store)), str(arguments.store), sync_calls)
+    filesystem.may_sync_unseen = sync_calls is None
     loop = EventLoop()
     if sync_calls:  # this comes first, so that a sync does not also store the write that follows it
         loop.on_ready(sync_calls.fileno(), filesystem.notice_sync_calls)

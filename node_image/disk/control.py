@@ -167,6 +167,8 @@ class Control:
         else:
             cut.tear = held is not None and held.name == "sync" and cut.rng.random() < TORN_SYNC_PROBABILITY
             outage = self._disk.lose_power(cut)
+        if self._disk.may_sync_unseen:
+            report["may_sync_unseen"] = True
         return {"semantics": "posix" if cut.strict else "linux", **_describe_outage(outage), **report}
 
     async def _cut_later(self, cut: PowerCut, within_s: float) -> tuple[Outage, bool]:

@@ -104,6 +104,8 @@ class FileSystem:
     def __init__(self, volume: Volume, store_path: str, sync_calls: SyncCalls | None = None) -> None:
         self.volume = volume
         self.sync_calls = sync_calls
+        self.may_sync_unseen = False
+        """True while sync(2) and syncfs(2) cannot be observed, and the server has made no other sync."""
         self.serve_queued: Callable[[], None] = lambda: None
         """Serves the requests that the kernel has queued."""
         self.faults = Faults()
@@ -154,6 +156,8 @@ class FileSystem:
     def _switch_off(self) -> None:
         """Keeps what the stopped server has synced. Its death will write out mapped pages that it has not synced."""
         self.notice_sync_calls()
+        if self.may_sync_unseen:
+            self._sync_all()
         self.faults.off = True
         if time.monotonic() < self._syncing_until:
             self.serve_queued()
@@ -422,6 +426,8 @@ class FileSystem:
 
         Raises OSError if the power is off."""
         began = time.monotonic()
+        if inode != PROBE:
+            self.may_sync_unseen = False
         error = await self._intercept("sync", inode)
         if error:
             self.syncs.failed += 1

@@ -40,6 +40,7 @@ class FaultyDiskMachine(Machine):
     ignores_faults: bool = False
     """Faults are accepted but have no effect."""
     no_files: bool = False
+    may_sync_unseen: bool = False
     refuses_late: bool = False
     """The server exits only after `start` has returned."""
     no_disk: bool = False
@@ -74,6 +75,8 @@ class FaultyDiskMachine(Machine):
             case "cut":
                 self.pid, self.off = None, True
                 semantics = {"semantics": "posix" if command.get("strict") else "linux"}
+                if self.may_sync_unseen:
+                    return {"lost_bytes": 0, "kept_bytes": 0, "names": [], "may_sync_unseen": True}
                 return {"lost_bytes": self.lost_bytes, "kept_bytes": 4, "at_work": self.in_time, **semantics}
             case "power":
                 self.off = False
@@ -158,6 +161,14 @@ def test_nodes_with_plain_disks_offer_neither() -> None:
     site = FaultyDiskSite()
     capability_set = capabilities(site.world, site.nodes, site)
     assert (capability_set.power, capability_set.disks) == (None, None)
+
+
+def test_a_power_failure_has_no_effect_if_the_server_may_have_synced_unseen() -> None:
+    site = FaultyDiskSite()
+    site.machines["n1"].may_sync_unseen = True
+    cut = do(site, lambda capability_set: power(capability_set).cut(["n1"]))
+    assert not cut.effective
+    assert "no data was discarded, because the server has not called fsync" in cut.reason
 
 
 def test_power_is_cut_and_comes_back() -> None:

@@ -650,3 +650,16 @@ def test_only_the_calls_that_a_fault_fails_are_recorded(disk):
     disk.sync()
     assert (disk.do("set").result["failed_calls"], len(disk.do("failures").result["ages_s"])) == (1, 1)
     assert (disk.do("status").result["failed_calls"], len(disk.do("failures").result["ages_s"])) == (0, 1)
+
+
+@pytest.mark.parametrize("has_synced", [False, True])
+def test_a_disk_that_cannot_see_all_syncs_discards_only_after_one_that_it_has_seen(disk, has_synced):
+    disk.files.may_sync_unseen = True
+    if has_synced:
+        disk.sync()
+    disk.write(b"new")
+
+    report = disk.cut(lose_all=True).result
+
+    assert report["lost_bytes"] == (3 if has_synced else 0)
+    assert ("may_sync_unseen" in report) is not has_synced
