@@ -102,7 +102,9 @@ def overload(
     if delay.by_second is None:
         return _of_whole_run(delay)
     if limit_s < inf and delay.servers_have_run(from_ns, until_ns, limit_s):
-        stalls = [(end_s, length_s) for end_s, length_s in delay.by_second if length_s > stall_s]
+        # No client runs while the harness stands still, whatever the servers do.
+        long_s = min(stall_s, MAX_DELAY_S)
+        stalls = [(end_s, length_s) for end_s, length_s in delay.by_second if length_s > long_s]
         delay = msgspec.structs.replace(delay, by_second=stalls, cpu_waits=[])
     from_s, until_s = from_ns / 1e9, until_ns / 1e9
     if not all(_in_period(delay, *period, stall_s) for period in _periods(from_s, until_s, limit_s)):

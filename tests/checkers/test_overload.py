@@ -80,6 +80,7 @@ def test_a_busy_disk_counts_only_while_it_keeps_our_servers_waiting(
         (0.1, {"by_second": [], "cpu_waits": BURST}, 10, "processes waited for a CPU"),
         (0.25, {"by_second": [], "cpu_waits": BURST}, 10, "processes waited for a CPU"),
         (0.25, {"by_second": [], "cpu_waits": BURST}, 2, None),
+        (0.7, {"by_second": [(110, 10)]}, 10, "the harness was kept waiting"),
         (0.9, {"by_second": [], "disk_waits": BURST}, 10, "processes waited for a disk"),
     ],
 )

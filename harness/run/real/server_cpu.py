@@ -21,6 +21,7 @@ async def watch_server_cpu(world: World, nodes: Sequence[Node], delay: Schedulin
     """Adds to `delay.server_cpu` until it is cancelled. It asks the nodes only after a period with waits."""
     before: Mapping[str, float | None] = {}
     before_s = 0.0
+    cpus = available_cpus()  # later, the harness may have pinned itself to one
     while True:
         await world.sleep(PERIOD_S)
         if not delay.has_waits_since(world.now() / 1e9 - 2 * PERIOD_S):
@@ -30,7 +31,7 @@ async def watch_server_cpu(world: World, nodes: Sequence[Node], delay: Schedulin
         now_s = world.now() / 1e9
         if used_s := used_since(before, totals):
             # A server with one thread can use only one CPU, however many the machine has.
-            effective_s = min(max(*used_s, sum(used_s) / available_cpus()), now_s - before_s)
+            effective_s = min(max(*used_s, sum(used_s) / cpus), now_s - before_s)
             delay.server_cpu.append((round(now_s, 3), round(effective_s, 3)))
         before = totals
         before_s = now_s
