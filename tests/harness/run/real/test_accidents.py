@@ -14,7 +14,7 @@ from tests.harness.nemesis.test_disks_on_nodes import needs_faulty_disks
 from tests.harness.run.real.test_server_failures import ON_WRITE, SYSTEM, write_system
 
 pytestmark = [pytest.mark.processes, needs_faulty_disks]
-DATA = "os.environ['RAFTSTORM_DISK_DATA']"
+DATA = "sys.argv[2]"
 PANICS_WITHOUT_DISK = f"""
 def write(key, value):
     try:

@@ -34,7 +34,7 @@ class DictionaryClient(Client):
 
 class Dictionary(ClientSystem):
     async def start(self, node):
-        command = [node.layout.python, "-c", SERVER, str(node.layout.client_port)]
+        command = [node.layout.python, "-c", SERVER, str(node.layout.client_port), node.layout.data]
         return await start_server(node, command)
 
 
