@@ -1,6 +1,11 @@
 """`python3 -m node_image.runtime --config FILE`: runs one node."""
 
+# ruff: noqa: E402
 from __future__ import annotations
+
+import gc
+
+gc.disable()  # collections would take a tenth of each start, and find nothing. `serve` enables them again
 
 import argparse
 import asyncio

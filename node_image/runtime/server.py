@@ -134,9 +134,9 @@ def _disk_failed(error: OSError) -> None:
 def _tune_garbage_collection() -> None:
     """Freezes recovered data and modules so that collections skip them, and collects less often, since reference
     counting already frees each request's objects."""
-    gc.collect()
     gc.freeze()
     gc.set_threshold(50_000, 20, 100)
+    gc.enable()
 
 
 async def _listen(stack: contextlib.AsyncExitStack, config: ProcessConfig, process: Process) -> None:

@@ -99,6 +99,9 @@ class RaftSystem:
             clear = f"rm -rf {shlex.quote(f'{layout.code}/{PACKAGE}')} && " if changed else ""
             archive = pack({path.lstrip("/"): data for path, data in files.items()})
             await run_checked(node, "install the node", f"{clear}tar -x -C /", archive)
+            if changed:  # otherwise each restart would compile it. The first start reports any syntax error
+                package = f"{layout.code}/{PACKAGE}"
+                await node.control.run(shlex.join([layout.python, "-m", "compileall", "-qq", package]))
 
     async def start(self, node: Node) -> int:
         command = [node.layout.python, "-m", "node_image.runtime", "--config", config_path(node)]
