@@ -25,7 +25,7 @@ SUFFICIENT_SHARE: Final = 0.45
 """A search starts another cluster if this share of what one cluster needs is free. The others then slow down a bit."""
 MIN_CPUS_PER_RUN: Final = 0.1
 CLUSTERS_PER_CPU: Final = 3
-"""The most that a search runs unless --jobs is given."""
+"""The most that a search or a list of scenarios runs unless --jobs is given."""
 MIN_MEASURED_S: Final = 300.0
 """The rate of episodes with some number of clusters counts once the runs that measured it add up to this time."""
 CLEARLY_MORE: Final = 1.2
@@ -36,6 +36,8 @@ MEASUREMENT_S: Final = 5.0
 MAX_ADDED_JOBS: Final = 2
 """A CPU measurement of MEASUREMENT_S adds at most this many jobs, because it may have seen only a quiet time, and
 leaves out the cost of starting clusters."""
+BACK_OFF_S: Final = 20.0
+"""After an overload, no cluster is added for this long. Nor is another dropped, since the first takes time to end."""
 
 
 class CpuUse(NamedTuple):
@@ -121,10 +123,11 @@ class ClusterLimit:
         self._is_fixed = is_fixed
         self._searching = searching
         self._meter: CpuMeter | None = None
+        self._backs_off_until_s = 0.0
 
     def adjust(self, cpu: CpuUse, running: float) -> None:
         """`cpu` was measured on one machine, while all machines together had `running` clusters."""
-        if not self._is_fixed:
+        if not self._is_fixed and time.monotonic() >= self._backs_off_until_s:
             per_machine = affordable_jobs(cpu, max(1, running / self._machines), searching=self._searching)
             self.jobs = productive_jobs(min(self._machines * per_machine, self.most), self.throughput)
 
@@ -141,6 +144,17 @@ class ClusterLimit:
             self.adjust(self._meter.read(), running)
             self.jobs = min(self.jobs, running + MAX_ADDED_JOBS)
             self._meter = None
+
+    def back_off(self, running: int, *, may_be_brief: bool) -> None:
+        """Reacts to faults or polls that were late. That `may_be_brief` while a cluster is starting or ending."""
+        now_s = time.monotonic()
+        if self._is_fixed or now_s < self._backs_off_until_s:
+            return
+        if may_be_brief:
+            self.jobs = min(self.jobs, running)
+        else:
+            self.jobs = max(1, min(self.jobs, running - 1))
+            self._backs_off_until_s = now_s + BACK_OFF_S
 
     def lower_to(self, most: int) -> None:
         self.most = max(1, min(self.most, most))

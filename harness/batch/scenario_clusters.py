@@ -1,7 +1,8 @@
 """Plans the runs of one list of scenarios: as many clusters as it takes, several of them at once.
 
 A violation ends its run, so the remaining scenarios need a fresh cluster. Scenarios mostly wait, so further clusters
-save time as long as there is CPU for them. Those start once the first cluster has measured the elections undisturbed.
+save time as long as there is CPU for them and no attempt is spoilt by overload. Those start once the first cluster has
+measured the elections undisturbed.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.backends.scratch import scratch_directory
 from raftstorm.harness.batch.cluster_pool import ClusterPool
 from raftstorm.harness.batch.executors import WorkerDied
-from raftstorm.harness.batch.machine_load import ClusterLimit
+from raftstorm.harness.batch.machine_load import CLUSTERS_PER_CPU, ClusterLimit
 from raftstorm.harness.batch.series import Series, SeriesRun
 from raftstorm.harness.checking.stored_list import (
     begin_list,
@@ -34,11 +35,10 @@ from raftstorm.harness.errors import RaftstormError, warning
 from raftstorm.harness.options.plan import Share
 from raftstorm.harness.progress import CHECKING, MAIN
 from raftstorm.harness.run.record import RunRecord
+from raftstorm.harness.scenarios.catalog import leaving_traces, longest_first
 from raftstorm.harness.scenarios.shared_list import ListState, SharedList
 from raftstorm.results.storage.errors import StoreError
 
-CLUSTERS_PER_CPU: Final = 2
-"""The first scenarios are the lightest. With more clusters, later ones miss their situations and repeat them."""
 MIN_SHARE: Final = 3
 """Without --jobs, a cluster is added only if this many scenarios are left for each. Fewer would end before it is up."""
 MAX_LOST_WORKERS: Final = 2
@@ -147,6 +147,8 @@ class ScenarioClusters:
             names = () if self._is_over else tuple(name for name in self._names if name not in state.owners)
             if not names or (self._pool.jobs and not self._is_worth_adding(state, len(names))):
                 return None
+            if self._pool.jobs:
+                names = self._order_beside_others(names)
             if self._whole is None:
                 run = self._series.create(self._series.plan.with_scenarios(names))
             else:
@@ -159,6 +161,14 @@ class ScenarioClusters:
             return run
         return replace(run, share=Share(self._list.path, run.folder.name))
 
+    def _order_beside_others(self, untaken: tuple[str, ...]) -> tuple[str, ...]:
+        """The first cluster keeps the list's order, in which simple scenarios find a bug first. The second begins with
+        the end of the list, which the first would reach late."""
+        last = leaving_traces(untaken)
+        if not self._further and len(last) >= MIN_SHARE:
+            return last
+        return longest_first(untaken)
+
     def _is_worth_adding(self, state: ListState, untaken: int) -> bool:
         playing = [job for job in self._pool.jobs if job.status.phase != CHECKING]
         if not playing:
@@ -170,6 +180,9 @@ class ScenarioClusters:
         with self._list.edit() as state:
             names = [job.task.folder.name for job in self._pool.jobs if job.status.phase == MAIN]
             taking = [name for name in names if name not in state.dismissed]
+            if state.is_overloaded:
+                self._limit.back_off(len(self._pool.jobs), may_be_brief=len(taking) < len(self._pool.jobs))
+                state.is_overloaded = False
             state.dismissed.update(taking if self._is_over else taking[self._limit.jobs :])
 
     def _finish(self, run: str, record: RunRecord) -> None:

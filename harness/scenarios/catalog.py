@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Final
 
 from raftstorm.harness.scenarios.families import (
@@ -29,7 +29,7 @@ from raftstorm.harness.scenarios.scenario import Scenario
 SWEEPS: Final = "crash-steps"
 """The family whose scenarios repeat their situation for each step of a procedure, and so take long."""
 _BASIC: Final = (basics.healthy_cluster_commits, basics.each_majority_commits)
-_IN_ORDER: Final = (
+_HARMLESS: Final = (
     *_BASIC,
     basics.minority_commits_nothing,
     basics.leader_stays,
@@ -97,7 +97,9 @@ _IN_ORDER: Final = (
     disk_errors.follower_cannot_store,
     disk_errors.voter_cannot_store,
     basics.partial_partition_lasts,
-    followers.follower_is_read_during_snapshot,  # these three come late, because their large values stay
+)
+_LEAVING_TRACES: Final = (
+    followers.follower_is_read_during_snapshot,  # the large values of these three stay
     snapshots.snapshot_receiver_restarts,
     snapshots.snapshot_sender_is_lost,
     members.change_is_overwritten,  # last, because after a change only a leader's own report shows its voters
@@ -122,6 +124,19 @@ _IN_ORDER: Final = (
     members.node_is_added_while_down,
     members.removal_loses_leader,
 )
+_LONG: Final = (
+    elections.two_candidates,
+    crash_steps.crash_at_each_compaction_step,
+    crash_steps.crash_at_each_install_step,
+    crash_steps.crash_at_each_vote_step,
+    crash_steps.crash_at_each_truncation_step,
+    crashes.crash_during_truncation,
+    crashes.crash_during_snapshot,
+    disk_errors.voter_cannot_store,
+    disk_errors.follower_cannot_store,
+    transfers.transfer_loses_leader,
+)
+"""Those of `_HARMLESS` that take the longest, because they repeat their situation."""
 
 
 def _with_family(scenario: Scenario) -> Scenario:
@@ -129,4 +144,16 @@ def _with_family(scenario: Scenario) -> Scenario:
     return scenario._replace(family=module.replace("_", "-"), is_basic=scenario in _BASIC)
 
 
-SCENARIOS: Final[Mapping[str, Scenario]] = {scenario.name: _with_family(scenario) for scenario in _IN_ORDER}
+SCENARIOS: Final[Mapping[str, Scenario]] = {each.name: _with_family(each) for each in (*_HARMLESS, *_LEAVING_TRACES)}
+
+
+def leaving_traces(names: Sequence[str]) -> tuple[str, ...]:
+    """Returns the scenarios after which a cluster must not play any of the others."""
+    last = {scenario.name for scenario in _LEAVING_TRACES}
+    return tuple(name for name in names if name in last)
+
+
+def longest_first(names: Sequence[str]) -> tuple[str, ...]:
+    """A list ends sooner if no cluster begins a long scenario when the others are nearly done."""
+    long = [scenario.name for scenario in _LONG if scenario.name in names]
+    return (*long, *(name for name in names if name not in long))

@@ -64,6 +64,8 @@ from raftstorm.harness.scenarios.violations import Finding, is_expected, judge
 from raftstorm.results.storage.masking import mask
 
 CHECK_INTERVAL_NS: Final = 2_000_000_000
+CHECK_OVERLAP_NS: Final = 500_000_000
+"""A violation consists of several polls, so a check of the new ones begins this long before the last check."""
 HISTORY_CHECK_S: Final = 5.0
 MIN_STEP_S: Final = 6.0
 """After a partition, TCP and a server's own back-off can each take seconds to try again."""
@@ -132,6 +134,7 @@ class ScenarioPlayer:
         self._unshared = ListState()
         self._listed: Mapping[str, str] = {}
         self._tolerated: list[Finding] = []
+        self._checked_ns = 0
         self._next_check_ns = 0
         self._first_step = 0
 
@@ -425,6 +428,8 @@ class ScenarioPlayer:
                 if overload := self._overload_behind(reason, began_ns):
                     cluster.has_step_down, cluster.starts_alone, cluster.no_snapshots = lessons
                     attempts.add_spoilt(overload)
+                    if self._shared is not None:
+                        self._shared.report_overload()
                     again = f"repeat the attempt, because {overload.excuse(play.text)}"
                 else:
                     attempts.add_miss(reason)
@@ -654,18 +659,34 @@ class ScenarioPlayer:
         if self._is_stopped():
             raise Stopped
         if self._world.now() >= self._next_check_ns:
+            self._check_new_polls()
+
+    def _check_new_polls(self) -> None:
+        """Ends a scenario early. The new polls may show only the effect of a violation, so all of them must name it."""
+        began_ns = self._world.now()
+        recording = self._recording_since(max(self._play.begin, self._checked_ns - CHECK_OVERLAP_NS))
+        if self._polled_violations(recording):
             self._check(with_history=False)
+        else:
+            self._schedule_check(began_ns)
+
+    def _recording_since(self, time_ns: int) -> Recording:
+        lines = [line for line in self._poller.lines if line["time"] >= time_ns]
+        return Recording(History(self._events), statuses=lines, exits=self.exits())
+
+    def _polled_violations(self, recording: Recording) -> list[Anomaly]:
+        # Only recent lines are kept, and a node that has been down for longer may belong to any majority.
+        polled = {line["node"] for line in recording.statuses if RAFT in line}
+        voters = self.log.voters if self._nodes.keys() <= polled else {}
+        stalls = self._parts.meter.delay.stalls()
+        checker = PolledInvariants(self._withdrawn, scenarios=ScenarioLog([self._play], voters), stalls=stalls)
+        return checker.violations(recording)
 
     def _check(self, *, with_history: bool) -> None:
-        began_ns, play = self._world.now(), self._play
-        lines = [line for line in self._poller.lines if line["time"] >= play.begin]
-        recording = Recording(History(self._events), statuses=lines, exits=self.exits())
-        # Only recent lines are kept, and a node that has been down for longer may belong to any majority.
-        voters = self.log.voters if self._nodes.keys() <= {line["node"] for line in lines if RAFT in line} else {}
-        stalls = self._parts.meter.delay.stalls()
-        checker = PolledInvariants(self._withdrawn, scenarios=ScenarioLog([play], voters), stalls=stalls)
-        found = checker.violations(recording)
-        findings = [*map(Finding.of, found)]
+        began_ns = self._world.now()
+        play = self._play
+        recording = self._recording_since(play.begin)
+        findings = [*map(Finding.of, self._polled_violations(recording))]
         if with_history:
             budget = Budget(lambda: HISTORY_CHECK_S - (self._world.now() - began_ns) / 1e9)
             for name, (owns, checkers) in self._checkers.items():
@@ -677,6 +698,10 @@ class ScenarioPlayer:
         play.tolerated = [each.failure.rule for each in self._tolerated]
         if ending:
             self._end_at(ending)
+        self._schedule_check(began_ns)
+
+    def _schedule_check(self, began_ns: int) -> None:
+        self._checked_ns = began_ns
         cost_ns = self._world.now() - began_ns
         self._next_check_ns = self._world.now() + max(CHECK_INTERVAL_NS, round(cost_ns / CHECK_SHARE))
 

@@ -1,7 +1,7 @@
 """A list of scenarios from which several clusters take, each in a process of its own.
 
-Every cluster goes through the list in order, and plays what no other has taken. So the list balances itself, a cluster
-can join or leave at any time, and a scenario that must be the last on its cluster still is.
+Every cluster goes through the list in its own order, and plays what no other has taken. So the list balances itself, a
+cluster can join or leave at any time, and a scenario that must be the last on its cluster still is.
 """
 
 from __future__ import annotations
@@ -44,6 +44,8 @@ class ListState(msgspec.Struct):
     playing: set[str] = set()
     """The runs that have begun to play, and may take further scenarios."""
     dismissed: set[str] = set()
+    is_overloaded: bool = False
+    """A run sets it when overload has spoilt an attempt, and the command clears it once it has reacted."""
 
 
 class SharedList(NamedTuple):
@@ -63,6 +65,10 @@ class SharedList(NamedTuple):
             file.seek(0)
             file.write(msgspec.json.encode(state))
             file.truncate()
+
+    def report_overload(self) -> None:
+        with self.edit() as state:
+            state.is_overloaded = True
 
     def take(self, scenario: str) -> bool:
         """Returns True if this run is to play a scenario."""

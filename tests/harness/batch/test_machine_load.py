@@ -64,3 +64,38 @@ def test_a_search_grows_faster_than_a_batch():
 )
 def test_a_search_returns_to_the_number_of_clusters_that_completed_most_episodes(runs, jobs):
     assert productive_jobs(5, [RunThroughput(*run) for run in runs]) == jobs
+
+
+IDLE = CpuUse(available=8, busy=1, load=1)
+
+
+def limit_with(jobs):
+    limit = machine_load.ClusterLimit(8, searching=True)
+    limit.jobs = jobs
+    return limit
+
+
+def test_an_overload_drops_one_cluster_and_keeps_it_away_for_a_while(monkeypatch):
+    monkeypatch.setattr(time, "monotonic", lambda: 100.0)
+    limit = limit_with(4)
+
+    limit.back_off(4, may_be_brief=False)
+    limit.back_off(3, may_be_brief=False)
+    limit.adjust(IDLE, 3)
+    assert limit.jobs == 3
+
+    monkeypatch.setattr(time, "monotonic", lambda: 100.0 + machine_load.BACK_OFF_S)
+    limit.adjust(IDLE, 3)
+    assert limit.jobs == 8
+
+
+def test_an_overload_during_the_start_of_a_cluster_only_prevents_the_next():
+    limit = limit_with(5)
+    limit.back_off(4, may_be_brief=True)
+    assert limit.jobs == 4
+
+
+def test_a_requested_number_of_clusters_outlasts_an_overload():
+    limit = machine_load.ClusterLimit(4, is_fixed=True)
+    limit.back_off(4, may_be_brief=False)
+    assert limit.jobs == 4

@@ -19,6 +19,7 @@ from raftstorm.harness.batch.series import SeriesRun, why_one_cluster
 from raftstorm.harness.checking import stored_run
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.options.experiment import Experiment
+from raftstorm.harness.scenarios.catalog import SCENARIOS, leaving_traces, longest_first
 from raftstorm.harness.scenarios.player import ScenarioPlayer
 from raftstorm.harness.scenarios.shared_list import SharedList
 from raftstorm.python_child import python_argv
@@ -203,6 +204,16 @@ def test_the_number_of_clusters_follows_the_cpu_use(workers, monkeypatch, afford
     monkeypatch.setattr(scenario_clusters, "MIN_SHARE", 1)
     verdict = json.loads(run(FOUR, "--json")[1])
     assert (verdict["verdict"], len(workers), dismissed[0]) == ("valid", 2, is_dismissed)
+
+
+def test_further_clusters_begin_with_the_end_of_the_list_and_then_with_its_longest_scenarios():
+    names = tuple(SCENARIOS)
+    last = leaving_traces(names)
+    reordered = longest_first(names)
+
+    assert last == names[-len(last) :] == reordered[-len(last) :]
+    assert sorted(reordered) == sorted(names)
+    assert reordered.index("crash-at-each-vote-step") < reordered.index("figure-8")
 
 
 @pytest.mark.parametrize(
