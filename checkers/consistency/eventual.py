@@ -24,8 +24,10 @@ from raftstorm.checkers.consistency.reads_from import is_write
 from raftstorm.checkers.events import FINAL_RESTART, Event, EventType
 from raftstorm.checkers.formatting.operation_text import when, with_key
 from raftstorm.checkers.history import READS, History, Operation
+from raftstorm.checkers.operations.operation_columns import Operations
+from raftstorm.checkers.operations.selection import select
 from raftstorm.checkers.promises import CONVERGENCE
-from raftstorm.checkers.replica_agreement import settled_reads
+from raftstorm.checkers.replica_agreement import is_final, settled_reads
 from raftstorm.checkers.sequential.steps import Step
 from raftstorm.checkers.verdict import Anomaly
 
@@ -52,10 +54,13 @@ def find_quiet_period(history: History) -> QuietPeriod:
     last = max((event.index for event in history.nemesis if event.f != FINAL_RESTART), default=-1)
     restart = next((event.index for event in history.nemesis if event.f == FINAL_RESTART), inf)
     healed = max((event.index for event in history.nemesis if _healed(event)), default=None)
-    for operation in history.operations:
-        if operation.f not in READS and operation.outcome is not EventType.FAIL and not operation.invoke.probe:
-            last = max(last, operation.invoked, -1 if operation.completion is None else operation.completion.index)
+    writes = Operations.of(select(history.operations, _may_have_written))
+    last = max(last, writes.last_event())
     return QuietPeriod(last, last == healed, restart)
+
+
+def _may_have_written(operation: Operation) -> bool:
+    return operation.f not in READS and operation.outcome is not EventType.FAIL and not operation.invoke.probe
 
 
 def _healed(event: Event) -> bool:
@@ -67,19 +72,20 @@ def check_convergence(steps: Sequence[Step], quiet: QuietPeriod, initial: bytes)
     steps = _without_late_probes(steps, quiet)
     final: dict[tuple[str | None, int | str | None], Step] = {}
     for step in steps:
-        if not is_write(step) and step.operation.invoked > quiet.after:
+        if step.invoked > quiet.after and not is_write(step):
             op = step.operation
             final[step.key, op.node if op.invoked > quiet.restart else op.process] = step
     by_key: dict[str | None, list[Step]] = {}
     for (key, _), step in final.items():
         by_key.setdefault(key, []).append(step)
-    settled = {op.invoked for op in settled_reads(step.operation for step in steps)}
+    final_steps = _final_steps(steps)
+    settled = {op.invoked for op in settled_reads(step.operation for step in final_steps)}
     marked: dict[str | None, list[Step]] = {}
     every_round: dict[str | None, list[Step]] = {}
-    for step in steps:
+    for step in final_steps:
         if step.operation.invoke.final:
             every_round.setdefault(step.key, []).append(step)
-        if step.operation.invoked in settled:
+        if step.invoked in settled:
             marked.setdefault(step.key, []).append(step)
     by_key |= marked
     writes: dict[str | None, list[Step]] = {key: [] for key in by_key}
@@ -95,21 +101,27 @@ def check_convergence(steps: Sequence[Step], quiet: QuietPeriod, initial: bytes)
     return Convergence(sum(map(len, by_key.values())), anomalies)
 
 
+def _final_steps(steps: Sequence[Step]) -> list[Step]:
+    """Returns the steps that are marked as final, without creating the operations of the others."""
+    marked = {op.invoked for op in select(steps[0].table, is_final)} if steps else set()
+    return [step for step in steps if step.invoked in marked]
+
+
 def _without_late_probes(steps: Sequence[Step], quiet: QuietPeriod) -> list[Step]:
     """Ends a key's steps at a probe's write in the quiet period, unless the run then waited for the key to converge."""
-    awaited = {step.key for step in steps if step.operation.invoke.final}
+    awaited = {step.key for step in _final_steps(steps) if step.operation.invoke.final}
     ends: dict[str | None, float] = {}
     for step in steps:
-        if step.operation.invoke.probe and is_write(step) and step.operation.invoked > quiet.after:
-            ends[step.key] = min(step.operation.invoked, ends.get(step.key, inf))
-    return [step for step in steps if step.key in awaited or step.operation.invoked < ends.get(step.key, inf)]
+        if step.invoked > quiet.after and is_write(step) and step.operation.invoke.probe:
+            ends[step.key] = min(step.invoked, ends.get(step.key, inf))
+    return [step for step in steps if step.key in awaited or step.invoked < ends.get(step.key, inf)]
 
 
 def disagreement(reads: Sequence[Step], writes: Sequence[Step], initial: bytes) -> Iterator[Anomaly]:
     """Yields at most one anomaly for a key's final reads."""
-    certain = [step for step in writes if step.operation.outcome is EventType.OK]
-    open_values = {step.writes for step in writes if step.operation.outcome is not EventType.OK}
-    latest = max(certain, key=lambda step: step.operation.invoked, default=None)
+    certain = [step for step in writes if step.is_ok]
+    open_values = {step.writes for step in writes if not step.is_ok}
+    latest = max(certain, key=lambda step: step.invoked, default=None)
     settled: dict[bytes | None, Step] = {}
     for read in reads:
         if read.reads in open_values:
@@ -124,7 +136,7 @@ def disagreement(reads: Sequence[Step], writes: Sequence[Step], initial: bytes) 
         yield Anomaly(
             kind="no-agreement",
             key=one.key,
-            operations=sorted([one.operation.invoked, other.operation.invoked]),
+            operations=sorted([one.invoked, other.invoked]),
             text=f"{with_key(one.operation)}, and {with_key(other.operation)}, each as its final read "
             "after all writes and faults",
         )
@@ -134,16 +146,16 @@ def _replaced(read: Step, certain: Sequence[Step], latest: Step | None, initial:
     if latest is None or latest.writes == read.reads:
         return None
     written = [step for step in certain if step.writes == read.reads]
-    if any(step.operation.returned >= latest.operation.invoked for step in written):
+    if any(step.returned >= latest.invoked for step in written):
         return None
-    source = max(written, key=lambda step: step.operation.returned, default=None)
+    source = max(written, key=lambda step: step.returned, default=None)
     if read.reads != initial and (source is None or read.operation.invoke.read == "eventual"):
         return None
     from_where = "the initial value" if source is None else _written_by(source.operation)
     return Anomaly(
         kind="not-converged",
         key=read.key,
-        operations=sorted(each.operation.invoked for each in (read, latest, source) if each is not None),
+        operations=sorted(each.invoked for each in (read, latest, source) if each is not None),
         text=f"{with_key(read.operation)}, {from_where}, as its final read after all writes and faults, "
         f"although later {with_key(latest.operation)}",
     )

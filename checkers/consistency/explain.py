@@ -17,7 +17,6 @@ from raftstorm.checkers.consistency.reads_from import INITIAL, ReadsFrom
 from raftstorm.checkers.consistency.visibility import server_of
 from raftstorm.checkers.consistency.write_order import Constraint, Cycle
 from raftstorm.checkers.formatting import operation_text as fmt
-from raftstorm.checkers.history import READS
 from raftstorm.checkers.shrinking import remove_chunks
 from raftstorm.checkers.verdict import Anomaly
 
@@ -47,7 +46,7 @@ def explain(reads_from: ReadsFrom, level: Level, found: Cycle, budget: Budget) -
     return Anomaly(
         kind=anomaly_kind(level),
         key=_one_key(part),
-        operations=[step.operation.invoked for step in part.steps],
+        operations=[step.invoked for step in part.steps],
         text=_text(part, level, again),
     )
 
@@ -57,7 +56,7 @@ def anomaly_kind(level: Level) -> str:
 
 
 def _is_read(reads_from: ReadsFrom, number: int) -> bool:
-    return reads_from.steps[number].operation.f in READS
+    return reads_from.steps[number].is_read
 
 
 def _one_key(reads_from: ReadsFrom) -> str | None:

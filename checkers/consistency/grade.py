@@ -7,6 +7,8 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import Any, Final
 
+from msgspec.structs import replace
+
 from raftstorm.checkers.checker import Budget, OutOfTime, Recording
 from raftstorm.checkers.consistency import sequential
 from raftstorm.checkers.consistency.causal_violations import (
@@ -104,7 +106,7 @@ def _normalize_initial(all_steps: Sequence[Step], initial: bytes) -> Sequence[St
     if initial == INITIAL:
         return all_steps
     new = {initial: INITIAL, INITIAL: _NULL}
-    return [Step(s.operation, _new(s.reads, new), _new(s.writes, new), s.session) for s in all_steps]
+    return [replace(step, reads=_new(step.reads, new), writes=_new(step.writes, new)) for step in all_steps]
 
 
 def _new(value: bytes | None, new: Mapping[bytes, bytes]) -> bytes | None:

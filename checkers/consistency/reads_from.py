@@ -9,10 +9,9 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
+from functools import cached_property
 from typing import Final
 
-from raftstorm.checkers.events import EventType
-from raftstorm.checkers.history import READS
 from raftstorm.checkers.sequential.steps import KeyedValue, Step
 
 INITIAL: Final = -1
@@ -31,15 +30,22 @@ class ReadsFrom:
     restarts: Sequence[int] = ()
     """The sorted event indexes at which a node stopped or started, and may have lost state."""
 
-    def __post_init__(self) -> None:
-        self.sessions: dict[int, list[int]] = {}
+    @cached_property
+    def sessions(self) -> dict[int, list[int]]:
         """Maps each session to its steps in order."""
-        self.position: list[int] = []
-        """The position of each step within its session."""
+        sessions: dict[int, list[int]] = {}
         for number, step in enumerate(self.steps):
-            own = self.sessions.setdefault(step.session, [])
-            self.position.append(len(own))
-            own.append(number)
+            sessions.setdefault(step.session, []).append(number)
+        return sessions
+
+    @cached_property
+    def position(self) -> list[int]:
+        """The position of each step within its session."""
+        positions = [0] * len(self.steps)
+        for own in self.sessions.values():
+            for position, number in enumerate(own):
+                positions[number] = position
+        return positions
 
     def part(self, numbers: Collection[int]) -> ReadsFrom:
         """Returns the relation restricted to the given steps.
@@ -68,24 +74,25 @@ def resolve_reads(steps: Sequence[Step], initial: bytes, restarts: Sequence[int]
     for number, step in enumerate(steps):
         if step.reads is None:
             continue
-        end = step.operation.returned
+        end = step.returned
         own = writers.get((step.key, step.reads), ())
-        possible = [w for w in own if w != number and steps[w].operation.invoked < end]
+        possible = [w for w in own if w != number and steps[w].invoked < end]
         possible += [INITIAL] if step.reads == initial else []
         if len(possible) == 1:
             source[number] = possible[0]
         else:
             (ambiguous if possible else invented).append(number)
     unobserved = _may_not_have_happened(steps, source)
-    source = {number: of for number, of in source.items() if number not in unobserved}
+    for number in unobserved:
+        source.pop(number, None)
     invented = [number for number in invented if number not in unobserved]
     return ReadsFrom(steps, source, ambiguous, invented, restarts)
 
 
 def _may_not_have_happened(steps: Sequence[Step], source: Mapping[int, int]) -> set[int]:
     """Returns the indeterminate steps that are not known to have been observed, even transitively."""
-    unknown = {number for number, step in enumerate(steps) if step.operation.outcome is not EventType.OK}
-    seen = [source[number] for number in source if number not in unknown]
+    unknown = {number for number, step in enumerate(steps) if not step.is_ok}
+    seen = [write for number, write in source.items() if write in unknown and number not in unknown]
     while seen:
         number = seen.pop()
         if number in unknown:
@@ -96,4 +103,4 @@ def _may_not_have_happened(steps: Sequence[Step], source: Mapping[int, int]) -> 
 
 def is_write(step: Step) -> bool:
     """Returns True for any step except a plain read. Such steps are linearizable in every read mode."""
-    return step.operation.f not in READS
+    return not step.is_read

@@ -50,15 +50,15 @@ def respects_real_time(steps: Sequence[Step], order: Sequence[int]) -> bool:
     latest = -1
     written: dict[str | None, int] = {}
     for number in order:
-        step, operation = steps[number], steps[number].operation
-        if step.reads is not None and written.get(step.key, -1) > operation.returned:
+        step = steps[number]
+        if step.reads is not None and written.get(step.key, -1) > step.returned:
             return False
         if step.writes is not None:
-            written[step.key] = operation.invoked
+            written[step.key] = step.invoked
         if is_write(step):
-            if operation.returned < latest:
+            if step.returned < latest:
                 return False
-            latest = max(latest, operation.invoked)
+            latest = max(latest, step.invoked)
     return True
 
 

@@ -15,29 +15,22 @@ writes are identified by their positions in `ReadsFrom.steps`.
 from __future__ import annotations
 
 from bisect import bisect_left, bisect_right, insort
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from itertools import accumulate
 from typing import Any, Final, NamedTuple
 
-import msgspec
-
 from raftstorm.checkers.checker import Budget
 from raftstorm.checkers.consistency.reads_from import INITIAL, ReadsFrom, is_write
-from raftstorm.checkers.events import EventType
 from raftstorm.checkers.formatting.operation_text import with_key
 from raftstorm.checkers.history import PENDING, Operation
-from raftstorm.checkers.operations.selection import select
+from raftstorm.checkers.sequential.log_indexes import IndexedResponses
+from raftstorm.checkers.sequential.steps import Step
 
 BUCKETS_MS: Final = (1, 2, 5, 10, 20, 50, 100, 200, 500, 1_000, 2_000, 5_000, 10_000, 20_000, 50_000, 100_000)
 """Upper ends of the histogram's buckets; there is one more for larger values."""
 _BEGINNING: Final = -1
 """The event index at which the initial value counts as settled."""
-
-
-class _Moment(msgspec.Struct, order=True, gc=False):
-    event: int
-    time: int
 
 
 class StaleRead(NamedTuple):
@@ -51,7 +44,7 @@ class StaleRead(NamedTuple):
 
 @dataclass(frozen=True)
 class ReportedIndexes:
-    """The highest log index that any client had received after each response."""
+    """The responses that raised the highest log index that any client had received."""
 
     events: Sequence[int]
     highest: Sequence[int]
@@ -67,17 +60,10 @@ class ReportedIndexes:
         return bisect_left(self.highest, index)
 
 
-def reported_indexes(operations: Iterable[Operation]) -> ReportedIndexes:
-    responses = sorted(
-        (op.completion.index, op.completion.log_index, op.completion.time)
-        for op in select(operations, lambda op: op.log_index is not None)
-        if op.outcome is EventType.OK and op.completion is not None and op.completion.log_index is not None
-    )
-    return ReportedIndexes(
-        [event for event, _, _ in responses],
-        list(accumulate((index for _, index, _ in responses), max)),
-        [time for _, _, time in responses],
-    )
+def reported_indexes(operations: Sequence[Operation]) -> ReportedIndexes:
+    responses = IndexedResponses(operations)
+    rises = responses.table.take(responses.rises)
+    return ReportedIndexes(rises.returned.tolist(), rises.log_indexes(), rises.done.tolist())
 
 
 def stale_reads(reads_from: ReadsFrom, reported: ReportedIndexes, budget: Budget) -> list[StaleRead]:
@@ -101,46 +87,42 @@ def stale_reads(reads_from: ReadsFrom, reported: ReportedIndexes, budget: Budget
 
 def _reuses_index(reads_from: ReadsFrom, indexes: dict[int, int], reported: ReportedIndexes) -> bool:
     """Returns True if a write got an index that was reached before it began. Such diverged logs give no order."""
-    return any(index <= reported.before(reads_from.steps[write].operation.invoked) for write, index in indexes.items())
+    return any(index <= reported.before(reads_from.steps[write].invoked) for write, index in indexes.items())
 
 
-def _settled(reads_from: ReadsFrom) -> dict[int, _Moment]:
-    """Returns the moment at which each write was first acknowledged or read, if it ever was."""
-    settled: dict[int, _Moment] = {}
-    for position, step in enumerate(reads_from.steps):
-        completion = step.operation.completion
-        if step.operation.outcome is not EventType.OK or completion is None:
-            continue
-        moment = _Moment(completion.index, completion.time)
-        if step.writes is not None:
-            settled[position] = min(moment, settled.get(position, moment))
-        source = reads_from.source.get(position, INITIAL)
-        if source != INITIAL:
-            settled[source] = min(moment, settled.get(source, moment))
+def _settled(reads_from: ReadsFrom) -> dict[int, Step]:
+    """Returns the step whose response first acknowledged or showed each write, if there is one."""
+    settled = {
+        position: step for position, step in enumerate(reads_from.steps) if step.is_ok and step.writes is not None
+    }
+    for position, source in reads_from.source.items():
+        step = reads_from.steps[position]
+        if step.is_ok and source != INITIAL and step.returned <= settled.get(source, step).returned:
+            settled[source] = step
     return settled
 
 
 def _by_time(
-    reads_from: ReadsFrom, writes: Sequence[int], reads: Sequence[int], settled: dict[int, _Moment]
+    reads_from: ReadsFrom, writes: Sequence[int], reads: Sequence[int], settled: dict[int, Step]
 ) -> Iterator[StaleRead]:
     """Yields the stale reads of one key. A read missed each write that lies entirely between its source and itself:
 
     source settled < write invoked < write settled < read invoked"""
-    invocations = [reads_from.steps[write].operation.invoked for write in writes]
-    # Entry i is the first of writes[i:] to settle, with the moment at which it does.
-    first_to_settle = list(accumulate(((settled[write], write) for write in reversed(writes)), min))[::-1]
-    unsettled_writes = sorted(writes, key=lambda write: settled[write].event, reverse=True)
+    invocations = [reads_from.steps[write].invoked for write in writes]
+    # Entry i is the first of writes[i:] to settle, with the event at which it does.
+    first_to_settle = list(accumulate(((settled[write].returned, write) for write in reversed(writes)), min))[::-1]
+    unsettled_writes = sorted(writes, key=lambda write: settled[write].returned, reverse=True)
     settled_invocations: list[int] = []  # of the writes that settled before the current read was invoked
     for read in reads:
-        operation = reads_from.steps[read].operation
-        while unsettled_writes and settled[unsettled_writes[-1]].event < operation.invoked:
-            insort(settled_invocations, reads_from.steps[unsettled_writes.pop()].operation.invoked)
+        step = reads_from.steps[read]
+        while unsettled_writes and settled[unsettled_writes[-1]].returned < step.invoked:
+            insort(settled_invocations, reads_from.steps[unsettled_writes.pop()].invoked)
         source = reads_from.source[read]
-        source_settled = _BEGINNING if source == INITIAL else settled[source].event
+        source_settled = _BEGINNING if source == INITIAL else settled[source].returned
         versions = len(settled_invocations) - bisect_right(settled_invocations, source_settled)
         if versions > 0:
-            replaced, by = first_to_settle[bisect_right(invocations, source_settled)]
-            yield StaleRead(read, source, by, versions, operation.invoke.time - replaced.time)
+            _, by = first_to_settle[bisect_right(invocations, source_settled)]
+            yield StaleRead(read, source, by, versions, step.called_ns - settled[by].done_ns)
 
 
 def _write_indexes(reads_from: ReadsFrom, writes: Sequence[int], positions: Sequence[int]) -> dict[int, int] | None:
@@ -150,20 +132,19 @@ def _write_indexes(reads_from: ReadsFrom, writes: Sequence[int], positions: Sequ
     indexes: dict[int, int] = {}
     for position in positions:
         step = reads_from.steps[position]
-        completion = step.operation.completion
-        if step.operation.outcome is not EventType.OK:
+        if not step.is_ok:
             continue
-        if completion is None or completion.log_index is None:
+        if step.log_index is None:
             return None
         if step.writes is not None:
-            indexes[position] = completion.log_index
+            indexes[position] = step.log_index
     for position in positions:  # an indeterminate write gets the lowest index at which it was read
         source = reads_from.source.get(position, INITIAL)
-        completion = reads_from.steps[position].operation.completion
-        if source != INITIAL and reads_from.steps[source].operation.returned == PENDING:
-            if completion is None or completion.log_index is None:
+        step = reads_from.steps[position]
+        if source != INITIAL and reads_from.steps[source].returned == PENDING:
+            if step.log_index is None:
                 return None
-            indexes[source] = min(completion.log_index, indexes.get(source, completion.log_index))
+            indexes[source] = min(step.log_index, indexes.get(source, step.log_index))
     return indexes if all(position in indexes for position in writes) else None
 
 
@@ -172,19 +153,18 @@ def _by_index(
 ) -> Iterator[StaleRead]:
     """Yields the stale reads of one key. For each read, it counts the acknowledged writes whose indexes are above
     that of the read's source, and had been reached when the read was invoked."""
-    acknowledged = sorted(
-        (i, write) for write, i in indexes.items() if reads_from.steps[write].operation.returned != PENDING
-    )
+    acknowledged = sorted((i, write) for write, i in indexes.items() if reads_from.steps[write].returned != PENDING)
     log_indexes = [index for index, _ in acknowledged]
     for read in reads:
-        operation, source = reads_from.steps[read].operation, reads_from.source[read]
+        step = reads_from.steps[read]
+        source = reads_from.source[read]
         source_index = 0 if source == INITIAL else indexes[source]
         first_later = bisect_right(log_indexes, source_index)
-        versions = bisect_right(log_indexes, reported.before(operation.invoked)) - first_later
+        versions = bisect_right(log_indexes, reported.before(step.invoked)) - first_later
         if versions > 0:
             index, by = acknowledged[first_later]
             replaced_ns = reported.times[reported.first(index)]
-            yield StaleRead(read, source, by, versions, operation.invoke.time - replaced_ns)
+            yield StaleRead(read, source, by, versions, step.called_ns - replaced_ns)
 
 
 def statistics(stale: Sequence[StaleRead], measured: int) -> dict[str, Any]:
@@ -206,7 +186,7 @@ def summary(reads_from: ReadsFrom, stale: Sequence[StaleRead], measured: int) ->
     result = statistics(stale, measured)
     if stale:
         result["histogram_ms"] = _histogram([each.stale_ns / 1e6 for each in stale])
-        result["operations"] = sorted(reads_from.steps[each.read].operation.invoked for each in stale)
+        result["operations"] = sorted(reads_from.steps[each.read].invoked for each in stale)
         result["worst"] = _describe(reads_from, max(stale, key=lambda each: (each.stale_ns, each.versions)))
         result["most_versions"] = _describe(reads_from, max(stale, key=lambda each: (each.versions, each.stale_ns)))
     return result
@@ -235,7 +215,7 @@ def _describe(reads_from: ReadsFrom, each: StaleRead) -> dict[str, Any]:
     return {
         "milliseconds": round(each.stale_ns / 1e6, 3),
         "versions": each.versions,
-        "operations": sorted(reads_from.steps[position].operation.invoked for position in involved),
+        "operations": sorted(reads_from.steps[position].invoked for position in involved),
         "text": f"{with_key(read, node=True)}, {each.stale_ns / 1e6:.1f} ms after it was overwritten, with "
         f"{writes} to it in effect; the first of them: {with_key(by)}",
     }

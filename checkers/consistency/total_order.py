@@ -79,7 +79,7 @@ class TotalOrder:
         for before, number in also:
             self._precedes(before, number)
         self._writes = [number for number, step in enumerate(reads_from.steps) if is_write(step)]
-        self._returns = [(reads_from.steps[number].operation.returned, number) for number in self._writes]
+        self._returns = [(reads_from.steps[number].returned, number) for number in self._writes]
         heapq.heapify(self._returns)
         self._taken = [False] * len(reads_from.steps)
         self._early: list[tuple[int, int]] = []
@@ -122,7 +122,7 @@ class TotalOrder:
     def _offer(self, number: int) -> None:
         step = self._reads_from.steps[number]
         if is_write(step):
-            heapq.heappush(self._early, (step.operation.invoked, number))
+            heapq.heappush(self._early, (step.invoked, number))
         else:
             heapq.heappush(self._ready, (-1, number))
 
@@ -170,9 +170,7 @@ class TotalOrder:
         if source is not None:
             return key.holder == source
         step = self._reads_from.steps[number]
-        future = (
-            key.holder != INITIAL and self._reads_from.steps[key.holder].operation.invoked > step.operation.returned
-        )
+        future = key.holder != INITIAL and self._reads_from.steps[key.holder].invoked > step.returned
         return (self._initial if key.value is None else key.value) == step.reads and not future
 
     def _take(self, number: int) -> None:
@@ -235,8 +233,8 @@ class TotalOrder:
 
 def _ranks(reads_from: ReadsFrom) -> list[int]:
     """Ranks steps by when they were first acknowledged or read, as a guess at their real order."""
-    ranks = [step.operation.returned for step in reads_from.steps]
+    ranks = [step.returned for step in reads_from.steps]
     for read, source in reads_from.source.items():
         if source != INITIAL:
-            ranks[source] = min(ranks[source], reads_from.steps[read].operation.returned)
+            ranks[source] = min(ranks[source], reads_from.steps[read].returned)
     return ranks

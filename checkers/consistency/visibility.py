@@ -28,7 +28,7 @@ from raftstorm.checkers.checker import Budget
 from raftstorm.checkers.consistency.levels import Level
 from raftstorm.checkers.consistency.reads_from import INITIAL, ReadsFrom
 from raftstorm.checkers.consistency.write_order import Constraint
-from raftstorm.checkers.history import PENDING, READS
+from raftstorm.checkers.history import PENDING
 
 Clock = npt.NDArray[np.int32]
 
@@ -43,10 +43,10 @@ class KeyWrites:
     """The writes of one key in invocation order, with indeterminate ones last."""
 
     def __init__(self, reads_from: ReadsFrom, numbers: Sequence[int], sessions: Sequence[int]) -> None:
-        returned = [reads_from.steps[number].operation.returned for number in numbers]
+        returned = [reads_from.steps[number].returned for number in numbers]
         known = [number for number, end in zip(numbers, returned, strict=True) if end != PENDING]
         ordered = [*known, *(number for number, end in zip(numbers, returned, strict=True) if end == PENDING)]
-        self.invoked = [reads_from.steps[number].operation.invoked for number in known]
+        self.invoked = [reads_from.steps[number].invoked for number in known]
         self.latest_return = list(accumulate((end for end in returned if end != PENDING), max))
         """The running maximum of the writes' returns."""
         self._visible_writes = len(known)
@@ -118,7 +118,7 @@ class Visibility:
         known = self._write_clock[source]
         own = self._session_clock.get(session)
         self._session_clock[session] = known.copy() if own is None else np.maximum(own, known, out=own)
-        if self._state_based and self._reads_from.steps[number].operation.f in READS:
+        if self._state_based and self._reads_from.steps[number].is_read:
             view = self._view(number, session)
             writer, position = self._sessions[source], self._reads_from.position[source]
             view.seen[writer] = max(view.seen.get(writer, -1), position)
@@ -156,7 +156,7 @@ class Visibility:
             known = self._visible_writes(writes, number, source, clock)
             for first in known:
                 self._add_constraint(Level.CAUSAL, first, source, number)
-            if self._state_based and self._reads_from.steps[number].operation.f in READS:
+            if self._state_based and self._reads_from.steps[number].is_read:
                 self._constrain_by_view(known, number, source, self._view(number, session))
 
     def _constrain_by_view(self, known: Sequence[int], number: int, source: int, view: View) -> None:
@@ -168,12 +168,12 @@ class Visibility:
 
     def _visible_writes(self, writes: KeyWrites, number: int, source: int, clock: Clock) -> list[int]:
         """Returns the candidate writes in the read's causal past."""
-        end = bisect_left(writes.invoked, self._reads_from.steps[number].operation.returned)
+        end = bisect_left(writes.invoked, self._reads_from.steps[number].returned)
         if source == INITIAL:
             return writes.inside(clock, 0, end)
-        since = self._reads_from.steps[source].operation.invoked
+        since = self._reads_from.steps[source].invoked
         found = writes.inside(clock, bisect_right(writes.latest_return, since), end)
-        return [first for first in found if self._reads_from.steps[first].operation.returned > since]
+        return [first for first in found if self._reads_from.steps[first].returned > since]
 
     def _add_constraint(self, level: Level, first: int | None, then: int, read: int) -> None:
         constraints = self.constraints.get(level)

@@ -104,7 +104,7 @@ class KeyOrder:
         step = self._reads_from.steps[number]
         index = number if step.writes is not None else self._reads_from.source.get(number)
         if index is not None and index in self._block:
-            self.blocks[self._block[index]].add(number, step.operation.invoked, step.operation.returned)
+            self.blocks[self._block[index]].add(number, step.invoked, step.returned)
 
     def find_cycle(self, constraints: Iterable[Constraint]) -> Cycle | None:
         """Returns a cycle, or None if the constraints can be satisfied."""

@@ -167,9 +167,10 @@ class EventColumns:
     """The event fields that pairing and checking need, one row per event.
 
     `type` holds INVOKE, OK, FAIL or INFO. `process`, `f`, `key`, `read` and `shape` hold numbers from the matching
-    interner."""
+    interner. `log_index` holds NULL for none, and OTHER for one that is negative or huge."""
 
     def __init__(self, length: int) -> None:
+        self.log_index = np.empty(length, np.int64)
         self.index = np.empty(length, np.int64)
         self.time = np.empty(length, np.int64)
         self.type = np.empty(length, np.int8)
@@ -192,6 +193,7 @@ class EventColumns:
         rows = slice(start, start + len(events))
         self.index[rows] = _column([event.index for event in events])
         self.time[rows] = _column([event.time for event in events])
+        self.log_index[rows] = _scalars([event.log_index for event in events])
         self.process[rows] = self.processes.numbers([event.process for event in events])
         self.key[rows] = self.keys.numbers([event.key for event in events])
         self.values.put(np.arange(rows.start, rows.stop), [event.value for event in events])

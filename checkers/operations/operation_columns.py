@@ -71,6 +71,7 @@ __all__ = [
 _F, _KEY, _OUTCOME, _INVOKED, _RETURNED = map(attrgetter, ("f", "key", "outcome", "invoked", "returned"))
 _F_AND_READ: Final = attrgetter("f", "invoke.read")
 H = TypeVar("H", bound=Hashable)
+T = TypeVar("T")
 NONE: Final = -1
 """Marks a row without a value."""
 INT16_LIMIT: Final = 1 << 15
@@ -109,6 +110,14 @@ class Operations(Table):
         self._source = source
         self._rows = positions
         self.fs, self.keys = source.whole.fs, source.whole.keys
+        self._derived: dict[object, Any] = {}
+
+    def derived(self, derive: Callable[[Operations], T]) -> T:
+        """Keeps a function's result with this table, for the checkers that share it. They must not change it."""
+        if derive not in self._derived:
+            self._derived[derive] = derive(self)
+        result: T = self._derived[derive]
+        return result
 
     @cached_property
     def f(self) -> Column:
@@ -184,6 +193,10 @@ class Operations(Table):
     def done(self) -> Column:
         """`Operation.done_ns` for each row."""
         return self._source.done(self._all_positions())
+
+    def last_event(self) -> int:
+        """Returns the highest index of an invocation or a completion, or NONE."""
+        return self._source.last_event(self._all_positions())
 
     def position_of_index(self, index: int) -> int:
         return int(self.invoked.searchsorted(min(index, PENDING)))
@@ -303,6 +316,10 @@ class Operations(Table):
     def processes(self, rows: Column) -> list[int]:
         """Returns `Operation.process` for each row."""
         return self._source.processes(self._positions(rows))
+
+    def log_indexes(self) -> list[Any]:
+        """Returns `Operation.log_index` for each row."""
+        return self._source.log_indexes(self._all_positions())
 
     def __len__(self) -> int:
         return len(self.invoked if self._rows is None else self._rows)
@@ -431,6 +448,10 @@ class _Events:
         ended = self._completion[positions]
         return self._columns.time[np.where(ended == NONE, self._invoke[positions], ended)]
 
+    def last_event(self, positions: Column) -> int:
+        rows = np.maximum(self._invoke[positions], self._completion[positions])
+        return int(self._columns.index[rows].max(initial=NONE))
+
     def irregular(self, positions: Column, query: Mask, cas: Mask, txn: Mask) -> Mask:
         values, invoke, completion = self._columns.values, self._invoke[positions], self._completion[positions]
         no_response = values.is_null(completion)
@@ -467,6 +488,14 @@ class _Events:
         names = self._columns.processes.all()
         return list(map(names.__getitem__, self._columns.process[self._invoke[positions]].tolist()))
 
+    def log_indexes(self, positions: Column) -> list[Any]:
+        ended = self._completion[positions]
+        column = np.where(ended == NONE, NULL, self._columns.log_index[ended])
+        found: list[Any] = [None if index == NULL else index for index in column.tolist()]
+        for row in np.flatnonzero(column == OTHER).tolist():
+            found[row] = self._events[ended[row]].log_index
+        return found
+
 
 def _first_key(steps: Any) -> str | None:
     match steps:
@@ -500,6 +529,9 @@ class _Objects:
     def done(self, positions: Column) -> Column:
         return np.array([op.done_ns for op in self.operations(positions)], np.int64)
 
+    def last_event(self, positions: Column) -> int:
+        return max(((op.completion or op.invoke).index for op in self.operations(positions)), default=NONE)
+
     def values(self, positions: Column, ok: Mask, read: Mask) -> list[Any]:
         return [self._operations[at].value for at in positions.tolist()]
 
@@ -520,6 +552,9 @@ class _Objects:
 
     def processes(self, positions: Column) -> list[int]:
         return [self._operations[at].process for at in positions.tolist()]
+
+    def log_indexes(self, positions: Column) -> list[Any]:
+        return [op.log_index for op in self.operations(positions)]
 
 
 _Source = _Events | _Objects

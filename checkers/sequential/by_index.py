@@ -23,15 +23,25 @@ from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from itertools import count
+from operator import attrgetter
 
 import msgspec
+import numpy as np
 
 from raftstorm.checkers.checker import Budget, Recording
-from raftstorm.checkers.events import EventType
 from raftstorm.checkers.formatting.operation_text import with_key
 from raftstorm.checkers.history import READS, Operation
+from raftstorm.checkers.operations.operation_columns import NONE
 from raftstorm.checkers.operations.selection import select, successful
 from raftstorm.checkers.sequential.explain import false_mismatches
+from raftstorm.checkers.sequential.log_indexes import (
+    IndexedResponses,
+    global_regressions,
+    on_node,
+    real_time_violations,
+    session_regressions,
+    shared_indexes,
+)
 from raftstorm.checkers.sequential.steps import INITIAL, Step, steps
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 
@@ -43,7 +53,7 @@ class SequentialByIndex:
     name: str = "sequential-by-index"
 
     def check(self, recording: Recording, budget: Budget) -> Result:
-        return _check(self.name, recording, _session_regressions)
+        return _check(self.name, recording, session_regressions)
 
 
 @dataclass(frozen=True)
@@ -53,7 +63,7 @@ class LinearizableByIndex:
     name: str = "linearizable-by-index"
 
     def check(self, recording: Recording, budget: Budget) -> Result:
-        return _skip_if_unindexed(self.name, recording) or _check(self.name, recording, _global_regressions)
+        return _skip_if_unindexed(self.name, recording) or _check(self.name, recording, global_regressions)
 
 
 @dataclass(frozen=True)
@@ -64,7 +74,7 @@ class StaleByIndex:
 
     def check(self, recording: Recording, budget: Budget) -> Result:
         # A stale read may have any index, so this mode needs no check of its own.
-        return _skip_if_unindexed(self.name, recording) or _check(self.name, recording, lambda completed: iter(()))
+        return _skip_if_unindexed(self.name, recording) or _check(self.name, recording, lambda responses: iter(()))
 
 
 def find_index_anomalies(operations: Sequence[Operation], *, replay: bool) -> list[Anomaly]:
@@ -73,13 +83,12 @@ def find_index_anomalies(operations: Sequence[Operation], *, replay: bool) -> li
     With `replay`, values are checked too, provided that every response has an index and no indeterminate write is
     ambiguous.
     """
-    completed = [op for op in operations if op.outcome is EventType.OK]
-    indexed = [op for op in completed if op.log_index is not None]
-    found = [*_shared_indexes(indexed), *_global_regressions(indexed), *_real_time_violations(indexed)]
-    if replay and len(indexed) == len(completed):
+    responses = IndexedResponses(operations)
+    found = [*shared_indexes(responses), *global_regressions(responses), *real_time_violations(responses)]
+    if replay and len(responses.table) == len(successful(operations)):
         all_steps = steps(operations)
         if _ambiguous_write(all_steps) is None:
-            found += _replay(operations, all_steps)
+            found += _replay(responses, all_steps)
     return found
 
 
@@ -93,14 +102,14 @@ def _skip_if_unindexed(name: str, recording: Recording) -> Result | None:
     return Result(checker=name, verdict=Verdict.VALID, algorithm=nothing)
 
 
-def _check(name: str, recording: Recording, check_reads: Callable[[Sequence[Operation]], Iterator[Anomaly]]) -> Result:
+def _check(name: str, recording: Recording, check_reads: Callable[[IndexedResponses], Iterator[Anomaly]]) -> Result:
     """Runs the checks common to all read modes, plus the mode-specific `check_reads`."""
     operations = recording.history.operations
-    completed = [op for op in operations if op.outcome is EventType.OK]
+    completed = successful(operations)
     mismatches = list(false_mismatches(operations))  # these anomalies need no indexes
     verdict_without_indexes = Verdict.INVALID if mismatches else Verdict.UNKNOWN
     result = Result(checker=name, verdict=verdict_without_indexes, anomalies=mismatches, operations=len(completed))
-    unindexed = [op for op in completed if op.log_index is None]
+    unindexed = select(completed, lambda op: op.log_index is None)
     if unindexed:
         result.reason = f"{len(unindexed)} ok operations report no log index, the first at event {unindexed[0].invoked}"
         return result
@@ -109,12 +118,13 @@ def _check(name: str, recording: Recording, check_reads: Callable[[Sequence[Oper
     if ambiguous is not None:
         result.reason = f"an indeterminate write's value has several possible writers: {with_key(ambiguous.operation)}"
         return result
+    responses = IndexedResponses(operations)
     result.anomalies = [
         *mismatches,
-        *_shared_indexes(completed),
-        *check_reads(completed),
-        *_real_time_violations(completed),
-        *_replay(operations, all_steps),
+        *shared_indexes(responses),
+        *check_reads(responses),
+        *real_time_violations(responses),
+        *_replay(responses, all_steps),
     ]
     result.verdict = Verdict.INVALID if result.anomalies else Verdict.VALID
     return result
@@ -124,92 +134,11 @@ def _ambiguous_write(all_steps: Sequence[Step]) -> Step | None:
     """Finds an indeterminate write of the initial value, or of the same value as another indeterminate write."""
     seen: set[tuple[str | None, bytes | None]] = set()
     for step in all_steps:
-        if step.writes is not None and step.operation.outcome is not EventType.OK:
+        if step.writes is not None and not step.is_ok:
             if (step.key, step.writes) in seen or step.writes == INITIAL:
                 return step
             seen.add((step.key, step.writes))
     return None
-
-
-def _log_index(op: Operation) -> int:
-    index = None if op.completion is None else op.completion.log_index  # the property takes twice as long
-    assert index is not None
-    return index
-
-
-def _is_entry(op: Operation) -> bool:
-    """Returns True if the operation has a log entry of its own."""
-    return op.f not in READS
-
-
-def _shared_indexes(completed: Sequence[Operation]) -> Iterator[Anomaly]:
-    first_by_index: dict[int, Operation] = {}
-    for op in filter(_is_entry, completed):
-        other = first_by_index.setdefault(_log_index(op), op)
-        if other is not op:
-            yield Anomaly(
-                kind="shared-index",
-                key=op.key,
-                operations=[other.invoked, op.invoked],
-                text=f"{with_key(other)} and {with_key(op)}, and both got log index {_log_index(op)}",
-            )
-
-
-def _session_regressions(completed: Sequence[Operation]) -> Iterator[Anomaly]:
-    highest: dict[int, Operation] = {}
-    for op in completed:
-        before = highest.get(op.process)
-        if before is not None and not _is_entry(op) and _log_index(op) < _log_index(before):
-            yield _regression(op, before, "index-went-back", f"it had already seen log index {_log_index(before)}")
-        if before is None or _log_index(op) > _log_index(before):
-            highest[op.process] = op
-
-
-def _global_regressions(completed: Sequence[Operation]) -> Iterator[Anomaly]:
-    seen = _highest_before_invocations(completed)
-    for op in completed:
-        before = seen.get(op.invoked)
-        if before is not None and not _is_entry(op) and _log_index(op) < _log_index(before):
-            yield _regression(op, before, "index-behind", f"log index {_log_index(before)} had been reported")
-
-
-def _regression(op: Operation, before: Operation, kind: str, earlier_fact: str) -> Anomaly:
-    text = f"{with_key(op)}{_where(op)}, at log index {_log_index(op)}, after {earlier_fact}: {with_key(before)}"
-    return Anomaly(kind=kind, key=op.key, operations=[before.invoked, op.invoked], text=text)
-
-
-def _where(op: Operation) -> str:
-    return f" on {op.node}" if op.node else ""
-
-
-def _highest_before_invocations(operations: Sequence[Operation]) -> dict[int, Operation]:
-    """Maps each invocation index to the completed operation with the highest log index at that point."""
-    responses = sorted((op for op in operations if op.outcome is EventType.OK), key=lambda op: op.returned)
-    found: dict[int, Operation] = {}
-    highest: Operation | None = None
-    position = highest_index = 0
-    for op in operations:
-        while position < len(responses) and (response := responses[position]).returned < op.invoked:
-            if (index := _log_index(response)) > highest_index or highest is None:
-                highest, highest_index = response, index
-            position += 1
-        if highest is not None:
-            found[op.invoked] = highest
-    return found
-
-
-def _real_time_violations(completed: Sequence[Operation]) -> Iterator[Anomaly]:
-    seen = _highest_before_invocations(completed)
-    for op in filter(_is_entry, completed):
-        before = seen.get(op.invoked)
-        if before is not None and _log_index(before) >= _log_index(op):
-            yield Anomaly(
-                kind="write-order",
-                key=op.key,
-                operations=[before.invoked, op.invoked],
-                text=f"{with_key(op)} at log index {_log_index(op)}, invoked only after log index "
-                f"{_log_index(before)} had been reported: {with_key(before)}",
-            )
 
 
 class _Observation(msgspec.Struct, frozen=True, gc=False):
@@ -230,31 +159,39 @@ class Window:
     observer: Step
 
 
-def _replay(operations: Sequence[Operation], all_steps: Sequence[Step]) -> Iterator[Anomaly]:
+def _replay(responses: IndexedResponses, all_steps: Sequence[Step]) -> Iterator[Anomaly]:
     """Checks that each read returns the last write at or below its index, and that indeterminate writes fit the log."""
     by_key: dict[str | None, list[Step]] = {}
     for step in all_steps:
         by_key.setdefault(step.key, []).append(step)
-    highest_before = _highest_before_invocations(operations)
+    highest_before = _indexes_before_unknown_writes(responses, all_steps)
     windows: list[Window] = []
     for key_steps in by_key.values():
         replay = _KeyReplay(key_steps, highest_before)
         yield from replay.run()
         windows += replay.windows
-    taken = {_log_index(op) for op in operations if op.outcome is EventType.OK and _is_entry(op)}
+    taken = set(responses.index[responses.is_entry].tolist()) if windows else set()
     yield from assign_indexes(windows, taken)
+
+
+def _indexes_before_unknown_writes(responses: IndexedResponses, all_steps: Sequence[Step]) -> dict[int, int]:
+    """Maps the invocation of each indeterminate write to the highest log index reported by then, if there is one."""
+    invocations = np.array([step.invoked for step in all_steps if not step.is_ok], np.int64)
+    rows = responses.highest_before(invocations)
+    is_known = rows != NONE
+    return dict(zip(invocations[is_known].tolist(), responses.index[rows[is_known]].tolist(), strict=True))
 
 
 class _KeyReplay:
     """Replays the observations of one key in log order. A step `reads` a value, `writes` one, or as a cas does both."""
 
-    def __init__(self, key_steps: Sequence[Step], highest_before: dict[int, Operation]) -> None:
-        completed = [step for step in key_steps if step.operation.outcome is EventType.OK]
+    def __init__(self, key_steps: Sequence[Step], highest_before: dict[int, int]) -> None:
+        completed = [step for step in key_steps if step.is_ok]
         self._observations = [_observation(step) for step in completed if step.reads is not None]
         self._writes = [step for step in completed if step.writes is not None]
-        self._writes.sort(key=lambda write: _log_index(write.operation))
-        self._write_indexes = [_log_index(write.operation) for write in self._writes]
-        self._unobserved = {step.writes: step for step in key_steps if step.operation.outcome is not EventType.OK}
+        self._writes.sort(key=attrgetter("log_index"))
+        self._write_indexes = [write.log_index for write in self._writes]
+        self._unobserved = {step.writes: step for step in key_steps if not step.is_ok}
         """The indeterminate writes that nothing has observed yet, by value."""
         self._highest_before = highest_before
         self._last_write: Step | None = None
@@ -264,7 +201,7 @@ class _KeyReplay:
         """The possible indexes of each indeterminate write that has been observed."""
 
     def run(self) -> Iterator[Anomaly]:
-        for observation in sorted(self._observations, key=lambda observation: observation.index):
+        for observation in sorted(self._observations, key=attrgetter("index")):
             self._apply_completed_writes(up_to=observation.index)
             if observation.value == self._current_value():
                 self._held_until = max(self._held_until, observation.index)
@@ -298,9 +235,9 @@ class _KeyReplay:
         """Adds a window per write. Each starts and ends after the previous one, which keeps the writes in order."""
         above = self._held_until
         for latest, write in enumerate(chain, start=observation.index - len(chain) + 1):
-            highest = self._highest_before.get(write.operation.invoked)
+            highest = self._highest_before.get(write.invoked)
             if highest is not None:
-                above = max(above, _log_index(highest))
+                above = max(above, highest)
             self.windows.append(Window(above, latest, write, observation.step))
             del self._unobserved[write.writes]
             above += 1
@@ -311,7 +248,7 @@ class _KeyReplay:
 def _observation(step: Step) -> _Observation:
     """Returns what the step observed. A matching compare-and-set read the state just below its own entry."""
     assert step.reads is not None
-    index = _log_index(step.operation)
+    index = step.log_index
     return _Observation(index if step.writes is None else index - 1, step.reads, step)
 
 
@@ -322,8 +259,8 @@ def _wrong_value(observation: _Observation, last_write: Step | None, impossible_
     below = "below" if observation.step.writes is not None else "at or below"
     if last_write is None:
         explanation = "nothing had been written to that key by then"
-    elif last_write.operation.outcome is EventType.OK:
-        index = _log_index(last_write.operation)
+    elif last_write.is_ok:
+        index = last_write.log_index
         explanation = (
             f"the last write to it {below} that index was at log index {index}: {with_key(last_write.operation)}"
         )
@@ -331,12 +268,12 @@ def _wrong_value(observation: _Observation, last_write: Step | None, impossible_
         explanation = f"a read {below} that index had already seen a later value: {with_key(last_write.operation)}"
     if impossible_cas is not None:
         explanation = f"its only possible writer is this: {with_key(impossible_cas.operation)}; and {explanation}"
-    named = [step.operation.invoked for step in (observation.step, last_write, impossible_cas) if step is not None]
+    named = [step.invoked for step in (observation.step, last_write, impossible_cas) if step is not None]
     return Anomaly(
         kind="stale-read" if op.f in READS and impossible_cas is None else "wrong-value",
         key=op.key,
         operations=sorted(named),
-        text=f"{with_key(op)}{_where(op)} at log index {_log_index(op)}, but {explanation}",
+        text=f"{with_key(op)}{on_node(op)} at log index {op.log_index}, but {explanation}",
     )
 
 

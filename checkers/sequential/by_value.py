@@ -73,7 +73,7 @@ def _refuted(result: Result, anomaly: Anomaly, algorithm: str) -> Result:
 def _no_order(all_steps: Sequence[Step]) -> Anomaly:
     return Anomaly(
         kind="no-sequential-order",
-        operations=[step.operation.invoked for step in all_steps],
+        operations=[step.invoked for step in all_steps],
         text=f"in every order of these {len(all_steps)} operations that respects process order, "
         "some read misses the latest write",
     )
@@ -86,7 +86,7 @@ def reported_order(all_steps: Sequence[Step]) -> list[int]:
     """
     first_seen: dict[tuple[str | None, bytes], int] = {}
     for step in all_steps:
-        index = _reported_index(step)
+        index = step.log_index
         if index is not None and step.reads is not None:
             at = index - (step.writes is not None)
             keyed_value = (step.key, step.reads)
@@ -94,18 +94,13 @@ def reported_order(all_steps: Sequence[Step]) -> list[int]:
     last: dict[int, int] = {}
     ranked: list[tuple[int, int, int]] = []
     for number, step in enumerate(all_steps):
-        index = _reported_index(step)
+        index = step.log_index
         if index is None and step.writes is not None:
             index = first_seen.get((step.key, step.writes))
         at = last.get(step.session, 0) if index is None else index
         last[step.session] = max(at, last.get(step.session, 0))
         ranked.append((at, int(step.writes is None), number))
     return [number for _, _, number in sorted(ranked)]
-
-
-def _reported_index(step: Step) -> int | None:
-    completion = step.operation.completion
-    return completion.log_index if completion is not None else None
 
 
 def is_witness(all_steps: Sequence[Step], order: Sequence[int]) -> bool:

@@ -7,16 +7,17 @@ cannot create a violation. An indeterminate write is kept only with a reader, wh
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 
 from raftstorm.checkers.checker import Budget, OutOfTime
-from raftstorm.checkers.events import EventType
 from raftstorm.checkers.explaining import explained
 from raftstorm.checkers.formatting.operation_text import with_key
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.operations.canonical_json import canonical
+from raftstorm.checkers.operations.operation_columns import Operations
+from raftstorm.checkers.operations.selection import select
 from raftstorm.checkers.sequential.forced_order import Edge, EdgeReason, ForcedOrder
-from raftstorm.checkers.sequential.steps import Step, observed
+from raftstorm.checkers.sequential.steps import Step, cas_results, observed
 from raftstorm.checkers.verdict import Anomaly
 
 NOT_SEQUENTIAL = "not-sequential"
@@ -37,9 +38,9 @@ def _explain_cycle(order: ForcedOrder, budget: Budget) -> Anomaly:
     cycle = _shortest_cycle(small)
     return Anomaly(
         kind=NOT_SEQUENTIAL,
-        operations=[step.operation.invoked for step in kept],
+        operations=[step.invoked for step in kept],
         text="no order of these operations is possible: " + "; ".join(_sentence(small, edge) for edge in cycle),
-        details={"cycle": [small.steps[edge.source].operation.invoked for edge in cycle]},
+        details={"cycle": [small.steps[edge.source].invoked for edge in cycle]},
     )
 
 
@@ -162,7 +163,7 @@ def _with_readers(order: ForcedOrder, chosen: set[int]) -> set[int]:
 
 
 def _is_unknown(step: Step) -> bool:
-    return step.operation.outcome is EventType.INFO
+    return not step.is_ok
 
 
 def _happened(steps: Sequence[Step]) -> list[Step]:
@@ -213,18 +214,16 @@ def _sentence(order: ForcedOrder, edge: Edge) -> str:
 # Finds compare-and-sets that reported a mismatch although they saw the expected value.
 
 
-def false_mismatches(operations: Iterable[Operation]) -> Iterator[Anomaly]:
+def false_mismatches(operations: Sequence[Operation]) -> Iterator[Anomaly]:
     """Yields an anomaly for each compare-and-set whose reported mismatch is impossible."""
-    for op in operations:
-        if op.f == "cas" and op.outcome is EventType.OK and not op.matched and _saw_what_it_expected(op):
+    table = Operations.of(select(operations, lambda op: op.f == "cas"))
+    arguments, mismatches = cas_results(table)
+    for row in sorted(mismatches):
+        if canonical(mismatches[row]) == canonical(arguments[row][0]):
+            op = table[row]
             yield Anomaly(
                 kind="cas-refused-match",
                 key=op.key,
                 operations=[op.invoked],
                 text=f"{with_key(op)}, the value that it expected, but reported a mismatch",
             )
-
-
-def _saw_what_it_expected(op: Operation) -> bool:
-    assert op.completion is not None
-    return canonical(op.completion.actual) == canonical(op.value[0])

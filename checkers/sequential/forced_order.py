@@ -31,7 +31,6 @@ import numpy as np
 import numpy.typing as npt
 
 from raftstorm.checkers.checker import Budget
-from raftstorm.checkers.history import READS
 from raftstorm.checkers.sequential.steps import INITIAL, Step, writers
 
 Clocks = npt.NDArray[np.int32]
@@ -132,12 +131,12 @@ class ForcedOrder:
 
     def _build_times(self) -> None:
         """Adds the transitive reduction of the real-time order between writes."""
-        writes = [number for number, step in enumerate(self.steps) if step.operation.f not in READS]
-        by_return = sorted(writes, key=lambda number: self.steps[number].operation.returned)
-        returned = [self.steps[number].operation.returned for number in by_return]
-        latest = list(accumulate((self.steps[number].operation.invoked for number in by_return), max))
+        writes = [number for number, step in enumerate(self.steps) if not step.is_read]
+        by_return = sorted(writes, key=lambda number: self.steps[number].returned)
+        returned = [self.steps[number].returned for number in by_return]
+        latest = list(accumulate((self.steps[number].invoked for number in by_return), max))
         for number in writes:
-            end = bisect_left(returned, self.steps[number].operation.invoked)
+            end = bisect_left(returned, self.steps[number].invoked)
             begin = bisect_left(returned, latest[end - 1]) if end else 0
             for before in by_return[begin:end]:
                 self.add(Edge(before, number, EdgeReason.TIME))

@@ -5,35 +5,62 @@ operations and incomplete reads are dropped. An indeterminate write is kept only
 transitively, because otherwise it can be omitted from any order.
 
 A session ends with a process's first indeterminate operation, which may take effect after the process's next one.
+
+Steps are made from the columns of a table, and have the fields that the checkers read of every step. `Step.operation`
+decodes two events of a long history and keeps them, so it is for the few steps that an anomaly or a message names.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
+from itertools import repeat
 from typing import Any, Final
 
 import msgspec
+import numpy as np
 
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import READS, Operation
 from raftstorm.checkers.operations.canonical_json import canonical
-from raftstorm.checkers.operations.operation import PUTS
+from raftstorm.checkers.operations.operation import PUTS, REGISTER_UPDATES
+from raftstorm.checkers.operations.operation_columns import FAIL, INFO, OK, Operations
 
 KeyedValue = tuple[str | None, bytes]
 """A key and an encoded value."""
 
 
 class Step(msgspec.Struct, frozen=True, gc=False):
-    operation: Operation
     reads: bytes | None
     """The encoded value read, or None."""
     writes: bytes | None
     session: int
     """Sessions are numbered from 0 by their first operation."""
+    key: str | None
+    invoked: int
+    returned: int
+    log_index: Any
+    """The index in the response, or None."""
+    is_ok: bool
+    """False for an indeterminate write."""
+    is_read: bool
+    """True for a plain read, but not for a compare-and-set that only read."""
+    table: Operations
 
     @property
-    def key(self) -> str | None:
-        return self.operation.key
+    def operation(self) -> Operation:
+        return self.table[self._row]
+
+    @property
+    def called_ns(self) -> int:
+        return int(self.table.called[self._row])
+
+    @property
+    def done_ns(self) -> int:
+        return int(self.table.done[self._row])
+
+    @property
+    def _row(self) -> int:
+        return self.table.position_of_index(self.invoked)
 
 
 class AmbiguousValues(Exception):
@@ -48,54 +75,94 @@ def encode(value: Any) -> bytes:
 INITIAL: Final = encode(None)
 
 
-def steps(operations: Iterable[Operation]) -> list[Step]:
+def steps(operations: Sequence[Operation]) -> Sequence[Step]:
     """Returns the steps of a history in the order of their invocations."""
-    certain: list[Step] = []
-    unknown: list[Step] = []
-    sessions = _Sessions()
-    for operation in operations:
-        step = _step(operation, sessions.of(operation))
-        if step is None:
+    return Operations.of(operations).derived(_steps)
+
+
+def _steps(history: Operations) -> list[Step]:
+    is_update = history.with_f(*REGISTER_UPDATES) & (history.outcome != FAIL)
+    is_read = history.with_f(*READS) & (history.outcome == OK)
+    rows = np.flatnonzero(is_update | is_read)
+    rows = rows[np.argsort(history.invoked[rows], kind="stable")]
+    table = history.take(rows)
+    names = table.key_names()
+    reads, writes = _accesses(table)
+    candidates = map(
+        Step,
+        reads,
+        writes,
+        np.array(_sessions(history), np.int64)[rows].tolist(),
+        map(names.__getitem__, table.key.tolist()),
+        table.invoked.tolist(),
+        table.returned.tolist(),
+        table.log_indexes(),
+        (table.outcome == OK).tolist(),
+        is_read[rows].tolist(),
+        repeat(table),
+    )
+    return _without_unobserved([*candidates])
+
+
+def _without_unobserved(candidates: Sequence[Step]) -> list[Step]:
+    certain = [step for step in candidates if step.is_ok]
+    unknown = [step for step in candidates if not step.is_ok and step.writes is not None]
+    seen = {step.invoked for step in observed(certain, unknown)}
+    return [step for step in candidates if step.is_ok or step.invoked in seen]
+
+
+def _sessions(history: Operations) -> list[int]:
+    """Returns the session of each operation."""
+    open_sessions: dict[int, int] = {}
+    sessions = []
+    count = 0
+    for process, outcome in zip(history.processes(np.arange(len(history))), history.outcome.tolist(), strict=True):
+        session = open_sessions.setdefault(process, count)
+        if session == count:
+            count += 1
+        if outcome == INFO:
+            del open_sessions[process]
+        sessions.append(session)
+    return sessions
+
+
+def _accesses(table: Operations) -> tuple[list[bytes | None], list[bytes | None]]:
+    """Returns the value that each operation read, and the one that it wrote."""
+    reads = np.empty(len(table), object)
+    writes = np.empty(len(table), object)
+    for column, names in ((reads, READS), (writes, PUTS)):
+        rows = np.flatnonzero(table.with_f(*names))
+        column[rows] = np.fromiter(map(encode, table.values(rows)), object, len(rows))
+    rows = np.flatnonzero(table.with_f("cas"))
+    arguments, mismatches = cas_results(table.take(rows))
+    for position, row in enumerate(rows.tolist()):
+        if position in mismatches:
+            reads[row] = encode(mismatches[position])
             continue
-        if operation.outcome is EventType.OK:
-            certain.append(step)
-        elif step.writes is not None:
-            unknown.append(step)
-    counted = certain + observed(certain, unknown)
-    return sorted(counted, key=lambda step: step.operation.invoked)
+        expected, new = map(encode, arguments[position])
+        reads[row] = expected
+        if new != expected:
+            writes[row] = new
+    return reads.tolist(), writes.tolist()
 
 
-class _Sessions:
-    def __init__(self) -> None:
-        self._open: dict[int, int] = {}
-        """Maps each process to its session."""
-        self._count = 0
+def cas_results(table: Operations) -> tuple[list[Any], dict[int, Any]]:
+    """Returns the argument of each compare-and-set, and by row `Event.actual` of those that did not match."""
+    if not table:
+        return [], {}
+    arguments = table.values(np.arange(len(table)))
+    rows = np.flatnonzero(table.answers(_reports_actual))
+    mismatches = dict(zip(rows.tolist(), table.actuals(rows), strict=True))
+    for op in table.irregular():  # the response may be true or false, in place of the argument
+        row = table.position_of_index(op.invoked)
+        arguments[row] = op.value
+        if op.is_refusal:
+            mismatches[row] = msgspec.UNSET
+    return arguments, mismatches
 
-    def of(self, operation: Operation) -> int:
-        """Returns the session that an operation belongs to. Operations must be passed in invocation order."""
-        session = self._open.setdefault(operation.process, self._count)
-        self._count += session == self._count
-        if operation.outcome is EventType.INFO:
-            del self._open[operation.process]
-        return session
 
-
-def _step(operation: Operation, session: int) -> Step | None:
-    if operation.outcome is EventType.FAIL:
-        return None
-    if operation.f in READS:
-        return Step(operation, encode(operation.value), None, session)
-    if operation.f in PUTS:
-        return Step(operation, None, encode(operation.value), session)
-    if operation.f == "cas":
-        if operation.outcome is EventType.OK and not operation.matched:
-            assert operation.completion is not None
-            return Step(operation, encode(operation.completion.actual), None, session)
-        expected, new = map(encode, operation.value)
-        if expected == new:
-            return Step(operation, expected, None, session) if operation.outcome is EventType.OK else None
-        return Step(operation, expected, new, session)
-    return None
+def _reports_actual(op: Operation) -> bool:
+    return op.outcome is EventType.OK and op.completion is not None and op.completion.actual is not msgspec.UNSET
 
 
 def observed(certain: Sequence[Step], unknown: Sequence[Step]) -> list[Step]:
@@ -103,7 +170,7 @@ def observed(certain: Sequence[Step], unknown: Sequence[Step]) -> list[Step]:
     writes: dict[tuple[str | None, bytes | None], list[Step]] = {}
     for step in unknown:
         writes.setdefault((step.key, step.writes), []).append(step)
-    wanted = [read for step in certain if (read := (step.operation.key, step.reads)) in writes]
+    wanted = [read for step in certain if (read := (step.key, step.reads)) in writes]
     found: list[Step] = []
     while wanted:
         for step in writes.pop(wanted.pop(), ()):

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-from bisect import bisect_left
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 from itertools import pairwise
 from string import digits
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from raftstorm.checkers.checker import Checker
 from raftstorm.checkers.cluster.node_timelines import Leadership, NodeState
@@ -17,8 +16,12 @@ from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.operations.canonical_json import canonical
 from raftstorm.checkers.operations.operation import ADDITIONS, OBSERVING, PUTS, READS, REGISTER_UPDATES, REMOVALS
+from raftstorm.checkers.operations.selection import select, successful
 from raftstorm.results.model.run_model import RunModel
 from raftstorm.results.storage.untrusted_values import listing
+
+if TYPE_CHECKING:
+    from raftstorm.checkers.sequential.log_indexes import IndexedResponses
 
 
 @dataclass(frozen=True)
@@ -53,37 +56,18 @@ class Evidence(RunModel):
     def _last_effects(self) -> Mapping[str, int]:
         times: dict[str, list[int]] = {}
         for key, operations in self._by_key.items():
-            done = [op for op in operations if op.outcome is EventType.OK]
-            reads = [op for op in done if op.f in READS]
-            effective = [one for one, other in pairwise(reads) if one.value != other.value]
-            removed = {canonical(op.value) for op in done if op.f in REMOVALS}
-            effective += [op for op in done if op.f in ADDITIONS and canonical(op.invoke.value) in removed]
-            times.setdefault((key or "").rstrip(digits), []).extend(op.invoke.time for op in effective)
+            found = times.setdefault((key or "").rstrip(digits), [])
+            done = successful(operations)
+            found += _times_before_changes(select(done, lambda op: op.f in READS))
+            if removed := {canonical(op.value) for op in select(done, lambda op: op.f in REMOVALS)}:
+                additions = select(done, lambda op: op.f in ADDITIONS)
+                found += [op.invoke.time for op in additions if canonical(op.invoke.value) in removed]
         return {kind: max(found) for kind, found in times.items() if found}
-
-    @cached_property
-    def _acknowledged(self) -> tuple[list[int], list[Operation]]:
-        """The events at which the highest acknowledged log index grew, and the corresponding commands."""
-        done = sorted(
-            (op for op in self.operations if op.outcome is EventType.OK and op.f not in OBSERVING),
-            key=lambda op: op.returned,
-        )
-        events: list[int] = []
-        newest: list[Operation] = []
-        highest = 0
-        for operation in done:
-            index = operation.log_index
-            if index is not None and index > highest:
-                highest = index
-                events.append(operation.returned)
-                newest.append(operation)
-        return events, newest
 
     def newest_before(self, event: int) -> Operation | None:
         """Returns the command with the highest log index that was acknowledged before an event."""
-        events, newest = self._acknowledged
-        position = bisect_left(events, event)
-        return newest[position - 1] if position else None
+        newest = self._commands.newest_before(event)
+        return newest if newest is not None and (newest.log_index or 0) > 0 else None
 
     def committed_by(self, time: int) -> NodeState | None:
         """Returns the state with the highest commit index that any node had by the given time."""
@@ -91,17 +75,14 @@ class Evidence(RunModel):
         return max((state for state in known if state is not None), key=lambda state: state.commit, default=None)
 
     @cached_property
-    def _at_index(self) -> Mapping[int, Sequence[Operation]]:
-        found: dict[int, list[Operation]] = {}
-        for operation in self.operations:
-            index = operation.log_index
-            if operation.f not in OBSERVING and operation.outcome is EventType.OK and index is not None:
-                found.setdefault(index, []).append(operation)
-        return found
+    def _commands(self) -> IndexedResponses:
+        from raftstorm.checkers.sequential.log_indexes import IndexedResponses  # imports numpy
+
+        return IndexedResponses(select(self.operations, lambda op: op.f not in OBSERVING))
 
     def at_index(self, index: int) -> Sequence[Operation]:
         """Returns the commands that were acknowledged with the given log index."""
-        return self._at_index.get(index, ())
+        return self._commands.at_index(index)
 
     def agreed_on(self, index: int) -> bool:
         """Returns True if all nodes applied the same entries, including the entry at the given index."""
@@ -137,3 +118,14 @@ def last_write(on_key: Sequence[Operation], index: int) -> Operation | None:
     acknowledged = [op for op in on_key if op.outcome is EventType.OK and op.f in REGISTER_UPDATES and op.matched]
     earlier = [op for op in acknowledged if op.log_index and op.log_index <= index]
     return max(earlier, key=lambda op: op.log_index or 0, default=None)
+
+
+def _times_before_changes(reads: Sequence[Operation]) -> list[int]:
+    """Returns when each read was sent whose result differs from that of the next."""
+    import numpy as np  # slow to import
+
+    from raftstorm.checkers.operations.operation_columns import Operations
+
+    table = Operations.of(reads)
+    results = pairwise(table.values(np.arange(len(table))))
+    return [time for time, (one, other) in zip(table.called.tolist(), results, strict=False) if one != other]
