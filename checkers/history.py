@@ -143,10 +143,13 @@ class History:
         vars(history).update(operations=operations, _stored_nemesis=self._stored_nemesis)  # fills cached properties
         return history
 
-    def stream(self) -> Iterator[Event]:
-        """Yields the events for a single pass. Unlike iterating over `events`, this keeps none that are in a file."""
-        lazy = as_lazy_events(self.events)
-        return iter(self.events) if lazy is None else lazy.stream()
+    def stream(self, *, without: Collection[str] = ()) -> Iterator[Event]:
+        """Yields the events for a single pass. Unlike iterating over `events`, this keeps none that are in a file.
+
+        It skips the clients' operations that have one of the names in `without`."""
+        if (lazy := as_lazy_events(self.events)) is not None:
+            return lazy.stream(without)
+        return (event for event in self.events if event.f not in without or event.process == NEMESIS)
 
     def line_of(self, index: int) -> int:
         """Returns an event's line number, counted from 1."""

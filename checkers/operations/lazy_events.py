@@ -10,7 +10,7 @@ The lines are in memory, or in the file of a stored run. Such a file only grows,
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from functools import partial
 from itertools import chain, pairwise, repeat
 from operator import attrgetter
@@ -20,7 +20,7 @@ import msgspec
 import numpy as np
 from msgspec.structs import force_setattr
 
-from raftstorm.checkers.events import Event, EventWithRequests
+from raftstorm.checkers.events import NEMESIS, Event, EventWithRequests
 from raftstorm.checkers.operations.event_columns import OTHER, Column, EventColumns
 
 CHUNK_BYTES: Final = 1 << 18
@@ -152,13 +152,18 @@ class LazyEvents(Sequence[Event]):
         for position, value in self.columns.values.held_objects(rows):
             force_setattr(events[position], "value", value)
 
-    def stream(self) -> Iterator[Event]:
-        """Yields all events, without keeping them."""
-        return chain.from_iterable(map(self._passing_events, self._lines.chunks(np.arange(len(self)))))
+    def stream(self, without: Collection[str]) -> Iterator[Event]:
+        """Implements `History.stream`."""
+        is_skipped = np.isin(self.columns.f, self.columns.fs.known(without))
+        is_skipped &= ~np.isin(self.columns.process, self.columns.processes.known([NEMESIS]))
+        return chain.from_iterable(map(self._passing_events, self._lines.chunks(np.flatnonzero(~is_skipped))))
 
     def _passing_events(self, chunk: Column) -> list[Event]:
         if self._is_kept[chunk].all():
             return self.at(chunk)
+        has_gaps = chunk[-1] - chunk[0] >= len(chunk)
+        if has_gaps:
+            return self._lines.decode(chunk)
         return _decoder.decode_lines(self._lines.text(chunk[0], chunk[-1]))
 
     def for_process(self, process: int | str) -> list[Event]:

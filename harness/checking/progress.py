@@ -33,6 +33,7 @@ from raftstorm.checkers.events import FINAL_RESTART, Event
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.history import History
 from raftstorm.checkers.liveness.final_recovery import track_silences
+from raftstorm.checkers.operations.operation import READS
 from raftstorm.checkers.operations.selection import select
 from raftstorm.checkers.promises import ACCEPTED_WORK, REPLICATION
 from raftstorm.checkers.replica_agreement import is_final
@@ -165,7 +166,7 @@ class ProgressCheck:
         history = self.recording.history
         reporting = {poll["node"] for poll in polls if _position(poll) or REPLICA in poll}
         can_compare = reporting and len({poll["node"] for poll in polls}) > 1  # otherwise the requests do not matter
-        events = history.stream() if can_compare else iter(history.nemesis)
+        events = history.stream(without=READS) if can_compare else iter(history.nemesis)  # reads commit nothing
         event = next(events, None)
         for poll in _as_observed(polls, history):
             while event is not None and event.time <= poll["time"]:
