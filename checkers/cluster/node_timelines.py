@@ -7,12 +7,18 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import cached_property, lru_cache
 from heapq import merge
-from itertools import accumulate
+from itertools import accumulate, chain
 from operator import itemgetter
+from sys import intern
 from typing import Any, Final, NamedTuple
+
+import msgspec
+
+from raftstorm.checkers.json_lines import JsonLines
 
 LEADER: Final = "leader"
 REPLICA: Final = "replica"
@@ -29,7 +35,7 @@ def is_up(poll: Mapping[str, Any]) -> bool:
     return poll.get("role") not in (None, UNAVAILABLE)
 
 
-class NodeState(NamedTuple):
+class NodeState(msgspec.Struct, frozen=True, gc=False):
     """A node's state in one trace record or status poll."""
 
     time: int
@@ -182,7 +188,7 @@ def timelines_from_traces(
         return {}
     timelines = {}
     for node, trace in traces.items():
-        if states := list(_parse_trace(node, trace, base, wall_base)):
+        if states := _parse_trace(node, trace, base, wall_base):
             uses_run_clock = all(-SLACK_NS <= state.time <= end + SLACK_NS for state in (states[0], states[-1]))
             if not uses_run_clock:
                 return {}
@@ -196,9 +202,11 @@ def timelines_from_statuses(statuses: Iterable[Mapping[str, Any]]) -> dict[str, 
     silences: dict[str, list[int]] = {}
     timed_polls = [poll for poll in statuses if _integer(poll.get("time")) is not None]
     for poll in sorted(timed_polls, key=itemgetter("time")):
-        if (node := _name(poll.get("node"))) is None:
+        node = poll.get("node")
+        if not isinstance(node, str):
             continue
-        state = _parse_state(node, line=None, time=poll["time"], record=poll, offset_ns=_integer(poll.get("offset_ns")))
+        record = _convert(poll)
+        state = _parse_state(node, line=None, time=poll["time"], record=record, offset_ns=record.offset_ns)
         if state is None:
             silences.setdefault(node, []).append(poll["time"])
         else:
@@ -206,57 +214,105 @@ def timelines_from_statuses(statuses: Iterable[Mapping[str, Any]]) -> dict[str, 
     return {node: NodeTimeline(node, states, silences.get(node, ())) for node, states in answers.items()}
 
 
-def _parse_trace(
-    node: str, trace: Iterable[Mapping[str, Any]], base: int, wall_base: int | None
-) -> Iterator[NodeState]:
-    for line, record in enumerate(trace, 1):
-        if (mono := _integer(record.get("mono"))) is None:
+class _Reads(msgspec.Struct, gc=False):
+    nothing: int | None = None
+
+
+class _Record(msgspec.Struct, gc=False):
+    """What a timeline takes from a trace record or a poll. None stands for a value of the wrong type too."""
+
+    mono: int | None = None
+    wall: int | None = None
+    offset_ns: int | None = None
+    event: Any = None
+    pid: Any = None
+    term: int | None = 0
+    role: str | None = None
+    leader: str | None = None
+    vote: str | None = None
+    commit: int | None = None
+    applied: int | None = None
+    last_index: int | None = None
+    last_term: int | None = None
+    voters: tuple[str, ...] | None = None
+    outgoing: Any = None
+    hash: str | None = None
+    reads: _Reads | None = None
+
+
+_decoder = msgspec.json.Decoder(_Record)
+
+
+def _convert(record: Mapping[str, Any]) -> _Record:
+    try:
+        return msgspec.convert(record, _Record)
+    except msgspec.ValidationError:
+        return msgspec.convert({name: _if_well_typed(name, value) for name, value in record.items()}, _Record)
+
+
+def _if_well_typed(name: str, value: Any) -> Any:
+    try:
+        msgspec.convert({name: value}, _Record)
+    except msgspec.ValidationError:
+        return None
+    return value
+
+
+def _parse_trace(node: str, trace: Iterable[Mapping[str, Any]], base: int, wall_base: int | None) -> list[NodeState]:
+    if isinstance(trace, JsonLines):
+        with suppress(msgspec.ValidationError):  # `_convert` tolerates a wrong type, but needs a dict of each line
+            records = chain.from_iterable(trace.decoded_chunks(_decoder))
+            return [*_traced_states(node, records, base, wall_base)]
+    return [*_traced_states(node, map(_convert, trace), base, wall_base)]
+
+
+def _traced_states(node: str, records: Iterable[_Record], base: int, wall_base: int | None) -> Iterator[NodeState]:
+    for line, record in enumerate(records, 1):
+        if record.mono is None:
             continue
-        wall = _integer(record.get("wall"))
-        offset_ns = None if wall is None or wall_base is None else (wall - wall_base) - (mono - base)
-        if (state := _parse_state(node, line, mono - base, record, offset_ns)) is not None:
+        time = record.mono - base
+        offset_ns = None if record.wall is None or wall_base is None else record.wall - wall_base - time
+        if (state := _parse_state(node, line, time, record, offset_ns)) is not None:
             yield state
 
 
-def _parse_state(
-    node: str, line: int | None, time: int, record: Mapping[str, Any], offset_ns: int | None
-) -> NodeState | None:
-    term, role = _integer(record.get("term", 0)), record.get("role")
-    if term is None or not isinstance(role, str):
+def _parse_state(node: str, line: int | None, time: int, record: _Record, offset_ns: int | None) -> NodeState | None:
+    if record.term is None or record.role is None:
         return None
-    has_stable_voters = isinstance(record.get("voters"), list) and not record.get("outgoing")
+    leader = node if record.role == LEADER else record.leader
     return NodeState(
         time=time,
         line=line,
         node=node,
-        event=str(record.get("event")),
-        pid=record.get("pid"),
-        term=term,
-        role=role,
-        leader=node if role == LEADER else _name(record.get("leader")),
-        vote=_name(record.get("vote")),
-        commit=_integer(record.get("commit")) or 0,
-        applied=_integer(record.get("applied")) or 0,
-        last_index=_integer(record.get("last_index")) or 0,
-        last_term=_integer(record.get("last_term")),
-        voters=_shared_set(*map(_name, record["voters"])) if has_stable_voters else None,
-        hash=_name(record.get("hash")),
-        unconfirmed=_integer(reads.get("nothing")) if isinstance(reads := record.get("reads"), dict) else None,
+        event=_shared(record.event),
+        pid=record.pid,
+        term=record.term,
+        role=_shared(record.role),
+        leader=leader and _shared(leader),
+        vote=record.vote and _shared(record.vote),
+        commit=record.commit or 0,
+        applied=record.applied or 0,
+        last_index=record.last_index or 0,
+        last_term=record.last_term,
+        voters=None if record.voters is None or record.outgoing else _shared_set(record.voters),
+        hash=record.hash and _shared(record.hash),
+        unconfirmed=None if record.reads is None else record.reads.nothing,
         offset_ns=offset_ns,
     )
 
 
+def _shared(text: object) -> str:
+    """A long trace repeats a few names, and the nodes have the same hashes."""
+    return intern(str(text))
+
+
 @lru_cache(maxsize=64)
-def _shared_set(*names: str | None) -> frozenset[str]:
+def _shared_set(names: tuple[str, ...]) -> frozenset[str]:
     return frozenset(filter(None, names))
 
 
 def _integer(value: Any) -> int | None:
     return int(value) if isinstance(value, int) and not isinstance(value, bool) else None  # a live poll has subclasses
-
-
-def _name(value: Any) -> str | None:
-    return value if isinstance(value, str) else None
 
 
 def _leaderships(states: Sequence[NodeState], is_traced: bool) -> Iterator[Leadership]:

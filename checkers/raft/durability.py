@@ -11,15 +11,16 @@ across restarts:
 from __future__ import annotations
 
 from bisect import bisect_right
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from itertools import accumulate
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 import msgspec
 
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.faults.effects import Effect, declaration_advice, declared_effects, effects_of
-from raftstorm.checkers.raft.records import START, Traces, records
+from raftstorm.checkers.raft.records import START, records
+from raftstorm.checkers.raft.trace_lines import TraceLine, Traces
 from raftstorm.checkers.verdict import Anomaly
 
 _UNPROVEN: Final = frozenset({START, "stop"})
@@ -35,44 +36,45 @@ class DurablePrefix(msgspec.Struct, frozen=True, gc=False):
     """The highest durable index known to match the log of the leader of `term`."""
     term: int = 0
 
-    def then(self, line: Mapping[str, Any]) -> DurablePrefix:
+    def then(self, line: TraceLine) -> DurablePrefix:
         """Updates the prefix with the next trace record."""
-        durable, term = line.get("durable_index"), line["term"]
-        if durable is None or line.get("event") in _UNPROVEN:
+        durable, term = line.durable_index, line.term
+        if durable is None or line.event in _UNPROVEN:
             return self
         led = self.led if term == self.term else 0
-        if line.get("last_term") == term:
+        if line.last_term == term:
             led = max(led, durable)
-        return DurablePrefix(max(self.committed, min(durable, line.get("commit", 0))), led, term)
+        return DurablePrefix(max(self.committed, min(durable, line.commit or 0)), led, term)
 
     def least(self, term: int) -> int:
         """Returns the lowest last log index that a trace record in the given term may report."""
         return max(self.committed, self.led) if term <= self.term else self.committed
 
+    def is_lost_in(self, line: TraceLine) -> bool:
+        return line.last_index is not None and line.last_index < self.least(line.term)
+
 
 def lost_entries(traces: Traces) -> Iterator[Anomaly]:
     for node, trace in traces.items():
         for held, line in durable_prefixes(node, trace):
-            least = held.least(line["term"])
-            if line.get("last_index", least) < least:
-                yield _lost(node, held, least, line)
+            if held.is_lost_in(line):
+                yield _lost(node, held, line)
 
 
-def _lost(node: str, held: DurablePrefix, least: int, line: Mapping[str, Any]) -> Anomaly:
-    last = line["last_index"]
+def _lost(node: str, held: DurablePrefix, line: TraceLine) -> Anomaly:
+    least = held.least(line.term)
+    last = line.last_index or 0
     what = "which was committed" if last < held.committed else f"which was the log of term {held.term}'s leader"
-    then = "and started again" if line.get("event") == START else "and went on"
+    then = "and started again" if line.event == START else "and went on"
     return Anomaly(
         kind="lost-entries",
         text=f"{node} had a durable log up to index {least}, {what}, {then} with a log up to index {last} "
         "(persistent state, Raft paper, figure 2)",
-        details={"node": node, "term": line["term"], "from": least, "to": last},
+        details={"node": node, "term": line.term, "from": least, "to": last},
     )
 
 
-def durable_prefixes(
-    node: str, trace: Sequence[Mapping[str, Any]]
-) -> Iterator[tuple[DurablePrefix, Mapping[str, Any]]]:
+def durable_prefixes(node: str, trace: Sequence[TraceLine]) -> Iterator[tuple[DurablePrefix, TraceLine]]:
     """Yields each trace record with the log prefix that the node must still have.
 
     The prefix resets after a loss, so each loss is reported once.
@@ -82,19 +84,18 @@ def durable_prefixes(
         if _may_be_replaced(node, line, pid):
             held = DurablePrefix()
         yield held, line
-        least = held.least(line["term"])
-        if line.get("last_index", least) < least:
+        if held.is_lost_in(line):
             held = DurablePrefix()
-        held, pid = held.then(line), line.get("pid")
+        held, pid = held.then(line), line.pid
 
 
-def _may_be_replaced(node: str, line: Mapping[str, Any], pid: Any) -> bool:
+def _may_be_replaced(node: str, line: TraceLine, pid: int | None) -> bool:
     """Returns True if the node was replaced by an empty non-voter, or may have been because its start record is
     missing.
     """
-    if line.get("event") != START:
-        return bool(line.get("pid") != pid)
-    return not line.get("last_index") and node not in line.get("voters", ())
+    if line.event != START:
+        return line.pid != pid
+    return not line.last_index and node not in (line.voters or ())
 
 
 def exempt_damaged_disks(traces: Traces, nemesis: Sequence[Event]) -> tuple[Traces, list[str]]:
@@ -129,9 +130,9 @@ def revived_entries(traces: Traces) -> Iterator[Anomaly]:
     for node, trace in traces.items():
         was_right = True
         for held, line in durable_prefixes(node, trace):
-            if line.get("last_index", 0) < held.committed:
+            if (line.last_index or 0) < held.committed:
                 continue  # it has lost some of what is committed
-            later = committed.later_than(line, max(held.committed, line.get("commit", 0)))
+            later = committed.later_than(line, max(held.committed, line.commit or 0))
             if later is not None and was_right:
                 yield _revived(node, line, later)
             was_right = later is None
@@ -154,11 +155,11 @@ class _Committed:
     def __init__(self, traces: Traces) -> None:
         most: dict[int, int] = {}
         for _, line in records(traces):
-            most[line["term"]] = max(most.get(line["term"], 0), line.get("commit", 0))
+            most[line.term] = max(most.get(line.term, 0), line.commit or 0)
         entries = set()
         for _, line in records(traces):
-            term, index = line.get("last_term"), line.get("last_index", 0)
-            known = most[line["term"]] if term == line["term"] else line.get("commit", 0)
+            term, index = line.last_term, line.last_index or 0
+            known = most[line.term] if term == line.term else (line.commit or 0)
             if term is not None and 0 < index <= known:
                 entries.add(_Entry(term, index))
         ordered = sorted(entries, key=lambda entry: entry.position)
@@ -166,20 +167,20 @@ class _Committed:
         self._newest = [*accumulate(ordered, max)]
         """For each index, the entry with the highest term up to it."""
 
-    def later_than(self, line: Mapping[str, Any], index: int) -> _Entry | None:
+    def later_than(self, line: TraceLine, index: int) -> _Entry | None:
         """Returns an entry committed at or before `index` whose term exceeds the record's last term."""
         position = bisect_right(self._indexes, index)
-        last_term = line.get("last_term")
+        last_term = line.last_term
         if not position or last_term is None or self._newest[position - 1].term <= last_term:
             return None
         return self._newest[position - 1]
 
 
-def _revived(node: str, line: Mapping[str, Any], later: _Entry) -> Anomaly:
+def _revived(node: str, line: TraceLine, later: _Entry) -> Anomaly:
     return Anomaly(
         kind="revived-entries",
-        text=f"{node}'s log ended with entry {line['last_index']} of term {line['last_term']}, though it had all that "
+        text=f"{node}'s log ended with entry {line.last_index} of term {line.last_term}, though it had all that "
         f"was committed up to entry {later.position}, which is of term {later.term}: terms never decrease in a log, so "
         "its last entries had been replaced (log matching, Raft paper, figure 3)",
-        details={"node": node, "term": line["term"], "index": line["last_index"], "committed": later.position},
+        details={"node": node, "term": line.term, "index": line.last_index, "committed": later.position},
     )

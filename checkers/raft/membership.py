@@ -6,10 +6,10 @@ after a snapshot or restart.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
-from typing import Any
+from collections.abc import Iterator
 
-from raftstorm.checkers.raft.records import START, Members, Traces
+from raftstorm.checkers.raft.records import START, Members
+from raftstorm.checkers.raft.trace_lines import Traces
 from raftstorm.checkers.verdict import Anomaly
 
 
@@ -35,16 +35,10 @@ def _members(traces: Traces) -> Iterator[tuple[str, tuple[int, int], Members]]:
     for node, trace in traces.items():
         own: Members | None = None
         for line in trace:
-            term, index, members = line.get("last_term"), line.get("last_index"), _parse_members(line)
-            if members is None or term is None:
+            if line.voters is None or line.last_term is None:
                 continue
-            if line.get("event") == START and not index and node not in members.voters:
+            members = Members(line.voters, line.outgoing, line.learners)
+            if line.event == START and not line.last_index and node not in members.voters:
                 own = members
-            if index and members != own:
-                yield node, (index, term), members
-
-
-def _parse_members(line: Mapping[str, Any]) -> Members | None:
-    if "voters" not in line:
-        return None
-    return Members(tuple(line["voters"]), tuple(line.get("outgoing", ())), tuple(line.get("learners", ())))
+            if line.last_index and members != own:
+                yield node, (line.last_index, line.last_term), members

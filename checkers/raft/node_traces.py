@@ -27,7 +27,6 @@ from raftstorm.checkers.raft.elections import (
     two_leaders,
 )
 from raftstorm.checkers.raft.membership import different_members
-from raftstorm.checkers.raft.records import Traces, states_of
 from raftstorm.checkers.raft.state_hashes import (
     checkpoints,
     count_compared,
@@ -35,6 +34,7 @@ from raftstorm.checkers.raft.state_hashes import (
     different_states,
     snapshots,
 )
+from raftstorm.checkers.raft.trace_lines import Traces, trace_lines
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 
 MOST_ANOMALIES = 10
@@ -47,9 +47,9 @@ class ElectionSafety:
     judges = (RAFT_INVARIANTS,)
 
     def check(self, recording: Recording, budget: Budget) -> Result:
-        states = states_of(recording.traces)
-        anomalies = [*two_leaders(states), *term_and_vote_violations(states)]
-        return _result(self.name, recording.traces, anomalies)
+        traces = trace_lines(recording)
+        anomalies = [*two_leaders(traces), *term_and_vote_violations(traces)]
+        return _result(self.name, traces, anomalies)
 
 
 @dataclass(frozen=True)
@@ -60,7 +60,7 @@ class StateMachineSafety:
     judges = (RAFT_INVARIANTS,)
 
     def check(self, recording: Recording, budget: Budget) -> Result:
-        traces = recording.traces
+        traces = trace_lines(recording)
         anomalies = [*different_states(traces), *different_snapshots(traces), *different_members(traces)]
         result = _result(self.name, traces, anomalies)
         indexes = count_compared(checkpoints(traces))
@@ -82,10 +82,9 @@ class LeaderSafety:
     judges = (RAFT_INVARIANTS,)
 
     def check(self, recording: Recording, budget: Budget) -> Result:
-        traces = recording.traces
+        traces = trace_lines(recording)
         sound, warnings = exempt_damaged_disks(traces, recording.history.nemesis)
-        states = states_of(traces)
-        leaders = [*shortened_logs(states), *incomplete_leaders(states)]
+        leaders = [*shortened_logs(traces), *incomplete_leaders(traces)]
         anomalies = [*leaders, *lost_entries(sound), *revived_entries(sound)]
         result = _result(self.name, traces, anomalies)
         if warnings:

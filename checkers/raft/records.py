@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple, TypeVar
 
 import msgspec
 
@@ -189,15 +189,9 @@ class Poll(RaftPoll, kw_only=True):
         return [*self.entries, Entry(last, term, None)]
 
 
-Record = Mapping[str, Any]
-Traces = Mapping[str, Sequence[Record]]
 States = Mapping[str, Sequence[State]]
 Polls = Mapping[str, Sequence[Poll]]
 T = TypeVar("T")
-
-
-def states_of(traces: Traces) -> States:
-    return {node: msgspec.convert([*trace], list[State]) for node, trace in traces.items()}
 
 
 def records(traces: Mapping[str, Sequence[T]]) -> Iterator[tuple[str, T]]:

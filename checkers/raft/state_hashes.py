@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from itertools import pairwise
+from itertools import groupby, pairwise
 
 import msgspec
 
-from raftstorm.checkers.raft.records import Poll, Polls, Traces, cited, records
+from raftstorm.checkers.raft.records import Poll, Polls, cited, records
+from raftstorm.checkers.raft.trace_lines import Traces
 from raftstorm.checkers.verdict import Anomaly
 
 
@@ -16,7 +17,7 @@ class Digest(msgspec.Struct, frozen=True, gc=False):
 
     node: str
     entry: int
-    digest: str
+    digest: str | int
     record: Poll | None = None
     term: int = 0
     """If it is set, the digest is compared only with those of entries of this term."""
@@ -75,10 +76,10 @@ def count_compared(digests: Iterable[Digest]) -> int:
 
 def checkpoints(traces: Traces) -> Iterator[Digest]:
     for node, record in records(traces):
-        for index, digest in record.get("checkpoints", ()):
+        for index, digest in record.checkpoints:
             yield Digest(node, index, digest)
-        if record.get("hash") is not None and record["applied"]:
-            yield Digest(node, record["applied"], record["hash"])
+        if record.hash is not None and record.applied:
+            yield Digest(node, record.applied, record.hash)
 
 
 def polled_hashes(polls: Polls) -> Iterator[Digest]:
@@ -86,10 +87,11 @@ def polled_hashes(polls: Polls) -> Iterator[Digest]:
 
 
 def snapshots(traces: Traces) -> Iterator[Digest]:
-    for node, record in records(traces):
-        snapshot = record.get("snapshot")
-        if snapshot and snapshot["index"]:
-            yield Digest(node, snapshot["index"], snapshot["digest"])
+    """Yields a snapshot once for each series of lines that repeat it."""
+    for node, trace in traces.items():
+        for snapshot, _ in groupby(line.snapshot for line in trace):
+            if snapshot is not None and snapshot.index:
+                yield Digest(node, snapshot.index, snapshot.digest)
 
 
 def differences(digests: Iterable[Digest]) -> Iterator[tuple[Digest, Digest, str]]:

@@ -146,7 +146,8 @@ def check_run(
         experiment = msgspec.structs.replace(experiment, guarantee=guarantee)
     history, damage = _history(folder, metadata)
     statuses, exits = folder.statuses(), metadata.records("exits")
-    recording = Recording(history, folder.traces(), folder.logs(), experiment.required_faults, statuses, exits)
+    traces = folder.trace_streams()
+    recording = Recording(history, traces, folder.logs(), experiment.required_faults, statuses, exits)
     stored = _StoredRun(folder, metadata, experiment, recording=recording, damage=damage)
 
     results, progress = _check(stored, experiment.check_timeout if time_limit_s is None else time_limit_s, jobs)
@@ -545,8 +546,8 @@ def run_checkers(
     """Runs all checkers of a run. `simulation` is that section of run.json, or None for real nodes."""
     system = experiment.select_system()
     workloads: list[Workload] = [plugins.load("workload", name) for name in experiment.workload]
+    first: list[Checker] = [*system.checkers()]
     common: list[Checker] = [
-        *system.checkers(),
         UnhandledExceptions(),
         Availability(
             {workload.name: workload.owns for workload in workloads},
@@ -559,11 +560,13 @@ def run_checkers(
         *own_checkers(experiment),
     ]
     if select(recording.history.operations, is_final):
-        common.insert(0, ReplicaAgreement(limit_s=convergence_s or traits(system).convergence_timeout_s))
+        first.insert(0, ReplicaAgreement(limit_s=convergence_s or traits(system).convergence_timeout_s))
     if experiment.fault_kinds:
-        common.insert(0, FaultCoverage())
+        first.insert(0, FaultCoverage())
     with budgets(time_limit_s, len(recording.history.operations), jobs) as budget:
         results = list(workload_results(workloads, experiment, recording, budget))
+        # These get a copy, so that the decoded traces, which they share, are freed when they are done.
+        results += runner.run_checkers(first, replace(recording), budget, time.monotonic)
         results += runner.run_checkers(common, recording, budget, time.monotonic)
     return results if simulation is None else [*results, simulation_result(simulation)]
 

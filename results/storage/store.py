@@ -32,6 +32,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
+from raftstorm.checkers.json_lines import JsonLines
 from raftstorm.checkers.servers.assertions import Output
 from raftstorm.results.storage.comments import remove_unless_commented
 from raftstorm.results.storage.errors import StoreError, TooNew
@@ -186,15 +187,15 @@ class RunFolder:
     def statuses(self) -> list[dict[str, Any]]:
         from raftstorm.results.storage.migration.events import migrate_polls  # most commands do not need it
 
-        return migrate_polls(list(_read_lines(self.status_path)), self._writer())
+        return migrate_polls([*_with_shared_values(_records(self.status_path))], self._writer())
 
     def traces(self) -> dict[str, list[dict[str, Any]]]:
         """Returns each node's trace records in the order written, without incomplete lines."""
-        return {node: list(records) for node, records in self.trace_streams().items()}
+        return {node: [*_with_shared_values(records)] for node, records in self.trace_streams().items()}
 
-    def trace_streams(self) -> dict[str, Iterable[dict[str, Any]]]:
-        """Like `traces`, but each pass reads the file again, and keeps nothing in memory. Raises OSError."""
-        return {file.parent.name: _Records(file) for file in sorted(self.path.glob("nodes/*/trace.jsonl"))}
+    def trace_streams(self) -> dict[str, Sequence[dict[str, Any]]]:
+        """Like `traces`, but each pass reads the file again, and keeps no record in memory. Raises OSError."""
+        return {file.parent.name: _records(file) for file in sorted(self.path.glob("nodes/*/trace.jsonl"))}
 
     def logs(self) -> dict[str, str]:
         """Maps each node to the text of its server log."""
@@ -408,29 +409,16 @@ def _read_object(path: Path) -> dict[str, Any]:
         raise StoreError(f"{path} is malformed: {error}.") from error
 
 
-class _Records:
-    def __init__(self, path: Path) -> None:
-        self._path = path
-        if path.exists():
-            path.open("rb").close()  # so that an unreadable file is reported now, and not in the middle of a pass
-
-    def __iter__(self) -> Iterator[dict[str, Any]]:
-        return _read_lines(self._path)
+def _records(path: Path) -> JsonLines:
+    return JsonLines(FileBytes(path) if path.is_file() else b"")
 
 
-def _read_lines(path: Path) -> Iterator[dict[str, Any]]:
+def _with_shared_values(records: Iterable[dict[str, Any]]) -> Iterator[dict[str, Any]]:
     """A value that repeats that of the previous line is shared with it. Most do, so callers must not change them."""
-    if not path.is_file():
-        return
-    decoder = msgspec.json.Decoder(dict[str, Any])
     previous: dict[str, Any] = {}
-    with path.open("rb") as file:
-        for line in file:
-            try:
-                record = decoder.decode(line)
-            except msgspec.MsgspecError:
-                continue  # truncated because the writer was killed
-            for name, value in record.items():
-                if (earlier := previous.get(name)) == value and type(earlier) is type(value):
-                    record[name] = earlier
-            yield (previous := record)
+    for record in records:
+        for name, value in record.items():
+            if (earlier := previous.get(name)) == value and type(earlier) is type(value):
+                record[name] = earlier
+        previous = record
+        yield record

@@ -87,7 +87,7 @@ def test_the_final_heal_does_not_review_the_exits_of_healed_faults(tmp_path):
 
 def test_a_check_reads_each_file_once(tmp_path):
     calls = count_calls(check_run, generate(tmp_path, 8, rate=20))
-    assert {calls[name] for name in ("RunFolder.history", "RunFolder.traces", "track_silences")} == {1}
+    assert {calls[name] for name in ("RunFolder.history", "RunFolder.trace_streams", "track_silences")} == {1}
 
 
 def test_the_period_index_agrees_with_a_scan():
@@ -153,7 +153,7 @@ def test_a_check_without_enough_memory_names_the_command(tmp_path, monkeypatch):
     verdict = check_run(folder)
     assert verdict["verdict"] == "unknown"
     assert command in verdict["remark"]
-    monkeypatch.setattr(RunFolder, "traces", exhaust)
+    monkeypatch.setattr(RunFolder, "trace_streams", exhaust)
     monkeypatch.setattr(capacity, "available_memory", lambda: 10**6)
     with pytest.raises(CannotRun, match=command), capacity.memory_advice(tmp_path, printed.append):
         check_run(folder)

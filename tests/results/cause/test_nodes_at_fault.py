@@ -7,9 +7,11 @@ from typing import Any
 import msgspec
 import pytest
 
+from raftstorm.checkers.checker import Recording
+from raftstorm.checkers.history import History
 from raftstorm.checkers.raft.durability import lost_entries
 from raftstorm.checkers.raft.elections import term_and_vote_violations, two_leaders
-from raftstorm.checkers.raft.records import states_of
+from raftstorm.checkers.raft.trace_lines import trace_lines
 from raftstorm.checkers.verdict import Anomaly
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.verdict_json import find_causes
@@ -36,7 +38,7 @@ def reported(evidence: Evidence, *found: Anomaly) -> tuple[str, str] | None:
 def test_a_loss_in_a_trace_explains_what_clients_saw() -> None:
     leads = [was(0, "leader", 1, 4), was(390, "leader", 1, 12, durable_index=12)]
     traces = {"n2": [*leads, was(900, "follower", 1, 0, 8, event="start", pid=2)]}
-    [loss] = lost_entries(traces)
+    [loss] = lost_entries(trace_lines(Recording(History([]), traces)))
     assert reported(story([WRITE, READ], traces), loss) == ("entries-are-kept", loss.text)
 
 
@@ -81,7 +83,8 @@ def test_one_vote_for_two_leaders(pid: int, rule: str, then: str) -> None:
     both = [voted(490, 2, "n1", 5, 1), voted(690, 2, "n4", 5, 1, pid=pid)]
     others = {"n2": [voted(490, 2, "n1", 5, 1)], "n5": [voted(690, 2, "n4", 5, 1)]}
     traces = {**leaders, **others, "n3": both}
-    found = [*two_leaders(states_of(traces)), *term_and_vote_violations(states_of(traces))]
+    lines = trace_lines(Recording(History([]), traces))
+    found = [*two_leaders(lines), *term_and_vote_violations(lines)]
     causes = {each.rule: each.text for each in causes_of(story([WRITE, READ], traces), *found)}
     assert causes[rule].startswith(f"n3 voted for n1 {then}")
     assert causes.keys() <= {rule, "one-leader-a-term"}
