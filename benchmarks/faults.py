@@ -1,10 +1,11 @@
 """Measures how long each fault variant takes to inject and to heal, on five nodes in containers.
 
-    python -m benchmarks.faults [--kinds partition,clock] [--rounds 3] [--json FILE]
+    python -m benchmarks.faults [--kinds partition,clock] [--rounds 3] [--json FILE] [--against CHECKOUT]
 
 The nemesis injects one fault at a time into a cluster with a leader and a writing client per node. The times run from
 the request until the fault is active, until it is verified, and until healing is verified. Healing includes restarting
 a stopped process. The target for the slowest variant's median is 0.5 s until active, or 1 s for clocks and disks.
+With `--against`, another version is measured first, and a second table compares the median variant of each kind.
 """
 
 from __future__ import annotations
@@ -18,11 +19,13 @@ from dataclasses import asdict, dataclass
 from itertools import count
 from pathlib import Path
 from statistics import median
+from tempfile import TemporaryDirectory
 from typing import Any
 from uuid import uuid4
 
 from tabulate import tabulate
 
+from benchmarks.versions import add_against_option, run_python
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.harness.backends.docker.cluster import DockerCluster
 from raftstorm.harness.backends.docker.image import ensure
@@ -220,15 +223,46 @@ def table(rows: Sequence[Row]) -> str:
     return tabulate(lines, headers=headers, floatfmt=".2f")
 
 
+def measure_other(checkout: Path, kinds: str, rounds: int) -> list[Row]:
+    with TemporaryDirectory() as folder:
+        path = Path(folder, "rows.json")
+        arguments = [f"--kinds={kinds}", f"--rounds={rounds}", f"--json={path}"]
+        run_python(checkout, "from benchmarks.faults import main; main()", *arguments)
+        return [Row(**fields) for fields in json.loads(path.read_text())]
+
+
+def comparison(before: Sequence[Row], now: Sequence[Row]) -> str:
+    """`kill one` has a row of its own, since its two times add up to that of one server's restart."""
+    groups = {row.kind: (row.kind, None) for row in now}
+    if "kill" in groups:
+        groups["kill one"] = "kill", "one"
+    lines = []
+    for name, (kind, variant) in groups.items():
+        line: list[object] = [name]
+        for field in ("verified_s", "healed_s"):
+            before_ms, now_ms = (_median_ms(rows, kind, variant, field) for rows in (before, now))
+            line += [round(before_ms), round(now_ms), round(now_ms / before_ms, 2)]
+        lines.append(line)
+    return tabulate(lines, ["ms", "verified before", "now", "ratio", "healed before", "now", "ratio"])
+
+
+def _median_ms(rows: Sequence[Row], kind: str, variant: str | None, field: str) -> float:
+    return 1000 * median(getattr(row, field) for row in rows if row.kind == kind and variant in (None, row.variant))
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0] if __doc__ else None)
     parser.add_argument("--kinds", default="all", help="comma-separated")
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--json", type=Path, help="write every variant's figures to this file")
+    add_against_option(parser)
     options = parser.parse_args()
+    before = measure_other(options.against, options.kinds, options.rounds) if options.against else None
     kinds = load_kinds(build_experiment({"nemesis": options.kinds}).nemesis)
     rows = asyncio.run(measure(kinds, options.rounds))
     print(table(rows))
+    if before is not None:
+        print(comparison(before, rows))
     if options.json is not None:
         options.json.write_text(json.dumps([asdict(row) for row in rows], indent=1))
 

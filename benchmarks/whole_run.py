@@ -1,9 +1,9 @@
 """Measures the wall-clock time of a whole run, from the command to the verdict.
 
-    python -m benchmarks.whole_run [--rounds 3] [--time-limit 60] [--cluster docker] [--nemesis usual]
+    python -m benchmarks.whole_run [--rounds 3] [--cluster docker] [--against CHECKOUT]
 
-Each round is a new process, and phase times come from the run's own record. The node image must already be built. The
-target is 75 s for a 60 s run.
+Each round is a default run in a new process, and phase times come from the run's own record. A short run first builds
+the node image. With `--against`, the two versions take turns.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ import subprocess
 import sys
 import tempfile
 import time
+from collections import defaultdict
 from collections.abc import Sequence
 from pathlib import Path
 from statistics import median
@@ -22,45 +23,50 @@ from typing import Any
 
 from tabulate import tabulate
 
-from raftstorm.harness.backends.docker.image import ensure
+from benchmarks.versions import COMMAND, HERE, add_against_option
 
-MAX_OVERHEAD = 0.25
-"""The allowed overhead, as a fraction of the workload's duration."""
+OUTSIDE = "outside the main phase"
 
 
-def measure(arguments: Sequence[str]) -> dict[str, float]:
-    """Returns the seconds of each phase and the total."""
+def measure(checkout: Path, arguments: Sequence[str]) -> dict[str, float]:
+    """Returns the seconds of each phase, and of all but the main one."""
     with tempfile.TemporaryDirectory(prefix="raftstorm-benchmark-") as folder:
-        command = [sys.executable, "-c", "from raftstorm.harness.cli import main; main()", "run", *arguments, "--json"]
-        environment = {**os.environ, "PYTHONPATH": str(Path(__file__).parents[1])}
+        command = [sys.executable, "-c", COMMAND, "run", *arguments, "--json"]
+        environment = {**os.environ, "PYTHONPATH": str(checkout), "PYTHONDONTWRITEBYTECODE": ""}
         began = time.monotonic()
         done = subprocess.run(command, cwd=folder, env=environment, capture_output=True, text=True)
         all_s = time.monotonic() - began
     if done.returncode == 3:
         raise SystemExit(done.stderr)
     verdict: dict[str, Any] = json.loads(done.stdout.splitlines()[-1])
-    phases = {phase["name"]: (phase["end"] - phase["begin"]) / 1e9 for phase in verdict["phases"]}
-    return {f"{verdict['verdict']}, all": all_s, **phases}
+    print(checkout, *arguments, verdict["verdict"], f"{all_s:.1f} s", flush=True)
+    phases: defaultdict[str, float] = defaultdict(float)
+    for phase in verdict["phases"]:
+        phases[phase["name"]] += (phase["end"] - phase["begin"]) / 1e9
+    return {**phases, OUTSIDE: all_s - phases["main"]}
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0] if __doc__ else None)
     parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--time-limit", type=float, default=60)
     parser.add_argument("--cluster", default="docker")
-    parser.add_argument("--nemesis", default="usual")
+    add_against_option(parser)
     options = parser.parse_args()
-    if options.cluster == "docker":
-        ensure(print)
-    arguments = ["--time-limit", str(options.time_limit), "--cluster", options.cluster, "--nemesis", options.nemesis]
-    measured = [measure([*arguments, "--seed", str(seed)]) for seed in range(1, options.rounds + 1)]
-    names = list(dict.fromkeys(name for each in measured for name in each))
-    rows = [[name, *(round(each[name], 1) if name in each else "" for each in measured)] for name in names]
-    print(tabulate(rows, headers=["seconds", *(f"seed {seed}" for seed in range(1, options.rounds + 1))]))
-    all_s = median(next(iter(each.values())) for each in measured)
-    target_s = options.time_limit * (1 + MAX_OVERHEAD)
+    versions = {"other": options.against, "this": HERE} if options.against else {"this": HERE}
+    cluster = f"--cluster={options.cluster}"
+    for checkout in versions.values():
+        measure(checkout, [cluster, "--time-limit=1"])
+
+    measured: dict[str, list[dict[str, float]]] = {name: [] for name in versions}
+    for seed in range(1, options.rounds + 1):
+        for name, checkout in versions.items():
+            measured[name].append(measure(checkout, [cluster, f"--seed={seed}"]))
+    rows = [
+        [phase, *(median(each.get(phase, 0) for each in rounds) for rounds in measured.values())]
+        for phase in measured["this"][0]
+    ]
+    print(tabulate(rows, headers=["median seconds", *versions], floatfmt=".1f"))
     print(f"load average: {os.getloadavg()[0]:.1f} on {os.cpu_count()} CPUs")
-    print(f"{all_s:.1f} s in total, within {target_s:g} s: {'yes' if all_s <= target_s else 'NO'}")
 
 
 if __name__ == "__main__":
