@@ -1,6 +1,7 @@
 """Compares the time and memory to check a long run with those of another version, and with parsing its history.
 
     python -m benchmarks.check_run [RUN...] [--against CHECKOUT] [--operations 100000 1000000] [--steps check report]
+                                   [--keep DIRECTORY]
 
 Each RUN is a stored run that the older version can read. It is lengthened to each size (repeated_run.py). The RUN
 `generated`, which is the default, stands for five bundled nodes with a late stale read (generated_run.py). The steps:
@@ -60,10 +61,14 @@ def parse(run: RunFolder) -> tuple[int, float]:
     return operations, time.process_time() - began
 
 
-def measure(source: str, root: Path, sizes: list[int], steps: list[str], versions: dict[str, Path]) -> Iterator[dict]:
+def measure(
+    source: str, root: Path, sizes: list[int], steps: list[str], versions: dict[str, Path], *, keep: bool
+) -> Iterator[dict]:
     smallest: dict[tuple[str, str], tuple[int, Cost]] = {}
     for size in (0, *sizes):
-        run = create(source, root / "run", size, versions.get("other", HERE))
+        path = root / f"{Path(source).name}-{size}"
+        is_kept = (path / "run.json").exists()
+        run = RunFolder(path) if is_kept else create(source, path, size, versions.get("other", HERE))
         operations, baseline_s = parse(run)
         for step in steps:
             for name, checkout in versions.items():
@@ -81,7 +86,8 @@ def measure(source: str, root: Path, sizes: list[int], steps: list[str], version
                     "times the baseline": round(extra_s / baseline_s, 2) if extra_s > 0 else None,
                     "MB": round(cost.peak_bytes / 1e6),
                 }
-        shutil.rmtree(run.path)
+        if not keep:
+            shutil.rmtree(run.path)
 
 
 def main() -> None:
@@ -89,13 +95,15 @@ def main() -> None:
     parser.add_argument("runs", nargs="*", default=[GENERATED], metavar="RUN")
     parser.add_argument("--operations", type=int, nargs="+", default=[100_000, 1_000_000])
     parser.add_argument("--steps", nargs="+", choices=STEPS, default=["check", "report"])
+    parser.add_argument("--keep", type=Path, help="where to keep the runs, which later measurements then reuse")
     add_against_option(parser)
     options = parser.parse_args()
     versions = {"this": HERE} | ({"other": options.against} if options.against else {})
     rows = []
-    with tempfile.TemporaryDirectory(prefix="raftstorm-benchmark-") as root:
+    with tempfile.TemporaryDirectory(prefix="raftstorm-benchmark-") as temporary:
+        root = Path(options.keep or temporary).resolve()
         for source in options.runs:
-            for row in measure(source, Path(root), options.operations, options.steps, versions):
+            for row in measure(source, root, options.operations, options.steps, versions, keep=bool(options.keep)):
                 print(*row.values(), sep=" | ", file=sys.stderr)
                 rows.append(row)
     print(tabulate(rows, headers="keys", intfmt=","))
