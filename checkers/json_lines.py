@@ -13,6 +13,8 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar, overload
 
 import msgspec
 
+from raftstorm.checkers.derived import KeepsDerived
+
 if TYPE_CHECKING:
     from raftstorm.checkers.operations.lazy_events import Bytes
 
@@ -29,7 +31,7 @@ _object_decoder = msgspec.json.Decoder(_AnyObject)
 _record_decoder = msgspec.json.Decoder(dict[str, Any], float_hook=float)  # the hook accepts numbers of any size
 
 
-class JsonLines(Sequence[dict[str, Any]]):
+class JsonLines(Sequence[dict[str, Any]], KeepsDerived):
     """The lines that are JSON objects. Others are left out, since a writer that is killed truncates its line."""
 
     def __init__(self, data: Bytes) -> None:

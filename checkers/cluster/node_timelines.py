@@ -261,9 +261,13 @@ def _if_well_typed(name: str, value: Any) -> Any:
 def _parse_trace(node: str, trace: Iterable[Mapping[str, Any]], base: int, wall_base: int | None) -> list[NodeState]:
     if isinstance(trace, JsonLines):
         with suppress(msgspec.ValidationError):  # `_convert` tolerates a wrong type, but needs a dict of each line
-            records = chain.from_iterable(trace.decoded_chunks(_decoder))
-            return [*_traced_states(node, records, base, wall_base)]
+            return trace.derived(_decode_trace, node, base, wall_base)  # the causes and the report both ask
     return [*_traced_states(node, map(_convert, trace), base, wall_base)]
+
+
+def _decode_trace(trace: JsonLines, node: str, base: int, wall_base: int | None) -> list[NodeState]:
+    records = chain.from_iterable(trace.decoded_chunks(_decoder))
+    return [*_traced_states(node, records, base, wall_base)]
 
 
 def _traced_states(node: str, records: Iterable[_Record], base: int, wall_base: int | None) -> Iterator[NodeState]:

@@ -50,6 +50,8 @@ class Standbys:
 
     def is_redirection(self, kind: Hashable, response: Event) -> bool:
         """Returns whether an error is how a healthy standby responds."""
+        if not self._errors[kind]:  # as in most systems, where no request fails before the faults
+            return False
         node, code, servers = response.node or "", error_code(response.error), self._servers[kind]
         usual = {(code, template) for standby, code, template in self._errors[kind] if standby not in servers}
         is_usual_code = any(code == each for each, _ in usual)

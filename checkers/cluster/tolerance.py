@@ -139,7 +139,8 @@ class Tolerance:
 
     def observe_write(self, invoke: Event, response: Event) -> None:
         loss, server = self.current, response.served_by or response.node
-        self._has_redirections |= classify(response) is ResponseClass.REDIRECTED
+        if response.error and classify(response) is ResponseClass.REDIRECTED:
+            self._has_redirections = True
         if is_served := self._evidence.shows_service(invoke, response):
             self._last_writer = server
         if loss is not None and is_served:

@@ -20,6 +20,7 @@ from typing import Any, Final, NamedTuple, TypeVar, overload
 import numpy as np
 import numpy.typing as npt
 
+from raftstorm.checkers.derived import KeepsDerived
 from raftstorm.checkers.events import MAX_TIME_NS, NEMESIS, Event
 from raftstorm.checkers.operations.event_columns import (
     ABSENT,
@@ -71,7 +72,6 @@ __all__ = [
 _F, _KEY, _OUTCOME, _INVOKED, _RETURNED = map(attrgetter, ("f", "key", "outcome", "invoked", "returned"))
 _F_AND_READ: Final = attrgetter("f", "invoke.read")
 H = TypeVar("H", bound=Hashable)
-T = TypeVar("T")
 NONE: Final = -1
 """Marks a row without a value."""
 INT16_LIMIT: Final = 1 << 15
@@ -98,7 +98,7 @@ class _Columns(NamedTuple):
     keys: Interner
 
 
-class Operations(Table):
+class Operations(Table, KeepsDerived):
     """A columnar table of operations in invocation order, whose Operation objects are created on demand.
 
     `f` and `key` are indexes into `fs` and `keys`; `outcome` is OK, FAIL or INFO; `invoked` and `returned` are event
@@ -110,14 +110,6 @@ class Operations(Table):
         self._source = source
         self._rows = positions
         self.fs, self.keys = source.whole.fs, source.whole.keys
-        self._derived: dict[object, Any] = {}
-
-    def derived(self, derive: Callable[[Operations], T]) -> T:
-        """Keeps a function's result with this table, for the checkers that share it. They must not change it."""
-        if derive not in self._derived:
-            self._derived[derive] = derive(self)
-        result: T = self._derived[derive]
-        return result
 
     @cached_property
     def f(self) -> Column:
