@@ -21,18 +21,20 @@ from urllib.parse import unquote
 
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.escapes import Value, search
-from raftstorm.results.storage.secret_names import VARIANT, looks_secret
+from raftstorm.results.storage.secret_names import VARIANT, is_plural, looks_secret
 
 MIN_LENGTH: Final = 6
 MIN_LINE_LENGTH: Final = 12
-"""The lines of a longer secret, such as a private key, are masked one by one."""
+"""The lines of a longer secret, such as a private key, and the items of a list of keys are masked one by one."""
 _ACL_RULES: Final = re.compile(r"""\buser["', \t]+[^\s"',]+["', \t]+(?:on|off|reset)\b.*""")
 _ACL_PASSWORD: Final = re.compile(r"""(?<=['"]>)(?!\$)[^'"]+|(?<=[ \t\\]>)(?![$/&>])[^\s'"]+""")
 """Redis gives a user its password as in `user app on >password`."""
 _URL_PASSWORD: Final = re.compile(r"://[^\s/:@]*:([^\s/@]+(?:@\w+)?)@")
 _ORDINARY: Final = re.compile(rb".{,7}|[A-Za-z][a-z_ -]{,14}|[\d.]{,19}")
 _PATH: Final = re.compile(r"\.{,2}(?:/[a-z0-9_.-]+)+/?")
-_DATA_KEY: Final = re.compile(rf"(?!.*(API|SECRET|ACCESS|PRIVATE|MASTER)).*KEY{VARIANT}*", re.IGNORECASE)
+_DATA_KEY: Final = re.compile(
+    rf"(?!.*(API|SECRET|ACCESS|PRIVATE|MASTER|PASSW|PASSPHRASE|CREDENTIAL|KEY_?\d+$)).*KEYS?{VARIANT}*", re.IGNORECASE
+)
 """In code, a name such as LOCK_KEY names data, which a history must keep."""
 _MASK: Final = re.compile(r"\[masked ([\w.-]+)\]")
 _NAME: Final = r"[\w.-]{1,80}+"
@@ -84,7 +86,10 @@ class Secrets:
 
     def add(self, name: str, value: str) -> None:
         name, value = _label(name), value.strip()
-        lines = [line for line in map(str.strip, value.splitlines()) if len(line) >= MIN_LINE_LENGTH]
+        pieces = value.splitlines()
+        if is_plural(name):
+            pieces += re.findall(r"""[^\s,;"'\[\]]+""", value)
+        lines = [line for line in map(str.strip, pieces) if len(line) >= MIN_LINE_LENGTH]
         if len(value) >= MIN_LENGTH:
             self._values.setdefault(name, value)
             masks = {text: f"[masked {name}]".encode() for part in (value, *lines) for text in _encodings(part)}

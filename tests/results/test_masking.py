@@ -123,15 +123,23 @@ def test_other_escaped_text_stays():
 
 
 SECRET_NAMES = """VAULT_DEV_ROOT_TOKEN_ID VAULT_SECRET_ID API_KEY_PROD DBPASS DBPWD ROOTPW DB_PASS_OLD GITHUB_TOKEN_CI
-    STRIPE_KEY_LIVE ACCESSKEY apiKeyProd dbPass MASTER_KEY_EU CONSUL_HTTP_TOKEN_2 ERLANG_COOKIE PGPASSWORD KEY_1"""
+    STRIPE_KEY_LIVE ACCESSKEY apiKeyProd dbPass MASTER_KEY_EU CONSUL_HTTP_TOKEN_2 ERLANG_COOKIE PGPASSWORD KEY_1
+    SECRET_HEADER SECRET_ENCRYPTION SECRET_KEY_ENCRYPTION SECRET_ENDPOINT PASSWORD_HOST PASSWORD_ENCRYPTION SECRET_PORT
+    password-file API_KEYS API_TOKENS apiKeys UNSEAL_KEYS_B64 STRIPE_KEYS"""
 OTHER_NAMES = """AWS_ACCESS_KEY_ID TOKEN_TTL TOKEN_URL API_KEY_FILE API_KEY_HEADER OLDPWD BYPASS GIT_ASKPASS
-    SSH_AUTH_SOCK POSTGRES_HOST_AUTH_METHOD PASSWORD_ENCRYPTION KEY_SERIALIZER MONKEY lockKey NUM_TOKENS SECRET_PORT"""
+    SSH_AUTH_SOCK POSTGRES_HOST_AUTH_METHOD KEY_SERIALIZER MONKEY lockKey NUM_TOKENS MAX_OUTPUT_TOKENS keys
+    PASSWORD_FILE API_KEYS_FILE PUBLIC_KEYS SSH_AUTHORIZED_KEYS"""
 
 
 def test_which_names_are_secret():
     names = [*SECRET_NAMES.split(), *OTHER_NAMES.split()]
     masked = [name for name in names if secrets_of(**{name: "made-up-1"}).mask("made-up-1") != "made-up-1"]
     assert masked == SECRET_NAMES.split()
+
+
+@pytest.mark.parametrize("value", ["made-up-key-1,made-up-key-2", '["made-up-key-1", "made-up-key-2"]'])
+def test_each_key_of_a_list_is_masked(value):
+    assert secrets_of(API_KEYS=value).mask("refused made-up-key-2") == "refused [masked API_KEYS]"
 
 
 @pytest.mark.parametrize("value", ["/run/secrets/db", "./certs/db.key", "disabled", "false", "8200"])
