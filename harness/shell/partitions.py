@@ -247,7 +247,7 @@ class ShellNetwork:
         return any(link in cut for other, cut in self._cuts.items() if other != fault)
 
     async def _probe(self, links: Iterable[Link], timeout_s: float) -> dict[Link, str]:
-        """Probes the links, with one command per source node."""
+        """Probes the links, with one call to the agent of each source node."""
         targets = self._targets_by_source(links)
         probes = {name: self._barrier.probe(self._nodes[name], targets[name], timeout_s=timeout_s) for name in targets}
         outcomes = await gather(self._world, probes, name="probe")

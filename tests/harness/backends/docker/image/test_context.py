@@ -10,7 +10,7 @@ import pytest
 from raftstorm.harness.backends.docker.image import BuildContext, build_context, default_tag
 from raftstorm.harness.backends.docker.image.context import node_packages, variant_context
 
-FILES = {"Dockerfile": b"FROM x", "rootfs/usr/local/bin/node-start": b"#!/bin/sh", "node_image/a.py": b"a"}
+FILES = {"Dockerfile": b"FROM x", "rootfs/usr/local/bin/node-boot": b"#!/bin/sh", "node_image/a.py": b"a"}
 
 
 def test_digest_is_the_same_for_the_same_content() -> None:
@@ -37,7 +37,7 @@ def test_archive_depends_on_content_alone() -> None:
         assert {member.name: member.mode for member in tar} == {
             "Dockerfile": 0o644,
             "node_image/a.py": 0o644,
-            "rootfs/usr/local/bin/node-start": 0o755,
+            "rootfs/usr/local/bin/node-boot": 0o755,
         }
 
 
