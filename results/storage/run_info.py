@@ -151,6 +151,8 @@ class RunInfo(Struct):
 
     # What shrinking and bisection have added.
     shrunk: str | None = None
+    unshrunk: dict[str, Any] = {}
+    """The length, load and random faults of the simulation that this one was shrunk from, as options."""
     unconfirmed: bool = False
     failure_rate: str | None = None
     standalone: Any = None

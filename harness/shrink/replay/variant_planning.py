@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
@@ -11,6 +12,7 @@ from raftstorm.harness.errors import RaftstormError
 from raftstorm.harness.options.experiment import BOOKKEEPING_OPTIONS, Experiment
 from raftstorm.harness.provenance.fingerprint import SETTINGS
 from raftstorm.harness.provenance.node_copies import digest_of_node, restore_copy
+from raftstorm.harness.shrink.replay.open_ended import open_ended_plan
 from raftstorm.harness.shrink.replay.planning import plan_replay
 from raftstorm.harness.shrink.replay.variant_search import Variants, VariantSearch
 from raftstorm.harness.trials.trial import findings_in
@@ -26,21 +28,29 @@ def plan_search(folder: RunFolder, overrides: Mapping[str, Any], scratch: Path) 
     """Seeks the run's unexpected failures, or else its expected ones. The recorded node is unpacked in `scratch`."""
     recorded = restore_groups(findings_in(folder.verdict() or {}))
     failures = [group for group in recorded if not group.primary.pattern] or recorded
-    new, _ = plan_replay(folder, overrides, scratch, for_variants=True)
-    options = {name: value for name, value in overrides.items() if name not in _OF_THE_NODE}
-    options |= _recorded_source(folder, new.experiment, scratch / "recorded-node")
+    replay, _ = plan_replay(folder, overrides, scratch, for_variants=True)
     try:
-        control, _ = plan_replay(folder, options, scratch, for_variants=True)
+        new = open_ended_plan(folder, replay, overrides)
+    except RaftstormError as error:
+        obstacle = f"only random faults can confirm a fix, and they cannot run: {str(error).rstrip('.')}"
+        return VariantSearch(failures, Variants(replay), None, [], obstacle)
+    as_recorded = None if new is replay else Variants(replay)
+    create_search = partial(VariantSearch, failures, Variants(new), as_recorded=as_recorded)
+    options = {name: value for name, value in overrides.items() if name not in _OF_THE_NODE}
+    options |= _recorded_source(folder, replay.experiment, scratch / "recorded-node")
+    try:
+        recording, _ = plan_replay(folder, options, scratch, for_variants=True)
+        control = open_ended_plan(folder, recording, options)
         node_loader.check(control.experiment)
     except RaftstormError as error:
         obstacle = f"the recorded node cannot run, so the failure's rate is unknown: {str(error).rstrip('.')}"
-        return VariantSearch(failures, Variants(new), None, ["the node"], obstacle)
-    if changes := _changes(control.experiment, new.experiment):
-        return VariantSearch(failures, Variants(new), Variants(control), changes)
+        return create_search(None, ["the node"], obstacle)
+    if changes := _changes(recording.experiment, replay.experiment):
+        return create_search(Variants(control), changes)
     if changed := sorted(overrides.keys() - {*_OF_THE_NODE, *BOOKKEEPING_OPTIONS} | overrides.keys() & {"seed"}):
         obstacle = f"--{changed[0]} has changed the test, and no change of the node was detected"
-        return VariantSearch(failures, Variants(new), None, [], obstacle, is_futile=True)
-    return VariantSearch(failures, Variants(new), None, [], _why_no_control(new.experiment))
+        return create_search(None, [], obstacle, is_futile=True)
+    return create_search(None, [], _why_no_control(replay.experiment))
 
 
 def _recorded_source(folder: RunFolder, new: Experiment, target: Path) -> dict[str, str]:

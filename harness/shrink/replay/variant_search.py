@@ -4,6 +4,10 @@ Such a replay proves nothing: any change of timing gives another run, and most r
 *variants* of the recorded run, which have its settings and other random timing. They run on the new node, and on the
 recorded one as a control. The control gives the failure's rate, and so the number of passes that luck cannot explain.
 
+Only variants that could have failed count as passes, and those of a schedule or a short run may not (open_ended.py).
+Such a run therefore has two series of variants: open-ended ones, which decide whether the failure is gone, and as many
+that stay as recorded, which can only show that it remains.
+
 The variants are numbered, and run in whole rounds. Repeating the command therefore gives the same answer.
 """
 
@@ -104,16 +108,27 @@ class VariantSearch:
     obstacle: str = ""
     is_futile: bool = False
     """True if the user has asked about another test of the same node. Its variants would say nothing about a fix."""
+    as_recorded: Variants | None = None
+    """The new node's variants with the recorded schedule and length, if `new` has others."""
+
+    @property
+    def _series_of_new_node(self) -> list[Variants]:
+        return [self.new] if self.as_recorded is None else [self.as_recorded, self.new]
+
+    @property
+    def _outcomes_of_new_node(self) -> list[TrialOutcome]:
+        return [outcome for series in self._series_of_new_node for outcome in series.outcomes]
 
     def run(self, executor: Executor, progress: BatchProgress) -> None:
-        progress.status = lambda: [f"{plural(len(self.new.outcomes), 'variant')} on the new node"]
+        progress.status = lambda: [f"{plural(len(self._outcomes_of_new_node), 'variant')} on the new node"]
         while not progress.should_stop():
             size = max(ROUND, len(self.new.outcomes) // 4)
             open_failures = [each for each in self.failures if not self._is_hopeless(each)]
             missing = max(map(self._missing_passes, open_failures), default=0)
             if not missing:
                 return
-            self.new.run(min(size, missing), executor, progress)
+            for series in self._series_of_new_node:
+                series.run(min(size, missing), executor, progress)
             if self.control and any(map(self._needs_control, open_failures)):
                 self.control.run(size, executor, progress)
 
@@ -138,12 +153,12 @@ class VariantSearch:
 
     def _lookalike(self, failure: FailureGroup) -> FailureGroup | None:
         """Returns a failure of the new node that is, or may be, this one."""
-        seen = (each for outcome in self.new.outcomes for each in _failures(outcome))
+        seen = (each for outcome in self._outcomes_of_new_node for each in _failures(outcome))
         return next((each for each in seen if may_be_same(failure, each)), None)
 
     def answer(self, failure: FailureGroup) -> Answer:
         before = self.control.rate(failure) if self.control else Rate()
-        after = self.new.rate(failure)
+        after = sum((series.rate(failure) for series in self._series_of_new_node), Rate())
         if after.failed:
             return Answer(Conclusion.FAILS, self.changes, before, after)
         after = Rate(0, self.new.passes(failure))
@@ -172,8 +187,9 @@ class VariantSearch:
     def failing_plans(self) -> Iterator[Plan]:
         """Yields the first variant with each failure of the new node."""
         known: list[FailureGroup] = []
-        for outcome in self.new.outcomes:
-            unknown = [group for group in outcome.groups if not any(is_same(each, group) for each in known)]
-            if unknown:
-                known += unknown
-                yield variant(self.new.plan, outcome.number)
+        for series in self._series_of_new_node:
+            for outcome in series.outcomes:
+                unknown = [group for group in outcome.groups if not any(is_same(each, group) for each in known)]
+                if unknown:
+                    known += unknown
+                    yield variant(series.plan, outcome.number)

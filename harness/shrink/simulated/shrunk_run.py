@@ -18,6 +18,7 @@ from raftstorm.harness.options.experiment import run_command
 from raftstorm.harness.options.loading import read_schedule
 from raftstorm.harness.options.plan import Plan, create_plan
 from raftstorm.harness.schedules import write_script
+from raftstorm.harness.shrink.replay.open_ended import unshrunk_options
 from raftstorm.harness.shrink.result import NotReproduced, create_result
 from raftstorm.harness.shrink.simulated.scripted_run import RunSize, ScriptedRun
 from raftstorm.harness.shrink.simulated.search import Shrinker, candidate_runner, capture_failing_run
@@ -71,7 +72,7 @@ def shrink_simulation(
             why = f"replaying it from a schedule did not reproduce the failure in {attempts}"
             raise NotReproduced(source, why, shrinker.caveat)
         folder = create_result(source, results, name)
-        verdict = _store(scripted, source, folder)
+        verdict = _store(scripted, source, plan, folder)
     finding = next(filter(shrinker.is_original, findings_in(verdict)), None)
     if finding is None:
         raise CannotRun(f"The shrunk run in {folder.path} no longer shows the failure, although it did in memory.")
@@ -80,7 +81,7 @@ def shrink_simulation(
     )
 
 
-def _store(scripted: ScriptedRun, source: RunFolder, folder: RunFolder) -> dict[str, Any]:
+def _store(scripted: ScriptedRun, source: RunFolder, original: Plan, folder: RunFolder) -> dict[str, Any]:
     """Repeats the shrunk run from a schedule file in `folder`, and returns its verdict."""
     from raftstorm.harness.simulation.record import record
 
@@ -97,4 +98,5 @@ def _store(scripted: ScriptedRun, source: RunFolder, folder: RunFolder) -> dict[
     folder.save_schedule(text)
     record(create_plan(experiment, read_schedule(experiment)), folder, command=command)
     folder.save_schedule(text)  # recording has rewritten it without the comment
+    folder.save_run(folder.run() | {"unshrunk": unshrunk_options(source, original.experiment)})
     return check_run(folder)

@@ -124,6 +124,35 @@ def test_a_fix_in_place_needs_the_rate_of_the_node_that_failed(
     assert (result["code"], result["failures"][0]["answer"]["conclusion"]) == (code, conclusion)
 
 
+CRASH = "\n            raise RuntimeError('deposed')"
+STEP_DOWN = (
+    "        if self._leadership is not None:{}\n            self._leadership.reads.fail()\n        if state.role"
+)
+
+
+@pytest.mark.heavy
+@pytest.mark.parametrize("knows_origin", [True, False], ids=["shrunk", "only a schedule"])
+def test_a_node_too_slow_for_the_schedule_is_not_fixed(knows_origin: bool, replay: Replay) -> None:
+    shutil.copytree(ROOT / "node_image", "node", ignore=shutil.ignore_patterns("__pycache__"))
+    edit("node/raft/raft.py", STEP_DOWN.format(""), STEP_DOWN.format(CRASH))
+    options = OPTIONS | {"rate": 10, "nemesis": "partition", "time_limit": 20, "final_restart": False}
+    raftstorm.run(**options, node_source="node", name="long")
+    assert command("shrink", "long", "--jobs", "1") == 0
+    folder = raftstorm.read_run("long-small")
+    assert folder.info().unshrunk["time-limit"] == 20
+    if not knows_origin:
+        folder.save_run(folder.run() | {"unshrunk": {}})
+
+    def answer() -> tuple[int, str]:
+        result = replay(folder, "--jobs", "1")
+        return result["code"], result["failures"][0]["answer"]["conclusion"]
+
+    edit("node/driver/config.py", "election_timeout_s: float = 0.5", "election_timeout_s: float = 2.0")
+    assert answer() == (1, "still-fails")
+    edit("node/raft/raft.py", CRASH, "")
+    assert answer() == (0, "gone")
+
+
 @pytest.mark.heavy
 def test_a_replay_without_the_faults_shows_nothing(failing: RunFolder, replay: Replay) -> None:
     result = replay(failing, "--time-limit", "1", "--no-final-restart")
