@@ -2,28 +2,37 @@
 
 A round trip to the harness takes a millisecond or much more, by which time the server has finished what it logged.
 Stopping it here keeps that moment until the fault arrives.
+
+A child process searches the log, because `re` holds the interpreter lock, and a user's pattern can take for ever. The
+agent stops the server itself, so that the child can be killed at any moment without leaving a frozen server behind.
 """
 
 from __future__ import annotations
 
 import ctypes
+import json
 import os
 import re
 import select
 import time
+from collections.abc import Callable
 from contextlib import closing
-from signal import SIGSTOP
-from typing import NamedTuple
+from functools import partial
+from signal import SIGKILL, SIGSTOP
+from typing import NamedTuple, NoReturn
 
+from raftstorm.harness.on_nodes.child_process import detach, die_with_parent
 from raftstorm.harness.on_nodes.server_launch import living
 from raftstorm.harness.on_nodes.server_processes import list_server
 
+NAME = "raftstorm-watch"
 IN_MODIFY = 0x2
 IN_CREATE = 0x100
 POLL_INTERVAL_S = 0.002
 """Used only if the kernel has no inotify instance left."""
+STOP_POLL_INTERVAL_S = 0.05
 MAX_LINE_CHARS = 2000
-"""The rest of a line is ignored, which bounds the time that a pattern can take."""
+"""The rest of a line is ignored, which bounds the time that most patterns take."""
 
 
 class Match(NamedTuple):
@@ -32,6 +41,14 @@ class Match(NamedTuple):
     """The processes that were stopped."""
     after_s: float
     """How long after the line that was."""
+
+
+class Sighting(NamedTuple):
+    line: str
+    read_at: float
+    """On the monotonic clock, which all processes share."""
+    age_s: float
+    """How long before that the log was last written."""
 
 
 class Log:
@@ -125,19 +142,76 @@ def watch(
     server: tuple[str, str | None] | None,
 ) -> Match | None:
     """Returns None if the stop file appears first. It stops the `server`, if any, which is as for `list_server`."""
-    search = compile_pattern(pattern).search
     deadline = time.monotonic() + timeout_s
-    with closing(Log(path, offset, stop_file)) as log:
-        while (lines := log.next_lines(deadline)) is not None:
-            read_at = time.monotonic()
-            matches = [line for line in lines if search(line, 0, MAX_LINE_CHARS)]
-            if len(matches) <= skip:
-                skip -= len(matches)
+    search = partial(_find_line, path, offset, compile_pattern(pattern), skip, stop_file, deadline)
+    with closing(_ChildSearch(search)) as child:  # its end takes a while, and so comes after the freeze
+        sighting = child.result(stop_file, deadline)
+        if sighting is None:
+            return None
+        while (left_s := sighting.read_at + delay_s - time.monotonic()) > 0:
+            if os.path.exists(stop_file):
+                return None
+            time.sleep(min(left_s, STOP_POLL_INTERVAL_S))
+        pids, stopped_at = ([], sighting.read_at) if server is None else freeze(*server)
+    return Match(sighting.line, pids, round(sighting.age_s + stopped_at - sighting.read_at, 4))
+
+
+def _find_line(
+    path: str, offset: int, pattern: re.Pattern[str], skip: int, stop_file: str, deadline: float
+) -> Sighting | None:
+    log = Log(path, offset, stop_file)  # the process's exit closes it, which takes milliseconds
+    while (lines := log.next_lines(deadline)) is not None:
+        read_at = time.monotonic()
+        for line in lines:
+            if not pattern.search(line, 0, MAX_LINE_CHARS):
                 continue
-            while (left_s := read_at + delay_s - time.monotonic()) > 0:
-                if os.path.exists(stop_file):
-                    return None
-                time.sleep(min(left_s, 0.05))
-            pids, stopped_at = ([], read_at) if server is None else freeze(*server)
-            return Match(matches[skip][:MAX_LINE_CHARS], pids, round(log.age_s + stopped_at - read_at, 4))
+            if not skip:
+                return Sighting(line[:MAX_LINE_CHARS], read_at, log.age_s)
+            skip -= 1
     return None
+
+
+class _ChildSearch:
+    """Runs a search in a child process, which writes one line of JSON: the result, or the message of an error."""
+
+    def __init__(self, search: Callable[[], Sighting | None]) -> None:
+        parent = os.getpid()
+        reading, writing = os.pipe()
+        self._output = os.fdopen(reading, "rb")
+        with os.fdopen(writing, "wb"):
+            self._pid = os.fork()
+            if self._pid == 0:
+                _report(search, writing, parent)
+
+    def result(self, stop_file: str, deadline: float) -> Sighting | None:
+        """A child that is stuck in a pattern notices neither the stop file nor the deadline."""
+        while not select.select([self._output], [], [], STOP_POLL_INTERVAL_S)[0]:
+            if os.path.exists(stop_file) or time.monotonic() > deadline:
+                return None
+        line = self._output.readline()
+        if not line.endswith(b"\n"):
+            raise OSError("the log watcher exited")
+        result = json.loads(line)
+        if isinstance(result, str):
+            raise OSError(result)
+        return None if result is None else Sighting(*result)
+
+    def close(self) -> None:
+        os.kill(self._pid, SIGKILL)
+        os.waitpid(self._pid, 0)
+        self._output.close()
+
+
+def _report(search: Callable[[], Sighting | None], output: int, parent: int) -> NoReturn:
+    result: Sighting | str | None
+    try:
+        try:
+            die_with_parent(parent)
+            detach(NAME, output)
+            result = search()
+        except Exception as error:
+            result = str(error)
+        with os.fdopen(output, "w") as file:
+            print(json.dumps(result), file=file)
+    finally:
+        os._exit(0)

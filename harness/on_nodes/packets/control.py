@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import gc
 import json
 import os
 import socket
@@ -10,6 +9,7 @@ import threading
 from collections.abc import Sequence
 from typing import Any, NamedTuple, NoReturn
 
+from raftstorm.harness.on_nodes.child_process import detach
 from raftstorm.harness.on_nodes.iptables import Chain, remove_chains, set_chains
 from raftstorm.harness.on_nodes.packets.daemon import REQUEST_TIMEOUT_S, Daemon, ImpairmentsByPeer, read_line
 from raftstorm.harness.on_nodes.server_processes import read
@@ -101,11 +101,7 @@ def _start(number: int) -> _Child:
 
 def _serve(connection: socket.socket, number: int) -> NoReturn:
     try:
-        gc.freeze()  # an old socket's finalizer would close a descriptor whose number has been reused
-        os.closerange(3, connection.fileno())
-        os.closerange(connection.fileno() + 1, os.sysconf("SC_OPEN_MAX"))
-        with open("/proc/self/comm", "w") as name:
-            name.write(NAME)
+        detach(NAME, connection.fileno())
         Daemon(connection, number).serve()
     except Exception as error:
         read_line(connection)
