@@ -1,7 +1,7 @@
 """The agent: one resident process on each node, which calls the functions of this package for the harness.
 
 Starting a shell and a few programs costs tens of milliseconds for each step of a fault, and a call here about one.
-The harness starts the agent with `python -c`, and they exchange lines of JSON on its standard input and output:
+The harness sends this module to a new interpreter, and then they exchange lines of JSON on standard input and output:
 
     {MODULE: SOURCE, ...}              first, the modules of this package
     [ID, "MODULE:FUNCTION", [...]]     a request

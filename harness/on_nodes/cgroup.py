@@ -60,8 +60,8 @@ def exhaust_memory(python: str, hog: str, pid: int, limit_bytes: int) -> tuple[C
     """Runs the program `hog` (memory_hog.py). Returns the cgroup, the server's state and that program's output."""
     send_signal("STOP", [pid])
     try:
-        command = [python, "-S", "-E", "-c", hog, str(pid), str(limit_bytes)]
-        result = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+        command = [python, "-S", "-E", "-", str(pid), str(limit_bytes)]
+        result = subprocess.run(command, input=hog, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
     finally:
         send_signal("CONT", [pid])
     return read_stats(), state_of(pid), result.stdout.strip()

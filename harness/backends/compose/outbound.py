@@ -60,8 +60,9 @@ END
 fi"""
 # Sends the lookups that would leave the run to failing_resolver.py, which is the script's first argument.
 # Without NAT in the kernel, they are rejected like anything else.
+# The program comes through a pipe, because in the arguments it would match a user's `pkill -f server`.
 _FAIL_LOOKUPS: Final = f"""
-port=$(python3 -IS -c "$1")
+port=$(printf %s "$1" | python3 -IS -)
 iptables-restore --noflush <<END || true
 *nat
 :lookups -

@@ -19,8 +19,11 @@ from raftstorm.harness.plugins.node import CallResult
 
 
 def agent_command(python: str) -> list[str]:
-    """-I keeps the working directory, which for a local node is the user's, off sys.path."""
-    return [python, "-S", "-I", "-c", script(agent)]
+    """Returns a command that runs the first line of its input. It reads without a buffer, to leave the other lines.
+
+    In the arguments, the agent's source would match a user's `pkill -f server`. -I keeps the working directory, which
+    for a local node is the user's, off sys.path."""
+    return [python, "-S", "-I", "-c", "exec(open(0,'rb',0,closefd=False).readline())"]
 
 
 class Channel(NamedTuple):
@@ -44,6 +47,7 @@ class AgentConnection:
         self._pending: dict[int, Future[CallResult]] = {}
         self._outgoing: SimpleQueue[bytes | None] = SimpleQueue()
         self._error: ControlError | None = None
+        self._outgoing.put(f"exec({script(agent)!a})\n".encode())
         self._outgoing.put(module_sources())
         threading.Thread(target=self._run, args=(open_channel,), name=f"agent-{node}", daemon=True).start()
 

@@ -1,6 +1,7 @@
 """The agent of a local node. test_ssh.py has the same over SSH."""
 
 import asyncio
+import re
 import sys
 from dataclasses import replace
 
@@ -58,6 +59,12 @@ def test_any_text_arrives_unchanged(tmp_path):
 
     text = "é '$(x)\"\n" * 100_000
     assert asyncio.run(round_trip(local_node(), str(tmp_path / "a b"), text)) == text
+
+
+def test_its_arguments_match_no_usual_pattern_for_a_server():
+    arguments = asyncio.run(call(local_node(), files.read_text, "/proc/self/cmdline")).split("\0", 1)[1]
+    assert len(arguments) < 80
+    assert not re.search("server|node|raft|main|app|db", arguments)
 
 
 def test_it_exits_with_its_control():
