@@ -8,6 +8,8 @@ import shutil
 from collections.abc import Iterator
 from pathlib import Path
 
+from raftstorm.harness.on_nodes.server_processes import printable
+
 CURRENT_ASSERTIONS = "current"
 TAIL_BYTES = 1 << 16
 
@@ -82,7 +84,7 @@ def empty_directory(directory: str) -> tuple[int, list[str]]:
         else:
             entry.unlink()
     _sync(directory)
-    return count, os.listdir(directory)
+    return count, [printable(name) for name in os.listdir(directory)]
 
 
 def rotate_assertions(directory: str) -> list[str]:

@@ -33,11 +33,17 @@ def read(path: str) -> str:
         return ""
 
 
+def printable(name: str) -> str:
+    """Escapes the bytes of a name that are not UTF-8. Python keeps those as surrogates, which cannot be stored."""
+    return os.fsencode(name).decode(errors="backslashreplace")
+
+
 class Process:
     """A process at one moment. `start` tells it from a later one with the same pid."""
 
     def __init__(self, pid: int) -> None:
-        self.name, _, rest = read(f"/proc/{pid}/stat").partition("(")[2].rpartition(")")
+        name, _, rest = read(f"/proc/{pid}/stat").partition("(")[2].rpartition(")")
+        self.name = printable(name)
         fields = rest.split() or ["X", *"0" * 21]
         self.pid, self.state, self.parent, self.start = pid, fields[0], int(fields[1]), int(fields[19])
         self.is_alive = self.state not in "ZX"

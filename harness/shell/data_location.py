@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 
 from raftstorm.checkers.coverage.run_outline import DataLocation
-from raftstorm.harness.on_nodes.outside_files import read_again, recently_written
+from raftstorm.harness.on_nodes.outside_files import WrittenFile, read_again, recently_written
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.system import System, traits
 from raftstorm.harness.shell.disk_faults import STATUS, ShellPower, request_disk
@@ -22,7 +22,7 @@ log = logging.getLogger("raftstorm")
 class LocatingPower(ShellPower):
     def __init__(self, world: World, nodes: Sequence[Node], system: System, in_use: set[str]) -> None:
         super().__init__(world, nodes, system, in_use)
-        self._written: dict[str, dict[str, int | None]] = {}
+        self._written: dict[str, list[WrittenFile]] = {}
 
     async def note_written_files(self, since_ns: int) -> None:
         searches = {name: self._recently_written(node, since_ns) for name, node in self._nodes.items()}
@@ -35,7 +35,7 @@ class LocatingPower(ShellPower):
         reread_bytes = await gather(self._world, requests, name="disk reads")
         return DataLocation(reread_bytes, {name: paths for name, paths in outside.items() if paths})
 
-    async def _recently_written(self, node: Node, since_ns: int) -> dict[str, int | None]:
+    async def _recently_written(self, node: Node, since_ns: int) -> list[WrittenFile]:
         layout = node.layout
         ignored = [layout.logs, layout.state, layout.clock_directory, layout.assertions]
         service = traits(self._system).host_service
@@ -46,7 +46,7 @@ class LocatingPower(ShellPower):
             if pids := await server_pids(node):
                 within_s = (self._world.now() - since_ns) / 1e9
                 return await call(node, recently_written, pids, layout.data, within_s, search_from, ignored)
-        return {}
+        return []
 
     async def _read_again(self, node: Node) -> list[str]:
         with _logging_failure():
