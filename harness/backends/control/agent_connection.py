@@ -85,8 +85,8 @@ class AgentConnection:
         self._end(self._read(channel))
 
     def _write(self, channel: Channel) -> None:
-        with suppress(OSError, EOFError):  # the reader reports the end
-            while (request := self._outgoing.get()) is not None:
+        while (request := self._outgoing.get()) is not None:
+            with suppress(OSError, EOFError):  # the reader reports the end, and needs the open channel for its reason
                 channel.send(request)
         channel.close()
 
