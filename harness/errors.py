@@ -18,6 +18,7 @@ RaftstormError             reported to the user in one sentence, with exit code 
 
 from __future__ import annotations
 
+import time
 from collections.abc import Mapping, Sequence
 from typing import Any, Literal
 
@@ -114,6 +115,10 @@ class ControlError(CannotRun):
 
 class AgentExited(ControlError):
     """A node's agent has died, although the node could still be reached."""
+
+    def __init__(self, *arguments: object) -> None:
+        super().__init__(*arguments)
+        self.noticed_s = time.monotonic()
 
 
 class DiskUnusable(ControlError):

@@ -64,8 +64,6 @@ from raftstorm.harness.scenarios.violations import Finding, is_expected, judge
 from raftstorm.results.storage.masking import mask
 
 CHECK_INTERVAL_NS: Final = 2_000_000_000
-CHECK_OVERLAP_NS: Final = 500_000_000
-"""A violation consists of several polls, so a check of the new ones begins this long before the last check."""
 HISTORY_CHECK_S: Final = 5.0
 MIN_STEP_S: Final = 6.0
 """After a partition, TCP and a server's own back-off can each take seconds to try again."""
@@ -134,7 +132,7 @@ class ScenarioPlayer:
         self._unshared = ListState()
         self._listed: Mapping[str, str] = {}
         self._tolerated: list[Finding] = []
-        self._checked_ns = 0
+        self._attempt_began_ns = 0
         self._next_check_ns = 0
         self._first_step = 0
 
@@ -408,7 +406,7 @@ class ScenarioPlayer:
         cluster = self._cluster
         attempts = Attempts()
         while not attempts.is_over:
-            began_ns = self._world.now()
+            began_ns = self._attempt_began_ns = self._world.now()
             cluster.attempt = Attempt(attempts.number, began_ns)
             self._first_step = len(play.steps)
             play.is_complete = False
@@ -662,9 +660,9 @@ class ScenarioPlayer:
             self._check_new_polls()
 
     def _check_new_polls(self) -> None:
-        """Ends a scenario early. The new polls may show only the effect of a violation, so all of them must name it."""
+        """Checks those of this attempt. They may show only the effect of an earlier violation, so all must name it."""
         began_ns = self._world.now()
-        recording = self._recording_since(max(self._play.begin, self._checked_ns - CHECK_OVERLAP_NS))
+        recording = self._recording_since(self._attempt_began_ns)
         if self._polled_violations(recording):
             self._check(with_history=False)
         else:
@@ -701,7 +699,6 @@ class ScenarioPlayer:
         self._schedule_check(began_ns)
 
     def _schedule_check(self, began_ns: int) -> None:
-        self._checked_ns = began_ns
         cost_ns = self._world.now() - began_ns
         self._next_check_ns = self._world.now() + max(CHECK_INTERVAL_NS, round(cost_ns / CHECK_SHARE))
 

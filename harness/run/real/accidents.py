@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import re
+import time
 from collections.abc import Awaitable, Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from typing import Final
@@ -23,7 +24,9 @@ from raftstorm.harness.shell.execution import FaultError, call
 INTERVAL_NS: Final = 2_000_000_000
 """The time between checks. What happened after the last good check does not count against the system."""
 PROBE_INTERVAL_NS: Final = 10_000_000_000
-"""The time between the checks that also start a program on every node, to find a helper that hangs."""
+"""The time between the checks that also ask every node's disk, to find one that hangs."""
+AGENT_MARGIN_S: Final = 0.5
+"""An agent may have died this long before its channel was seen to end."""
 HUNG_AFTER_S: Final = 25.0
 """A disk process that takes longer to respond has hung. The request's own timeout is longer, and its error would not
 distinguish a hang from a broken connection."""
@@ -47,17 +50,18 @@ class AccidentDetector:
             await self.check(probe=self._now() > self._last_probe_ns + PROBE_INTERVAL_NS)
 
     async def check(self, *, probe: bool = True) -> None:
-        """Asks the backend about its helpers. With `probe`, it also asks each node's agent and disk."""
+        """Asks the backend about its helpers, and each node's agent. With `probe`, it also asks each node's disk."""
         if self.accident is not None:
             return
         began_ns = self._now()
         if isinstance(self._cluster, HasHelpers):
             with self._recording_accident(since_ns=self._last_good_check_ns):
                 await self._cluster.check_helpers()
-        if probe:
+        await asyncio.gather(*map(self._check_agent, self._cluster.nodes))
+        if probe and self._faulty_disks:
             with self._recording_accident(since_ns=self._last_probe_ns):  # only a probe could have noticed it
                 self._last_probe_ns = began_ns
-                for failure in await asyncio.gather(*map(self._probe, self._cluster.nodes)):
+                for failure in await asyncio.gather(*map(self._probe_disk, self._cluster.nodes)):
                     if failure is not None:
                         raise failure
         self._last_good_check_ns = began_ns
@@ -70,24 +74,28 @@ class AccidentDetector:
             self.accident = Accident(since_ns, error.disk_of)
             raise
 
-    async def _probe(self, node: Node) -> HelperFailed | None:
-        """Returns the failure of a node's helpers, if any. A failed command is ignored, since a fault can cause one."""
+    async def _check_agent(self, node: Node) -> None:
+        """The end of its channel shows when an agent died, so all that happened before still counts."""
         try:
             await call(node, files.exists, node.layout.state)
         except AgentExited as error:
-            return HelperFailed(str(error))
-        except ControlError:
-            return None
+            dead_for_ns = round((time.monotonic() - error.noticed_s + AGENT_MARGIN_S) * 1e9)
+            with self._recording_accident(since_ns=self._now() - dead_for_ns):
+                raise HelperFailed(str(error)) from error
+        except ControlError:  # a fault can cause that
+            return
+
+    async def _probe_disk(self, node: Node) -> HelperFailed | None:
+        """Returns the failure of the disk process, if any. A failed call is ignored, since a fault can cause one."""
         with suppress(ControlError, FaultError):
-            if self._faulty_disks:
-                try:
-                    await asyncio.wait_for(request_disk(node, STATUS), HUNG_AFTER_S)
-                except TimeoutError:
-                    # Unless the hung process is killed, everything that touches the disk waits for a timeout.
-                    with suppress(ControlError, FaultError):
-                        await call(node, disk_client.kill, node.layout.state)
-                    message = f"raftstorm's disk process on {node.name} did not respond within {HUNG_AFTER_S:g} s."
-                    return HelperFailed(message, disk_of=node.name)
+            try:
+                await asyncio.wait_for(request_disk(node, STATUS), HUNG_AFTER_S)
+            except TimeoutError:
+                # Unless the hung process is killed, everything that touches the disk waits for a timeout.
+                with suppress(ControlError, FaultError):
+                    await call(node, disk_client.kill, node.layout.state)
+                message = f"raftstorm's disk process on {node.name} did not respond within {HUNG_AFTER_S:g} s."
+                return HelperFailed(message, disk_of=node.name)
         return None
 
     async def check_unsupported_calls(self, crash: ServerExit, log: str) -> None:

@@ -243,4 +243,5 @@ def _provenance_warnings(recorded: RunInfo, replay: RunInfo, identical: bool | N
             width = 12 if label == _PROVENANCE["commit"] else 80
             yield f"the {label} differs: recorded {plain(old)[:width]}, now {plain(new or 'unknown')[:width]}."
     if not identical and before.get("commit") == now.get("commit") and False in (before.get("clean"), now.get("clean")):
-        yield "the tested sources may differ, because of uncommitted changes."
+        where = "now" if before.get("clean") is not False else "when the run was recorded"
+        yield f"the tested sources may differ, because of uncommitted changes {where}."

@@ -14,6 +14,7 @@ from tests.harness.nemesis.test_disks_on_nodes import needs_faulty_disks
 from tests.harness.run.real.test_server_failures import ON_WRITE, SYSTEM, write_system
 
 pytestmark = [pytest.mark.processes, needs_faulty_disks]
+AGENT = "\0-S\0-I\0-c\0"
 DATA = "sys.argv[2]"
 PANICS_WITHOUT_DISK = f"""
 def write(key, value):
@@ -55,6 +56,8 @@ def kill_helper(name, module, number=signal.SIGKILL):
         ("node_image.disk", "disk process on n1 exited", False),
         ("node_image.disk", "disk process on n1 exited", True),
         ("local.relay", "relay has exited", False),
+        (AGENT, "agent on n1 exited", False),
+        (AGENT, "agent on n1 exited", True),
     ],
 )
 def test_only_violations_before_the_death_of_a_helper_count(tmp_path, name, module, reason, corrupts):

@@ -118,8 +118,9 @@ def changed(tmp_path: Path) -> Path:
 def test_node_source_replaces_the_installed_code(changed: Path) -> None:
     control = FakeControl()
     run(SYSTEM.install([node("n1", control)], {"source": str(changed)}))
-    [(command, archive)] = control.commands
+    [(command, archive), (compilation, _)] = control.commands
     assert command == "rm -rf /opt/raftstorm/node_image && tar -x -C /"
+    assert compilation == "python3 -m compileall -qq /opt/raftstorm/node_image"
     assert sorted(unpacked(archive)) == ["etc/raftstorm/node.json", "opt/raftstorm/node_image/runtime/__main__.py"]
 
 
