@@ -16,7 +16,7 @@ import msgspec
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.promises import Outcome
 from raftstorm.checkers.raft.scenario_log import NAME as REACH_CHECKER
-from raftstorm.checkers.raft.scenario_log import Ending, Play, best_known, reached_in, violated_in
+from raftstorm.checkers.raft.scenario_log import Ending, Play, best_known, best_of_each, reached_in, violated_in
 from raftstorm.checkers.verdict import Result, Verdict, merge
 from raftstorm.results.analysis.cause.verdict_json import with_failures
 from raftstorm.results.storage.errors import StoreError
@@ -55,7 +55,9 @@ def list_verdict(folder: RunFolder, unsaved: Mapping[RunFolder, Json] | None = N
     families = _families(parts)
     names = map(str, run.options.get("scenario", ()))
     unplayed = [Play(name, Ending.NOT_PLAYED, family=families.get(name, "")) for name in names]
-    plays = best_known([*unplayed, *(play for part in parts for play in part.plays)])
+    # Real clusters have agreed under which scenario to list each violation. A simulation depends only on its options.
+    combine = best_known if run.options.get("cluster") == "sim" else best_of_each
+    plays = combine([*unplayed, *(play for part in parts for play in part.plays)])
     checked = _in_list_order([part for part in parts if part.verdict], plays)
     verdicts = [part.verdict for part in checked]
     checkers = _checkers(verdicts, plays) + _incompleteness(parts, plays)
