@@ -249,22 +249,6 @@ def remaining(plays: Sequence[Play]) -> tuple[str, ...]:
 
 
 def best_known(plays: Iterable[Play]) -> list[Play]:
-    """Combines the plays of independent runs. A violation is left to the first scenario that shows it, and to those
-    that are for its rule."""
-    first: dict[str, str] = {}
-    listed = []
-    for play in best_of_each(plays):
-        has_broken = play.outcome is Ending.VIOLATED and play.broken
-        name = first.setdefault(play.broken, play.name) if has_broken else play.name
-        if name != play.name and play.broken not in play.rules:
-            text = ended_by(play.broken, name)
-            listed.append(msgspec.structs.replace(play, outcome=Ending.NOT_REACHED, text=text, advice=FIX_FIRST))
-        else:
-            listed.append(play)
-    return listed
-
-
-def best_of_each(plays: Iterable[Play]) -> list[Play]:
     """Returns one play of each scenario: a violation, a suspicion, or else the one that got furthest."""
     order = (Ending.VIOLATED, Ending.SUSPECTED, Ending.PASSED, Ending.NOT_REACHED, Ending.NOT_PLAYED)
     best = dict[str, Play]()

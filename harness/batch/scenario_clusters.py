@@ -36,6 +36,7 @@ from raftstorm.harness.options.plan import Share
 from raftstorm.harness.progress import CHECKING, MAIN
 from raftstorm.harness.run.record import RunRecord
 from raftstorm.harness.scenarios.catalog import leaving_traces, longest_first
+from raftstorm.harness.scenarios.options import scenarios_of
 from raftstorm.harness.scenarios.shared_list import ListState, SharedList
 from raftstorm.results.storage.errors import StoreError
 
@@ -49,7 +50,8 @@ def play_as_one_result(series: Series) -> Iterator[RunRecord]:
     """Yields the one record of a list. An error or an abort is raised only after that, if anything was played."""
     began_s = time.monotonic()
     whole = series.create(series.plan)
-    begin_list(whole.folder, whole.experiment)
+    known = scenarios_of(series.plan.system, whole.experiment.system)
+    begin_list(whole.folder, whole.experiment, {name: known[name].family for name in whole.experiment.scenario})
     records: list[RunRecord] = []
     error: BaseException | None = None
     try:

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import shutil
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, Final
 
 from raftstorm.harness.options.experiment import Experiment
-from raftstorm.results.analysis.list_verdict import DURATION, list_verdict, read_part
+from raftstorm.results.analysis.list_verdict import DURATION, FAMILIES, list_verdict, read_part
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.store import PARTS, RunFolder, make_folder
 from raftstorm.results.views.junit import write_junit
@@ -19,13 +19,14 @@ LOST_PARTS: Final = "lost"
 _OWN_OPTIONS: Final = ("scenario", "seed")
 
 
-def begin_list(folder: RunFolder, experiment: Experiment) -> None:
+def begin_list(folder: RunFolder, experiment: Experiment, families: Mapping[str, str]) -> None:
     """Makes a new run directory that of a list. Raises StoreError."""
     make_folder(folder.path / PARTS)
     created = f"{datetime.now(UTC):%Y-%m-%dT%H:%M:%SZ}"
     options = experiment.stored_options()
     own = {name: options[name] for name in (*_OWN_OPTIONS, "system", "cluster", "workload")}
-    folder.save_run({"name": folder.name, "created": created, "seed": experiment.seed, "options": own})
+    run = {"name": folder.name, "created": created, "seed": experiment.seed, "options": own, FAMILIES: dict(families)}
+    folder.save_run(run)
 
 
 def end_list(folder: RunFolder, seconds: float) -> None:
@@ -71,7 +72,7 @@ def _description(folder: RunFolder, first: RunFolder) -> dict[str, Any]:
     if "options" not in run:  # it was killed before it had described itself
         return own
     options = run["options"] | {name: own["options"][name] for name in _OWN_OPTIONS}
-    kept = {name: own[name] for name in ("seed", "created", DURATION) if name in own}
+    kept = {name: own[name] for name in ("seed", "created", DURATION, FAMILIES) if name in own}
     return run | kept | {"name": folder.name, "options": options}
 
 

@@ -16,15 +16,18 @@ import msgspec
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.promises import Outcome
 from raftstorm.checkers.raft.scenario_log import NAME as REACH_CHECKER
-from raftstorm.checkers.raft.scenario_log import Ending, Play, best_known, best_of_each, reached_in, violated_in
+from raftstorm.checkers.raft.scenario_log import Ending, Play, best_known, reached_in, violated_in
 from raftstorm.checkers.verdict import Result, Verdict, merge
 from raftstorm.results.analysis.cause.verdict_json import with_failures
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.run_info import RunInfo
 from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.stored_verdict import AVAILABILITY, Interruption, decode_verdict
+from raftstorm.results.storage.untrusted_values import mapping
 
 Json = Mapping[str, Any]
+FAMILIES: Final = "families"
+"""The field of a list's run.json that has each scenario's family. Release 0.16 stored that only in the parts."""
 DURATION: Final = "list_seconds"
 """The field of a list's run.json that says how long its command has played it."""
 _WORST_FIRST: Final = (Verdict.INVALID, Verdict.UNKNOWN, Verdict.VALID)
@@ -52,12 +55,10 @@ def list_verdict(folder: RunFolder, unsaved: Mapping[RunFolder, Json] | None = N
     run = folder.info()
     parts = [read_part(each, (unsaved or {}).get(each)) for each in folder.parts()]
     # In the order of the list, which decides under which scenario a violation is listed.
-    families = _families(parts)
+    families = _families(parts) | dict(mapping(run.content.get(FAMILIES)))
     names = map(str, run.options.get("scenario", ()))
-    unplayed = [Play(name, Ending.NOT_PLAYED, family=families.get(name, "")) for name in names]
-    # Real clusters have agreed under which scenario to list each violation. A simulation depends only on its options.
-    combine = best_known if run.options.get("cluster") == "sim" else best_of_each
-    plays = combine([*unplayed, *(play for part in parts for play in part.plays)])
+    unplayed = [Play(name, Ending.NOT_PLAYED, family=str(families.get(name, ""))) for name in names]
+    plays = best_known([*unplayed, *(play for part in parts for play in part.plays)])
     checked = _in_list_order([part for part in parts if part.verdict], plays)
     verdicts = [part.verdict for part in checked]
     checkers = _checkers(verdicts, plays) + _incompleteness(parts, plays)

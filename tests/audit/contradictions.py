@@ -35,7 +35,7 @@ def check_scenarios(verdict):
             yield f"the list has {name} {count} times"
     if any(play["outcome"] == "violated" for play in plays) and not verdict["anomalies"]:
         yield "a scenario is violated, but there is no anomaly"
-    if len({bool(play.get("family")) for play in plays if play["outcome"] != "not played"}) > 1:
+    if len({bool(play.get("family")) for play in plays}) > 1:
         yield "only some scenarios have a family"
 
 

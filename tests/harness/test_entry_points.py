@@ -51,7 +51,7 @@ CASES = {
         | {"scenario": "healthy-cluster-commits,short-log-campaigns,two-candidates"}
         | {"bug": "vote-without-log-check"},
         "invalid",
-        {"healthy-cluster-commits": "passed", "short-log-campaigns": "violated", "two-candidates": "not reached"},
+        {"healthy-cluster-commits": "passed", "short-log-campaigns": "violated", "two-candidates": "violated"},
     ),
     "fake nodes, valid": Case(FAKE_NODE | {"nemesis": "none", "final-restart": False}, "valid"),
     "fake nodes, with a lost write": Case(FAKE_NODE | {"schedule": "kill.toml"}, "invalid"),

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from benchmarks.raft_invariants.textbook import Raft
-from raftstorm.checkers.raft.scenario_log import Ending, Play, best_known, best_of_each, judged
+from raftstorm.checkers.raft.scenario_log import Ending, Play, best_known, judged
 from tests.command import command_output
 from tests.harness.scenarios import pairs
 from tests.harness.scenarios.matrix import options, play
@@ -72,8 +72,7 @@ def test_a_scenario_that_a_listed_failure_ends_names_it():
 
 def test_a_scenario_that_was_shown_as_violated_is_counted_as_that():
     plays = [Play(name, Ending.VIOLATED, rules=[rule], broken="a") for name, rule in ("xb", "yc", "za")]
-    assert best_of_each(plays) == plays
-    assert [each.outcome for each in best_known(plays)] == [Ending.VIOLATED, Ending.NOT_REACHED, Ending.VIOLATED]
+    assert best_known(plays) == plays
 
 
 def test_a_violation_that_the_whole_run_does_not_prove_is_taken_back():
