@@ -1,6 +1,8 @@
 """Divides the CPU time of an otherwise idle machine between the servers under test and everything else."""
 
 import time
+from collections import Counter
+from contextlib import suppress
 from pathlib import PurePath
 from threading import Event, Thread
 
@@ -8,6 +10,8 @@ import psutil
 
 INTERVAL_S = 0.5
 """A server's last use of the CPU before its exit is missed, so the servers' share is a little too low."""
+LOOKS = 3
+"""A new process may yet become a server. Reading all of them each time would take a tenth of a core."""
 
 
 def busy_s() -> float:
@@ -21,6 +25,7 @@ class CpuShare:
     def __init__(self, server: str) -> None:
         self._server = server
         self._used_s: dict[psutil.Process, float] = {}
+        self._servers: set[int] = set()
         self._has_ended = Event()
         self._sampler = Thread(target=self._sample)
         self.total_s = 0.0
@@ -40,11 +45,20 @@ class CpuShare:
         return sum(self._used_s.values())
 
     def _sample(self) -> None:
+        looks = Counter[int]()
         while not self._has_ended.wait(INTERVAL_S):
-            for process in psutil.process_iter(["cmdline", "cpu_times"]):
-                times = process.info["cpu_times"]
-                if times and self._is_server(process.info["cmdline"] or []):
-                    self._used_s[process] = times.user + times.system
+            looks = Counter({pid: looks[pid] + 1 for pid in psutil.pids()})  # a pid may be used again
+            for pid in looks:
+                if looks[pid] <= LOOKS or pid in self._servers:
+                    with suppress(psutil.Error):
+                        self._read(pid)
+
+    def _read(self, pid: int) -> None:
+        process = psutil.Process(pid)
+        if self._is_server(process.cmdline()):
+            times = process.cpu_times()
+            self._servers.add(pid)
+            self._used_s[process] = times.user + times.system
 
     def _is_server(self, command: list[str]) -> bool:
         names = [PurePath(word).name for word in command if not word.startswith("-")]

@@ -25,7 +25,7 @@ SUFFICIENT_SHARE: Final = 0.45
 """A search starts another cluster if this share of what one cluster needs is free. The others then slow down a bit."""
 MIN_CPUS_PER_RUN: Final = 0.1
 CLUSTERS_PER_CPU: Final = 3
-"""The most that a search or a list of scenarios runs unless --jobs is given."""
+"""The most that a search runs unless --jobs is given."""
 MIN_MEASURED_S: Final = 300.0
 """The rate of episodes with some number of clusters counts once the runs that measured it add up to this time."""
 CLEARLY_MORE: Final = 1.2

@@ -1,7 +1,7 @@
 """Plans the runs of one list of scenarios: as many clusters as it takes, several of them at once.
 
 A violation ends its run, so the remaining scenarios need a fresh cluster. Scenarios mostly wait, so further clusters
-save time as long as there is CPU for them and no attempt is spoilt by overload. Those start once the first cluster has
+save time as long as there is CPU for them, and faults and polls stay on time. Those start once the first cluster has
 measured the elections undisturbed.
 """
 
@@ -18,7 +18,7 @@ from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.backends.scratch import scratch_directory
 from raftstorm.harness.batch.cluster_pool import ClusterPool
 from raftstorm.harness.batch.executors import WorkerDied
-from raftstorm.harness.batch.machine_load import CLUSTERS_PER_CPU, ClusterLimit
+from raftstorm.harness.batch.machine_load import ClusterLimit
 from raftstorm.harness.batch.series import Series, SeriesRun
 from raftstorm.harness.checking.stored_list import (
     begin_list,
@@ -40,6 +40,8 @@ from raftstorm.harness.scenarios.options import scenarios_of
 from raftstorm.harness.scenarios.shared_list import ListState, SharedList
 from raftstorm.results.storage.errors import StoreError
 
+CLUSTERS_PER_CPU: Final = 2
+"""The first scenarios are the lightest. With more clusters, later ones miss their situations and repeat them."""
 MIN_SHARE: Final = 3
 """Without --jobs, a cluster is added only if this many scenarios are left for each. Fewer would end before it is up."""
 MAX_LOST_WORKERS: Final = 2

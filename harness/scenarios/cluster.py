@@ -128,8 +128,8 @@ class Cluster:
     has_pre_vote: bool = False
     has_step_down: bool = True
     """False if a leader has kept its role for long without a majority."""
-    starts_alone: bool = True
-    """False if a server that restarts without a majority does not respond."""
+    starts_alone: bool | None = None
+    """Whether a server that restarts without a majority responds. It is None until that has been tried."""
     no_snapshots: str = ""
     """What the server needs in order to take snapshots, if it has taken none."""
     kept_entries: int = 10
@@ -176,7 +176,7 @@ class Cluster:
             needs.FOLLOWER_LOGS: all(poll.last_index is not None for poll in self.latest.values()),
             needs.FOLLOWER_READS: bool(self.requests.fresh_modes),
             needs.LEARNERS: ChangeKind.PROMOTE in changes,
-            needs.STATUS_WITHOUT_MAJORITY: self.starts_alone,
+            needs.STATUS_WITHOUT_MAJORITY: self.starts_alone is not False,
             needs.MEMBER_CHANGES: bool(changes),
             needs.READS: self.checks_reads,
             needs.REAL_NODES: self.is_real,
@@ -216,6 +216,10 @@ class Cluster:
     def overload_since(self, time_ns: int) -> Overload | None:
         """A stall of half an election is enough to change the leader, or the order of two messages."""
         return self.meter.overload_since(time_ns, stall_s=max(MIN_STALL_S, self.election_s / 2))
+
+    def note_lone_start(self, *, has_responded: bool) -> None:
+        """One response proves that a server can do it. After that, a silent start was only slow."""
+        self.starts_alone = self.starts_alone or has_responded
 
     def is_overdue(self, since_ns: int, limit_s: float) -> bool:
         """Returns True once a wait for progress should end. It goes on while overload may be the reason."""

@@ -15,7 +15,7 @@ from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.events import NEMESIS, NOTE, Event, EventType
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.history import History
-from raftstorm.checkers.overload import MAX_DELAY_S, Overload
+from raftstorm.checkers.overload import MAX_DELAY_S, Overload, SchedulingDelay
 from raftstorm.checkers.promises import DURABILITY, FAILOVER, RAFT_INVARIANTS, own_promise
 from raftstorm.checkers.raft.catalog import invariant_id
 from raftstorm.checkers.raft.polled_invariants import PolledInvariants, reported_fields
@@ -64,6 +64,9 @@ from raftstorm.harness.scenarios.violations import Finding, is_expected, judge
 from raftstorm.results.storage.masking import mask
 
 CHECK_INTERVAL_NS: Final = 2_000_000_000
+LATENESS_PERIOD_S: Final = 15.0
+MAX_LATENESS: Final = 0.07
+"""The share of that period by which timers may be late before a list drops one of its clusters."""
 HISTORY_CHECK_S: Final = 5.0
 MIN_STEP_S: Final = 6.0
 """After a partition, TCP and a server's own back-off can each take seconds to try again."""
@@ -133,6 +136,7 @@ class ScenarioPlayer:
         self._listed: Mapping[str, str] = {}
         self._tolerated: list[Finding] = []
         self._attempt_began_ns = 0
+        self._reported_delay = SchedulingDelay()
         self._next_check_ns = 0
         self._first_step = 0
 
@@ -644,7 +648,9 @@ class ScenarioPlayer:
         cluster = self._cluster
         with self._learnt() as learnt:
             cluster.has_step_down = learnt.has_step_down = cluster.has_step_down and learnt.has_step_down
-            cluster.starts_alone = learnt.starts_alone = cluster.starts_alone and learnt.starts_alone
+            if learnt.starts_alone is not None:
+                cluster.note_lone_start(has_responded=learnt.starts_alone)
+            learnt.starts_alone = cluster.starts_alone
             cluster.no_snapshots = learnt.no_snapshots = cluster.no_snapshots or learnt.no_snapshots
             self._listed = learnt.listed
 
@@ -658,6 +664,17 @@ class ScenarioPlayer:
             raise Stopped
         if self._world.now() >= self._next_check_ns:
             self._check_new_polls()
+            self._report_lateness()
+
+    def _report_lateness(self) -> None:
+        """Late timers slow every fault and poll long before they spoil an attempt."""
+        delay = self._parts.meter.delay
+        measured_s = delay.measured_s - self._reported_delay.measured_s
+        if self._shared is None or measured_s < LATENESS_PERIOD_S:
+            return
+        if delay.total_s - self._reported_delay.total_s > MAX_LATENESS * measured_s:
+            self._shared.report_overload()
+        self._reported_delay = SchedulingDelay(delay.measured_s, delay.total_s)
 
     def _check_new_polls(self) -> None:
         """Checks those of this attempt. They may show only the effect of an earlier violation, so all must name it."""

@@ -24,7 +24,7 @@ class Learnt(msgspec.Struct):
     """It is 0 until elections have been measured."""
     has_pre_vote: bool = False
     has_step_down: bool = True
-    starts_alone: bool = True
+    starts_alone: bool | None = None
     no_snapshots: str = ""
     """What the set-up lacks for snapshots."""
     snapshot_trial: str | None = None
@@ -45,7 +45,7 @@ class ListState(msgspec.Struct):
     """The runs that have begun to play, and may take further scenarios."""
     dismissed: set[str] = set()
     is_overloaded: bool = False
-    """A run sets it when overload has spoilt an attempt, and the command clears it once it has reacted."""
+    """A run sets it when its timers are late or an attempt is spoilt, and the command clears it once it has reacted."""
 
 
 class SharedList(NamedTuple):

@@ -662,9 +662,11 @@ class Stage:
         except NotReached:
             if not is_lone_start:
                 raise
-            self._cluster.starts_alone = False  # the next attempt may do without
+            self._cluster.note_lone_start(has_responded=False)  # the next attempt may do without
             text = f"{names(crashed)} reported no status after a restart without a majority"
             raise NotReached(text, advice=LACKS[STATUS_WITHOUT_MAJORITY].remedy) from None
+        if is_lone_start:
+            self._cluster.note_lone_start(has_responded=True)
         for fault in faults:
             self._after_undo(fault)
 
@@ -701,8 +703,9 @@ class Stage:
         began_ns = self.now()
         self.begin_undo(down)
         if not await self.within(self._restart_s, lambda: all(self[node].sent > began_ns for node in down.stops)):
-            self._cluster.starts_alone = False
+            self._cluster.note_lone_start(has_responded=False)
             self.needs(STATUS_WITHOUT_MAJORITY)
+            raise TimedOut(f"{names(down.stops)} reported no status after a restart", self._restart_s)
         return self[down.stops[0]]
 
     @_verb
