@@ -75,9 +75,10 @@ class RenewingGenerator(LockGenerator, frozen=True):
 
 def operations(options: WorkloadOptions, processes: int) -> Source:
     """Generates lock operations. Leases expire, so a key stays usable after an indeterminate outcome."""
+    abandoned = 0.0 if options.first_key else ABANDONED  # the next probe would have to wait for the lease to expire
     if options.renews_leases:
-        return RenewingGenerator(after_unknown=None, kept=KEPT, abandoned=ABANDONED, ttl_s=options.lease_ttl_s)
-    return LockGenerator(after_unknown=None, kept=KEPT, abandoned=ABANDONED)
+        return RenewingGenerator(after_unknown=None, kept=KEPT, abandoned=abandoned, ttl_s=options.lease_ttl_s)
+    return LockGenerator(after_unknown=None, kept=KEPT, abandoned=abandoned)
 
 
 async def call(session: Leases, invocation: Invocation, min_index: int, ttl_s: float = TTL_S) -> Response:

@@ -29,6 +29,10 @@ OVERLAP: Final = 3
 """A range begins this far before the node's previous commit index. Logs can differ only after that index."""
 INTERVAL_NS: Final = 400_000_000
 """While nothing changes, more frequent polls read only the status, and only once."""
+QUIET_AFTER_NS: Final = 200_000_000
+"""A cluster is quiet after this long without a request, a fault or news in a poll."""
+POLLS_PER_ELECTION: Final = 12
+MAX_QUIET_INTERVAL_S: Final = 0.12
 TIMEOUT_S: Final = 1.0
 CHECK_INTERVAL_S: Final = 0.5
 CHECK_SHARE: Final = 0.02
@@ -61,9 +65,22 @@ class RaftPoller:
         self.lines: deque[Mapping[str, Any]] = deque(maxlen=RECENT_LINES)
         self.observer: Callable[[Poll], None] | None = None
         """A scenario that waits for polls. Meanwhile they are frequent, and any change of an index is news."""
+        self.election_s = 0.0
+        """How long the cluster takes to replace a leader, once a scenario has measured that."""
+        self._active_ns = 0
 
     def hasten(self, node: str) -> None:
         self.polled_ns.pop(node, None)
+        self.note_activity()
+
+    def note_activity(self) -> None:
+        self._active_ns = self._world.now()
+
+    def can_wait(self, polled_ns: int) -> bool:
+        """While nothing happens, only a server's timer can bring news. So slow timers need fewer polls."""
+        now_ns = self._world.now()
+        interval_s = min(self.election_s / POLLS_PER_ELECTION, MAX_QUIET_INTERVAL_S)
+        return now_ns > self._active_ns + QUIET_AFTER_NS and now_ns < polled_ns + interval_s * 1e9
 
     def is_due(self, node: str, status: Status) -> bool:
         """Returns True if a node's status has news, or if it can be compared with the hash of another node."""
@@ -135,6 +152,8 @@ class RaftPoller:
             if other is not None and (one.term, _vote(one)) == (other.term, _vote(other)):
                 last = self._latest.get((node, group))
                 poll = polls[group] = self._latest[node, group] = _agreed(one, other, logs.get(group, LogRange()))
+                if poll != last:
+                    self.note_activity()
                 if last and last.members != poll.members:  # a commit counts only after two polls with its voters
                     self.hasten(node)
                 self._committed[node, group] = max(

@@ -248,7 +248,7 @@ class Monitor:
         while True:
             await self._poll(node)
             if self.raft is not None and self.raft.observer and node.name not in self._supporting:
-                await self._world.sleep(OBSERVED_INTERVAL_S)
+                await self._pause_while_observed(self.raft, node)
                 continue
             is_starting = self._world.now() < self._restarting_until and node.name not in self._supporting
             is_starting = is_starting and not (
@@ -257,6 +257,13 @@ class Monitor:
             # Raft's nodes are polled at the same instants, so that they are often at the same index.
             interval_s = INTERVAL_S - (0 if self.raft is None else self._world.now() / 1e9 % INTERVAL_S)
             await self._world.sleep(FAST_INTERVAL_S if is_starting else interval_s)
+
+    async def _pause_while_observed(self, raft: RaftPoller, node: Node) -> None:
+        """A node that does not respond may be starting, and its first status shows what it had on its disk."""
+        polled_ns = self._world.now()
+        await self._world.sleep(OBSERVED_INTERVAL_S)
+        while raft.can_wait(polled_ns) and self.view()[node.name] is not None:
+            await self._world.sleep(OBSERVED_INTERVAL_S)
 
     async def _locate_keys(self) -> None:
         while self._error is None:

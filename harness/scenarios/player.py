@@ -608,7 +608,7 @@ class ScenarioPlayer:
             if not learnt.election_s:
                 learnt.election_s = election_s
                 learnt.has_pre_vote = all(stage[node].term <= term for node in followers)
-        self._cluster.election_s = learnt.election_s
+        self._cluster.election_s = self._poller.election_s = learnt.election_s
         self._cluster.has_pre_vote = learnt.has_pre_vote
         await stage.settle()
 
@@ -762,6 +762,7 @@ class ScenarioPlayer:
             self.log.voters.setdefault(poll.node, poll.polled)
 
     def _observe(self, event: Event) -> None:
+        self._poller.note_activity()
         if event.process == NEMESIS:
             self._cluster.faults.observe(event)
         requests = self._cluster.requests

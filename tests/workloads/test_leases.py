@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 
 from raftstorm.harness.plugins.system import Refused, Response
-from raftstorm.workloads.leases import WORKLOAD
+from raftstorm.workloads.leases import WORKLOAD, operations
 from tests.workloads import runs
 
 OPTIONS = replace(runs.OPTIONS, lease_share=0.9, ops_per_key=1000, renews_leases=True)
@@ -56,3 +56,8 @@ def test_a_renewed_lease_must_survive(tmp_path, monkeypatch, bug):
     assert {key for key, _ in renewals} < {op.key for op in run.history.operations}, "some locks are left to expire"
     assert bool(refused) == bool(bug), "renewals must come in time"
     assert bug or (max(renewals.values()) > 6 and set(run.verdicts().values()) == {"valid"})
+
+
+@pytest.mark.parametrize(("first_key", "abandons"), [(0, True), (1_000_000, False)])
+def test_only_the_load_abandons_leases_so_that_no_probe_waits_for_one_to_expire(first_key, abandons):
+    assert bool(operations(replace(OPTIONS, first_key=first_key), 1).abandoned) is abandons

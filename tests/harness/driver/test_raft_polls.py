@@ -1,6 +1,7 @@
 """Raft's invariants, checked on the polls of a model cluster, and on polls that are written out."""
 
 from random import Random
+from unittest.mock import Mock
 
 import pytest
 from msgspec.structs import replace
@@ -11,7 +12,7 @@ from raftstorm.checkers.history import History
 from raftstorm.checkers.raft.catalog import INVARIANTS
 from raftstorm.checkers.raft.polled_invariants import CATCH_UP, RULES, PolledInvariants
 from raftstorm.checkers.raft.scenario_log import Ending, Play, ScenarioLog, Stall
-from raftstorm.harness.driver.raft_polls import MAX_ENTRIES, OVERLAP
+from raftstorm.harness.driver.raft_polls import MAX_ENTRIES, OVERLAP, RaftPoller
 from raftstorm.harness.driver.status_monitor import Monitor
 from raftstorm.harness.errors import PluginError
 from raftstorm.harness.plugins.system import Status
@@ -491,3 +492,22 @@ def test_the_order_of_a_values_keys_does_not_matter():
     values = [{1: b"a", 2: {"x": 1, "y": 2}}, {2: {"y": 2, "x": 1}, 1: b"a"}, {1: b"b", 2: {"x": 1, "y": 2}}]
     entries = watch(Growing(lambda first, last: [(last - at, 1, value) for at, value in enumerate(values)]))[-1]
     assert entries[0][2] != entries[1][2] == entries[2][2]
+
+
+@pytest.mark.parametrize(
+    ("election_s", "active_ms", "polled_ms", "can_wait"),
+    [
+        (2.0, 0, 950, True),
+        (2.0, 0, 850, False),  # the longest pause is over
+        (2.0, 900, 950, False),  # something has just happened
+        (0.3, 0, 970, False),  # quick timers
+        (0.0, 0, 999, False),  # they have not been measured yet
+    ],
+)
+def test_only_a_quiet_cluster_with_slow_timers_is_polled_less_often(election_s, active_ms, polled_ms, can_wait):
+    world = Mock(now=Mock(return_value=active_ms * 10**6))
+    poller = RaftPoller(world, Mock())
+    poller.election_s = election_s
+    poller.hasten("n1")
+    world.now.return_value = 10**9
+    assert poller.can_wait(polled_ms * 10**6) is can_wait
