@@ -36,8 +36,9 @@ MEASUREMENT_S: Final = 5.0
 MAX_ADDED_JOBS: Final = 2
 """A CPU measurement of MEASUREMENT_S adds at most this many jobs, because it may have seen only a quiet time, and
 leaves out the cost of starting clusters."""
-BACK_OFF_S: Final = 20.0
-"""After an overload, no cluster is added for this long. Nor is another dropped, since the first takes time to end."""
+BACK_OFF_S: Final = 30.0
+"""After an overload, no cluster is added or dropped for this long. It doubles each time, since a cluster that is added
+and soon dropped again costs more than it plays."""
 
 
 class CpuUse(NamedTuple):
@@ -124,6 +125,7 @@ class ClusterLimit:
         self._searching = searching
         self._meter: CpuMeter | None = None
         self._backs_off_until_s = 0.0
+        self._back_off_s = BACK_OFF_S
 
     def adjust(self, cpu: CpuUse, running: float) -> None:
         """`cpu` was measured on one machine, while all machines together had `running` clusters."""
@@ -153,8 +155,10 @@ class ClusterLimit:
         if may_be_brief:
             self.jobs = min(self.jobs, running)
         else:
-            self.jobs = max(1, min(self.jobs, running - 1))
-            self._backs_off_until_s = now_s + BACK_OFF_S
+            # With a CPU for each cluster, the cause is elsewhere, and fewer clusters would only take longer.
+            self.jobs = min(self.jobs, running - 1 if running > available_cpus() else running)
+            self._backs_off_until_s = now_s + self._back_off_s
+            self._back_off_s *= 2
 
     def lower_to(self, most: int) -> None:
         self.most = max(1, min(self.most, most))

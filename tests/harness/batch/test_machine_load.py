@@ -77,6 +77,7 @@ def limit_with(jobs):
 
 def test_an_overload_drops_one_cluster_and_keeps_it_away_for_a_while(monkeypatch):
     monkeypatch.setattr(time, "monotonic", lambda: 100.0)
+    monkeypatch.setattr(machine_load, "available_cpus", lambda: 2)
     limit = limit_with(4)
 
     limit.back_off(4, may_be_brief=False)
@@ -87,6 +88,18 @@ def test_an_overload_drops_one_cluster_and_keeps_it_away_for_a_while(monkeypatch
     monkeypatch.setattr(time, "monotonic", lambda: 100.0 + machine_load.BACK_OFF_S)
     limit.adjust(IDLE, 3)
     assert limit.jobs == 8
+
+    limit.back_off(4, may_be_brief=False)
+    monkeypatch.setattr(time, "monotonic", lambda: 100.0 + 2 * machine_load.BACK_OFF_S)
+    limit.adjust(IDLE, 3)
+    assert limit.jobs == 3, "the second pause is longer"
+
+
+def test_an_overload_leaves_a_cluster_for_each_cpu(monkeypatch):
+    monkeypatch.setattr(machine_load, "available_cpus", lambda: 2)
+    limit = limit_with(3)
+    limit.back_off(2, may_be_brief=False)
+    assert limit.jobs == 2
 
 
 def test_an_overload_during_the_start_of_a_cluster_only_prevents_the_next():
