@@ -31,6 +31,8 @@ INTERVAL_NS: Final = 400_000_000
 """While nothing changes, more frequent polls read only the status, and only once."""
 QUIET_AFTER_NS: Final = 200_000_000
 """A cluster is quiet after this long without a request, a fault or news in a poll."""
+SLOW_ELECTION_S: Final = 1.0
+"""With quicker timers, scenarios need every poll to time a restart or a snapshot."""
 POLLS_PER_ELECTION: Final = 12
 MAX_QUIET_INTERVAL_S: Final = 0.12
 TIMEOUT_S: Final = 1.0
@@ -78,6 +80,8 @@ class RaftPoller:
 
     def can_wait(self, polled_ns: int) -> bool:
         """While nothing happens, only a server's timer can bring news. So slow timers need fewer polls."""
+        if self.election_s < SLOW_ELECTION_S:
+            return False
         now_ns = self._world.now()
         interval_s = min(self.election_s / POLLS_PER_ELECTION, MAX_QUIET_INTERVAL_S)
         return now_ns > self._active_ns + QUIET_AFTER_NS and now_ns < polled_ns + interval_s * 1e9

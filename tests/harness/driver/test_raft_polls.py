@@ -500,7 +500,7 @@ def test_the_order_of_a_values_keys_does_not_matter():
         (2.0, 0, 950, True),
         (2.0, 0, 850, False),  # the longest pause is over
         (2.0, 900, 950, False),  # something has just happened
-        (0.3, 0, 970, False),  # quick timers
+        (0.8, 0, 970, False),  # quick timers
         (0.0, 0, 999, False),  # they have not been measured yet
     ],
 )
