@@ -122,6 +122,9 @@ def last_write(on_key: Sequence[Operation], index: int) -> Operation | None:
 
 def _times_before_changes(reads: Sequence[Operation]) -> list[int]:
     """Returns when each read was sent whose result differs from that of the next."""
+    if isinstance(reads, list):  # a short history has objects, and its check would mostly wait for these imports
+        return [one.invoke.time for one, other in pairwise(reads) if one.value != other.value]
+
     import numpy as np  # slow to import
 
     from raftstorm.checkers.operations.operation_columns import Operations

@@ -45,7 +45,8 @@ def test_shards_merge_into_one_result(capsys: pytest.CaptureFixture[str]) -> Non
     summary.rename(LATEST / "night.json")
     assert command("nightly", "night.toml", "--merge", "results") == 1
     summary = capsys.readouterr().out
-    assert summary.startswith("1 unexpected failure. 2 runs: 1 valid, 1 invalid.\nFOUND "), (
+    # A cell with a seed of its own measures its failure's rate with further runs.
+    assert summary.startswith("1 unexpected failure. 5 runs: 1 valid, 4 invalid.\nFOUND "), (
         "neither a shard nor the first attempt is an earlier night"
     )
     assert {run.cell for run in read_result(LATEST).runs} == {"good", "bad"}
