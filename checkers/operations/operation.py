@@ -229,6 +229,9 @@ class Table(Sequence[Operation]):
     def in_flight(self, begin_ns: float, end_ns: float) -> Table: ...
 
     @abstractmethod
+    def timed_values(self) -> Iterable[tuple[int, object]]: ...
+
+    @abstractmethod
     def position_of_index(self, index: int) -> int: ...
 
     @abstractmethod

@@ -197,6 +197,9 @@ class Operations(Table, KeepsDerived):
         # numpy would convert the whole column in order to compare it with a float.
         return int(self.called.searchsorted(ceil(min(time_ns, MAX_TIME_NS + 1))))
 
+    def timed_values(self) -> Iterable[tuple[int, object]]:
+        return zip(self.called.tolist(), self.values(np.arange(len(self))), strict=True)
+
     def in_flight(self, begin_ns: float, end_ns: float) -> Operations:
         return self.where((self.called <= end_ns) & (self.done >= begin_ns))
 

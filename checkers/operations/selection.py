@@ -57,6 +57,13 @@ def last_of_each_key(operations: Sequence[Operation]) -> Sequence[Operation]:
     return [op for op in operations if op is last[op.key] or op.f == "txn"]
 
 
+def timed_values(operations: Sequence[Operation]) -> Iterable[tuple[int, object]]:
+    """Returns when each operation was invoked, and its value."""
+    if isinstance(operations, Table):
+        return operations.timed_values()
+    return ((op.invoke.time, op.value) for op in operations)
+
+
 def position_of_index(operations: Sequence[Operation], index: int) -> int:
     """Returns how many operations were invoked before the event with this index."""
     if isinstance(operations, Table):

@@ -16,7 +16,7 @@ from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.operations.canonical_json import canonical
 from raftstorm.checkers.operations.operation import ADDITIONS, OBSERVING, PUTS, READS, REGISTER_UPDATES, REMOVALS
-from raftstorm.checkers.operations.selection import select, successful
+from raftstorm.checkers.operations.selection import select, successful, timed_values
 from raftstorm.results.model.run_model import RunModel
 from raftstorm.results.storage.untrusted_values import listing
 
@@ -58,7 +58,8 @@ class Evidence(RunModel):
         for key, operations in self._by_key.items():
             found = times.setdefault((key or "").rstrip(digits), [])
             done = successful(operations)
-            found += _times_before_changes(select(done, lambda op: op.f in READS))
+            reads = timed_values(select(done, lambda op: op.f in READS))
+            found += [time_ns for (time_ns, value), (_, next_value) in pairwise(reads) if value != next_value]
             if removed := {canonical(op.value) for op in select(done, lambda op: op.f in REMOVALS)}:
                 additions = select(done, lambda op: op.f in ADDITIONS)
                 found += [op.invoke.time for op in additions if canonical(op.invoke.value) in removed]
@@ -118,17 +119,3 @@ def last_write(on_key: Sequence[Operation], index: int) -> Operation | None:
     acknowledged = [op for op in on_key if op.outcome is EventType.OK and op.f in REGISTER_UPDATES and op.matched]
     earlier = [op for op in acknowledged if op.log_index and op.log_index <= index]
     return max(earlier, key=lambda op: op.log_index or 0, default=None)
-
-
-def _times_before_changes(reads: Sequence[Operation]) -> list[int]:
-    """Returns when each read was sent whose result differs from that of the next."""
-    if isinstance(reads, list):  # a short history has objects, and its check would mostly wait for these imports
-        return [one.invoke.time for one, other in pairwise(reads) if one.value != other.value]
-
-    import numpy as np  # slow to import
-
-    from raftstorm.checkers.operations.operation_columns import Operations
-
-    table = Operations.of(reads)
-    results = pairwise(table.values(np.arange(len(table))))
-    return [time for time, (one, other) in zip(table.called.tolist(), results, strict=False) if one != other]
