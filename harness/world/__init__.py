@@ -8,13 +8,17 @@ sync.py builds queues and locks from its futures.
 
 from __future__ import annotations
 
+import math
 from asyncio import CancelledError as Cancelled
-from collections.abc import Coroutine, Generator
+from collections.abc import Callable, Coroutine, Generator
 from contextlib import AbstractAsyncContextManager
 from random import Random
-from typing import Any, Generic, Protocol, TypeVar
+from typing import Any, Generic, Protocol, Self, TypeVar
+
+from raftstorm.checkers.units import NS
 
 __all__ = [
+    "Background",
     "Cancelled",
     "Connection",
     "Disconnected",
@@ -72,6 +76,8 @@ class Connection(Protocol):
 
 
 class World(Protocol):
+    """A world inherits `until` and `background`, and implements the rest."""
+
     def now(self) -> int:
         """Returns the monotonic nanoseconds since the run began."""
 
@@ -92,3 +98,41 @@ class World(Protocol):
 
     async def connect(self, host: str, port: int, *, timeout_s: float) -> Connection:
         """Opens a TCP connection. Raises Unreachable."""
+
+    async def until(
+        self, condition: Callable[[], object], timeout_s: float | None = None, *, every_s: float = 0.02
+    ) -> bool:
+        """Waits until `condition()` is true. Returns False if it still is not after `timeout_s`.
+
+        The condition is checked at once, then every `every_s`, and a last time at the deadline."""
+        deadline_ns = math.inf if timeout_s is None else self.now() + timeout_s * NS
+        while not condition():
+            remaining_ns = deadline_ns - self.now()
+            if remaining_ns < 1:
+                return False
+            await self.sleep(min(every_s, remaining_ns / NS))
+        return True
+
+    def background(self) -> Background:
+        """Returns a scope for tasks that must not outlive a `with` block."""
+        return Background(self)
+
+
+class Background:
+    """Tasks that are cancelled, in the order of their start, when a `with` block ends. It does not wait for them."""
+
+    def __init__(self, world: World) -> None:
+        self._world = world
+        self._tasks: list[Task[Any]] = []
+
+    def spawn(self, coroutine: Coroutine[Any, Any, T], *, name: str) -> Task[T]:
+        task = self._world.spawn(coroutine, name=name)
+        self._tasks.append(task)
+        return task
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *exception: object) -> None:
+        for task in self._tasks:
+            task.cancel()

@@ -17,7 +17,7 @@ from contextlib import AbstractAsyncContextManager
 from random import Random
 from typing import Any, Final, Generic, TypeVar, cast
 
-from raftstorm.harness.world import Disconnected, Future, Unreachable
+from raftstorm.harness.world import Disconnected, Future, Unreachable, World
 from raftstorm.harness.world.random_streams import stream
 
 T = TypeVar("T")
@@ -26,7 +26,7 @@ MAX_LINE_BYTES: Final = 16 * 1024 * 1024
 """A peer that sends a longer line is considered broken."""
 
 
-class RealWorld:
+class RealWorld(World):
     """A `World` backed by asyncio and TCP. `now()` counts from the moment of construction."""
 
     def __init__(self, seed: int, direct_routes: Mapping[tuple[str, int], tuple[str, int]] | None = None) -> None:

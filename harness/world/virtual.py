@@ -19,7 +19,7 @@ from types import TracebackType
 from typing import Any, Final, Generic, Protocol, TypeVar, cast
 
 from raftstorm.checkers.units import NS
-from raftstorm.harness.world import Cancelled, Connection, Disconnected, Future, Unreachable
+from raftstorm.harness.world import Cancelled, Connection, Disconnected, Future, Unreachable, World
 from raftstorm.harness.world.random_streams import Fork, stream
 
 T = TypeVar("T")
@@ -56,7 +56,7 @@ class Halted(Exception):
     """`VirtualWorld.halt` was called."""
 
 
-class VirtualWorld:
+class VirtualWorld(World):
     """A simulated `World`, driven by `run`."""
 
     def __init__(self, seed: int = 0, *, latency_s: float = 0.0005, forks: Sequence[Fork] = ()) -> None:

@@ -46,7 +46,41 @@ def test_sleepers_wake_in_time_order(tested: WorldUnderTest) -> None:
     assert woken == [1, 2, 3]
 
 
+def test_until_returns_once_the_condition_holds_and_does_not_sleep_if_it_already_does(tested: WorldUnderTest) -> None:
+    world = tested.world
+    answers = [False, False, True]
+
+    async def body() -> list[bool]:
+        later = await world.until(lambda: answers.pop(0), every_s=tested.tick)
+        at_once = await world.until(lambda: True, 0, every_s=3600)
+        return [later, at_once]
+
+    assert tested.run(body()) == [True, True]
+    assert answers == []
+    assert 2 * tested.tick * 0.99 <= world.now() / 1e9 < 60
+
+
+def test_until_gives_up_at_its_deadline_rather_than_at_the_next_check(tested: WorldUnderTest) -> None:
+    assert not tested.run(tested.world.until(lambda: False, tested.tick, every_s=3600))
+    assert tested.tick <= tested.world.now() / 1e9 < 60
+
+
 # Tasks and futures
+
+
+def test_background_tasks_are_cancelled_when_their_block_raises(tested: WorldUnderTest) -> None:
+    world = tested.world
+
+    async def body() -> None:
+        with suppress(ValueError), world.background() as tasks:
+            task = tasks.spawn(world.sleep(3600), name="sleeper")
+            await world.sleep(tested.tick)
+            assert not task.done()
+            raise ValueError
+        with pytest.raises(Cancelled):
+            await task
+
+    tested.run(body())
 
 
 def test_task_returns_its_result_to_every_waiter(tested: WorldUnderTest) -> None:
