@@ -30,7 +30,7 @@ from raftstorm.checkers.events import Event, EventType
 from raftstorm.harness.backends.docker.cluster import DockerCluster
 from raftstorm.harness.backends.docker.image import ensure
 from raftstorm.harness.driver.status_monitor import Monitor
-from raftstorm.harness.nemesis import Begin, Command, End, Nemesis, Stop, load_kinds
+from raftstorm.harness.nemesis import Command, Heal, Inject, Nemesis, Stop, load_kinds
 from raftstorm.harness.plugins.backend import DISK_CAPABILITIES
 from raftstorm.harness.plugins.fault import FaultKind
 from raftstorm.harness.plugins.node import Node
@@ -164,11 +164,11 @@ async def _row(events: Events, commands: Queue[Command], monitor: Monitor, kind:
     for _ in range(rounds):
         await _wait_for_leader(monitor)
         fault = events.next_fault()
-        commands.put(Begin(fault, kind, variant, insist=True))
+        commands.put(Inject(kind, variant, id=fault, insist=True))
         event = await events.completed(fault, "begin")
         verified.append(events.seconds(event))
         begun.append(in_force_after_s(event) or verified[-1])
-        commands.put(End(fault))
+        commands.put(Heal(fault))
         healed.append(events.seconds(await events.completed(fault, "end")))
     row = Row(kind, variant, rounds, median(begun), max(begun), median(verified), median(healed), max(healed))
     summary = f"active {row.active_s:.2f} s, verified {row.verified_s:.2f} s, healed {row.healed_s:.2f} s"

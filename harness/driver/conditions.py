@@ -21,7 +21,7 @@ from raftstorm.checkers.faults.effects import Effect
 from raftstorm.checkers.operations.operation import is_read_only
 from raftstorm.checkers.units import NS
 from raftstorm.harness.driver.status_monitor import FAST_INTERVAL_S, Monitor
-from raftstorm.harness.nemesis.commands import Begin, Command, End, Load
+from raftstorm.harness.nemesis.commands import Command, Heal, Inject, Load
 from raftstorm.harness.nemesis.fault_arguments import STEPS
 from raftstorm.harness.nemesis.leadership import LEADER
 from raftstorm.harness.nemesis.schedule import Condition, ScheduledCommand
@@ -85,7 +85,7 @@ class _Failover:
 class _FaultTracker:
     """Follows each fault, by its id, through the commands that were sent and the events with which the nemesis reacts.
 
-    Commands: Begin -> `_requested` -> End -> `_due_to_end`.
+    Commands: Inject -> `_requested` -> Heal -> `_due_to_end`.
     Events: an attempt begins -> `_injecting` -> `active`, unless it fails and may be retried -> healed.
 
     A trigger is a fault with steps. Each step that fires injects a fault of its own, which ends by itself."""
@@ -93,7 +93,7 @@ class _FaultTracker:
     def __init__(self) -> None:
         self._requested: set[str] = set()
         self._due_to_end: set[str] = set()
-        """The faults whose End command was sent, and the faults that triggers have injected."""
+        """The faults whose Heal command was sent, and the faults that triggers have injected."""
         self._injecting: dict[str, float] = {}
         """The faults that are being injected, each with the time at which the schedule stops waiting for it."""
         self.active: dict[str, Mapping[str, Any]] = {}
@@ -101,13 +101,13 @@ class _FaultTracker:
         self.unfired_steps: dict[str, int] = {}
 
     def on_command(self, command: Command) -> None:
-        if isinstance(command, Begin):
-            self._requested.add(command.fault)
+        if isinstance(command, Inject):
+            self._requested.add(command.id)
             if command.exact and STEPS in command.exact:
-                self.unfired_steps[command.fault] = len(command.exact[STEPS])
-        elif isinstance(command, End):
-            self._requested.discard(command.fault)
-            self._due_to_end.add(command.fault)
+                self.unfired_steps[command.id] = len(command.exact[STEPS])
+        elif isinstance(command, Heal):
+            self._requested.discard(command.id)
+            self._due_to_end.add(command.id)
 
     def on_event(self, fault: str, event: Event) -> None:
         action, trigger = event.value.get("action"), event.value.get(TRIGGERED_BY)
@@ -167,7 +167,7 @@ class ConditionalSchedule:
     ) -> None:
         self._tolerates, self._is_simulated = tolerates, is_simulated
         self.is_holding = self._is_over = False
-        self._begins: dict[str, Begin] = {}
+        self._begins: dict[str, Inject] = {}
         self._successors: dict[str, str] = {}
         """The ids of the faults that have taken the place of scheduled ones."""
         self._evidence = WriteEvidence()
@@ -211,14 +211,14 @@ class ConditionalSchedule:
     async def _play_command(self, command: Command, condition: Condition | None) -> None:
         if isinstance(command, Load) and self._has_background_work:
             await self._require_recovery()  # a burst would pile up behind a worker that is starting or stuck
-        if isinstance(command, End):
-            command = replace(command, fault=self._successors.get(command.fault, command.fault))
+        if isinstance(command, Heal):
+            command = replace(command, id=self._successors.get(command.id, command.id))
         if condition is None:
             self._send(command)
-        elif isinstance(command, Begin):
+        elif isinstance(command, Inject):
             await self._wait_to_begin(condition)
             await self._begin(command)
-        elif isinstance(command, End):
+        elif isinstance(command, Heal):
             await self._end(command, condition)
 
     def _send(self, command: Command) -> None:
@@ -246,13 +246,13 @@ class ConditionalSchedule:
             return False
         if self._faults.is_any_changing(self._world.now()):
             return False
-        fault = slow[0].fault
-        self._send(End(fault))
+        fault = slow[0].id
+        self._send(Heal(fault))
         await self._wait_until_settled()
         if fault not in self._successors.values():
             self._successors[fault] = f"{fault}-2"
             lower = {**details, DELAY: round(details[DELAY] * LOWER_LATENCY_SHARE, 3)}
-            await self._begin(replace(slow[0], fault=self._successors[fault], exact=lower))
+            await self._begin(replace(slow[0], id=self._successors[fault], exact=lower))
         return True
 
     async def _require_recovery(self) -> None:
@@ -262,13 +262,13 @@ class ConditionalSchedule:
             if not await self._recovers():
                 raise _NodeStuck
 
-    async def _begin(self, command: Begin) -> None:
+    async def _begin(self, command: Inject) -> None:
         self._send(command)
-        if command.fault in self._faults.unfired_steps:  # a trigger takes effect later, if at all
+        if command.id in self._faults.unfired_steps:  # a trigger takes effect later, if at all
             return
-        self._leaders_before[command.fault] = self._leaders()
-        self._begins[command.fault] = command
-        await self._wait_until_injected(command.fault)
+        self._leaders_before[command.id] = self._leaders()
+        self._begins[command.id] = command
+        await self._wait_until_injected(command.id)
         await self._world.sleep(POLL_INTERVAL_S)
 
     async def _wait_until_injected(self, fault: str) -> None:
@@ -278,8 +278,8 @@ class ConditionalSchedule:
             if self._faults.is_injecting_or_active(fault):  # otherwise the attempt has failed, and may be retried
                 return
 
-    async def _end(self, command: End, condition: Condition) -> None:
-        fault = command.fault
+    async def _end(self, command: Heal, condition: Condition) -> None:
+        fault = command.id
         injection_failed = fault in self._begins and fault not in self._faults.active
         if condition.fired:
             while await self._wait_for_step(fault, condition.timeout_s):
@@ -287,18 +287,18 @@ class ConditionalSchedule:
         timed_out = not injection_failed and not await self._wait_for(condition, ended_fault=fault)
         if timed_out and fault in self._begins and (condition.writes or condition.new_leader):
             fault = await self._hold(fault)
-        self._send(replace(command, fault=fault))
+        self._send(replace(command, id=fault))
 
     async def _hold(self, fault: str) -> str:
         """Returns the id of the fault, or of its repetition, once that can be healed. Raises _NodeStuck."""
 
         async def repeat_after(seconds: float) -> None:
             nonlocal fault
-            self._send(End(fault))
+            self._send(Heal(fault))
             await self._require_recovery()
             await self._world.sleep(seconds)
-            repetition = replace(self._begins[fault], fault=f"{fault}-2")
-            fault = repetition.fault
+            repetition = replace(self._begins[fault], id=f"{fault}-2")
+            fault = repetition.id
             await self._begin(repetition)
 
         self.is_holding = True

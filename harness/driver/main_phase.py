@@ -16,7 +16,7 @@ from raftstorm.checkers.verdict import Anomaly
 from raftstorm.harness.driver.conditions import ConditionalSchedule
 from raftstorm.harness.driver.parts import Parts
 from raftstorm.harness.errors import CannotRun
-from raftstorm.harness.nemesis.commands import Begin, Command, End, Load, Stop
+from raftstorm.harness.nemesis.commands import Command, Heal, Inject, Load, Stop
 from raftstorm.harness.nemesis.nemesis import leader_of
 from raftstorm.harness.nemesis.schedule import ScheduledCommand, play_schedule
 from raftstorm.harness.options.experiment import Experiment
@@ -103,10 +103,10 @@ class _ScheduleSwitch:
         self._skipped_faults: set[str] = set()
 
     def send(self, command: Command, *, is_on: bool) -> None:
-        if isinstance(command, Begin) and not is_on:
-            self._skipped_faults.add(command.fault)
+        if isinstance(command, Inject) and not is_on:
+            self._skipped_faults.add(command.id)
             return
-        if isinstance(command, End) and command.fault in self._skipped_faults:
+        if isinstance(command, Heal) and command.id in self._skipped_faults:
             return
         if isinstance(command, Load):
             if not (is_on or self._is_rate_changed):
@@ -190,8 +190,8 @@ class MainPhase:
         self._schedule_switch.send(command, is_on=self._is_switched_on())
 
     def put_manual(self, command: Command) -> None:
-        if isinstance(command, Begin):
-            self.manual_requests[command.fault] = command.exact
+        if isinstance(command, Inject):
+            self.manual_requests[command.id] = command.exact
         self._commands.put(command)
 
     def may_add_faults(self) -> bool:

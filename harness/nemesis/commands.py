@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import KW_ONLY, dataclass, field, replace
 from typing import Any, Final
 
 from raftstorm.harness import plugins
@@ -14,32 +14,37 @@ from raftstorm.harness.plugins.node.capabilities import Capabilities, NodeEvents
 
 
 @dataclass(frozen=True)
-class Begin:
-    """A command that starts a fault.
+class Inject:
+    """A command that starts a fault. A `variant` of None means any.
 
-    The sender chooses the id `fault`, and a `variant` of None means any. A fault without a target or an effect is
-    retried under the ids `f3.2`, `f3.3` and so on. Retries may use another variant of the same kind, unless `insist`
-    is set."""
+    A fault without a target or an effect is retried under the ids `f3.2`, `f3.3` and so on. Retries may use another
+    variant of the same kind, unless `insist` is set."""
 
-    fault: str
     kind: str
     variant: str | None = None
+    _: KW_ONLY
+    id: str = ""
+    """The name by which it is healed. By default, it is named after what it does."""
     insist: bool = False
     once: bool = False
     """Do not retry if there is no target or no effect."""
-    exact: Mapping[str, Any] | None = None
+    exact: Mapping[str, Any] | None = field(default=None, hash=False)
     """The details for `FaultKind.from_schedule`, used instead of a variant."""
     strict: bool = False
     """Whether its power failures may lose whatever POSIX allows."""
     any_byte: bool = False
     """Whether its power failures may cut an appending write at any byte, even without `strict`."""
 
+    def __post_init__(self) -> None:
+        if not self.id:
+            object.__setattr__(self, "id", f"{self.kind} {self.variant or self.exact}")
+
 
 @dataclass(frozen=True)
-class End:
+class Heal:
     """A command that ends a fault, or cancels the attempts to start it. Idempotent."""
 
-    fault: str
+    id: str
 
 
 @dataclass(frozen=True)
@@ -70,7 +75,7 @@ class Stop:
     """A command that stops the nemesis. Active faults stay active, so heal them first."""
 
 
-Command = Begin | End | HealAll | Load | Note | Stop
+Command = Inject | Heal | HealAll | Load | Note | Stop
 
 
 def load_kinds(names: Sequence[str]) -> dict[str, FaultKind]:
@@ -100,7 +105,7 @@ def check_kinds(kinds: Mapping[str, FaultKind], capabilities: Capabilities) -> N
 
 def check_command(command: Command, kinds: Mapping[str, FaultKind], nodes: Sequence[str] = ()) -> None:
     """Raises BadInput for an unknown kind or variant, or for invalid details."""
-    if not isinstance(command, Begin):
+    if not isinstance(command, Inject):
         return
     if command.kind not in kinds:
         raise plugins.unknown("fault", command.kind, list(kinds))

@@ -1,4 +1,4 @@
-"""Runs one fault, from its `Begin` command until it is healed. Each fault has its own task, so none delays another.
+"""Runs one fault, from its `Inject` command until it is healed. Each fault has its own task, so none delays another.
 
 1. Plan. The fault's kind chooses targets from a view of the cluster, and returns an `Injection`.
 2. Inject, and record what was done (checkers/faults/outcomes.py). Unless that is verified and of the planned kind, heal
@@ -32,7 +32,7 @@ from raftstorm.checkers.faults.crash_points import SEMANTICS
 from raftstorm.checkers.faults.effects import CRASHES, Effect
 from raftstorm.checkers.faults.outcomes import NO_EFFECT, Deviation, Done, Obstacle, Outcome
 from raftstorm.harness.errors import ControlError
-from raftstorm.harness.nemesis.commands import Begin
+from raftstorm.harness.nemesis.commands import Inject
 from raftstorm.harness.nemesis.fault_arguments import EXACT, KEY, is_tier, named_groups, select_group
 from raftstorm.harness.nemesis.logged_action import EventSink, LoggedAction
 from raftstorm.harness.nemesis.power import Outage
@@ -79,7 +79,7 @@ class FaultContext:
     capabilities: Capabilities
     sink: EventSink
     get_view: Callable[[], ClusterView]
-    on_idle: Callable[[Begin], None]
+    on_idle: Callable[[Inject], None]
     """Called when a random fault has been injected on links that carry no traffic so far."""
     locate: Callable[[Sequence[str]], Awaitable[None]] | None = None
     """Looks up the groups of these keys, for the next view."""
@@ -108,9 +108,9 @@ def held_by(injection: Injection | None) -> tuple[str, ...]:
 
 
 class FaultLifecycle:
-    """The lifecycle of one fault, from its validated `Begin` command until it is healed."""
+    """The lifecycle of one fault, from its validated `Inject` command until it is healed."""
 
-    def __init__(self, context: FaultContext, kind: FaultKind, command: Begin) -> None:
+    def __init__(self, context: FaultContext, kind: FaultKind, command: Inject) -> None:
         capabilities = context.capabilities.with_power_semantics(strict=command.strict, any_byte=command.any_byte)
         self._context = replace(context, capabilities=capabilities)
         self._kind = kind
@@ -126,7 +126,7 @@ class FaultLifecycle:
         self._scopes = {scope for scope in named_groups(command.exact) if scope}
         """The groups, tiers and keys that the details name, such as "shard-1" in "leader@shard-1"."""
         self._attempts = 0
-        self.fault = command.fault
+        self.fault = command.id
         """The id of the latest attempt."""
         self._given_up = Event(context.world)
 
@@ -202,9 +202,9 @@ class FaultLifecycle:
     async def run(self) -> None:
         """Injects, sustains and heals the fault. A ControlError is recorded instead of raised."""
         if self._is_random and (stage := stage_of(self._kind)):
-            self._context.stages[self._command.fault] = stage
+            self._context.stages[self._command.id] = stage
         await self._inject_with_retries()
-        self._context.stages.pop(self._command.fault, None)
+        self._context.stages.pop(self._command.id, None)
         if self._injection is None:
             return
         if self._end_requested.done():
@@ -233,7 +233,7 @@ class FaultLifecycle:
 
     async def _inject_with_retries(self) -> None:
         """Retries until the fault takes effect, or time or attempts run out."""
-        rng = self._context.world.random(f"nemesis-{self._command.fault}")
+        rng = self._context.world.random(f"nemesis-{self._command.id}")
         variants = WeightedShuffle(self._kind.variants, rng)
         if self._command.exact is not None:
             self._variant = EXACT
@@ -291,7 +291,7 @@ class FaultLifecycle:
         if self._is_random and self._context.simulated:  # so that stored seeds replay unchanged
             view = replace(view, paused_leader=None)
         stages = self._context.stages
-        if stages.get(self._command.fault, 0) > min(stages.values(), default=0):
+        if stages.get(self._command.id, 0) > min(stages.values(), default=0):
             raise NoTarget("the faults of an earlier stage have not reached every node yet")
         must_spare_nodes = view.recovering and not self._command.insist
         if must_spare_nodes and self._kind.exclusive:
@@ -315,7 +315,7 @@ class FaultLifecycle:
         """Starts a new injection attempt, with its own id in the history."""
         self._attempts += 1
         self._outcome = None
-        self.fault = self._command.fault if self._attempts == 1 else f"{self._command.fault}.{self._attempts}"
+        self.fault = self._command.id if self._attempts == 1 else f"{self._command.id}.{self._attempts}"
         return self._log_action("begin", injection)
 
     async def _inject(self, injection: Injection) -> bool:

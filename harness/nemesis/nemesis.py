@@ -19,10 +19,10 @@ from raftstorm.checkers.cluster.leadership import of_highest_term
 from raftstorm.checkers.events import LOAD, NEMESIS, NOTE, EventType
 from raftstorm.harness.errors import BadInput, ControlError, HealFailed
 from raftstorm.harness.nemesis.commands import (
-    Begin,
     Command,
-    End,
+    Heal,
     HealAll,
+    Inject,
     Load,
     Note,
     Stop,
@@ -150,11 +150,11 @@ class Nemesis:
 
     async def _execute(self, command: Command) -> None:
         check_command(command, self._kinds, tuple(self._statuses()))
-        if isinstance(command, Begin):
+        if isinstance(command, Inject):
             self._begin(command)
-        elif isinstance(command, End):
-            self._lifecycle(command.fault).request_end()
-            self._retry_healing(command.fault)
+        elif isinstance(command, Heal):
+            self._lifecycle(command.id).request_end()
+            self._retry_healing(command.id)
         elif isinstance(command, HealAll):
             await self.heal_all()
         elif isinstance(command, Load):
@@ -165,16 +165,16 @@ class Nemesis:
     def _record(self, f: str, value: Mapping[str, Any]) -> None:
         self._sink.record(process=NEMESIS, type=EventType.OK, f=f, value=value)
 
-    def _begin(self, command: Begin) -> None:
-        if command.fault in self._lifecycles:
-            raise BadInput(f"The fault id {command.fault!r} is already in use: each fault needs its own id.")
+    def _begin(self, command: Inject) -> None:
+        if command.id in self._lifecycles:
+            raise BadInput(f"The fault id {command.id!r} is already in use: each fault needs its own id.")
         kind, events = self._kinds[command.kind], self._capabilities.triggers
         if is_triggered(kind) and isinstance(events, NodeEvents):
             self.start(NodeTrigger(self._context, command, events, self._kinds, self))
         else:
             self.start(self.create(kind, command))
 
-    def create(self, kind: FaultKind, command: Begin) -> FaultLifecycle:
+    def create(self, kind: FaultKind, command: Inject) -> FaultLifecycle:
         return FaultLifecycle(self._context, kind, command)
 
     def start(self, lifecycle: FaultLifecycle) -> Task[None]:
@@ -195,22 +195,22 @@ class Nemesis:
     def absent_nodes(self) -> list[str]:
         return [node for lifecycle in self._active() for node in lifecycle.absent]
 
-    def _on_idle(self, idle: Begin) -> None:
+    def _on_idle(self, idle: Inject) -> None:
         task = f"extra-{idle.kind}"
         if task not in self._tasks:
             self._tasks[task] = self._world.spawn(self._add_extra_faults(idle), name=task)
 
-    async def _add_extra_faults(self, idle: Begin) -> None:
+    async def _add_extra_faults(self, idle: Inject) -> None:
         """Injects brief faults of an idle fault's kind, one at a time, until that kind has affected some traffic.
 
         A cut between two followers is harmless, but may be a short run's only partition. The idle fault runs its course
         meanwhile. If the extra faults are idle too, the nodes do not talk to each other, and the verdict says so.
         """
         for suffix in EXTRA_FAULT_SUFFIXES:
-            if idle.kind in self._context.met_traffic or self._lifecycles[idle.fault].is_given_up:
+            if idle.kind in self._context.met_traffic or self._lifecycles[idle.id].is_given_up:
                 return
-            fault = idle.fault + suffix
-            self._begin(Begin(fault, idle.kind))
+            fault = idle.id + suffix
+            self._begin(Inject(idle.kind, id=fault))
             self._lifecycles[fault].request_end()  # it still lasts LATE_FAULT_DURATION_S
             await self._tasks[fault]
 
@@ -223,7 +223,7 @@ class Nemesis:
         if self.has_tested(kind):
             return
         fault = f"f{len(self._lifecycles) + 1}"
-        self._begin(Begin(fault, kind))
+        self._begin(Inject(kind, id=fault))
         self._lifecycles[fault].request_end()
         with suppress(TimeoutError):
             async with self._world.timeout(LAST_ATTEMPT_S):

@@ -19,7 +19,7 @@ import msgspec
 
 from raftstorm.checkers.coverage.fault_coverage import NOT_FIRED, TRIGGERED_BY
 from raftstorm.harness.errors import ControlError
-from raftstorm.harness.nemesis.commands import Begin
+from raftstorm.harness.nemesis.commands import Inject
 from raftstorm.harness.nemesis.fault_arguments import EXACT, STEPS
 from raftstorm.harness.nemesis.fault_lifecycle import FaultContext, FaultLifecycle
 from raftstorm.harness.nemesis.logged_action import LoggedAction
@@ -56,7 +56,7 @@ class Action(FaultLifecycle):
     """The fault that one step starts. It holds its nodes from the moment it is created."""
 
     def __init__(
-        self, context: FaultContext, kind: FaultKind, command: Begin, trigger: str, nodes: Sequence[str], for_s: float
+        self, context: FaultContext, kind: FaultKind, command: Inject, trigger: str, nodes: Sequence[str], for_s: float
     ) -> None:
         get_view = context.get_view
         # The trigger has checked that the nodes are available. Its action does not stand in for a random fault.
@@ -90,7 +90,7 @@ class NodeTrigger(FaultLifecycle):
     """The lifecycle of a trigger. It takes effect when its first step fires, and is never retried."""
 
     def __init__(
-        self, context: FaultContext, command: Begin, events: NodeEvents, kinds: Mapping[str, FaultKind], faults: Faults
+        self, context: FaultContext, command: Inject, events: NodeEvents, kinds: Mapping[str, FaultKind], faults: Faults
     ) -> None:
         super().__init__(context, kinds[command.kind], command)
         self._events, self._kinds, self._faults = events, kinds, faults
@@ -249,10 +249,10 @@ class NodeTrigger(FaultLifecycle):
         if not targets:
             return False
         kind, details = self._kinds[action_kind(step)], action_details(step, targets, self._context.get_view().nodes)
-        command = Begin(f"{self.fault}-{len(self._fired) + 1}", kind.name, once=True, exact=details)
+        command = Inject(kind.name, id=f"{self.fault}-{len(self._fired) + 1}", once=True, exact=details)
         action = Action(self._context, kind, command, self.fault, targets, step.duration_s)
         interrupted = {holder for each in targets for holder in self._faults.holders(each) if kind.exclusive}
-        self._fired.append({"node": event.node, **event.details, "fault": command.fault})
+        self._fired.append({"node": event.node, **event.details, "fault": command.id})
         if POINT in event.details:
             self._context.fired_points.append(event.details[POINT])
         if len(self._fired) == 1 and self._begun is not None:

@@ -18,7 +18,7 @@ from itertools import accumulate, pairwise
 from random import Random
 from typing import Final, NamedTuple
 
-from raftstorm.harness.nemesis.commands import Begin, Command, End, Load
+from raftstorm.harness.nemesis.commands import Command, Heal, Inject, Load
 from raftstorm.harness.nemesis.fault_alignment import CLOCK, Slot, Window, aim_clocks, align_faults
 from raftstorm.harness.nemesis.weighted_shuffle import WeightedShuffle
 from raftstorm.harness.plugins.fault import FaultKind, Variant, has_single_target, stage_of
@@ -160,15 +160,15 @@ def splice_schedules(
     `suffix` is appended to the fault ids of `others`."""
     first, second = list(commands), [_with_id_suffix(scheduled, suffix) for scheduled in others]
     begun = {
-        scheduled.command.fault
+        scheduled.command.id
         for schedule, late in ((first, False), (second, True))
         for scheduled in schedule
-        if isinstance(scheduled.command, Begin) and (scheduled.at_s >= at_s) is late
+        if isinstance(scheduled.command, Inject) and (scheduled.at_s >= at_s) is late
     }
     kept = [
         scheduled
         for scheduled in (*first, *second)
-        if isinstance(scheduled.command, Begin | End) and scheduled.command.fault in begun
+        if isinstance(scheduled.command, Inject | Heal) and scheduled.command.id in begun
     ]
     loads = [
         scheduled
@@ -181,9 +181,9 @@ def splice_schedules(
 
 
 def _with_id_suffix(scheduled: ScheduledCommand, suffix: str) -> ScheduledCommand:
-    if not isinstance(scheduled.command, Begin | End):
+    if not isinstance(scheduled.command, Inject | Heal):
         return scheduled
-    return replace(scheduled, command=replace(scheduled.command, fault=f"{scheduled.command.fault}{suffix}"))
+    return replace(scheduled, command=replace(scheduled.command, id=f"{scheduled.command.id}{suffix}"))
 
 
 def _lulls(commands: Iterable[ScheduledCommand]) -> list[list[ScheduledCommand]]:
@@ -203,8 +203,8 @@ def _slot_order(slot: Slot) -> tuple[float, str]:
 
 def _commands(slots: Iterable[Slot]) -> Iterable[ScheduledCommand]:
     for number, slot in enumerate(slots, start=1):
-        yield ScheduledCommand(slot.begin_s, Begin(f"f{number}", slot.kind, slot.variant))
-        yield ScheduledCommand(slot.end_s, End(f"f{number}"))
+        yield ScheduledCommand(slot.begin_s, Inject(slot.kind, slot.variant, id=f"f{number}"))
+        yield ScheduledCommand(slot.end_s, Heal(f"f{number}"))
 
 
 def _random_track(rng: Random, kind: FaultKind, window: Window, pace: Pace) -> list[Slot]:

@@ -11,7 +11,7 @@ from raftstorm.checkers.cluster.fault_intervals import evidence_with
 from raftstorm.checkers.coverage.fault_coverage import affected_traffic
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.faults.outcomes import deviation_of
-from raftstorm.harness.nemesis.commands import Begin
+from raftstorm.harness.nemesis.commands import Inject
 from raftstorm.harness.nemesis.disk import FAILURES, DiskFault
 from raftstorm.harness.nemesis.fault_lifecycle import FaultLifecycle
 from raftstorm.harness.nemesis.nemesis import Nemesis
@@ -116,7 +116,7 @@ class Faults:
 
     def begin(self, kind: str, **details: Any) -> Fault:
         """Starts to inject a fault, with the details that a schedule would give."""
-        command = Begin(f"s{next(self._numbers)}", kind, exact=details, once=True)
+        command = Inject(kind, id=f"s{next(self._numbers)}", exact=details, once=True)
         lifecycle = self._nemesis.create(self.kinds[kind], command)
         stops = details["nodes"] if kind in (PAUSE, KILL, POWER) or details.get("shape") in FAILURES else ()
         places = details.get("links") or [[node] for node in details.get("nodes", ())]

@@ -21,7 +21,7 @@ from raftstorm.checkers.units import NS
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.by_role import by_role
-from raftstorm.harness.nemesis.commands import MAX_LOAD, Begin, Load, Note, check_command
+from raftstorm.harness.nemesis.commands import MAX_LOAD, Inject, Load, Note, check_command
 from raftstorm.harness.nemesis.fault_arguments import check_names
 from raftstorm.harness.nemesis.power import cuts_power
 from raftstorm.harness.nemesis.schedule import Condition
@@ -170,7 +170,7 @@ def _fault(table: Mapping[str, Any], bounds: Bounds) -> ScriptedFault:
     if semantics not in (LINUX, LINUX_ANY_BYTE, POSIX):
         raise BadInput(f'{SEMANTICS!r} takes "{LINUX}" or "{POSIX}", not {semantics!r}')
     variant, exact = _variant_or_details(table.get("variant"), details, kind)
-    check_command(Begin("it", name, variant, exact=exact), {name: kind}, bounds.nodes)  # errors call the fault "it"
+    check_command(Inject(name, variant, id="it", exact=exact), {name: kind}, bounds.nodes)  # errors call the fault "it"
     begin_when, end_when = (_condition(table, key) for key in _CONDITIONS)
     if begin_when is not None and begin_when.new_leader:
         raise BadInput("'new_leader' belongs in 'end_when', because it is about the leader before the fault")

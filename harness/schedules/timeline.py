@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
-from raftstorm.harness.nemesis.commands import Begin, End, Load, Note
+from raftstorm.harness.nemesis.commands import Heal, Inject, Load, Note
 from raftstorm.harness.nemesis.power import cuts_power
 from raftstorm.harness.nemesis.schedule import Condition, ScheduledCommand
 from raftstorm.harness.plugins.client import Invocation
@@ -105,9 +105,9 @@ class Script:
         commands = []
         for number, fault in enumerate(sorted(self.faults, key=lambda fault: fault.at_s), start=1):
             commands.append(_begin(f"f{number}", fault))
-            commands.append(ScheduledCommand(fault.until_s, End(f"f{number}"), fault.end_when))
+            commands.append(ScheduledCommand(fault.until_s, Heal(f"f{number}"), fault.end_when))
         commands += [ScheduledCommand(entry.at_s, entry.command) for entry in self.timed_commands]
-        return sorted(commands, key=lambda timed: (timed.at_s, isinstance(timed.command, Begin)))
+        return sorted(commands, key=lambda timed: (timed.at_s, isinstance(timed.command, Inject)))
 
 
 def _begin(name: str, fault: ScriptedFault) -> ScheduledCommand:
@@ -116,7 +116,7 @@ def _begin(name: str, fault: ScriptedFault) -> ScheduledCommand:
     If only the fault's end has a condition, the beginning gets an empty condition. The fault's duration then counts
     from when it took effect."""
     condition = (fault.begin_when or Condition()) if fault.has_conditions else None
-    command = Begin(
-        name, fault.kind, fault.variant, insist=True, exact=fault.exact, strict=fault.strict, any_byte=fault.any_byte
+    command = Inject(
+        fault.kind, fault.variant, id=name, insist=True, exact=fault.exact, strict=fault.strict, any_byte=fault.any_byte
     )
     return ScheduledCommand(fault.at_s, command, condition)

@@ -21,7 +21,7 @@ from raftstorm.checkers.units import NS
 from raftstorm.harness import plugins
 from raftstorm.harness.driver.status_monitor import Monitor
 from raftstorm.harness.errors import BadInput, RaftstormError
-from raftstorm.harness.nemesis.commands import MAX_LOAD, Begin, Command, End, Load, Note, check_command
+from raftstorm.harness.nemesis.commands import MAX_LOAD, Command, Heal, Inject, Load, Note, check_command
 from raftstorm.harness.nemesis.fault_arguments import FOLLOWER, KEY, named_groups, node_list, select_group, target_names
 from raftstorm.harness.nemesis.nemesis import leader_of
 from raftstorm.harness.nemesis.schedule import play_schedule
@@ -218,7 +218,7 @@ class Controller:
         several = self._leadership.several_leaders or bool(self._leadership.groups())
         request = parser.fault(words, self._kinds, self._nodes, self._topology, several_leaders=several)
         try:
-            check_command(Begin("", request.kind, request.variant, exact=request.exact), self._kinds, self._nodes)
+            check_command(Inject(request.kind, request.variant, id="", exact=request.exact), self._kinds, self._nodes)
         except BadInput as error:
             raise BadInput(f"{str(error).rstrip('.')}.") from error
         return request
@@ -242,18 +242,18 @@ class Controller:
         errors = [outcome for outcome in outcomes.values() if isinstance(outcome, BadInput)]
         if errors:
             for response in responses:
-                self._put(End(response["fault"]))
+                self._put(Heal(response["fault"]))
             raise BadInput(f"{errors[0]} The other faults are being ended." if responses else str(errors[0]))
         return responses[-1] | {"text": "\n".join(response["text"] for response in responses), "faults": responses}
 
     async def _inject(self, fault: str, request: parser.FaultRequest) -> dict[str, Any]:
-        begin = Begin(fault, request.kind, request.variant, insist=True, once=True, exact=request.exact)
+        begin = Inject(request.kind, request.variant, id=fault, insist=True, once=True, exact=request.exact)
         leaders = self._leadership.leaders()
         self._monitor.poll_faster(FAST_POLL_PERIOD_S)
         event = await self._submit(fault, "begin", begin)
         is_healed_at_once = deviation_of(event) and (event.type is EventType.INFO or event.f != request.kind)
         if event.type is EventType.FAIL or is_healed_at_once:
-            self._put(End(fault))  # it may have been partly applied
+            self._put(Heal(fault))  # it may have been partly applied
             raise BadInput(f"{describe_event(event)}.")
         if request.seconds is not None:
             if fault in self._active:  # unless a concurrent `heal` has lifted it
@@ -270,7 +270,7 @@ class Controller:
 
     async def _end_after(self, fault: str, seconds: float) -> None:
         await self._world.sleep(seconds)
-        self._put(End(fault))
+        self._put(Heal(fault))
 
     async def _submit(self, fault: str, action: str, command: Command) -> Event:
         """Enqueues a nemesis command and waits for its completion event."""
@@ -299,7 +299,7 @@ class Controller:
         lines = []
         for fault in faults or [latest.fault]:
             if fault in self._active:  # a later one may have expired meanwhile
-                event = await self._submit(fault, "end", End(fault))
+                event = await self._submit(fault, "end", Heal(fault))
                 if event.type is not EventType.OK:
                     raise BadInput(f"{describe_event(event)}.")
                 lines.append(f"{self._describe(event, fault)} ({fault})")
@@ -460,7 +460,7 @@ class Controller:
         return f"random faults are on: {', '.join(kinds)}"
 
     def _put_random(self, command: Command) -> None:
-        if self.drawn or isinstance(command, End):
+        if self.drawn or isinstance(command, Heal):
             self._put(command)
 
     async def _status(self, rest: Sequence[str]) -> dict[str, Any]:

@@ -8,7 +8,7 @@ from itertools import count
 from random import Random
 from typing import Final
 
-from raftstorm.harness.nemesis.commands import Begin, End
+from raftstorm.harness.nemesis.commands import Heal, Inject
 from raftstorm.harness.nemesis.power import FAULT as POWER
 from raftstorm.harness.nemesis.schedule import ScheduledCommand, generate_schedule
 from raftstorm.harness.options.plan import Plan
@@ -32,6 +32,6 @@ def endless_schedule(
     round_s, ids = ROUND_INTERVALS * interval_s, dict[tuple[int, str], str]()
     for number in count():
         for each in generate_schedule(rng, kinds, time_limit_s=round_s, interval_s=interval_s, aims_clocks=aims_clocks):
-            assert isinstance(each.command, Begin | End), "no load shaping was asked for"
-            fault = ids.setdefault((number, each.command.fault), f"f{len(ids) + 1}")
-            yield ScheduledCommand(number * round_s + each.at_s, replace(each.command, fault=fault))
+            assert isinstance(each.command, Inject | Heal), "no load shaping was asked for"
+            fault = ids.setdefault((number, each.command.id), f"f{len(ids) + 1}")
+            yield ScheduledCommand(number * round_s + each.at_s, replace(each.command, id=fault))

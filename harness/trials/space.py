@@ -20,7 +20,7 @@ from raftstorm.harness import plugins
 from raftstorm.harness.backends.selection import AUTO, load_backend
 from raftstorm.harness.errors import BadInput, RaftstormError
 from raftstorm.harness.nemesis.client_network import FAULT as CLIENT_NETWORK
-from raftstorm.harness.nemesis.commands import Begin, check_command
+from raftstorm.harness.nemesis.commands import Inject, check_command
 from raftstorm.harness.nemesis.trigger import is_triggered, parse_steps
 from raftstorm.harness.nemesis.variant_subset import without_effects
 from raftstorm.harness.options.plan import Plan
@@ -193,7 +193,7 @@ class SearchSpace:
 def _accepts(kind: FaultKind, details: Mapping[str, Any], nodes: Sequence[str]) -> bool:
     """Returns whether a kind of fault understands these details, in a cluster of these nodes."""
     try:
-        check_command(Begin("it", kind.name, exact=details), {kind.name: kind}, nodes)  # any fault id will do
+        check_command(Inject(kind.name, id="it", exact=details), {kind.name: kind}, nodes)  # any fault id will do
     except BadInput:
         return False
     return True

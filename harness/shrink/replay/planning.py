@@ -25,7 +25,7 @@ from raftstorm.harness.checking.missing_files import require_intact
 from raftstorm.harness.checking.stored_run import parse_options
 from raftstorm.harness.driver.recovery import final_restart
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.nemesis.commands import Begin
+from raftstorm.harness.nemesis.commands import Inject
 from raftstorm.harness.options.experiment import Experiment
 from raftstorm.harness.options.loading import REPRODUCES, normalize, override, select_plugins
 from raftstorm.harness.options.option import MAX_SECONDS
@@ -225,13 +225,13 @@ def _recorded_timeline(source: _StoredRun) -> tuple[Script, float]:
         if stored.has_conditions:
             return _as_far_as_played(stored, history, length_s)
         return stored, length_s
-    scripted = [timed.command for timed in stored.commands() if isinstance(timed.command, Begin)]
+    scripted = [timed.command for timed in stored.commands() if isinstance(timed.command, Inject)]
     script = script_from_history(
         history,
         begins_ns=begins_ns,
         ends_ns=ends_ns,
         roles=roles_in(folder.statuses(), [node.name for node in metadata.nodes], history.nemesis),
-        requests={**{begin.fault: begin.exact for begin in scripted}, **metadata.manual_faults},
+        requests={**{begin.id: begin.exact for begin in scripted}, **metadata.manual_faults},
         start_at_request=True,
     )
     return replace(script, operations=stored.operations), length_s

@@ -16,7 +16,7 @@ from raftstorm.checkers.coverage.fault_coverage import coverage, idle_faults
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.faults.outcomes import was_unseen
 from raftstorm.harness.nemesis import Command, Nemesis, Stop, generate_schedule, load_kinds, partition_shapes
-from raftstorm.harness.nemesis.commands import Begin
+from raftstorm.harness.nemesis.commands import Inject
 from raftstorm.harness.nemesis.membership import LeadershipTransfer
 from raftstorm.harness.nemesis.restart import Rolling, Storm
 from raftstorm.harness.nemesis.schedule import play_schedule
@@ -290,7 +290,7 @@ async def many_faults_at_once(site: Site) -> None:
             if not missing:
                 break
             await site.wait_leader()
-            commands.put(Begin(f"again-{site.world.now()}", missing[0]))
+            commands.put(Inject(missing[0], id=f"again-{site.world.now()}"))
             await site.world.sleep(3)
     commands.put(Stop())
     await running

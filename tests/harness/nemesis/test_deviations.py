@@ -12,7 +12,7 @@ from raftstorm.checkers.history import decode, encode
 from raftstorm.checkers.servers.server_exits import ServerExit, check_exits
 from raftstorm.harness.doctor.cluster import _Diagnosis
 from raftstorm.harness.driver.recovery.final_restart import restart_all
-from raftstorm.harness.nemesis import Begin, End
+from raftstorm.harness.nemesis import Heal, Inject
 from raftstorm.harness.plugins.fault import ClusterView
 from raftstorm.harness.schedules.from_history import script_from_history
 from raftstorm.results.storage.migration.events import migrate_history
@@ -93,7 +93,7 @@ def test_a_partial_fault_of_an_earlier_release(kind, seen, done):
 def test_a_child_kill_without_a_child_is_a_notice_and_excuses_nothing():
     site = Site()
     site["n1"].has_child = False
-    events = site.play((0, Begin("f1", "kill", exact=N1 | {"child": True})), (2, End("f1")))
+    events = site.play((0, Inject("kill", id="f1", exact=N1 | {"child": True})), (2, Heal("f1")))
     for time in (0, 3 * S):
         assert check_exits([ServerExit(node="n1", code=139, started=0, earliest=time, time=time)], events).anomalies
     result = FaultCoverage().check(SimpleNamespace(history=stored(events), requested_faults=()), None)
@@ -104,8 +104,8 @@ def test_a_child_kill_without_a_child_is_a_notice_and_excuses_nothing():
 def test_a_missing_connection_is_an_obstacle_unless_a_fault_explains_it(is_down):
     site = Site()
     site["n2"].has_connection = False
-    kills = [(0, Begin("f1", "kill", exact=N1))] if is_down else []
-    events = site.play(*kills, (1, Begin("f2", "reset", exact=LINKS | {"every_s": 1})), (4, End("f2")))
+    kills = [(0, Inject("kill", id="f1", exact=N1))] if is_down else []
+    events = site.play(*kills, (1, Inject("reset", id="f2", exact=LINKS | {"every_s": 1})), (4, Heal("f2")))
     assert impossible_faults(events) == ([] if is_down else [Impossible("reset", "n1->n2", Obstacle.NO_CONNECTION)])
 
 
@@ -126,7 +126,7 @@ def site_without_writes(*names):
 
 def test_random_faults_try_once_what_cannot_work():
     site = site_without_writes("n1", "n2", "n3", "n4", "n5")
-    site.play((0, Begin("f1", "power", "all")), (20, End("f1")))
+    site.play((0, Inject("power", "all", id="f1")), (20, Heal("f1")))
     assert site.recorder.lines == ["f1 begin fail no-effect", "f1.2 begin fail no-target", "heal ok"]
 
 

@@ -11,7 +11,7 @@ from raftstorm.checkers.cluster.fault_intervals import injected_faults
 from raftstorm.checkers.faults.effects import CRASHES, Effect
 from raftstorm.harness.backends.docker.resource_limits import ContainerLimits
 from raftstorm.harness.errors import ControlError
-from raftstorm.harness.nemesis import Begin, End, Nemesis, load_kinds
+from raftstorm.harness.nemesis import Heal, Inject, Nemesis, load_kinds
 from raftstorm.harness.on_nodes.sockets import ESTABLISHED, LISTEN, Socket
 from raftstorm.harness.plugins.node import CallResult, CommandResult
 from raftstorm.harness.plugins.node.capabilities import Evidence, NodeEvent, Version
@@ -233,7 +233,7 @@ class Site(FaultyDiskSite):
     def inject(self, kind, details):
         if kind == "downgrade":
             self.capabilities.upgrades._selected.update(n1=Version.NEW, n2=Version.NEW)
-        return self.play((0, Begin("f1", kind, once=True, exact=details)), (5, End("f1")))
+        return self.play((0, Inject(kind, id="f1", once=True, exact=details)), (5, Heal("f1")))
 
 
 def test_every_built_in_kind_is_covered():

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.nemesis import Begin, End
+from raftstorm.harness.nemesis import Heal, Inject
 from raftstorm.harness.nemesis.clock import FAULT as CLOCK
 from raftstorm.harness.nemesis.clock import Drift, Jump, Strobe
 from raftstorm.harness.nemesis.disk import FAULT as DISK
@@ -195,10 +195,10 @@ def test_busy_nodes_can_be_partitioned() -> None:
 
 def test_exact_fault_hits_its_nodes() -> None:
     played = stage()
-    killing = Begin("f1", "kill", exact={"nodes": ["n4", "n2"]})
+    killing = Inject("kill", id="f1", exact={"nodes": ["n4", "n2"]})
     down: list[set[str]] = []
     after(played.world, 2, lambda: down.append(set(played.cluster.down)))
-    assert played.play((1, killing), (3, End("f1"))) == ["f1 begin ok", "f1 end ok", "heal ok"]
+    assert played.play((1, killing), (3, Heal("f1"))) == ["f1 begin ok", "f1 end ok", "heal ok"]
     assert down == [{"n2", "n4"}]
     assert played.recorder.events[0].value == {
         "action": "begin",
@@ -211,10 +211,10 @@ def test_exact_fault_hits_its_nodes() -> None:
 def test_exact_fault_waits_for_a_busy_node() -> None:
     played = stage()
     lines = played.play(
-        (1, Begin("f1", "kill", exact={"nodes": ["n1"]})),
-        (2, Begin("f2", "pause", exact={"nodes": ["n1"]})),
-        (3.2, End("f1")),
-        (9, End("f2")),
+        (1, Inject("kill", id="f1", exact={"nodes": ["n1"]})),
+        (2, Inject("pause", id="f2", exact={"nodes": ["n1"]})),
+        (3.2, Heal("f1")),
+        (9, Heal("f2")),
     )
     assert lines == ["f1 begin ok", "f2 begin fail no-target", "f1 end ok", "f2.2 begin ok", "f2.2 end ok", "heal ok"]
 
@@ -222,22 +222,22 @@ def test_exact_fault_waits_for_a_busy_node() -> None:
 def test_exact_fault_never_switches_variants() -> None:
     played = stage()
     lines = played.play(
-        (1, Begin("f1", "kill", exact={"nodes": ["n1"]})),
-        (2, Begin("f2", "pause", exact={"nodes": ["n1"]})),
-        (40, End("f2")),
-        (41, End("f1")),
+        (1, Inject("kill", id="f1", exact={"nodes": ["n1"]})),
+        (2, Inject("pause", id="f2", exact={"nodes": ["n1"]})),
+        (40, Heal("f2")),
+        (41, Heal("f1")),
     )
     assert lines == ["f1 begin ok", "f2 begin fail no-target", "f1 end ok", "heal ok"]
 
 
 def test_ineffective_exact_fault_is_retried_unchanged() -> None:
     played = stage(scripts={"pause": ["weak", "fine"]})
-    lines = played.play((1, Begin("f1", "pause", exact={"nodes": ["n5"]})), (4, End("f1")))
+    lines = played.play((1, Inject("pause", id="f1", exact={"nodes": ["n5"]})), (4, Heal("f1")))
     assert lines == ["f1 begin fail no-effect", "f1.2 begin ok", "f1.2 end ok", "heal ok"]
     assert {tuple(event.value["targets"]) for event in played.recorder.events if event.fault} == {("n5",)}
 
 
 def test_invalid_details_are_recorded_and_skipped() -> None:
     played = stage()
-    assert played.play((1, Begin("f1", "kill", exact={"nodes": ["n9"]}))) == ["command fail bad-command", "heal ok"]
+    assert played.play((1, Inject("kill", id="f1", exact={"nodes": ["n9"]}))) == ["command fail bad-command", "heal ok"]
     assert "there is no node 'n9'" in str(played.recorder.events[1].error)

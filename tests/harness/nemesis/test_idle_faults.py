@@ -4,11 +4,11 @@ from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.coverage.fault_coverage import FaultCoverage
 from raftstorm.checkers.history import History
 from raftstorm.checkers.verdict import Verdict
-from raftstorm.harness.nemesis import Begin, End, ScheduledCommand, generate_schedule, load_kinds
+from raftstorm.harness.nemesis import Heal, Inject, ScheduledCommand, generate_schedule, load_kinds
 from raftstorm.results.model.fault_intervals import pair
 from tests.harness.nemesis.test_nemesis import after, stage
 
-FOLLOWERS = Begin("f1", "partition", exact={"links": [["n2", "n3"], ["n3", "n2"]]})
+FOLLOWERS = Inject("partition", id="f1", exact={"links": [["n2", "n3"], ["n3", "n2"]]})
 
 
 def play(script, talking, seed=0, later=None):
@@ -24,7 +24,7 @@ def play(script, talking, seed=0, later=None):
 
 
 def test_partitions_between_stateless_proxies_never_count():
-    script = [(0, Begin("f1", "partition")), (3, End("f1")), (10, Begin("f2", "partition")), (20, End("f2"))]
+    script = [(0, Inject("partition", id="f1")), (3, Heal("f1")), (10, Inject("partition", id="f2")), (20, Heal("f2"))]
     recorder, result = play(script, set())
     assert {event.fault for event in recorder.events} == {"f1", "f1a", "f1b", "f1c", "f1d", "f2", None}
     assert result.verdict is Verdict.UNKNOWN
@@ -33,7 +33,7 @@ def test_partitions_between_stateless_proxies_never_count():
 
 
 def test_a_scheduled_cut_between_followers_is_held_and_healed_but_tests_nothing():
-    recorder, result = play([(0, FOLLOWERS), (3, End("f1"))], {"n1"})
+    recorder, result = play([(0, FOLLOWERS), (3, Heal("f1"))], {"n1"})
     assert recorder.lines == ["f1 begin ok", "f1 end ok", "heal ok"]
     assert [fault.is_idle for fault in pair(recorder.events)] == [True]
     assert recorder.events[2].time == 3 * 10**9
@@ -41,14 +41,14 @@ def test_a_scheduled_cut_between_followers_is_held_and_healed_but_tests_nothing(
 
 
 def test_traffic_that_comes_after_the_verification_counts():
-    assert play([(0, FOLLOWERS), (3, End("f1"))], set(), later={"n2"})[1].verdict is Verdict.VALID
+    assert play([(0, FOLLOWERS), (3, Heal("f1"))], set(), later={"n2"})[1].verdict is Verdict.VALID
 
 
 def test_a_short_run_is_valid_for_any_seed_although_only_the_leader_talks():
     extra = 0
     for seed in range(150):
         schedule = generate_schedule(stage(seed).world.random("s"), load_kinds(["partition"]), time_limit_s=4)
-        schedule.append(ScheduledCommand(4, End("f1")))
+        schedule.append(ScheduledCommand(4, Heal("f1")))
         recorder, result = play([(each.at_s, each.command) for each in schedule], {"n1"}, seed)
         assert result.verdict is Verdict.VALID, seed
         extra += "f1a begin ok" in recorder.lines
@@ -56,5 +56,5 @@ def test_a_short_run_is_valid_for_any_seed_although_only_the_leader_talks():
 
 
 def test_no_extra_fault_begins_once_healing_has():
-    recorder, _ = play([(0, Begin("f1", "partition")), (1, End("f1"))], set())
+    recorder, _ = play([(0, Inject("partition", id="f1")), (1, Heal("f1"))], set())
     assert {event.fault for event in recorder.events} == {"f1", "f1a", None}

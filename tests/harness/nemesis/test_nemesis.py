@@ -12,10 +12,10 @@ from raftstorm.checkers.coverage.fault_coverage import coverage
 from raftstorm.checkers.events import EventType
 from raftstorm.harness.errors import BadInput, CannotRun, HealFailed
 from raftstorm.harness.nemesis import (
-    Begin,
     Command,
-    End,
+    Heal,
     HealAll,
+    Inject,
     Nemesis,
     ScheduledCommand,
     Stop,
@@ -71,7 +71,7 @@ def after(world: VirtualWorld, seconds: float, do: Callable[[], object]) -> None
     world.spawn(later(), name="later")
 
 
-BEGIN = Begin("f1", "partition", "isolate-leader")
+BEGIN = Inject("partition", "isolate-leader", id="f1")
 
 
 @pytest.mark.parametrize(
@@ -97,7 +97,7 @@ BEGIN = Begin("f1", "partition", "isolate-leader")
 )
 def test_partition_lifecycle(scripts: dict[str, list[str]], lines: list[str]) -> None:
     played = stage(scripts=scripts)
-    assert played.play((1, BEGIN), (4, End("f1")), heal_deadline_s=10) == lines
+    assert played.play((1, BEGIN), (4, Heal("f1")), heal_deadline_s=10) == lines
     assert played.cluster.healthy
 
 
@@ -112,10 +112,10 @@ def test_abandoned_faults_stop_without_errors(monkeypatch: pytest.MonkeyPatch) -
         queue: Queue[Command] = Queue(played.world)
         played.world.spawn(played.nemesis.run(queue), name="nemesis")
         queue.put(BEGIN)
-        queue.put(Begin("f2", "clock", "strobe-all"))
+        queue.put(Inject("clock", "strobe-all", id="f2"))
         await played.world.sleep(1)
         monkeypatch.setattr(played.recorder, "record", broken)
-        queue.put(Begin("f3", "kill", "one"))
+        queue.put(Inject("kill", "one", id="f3"))
         await played.world.sleep(0.1)
         await played.nemesis.abandon()
         calls = len(played.cluster.calls)
@@ -137,7 +137,7 @@ def test_abandoned_faults_stop_without_errors(monkeypatch: pytest.MonkeyPatch) -
 def test_failed_healing_reports_the_reason(scripts: dict[str, list[str]], reason: str) -> None:
     played = stage(scripts=scripts)
     with pytest.raises(HealFailed, match="could not be healed within 5 s") as caught:
-        played.play((1, BEGIN), (2, End("f1")))
+        played.play((1, BEGIN), (2, Heal("f1")))
     assert reason in caught.value.problems
     last = played.recorder.events[-1]
     assert (last.f, last.type) == ("heal", EventType.FAIL)
@@ -154,7 +154,7 @@ def test_healing_ends_at_its_deadline_in_the_middle_of_an_attempt(monkeypatch, a
 
     monkeypatch.setattr(played.cluster.capabilities.network, "heal", heal)
     with pytest.raises(HealFailed, match="within 5 s: partition isolate-leader f1: "):
-        played.play((1, BEGIN), (2, End("f1")))
+        played.play((1, BEGIN), (2, Heal("f1")))
     assert played.recorder.lines == ["f1 begin ok", *recorded, "heal fail not-healed"]
     assert played.recorder.events[-1].time == 7_000_000_000
 
@@ -163,7 +163,7 @@ def test_without_a_leader_the_fault_waits_until_there_is_one() -> None:
     played = stage()
     played.cluster.leader = None
     after(played.world, 2.2, lambda: setattr(played.cluster, "leader", "n4"))
-    lines = played.play((1, BEGIN), (6, End("f1")))
+    lines = played.play((1, BEGIN), (6, Heal("f1")))
     assert lines == ["f1 begin fail no-target", "f1.2 begin ok", "f1.2 end ok", "heal ok"]
     begun = next(event for event in played.recorder.events if event.fault == "f1.2")
     assert begun.time == 2_500_000_000
@@ -174,19 +174,19 @@ def test_without_a_leader_the_fault_waits_until_there_is_one() -> None:
 def test_variant_changes_after_waiting_unless_insisted(insist: bool, begun: bool) -> None:
     played = stage(seed=1)
     played.cluster.leader = None
-    lines = played.play((1, Begin("f1", "partition", "isolate-leader", insist=insist)), (9, End("f1")))
+    lines = played.play((1, Inject("partition", "isolate-leader", id="f1", insist=insist)), (9, Heal("f1")))
     assert lines[0] == "f1 begin fail no-target"
     assert ("f1.2 begin ok" in lines) == begun
     assert all(event.value["variant"] != "isolate-leader" for event in played.recorder.events if event.fault == "f1.2")
 
 
 def test_only_an_untested_kind_starts_late() -> None:
-    everybody = Begin("p1", "pause", "all", insist=True)
-    killing = Begin("k1", "kill", "one")
+    everybody = Inject("pause", "all", id="p1", insist=True)
+    killing = Inject("kill", "one", id="k1")
     played = stage()
     lines = played.play(
-        *((1, everybody), (2, killing), (4, End("k1")), (20, End("p1"))),
-        *((40, replace(everybody, fault="p2")), (41, replace(killing, fault="k2")), (43, End("k2")), (60, End("p2"))),
+        *((1, everybody), (2, killing), (4, Heal("k1")), (20, Heal("p1"))),
+        *((40, replace(everybody, id="p2")), (41, replace(killing, fault="k2")), (43, Heal("k2")), (60, Heal("p2"))),
     )
     first = ["p1 begin ok", "k1 begin fail no-target", "p1 end ok", "k1.2 begin ok", "k1.2 end ok"]
     assert lines == [*first, "p2 begin ok", "k2 begin fail no-target", "p2 end ok", "heal ok"]
@@ -196,23 +196,23 @@ def test_ending_a_fault_ends_the_attempts_to_begin_it() -> None:
     played = stage()
     played.cluster.leader = None
     after(played.world, 2, lambda: setattr(played.cluster, "leader", "n4"))
-    insisting = Begin("f1", "kill", "leader", insist=True)
-    assert played.play((1, insisting), (1.7, End("f1"))) == ["f1 begin fail no-target", "heal ok"]
+    insisting = Inject("kill", "leader", id="f1", insist=True)
+    assert played.play((1, insisting), (1.7, Heal("f1"))) == ["f1 begin fail no-target", "heal ok"]
 
 
 def test_ineffective_fault_is_abandoned() -> None:
     played = stage(scripts={"cut": ["weak"]})
-    lines = played.play((1, BEGIN), (60, End("f1")))
+    lines = played.play((1, BEGIN), (60, Heal("f1")))
     assert lines == [*(f"{fault} begin fail no-effect" for fault in ("f1", "f1.2", "f1.3", "f1.4", "f1.5")), "heal ok"]
 
 
 @pytest.mark.parametrize(("kind", "outcome"), [("pause", "ok"), ("kill", "fail no-target")])
 def test_only_a_paused_servers_clock_can_be_set(kind: str, outcome: str) -> None:
     lines = stage().play(
-        (1, Begin("f1", kind, exact={"nodes": ["n2"]})),
-        (2, Begin("f2", "clock", exact={"nodes": ["n2"], "offset_s": -30})),
-        (3, End("f2")),
-        (4, End("f1")),
+        (1, Inject(kind, id="f1", exact={"nodes": ["n2"]})),
+        (2, Inject("clock", id="f2", exact={"nodes": ["n2"], "offset_s": -30})),
+        (3, Heal("f2")),
+        (4, Heal("f1")),
     )
     assert lines[:2] == ["f1 begin ok", f"f2 begin {outcome}"]
 
@@ -220,12 +220,12 @@ def test_only_a_paused_servers_clock_can_be_set(kind: str, outcome: str) -> None
 def test_kill_and_pause_never_share_a_node() -> None:
     played = stage()
     lines = played.play(
-        (1, Begin("f1", "kill", "all")),
-        (2, Begin("f2", "pause", "one", insist=True)),
-        (2.2, End("f2")),
-        (3, End("f1")),
-        (4, Begin("f3", "pause", "minority")),
-        (5, Begin("f4", "kill", "leader")),
+        (1, Inject("kill", "all", id="f1")),
+        (2, Inject("pause", "one", id="f2", insist=True)),
+        (2.2, Heal("f2")),
+        (3, Heal("f1")),
+        (4, Inject("pause", "minority", id="f3")),
+        (5, Inject("kill", "leader", id="f4")),
     )
     assert lines[:3] == ["f1 begin ok", "f2 begin fail no-target", "f1 end ok"]
     assert played.cluster.healthy
@@ -260,10 +260,10 @@ def test_removed_node_is_not_targeted_if_its_server_exits(exits_on_removal: bool
     capabilities = replace(capabilities, membership=Members(exits_on_removal))
     played.nemesis = Nemesis(played.world, kinds, capabilities, played.recorder, played.cluster.statuses)
     lines = played.play(
-        (1.0, Begin("f1", "membership", exact={"nodes": ["n3"]})),
-        (2.0, Begin("f2", "kill", exact={"nodes": ["n3"]})),
-        (4.2, End("f1")),
-        (9.0, End("f2")),
+        (1.0, Inject("membership", id="f1", exact={"nodes": ["n3"]})),
+        (2.0, Inject("kill", id="f2", exact={"nodes": ["n3"]})),
+        (4.2, Heal("f1")),
+        (9.0, Heal("f2")),
     )
     assert lines[: len(killed) + 1] == ["f1 begin ok", *killed]
 
@@ -271,14 +271,14 @@ def test_removed_node_is_not_targeted_if_its_server_exits(exits_on_removal: bool
 def test_two_faults_planned_at_one_instant_do_not_share_a_node() -> None:
     for seed in range(20):
         played = stage(seed)
-        played.play((1, Begin("f1", "kill", "majority")), (1, Begin("f2", "pause", "majority")))
+        played.play((1, Inject("kill", "majority", id="f1")), (1, Inject("pause", "majority", id="f2")))
         assert played.cluster.healthy
 
 
 def test_slow_fault_does_not_block_others() -> None:
     played = stage()
-    slow = Begin("f1", "clock", "strobe-all")
-    played.play((1, slow), (1, Begin("f2", "partition", "halves")), (2, End("f2")), (3, End("f1")))
+    slow = Inject("clock", "strobe-all", id="f1")
+    played.play((1, slow), (1, Inject("partition", "halves", id="f2")), (2, Heal("f2")), (3, Heal("f1")))
     times = {
         (event.fault, event.type, event.value["action"]): event.time for event in played.recorder.events if event.fault
     }
@@ -287,42 +287,44 @@ def test_slow_fault_does_not_block_others() -> None:
 
 def test_strobes_and_drifts_continue_until_ended() -> None:
     played = stage()
-    played.play((1, Begin("f1", "clock", "drift-one")), (3, End("f1")))
+    played.play((1, Inject("clock", "drift-one", id="f1")), (3, Heal("f1")))
     assert played.cluster.calls.count("shift") >= 10
     assert played.cluster.healthy
 
 
 def test_control_error_while_sustaining_is_recorded() -> None:
     played = stage(scripts={"shift": ["fine", "fine", "lost", "fine"]})
-    lines = played.play((1, Begin("f1", "clock", "strobe-one")), (5, End("f1")))
+    lines = played.play((1, Inject("clock", "strobe-one", id="f1")), (5, Heal("f1")))
     assert lines == ["f1 begin ok", "f1 sustain info control", "f1 end ok", "heal ok"]
 
 
 @pytest.mark.parametrize(
     ("command", "message"),
     [
-        (Begin("f1", "partitoin"), "did you mean 'partition'"),
-        (Begin("f1", "kill", "leder"), "did you mean 'leader'"),
-        (End("f9"), "no fault 'f9'"),
+        (Inject("partitoin", id="f1"), "did you mean 'partition'"),
+        (Inject("kill", "leder", id="f1"), "did you mean 'leader'"),
+        (Heal("f9"), "no fault 'f9'"),
     ],
 )
 def test_invalid_commands_are_recorded_and_skipped(command: Command, message: str) -> None:
     played = stage()
-    lines = played.play((1, command), (2, Begin("f2", "kill", "one")), (3, End("f2")))
+    lines = played.play((1, command), (2, Inject("kill", "one", id="f2")), (3, Heal("f2")))
     assert lines == ["command fail bad-command", "f2 begin ok", "f2 end ok", "heal ok"]
     assert message in str(played.recorder.events[1].error)
 
 
 def test_fault_ids_must_be_unique() -> None:
     played = stage()
-    lines = played.play((1, Begin("f1", "kill", "one")), (2, Begin("f1", "kill", "one")))
+    lines = played.play((1, Inject("kill", "one", id="f1")), (2, Inject("kill", "one", id="f1")))
     assert lines[1] == "command fail bad-command"
     assert lines[-1] == "heal ok"
 
 
 def test_heal_all_as_a_command() -> None:
     played = stage()
-    lines = played.play((1, BEGIN), (2, Begin("f2", "kill", "one")), (3, HealAll()), (4, Begin("f3", "pause", "one")))
+    lines = played.play(
+        (1, BEGIN), (2, Inject("kill", "one", id="f2")), (3, HealAll()), (4, Inject("pause", "one", id="f3"))
+    )
     assert lines[-3:] == ["f3 begin ok", "f3 end ok", "heal ok"]
     assert lines.count("heal ok") == 2
 
@@ -366,6 +368,6 @@ def test_one_seed_gives_one_history() -> None:
 def test_deposed_leader_can_be_killed() -> None:
     played = stage()
     after(played.world, 2, lambda: setattr(played.cluster, "leader", "n4"))
-    played.play((1, BEGIN), (1.5, End("f1")), (3, Begin("f2", "kill", "deposed")), (4, End("f2")))
+    played.play((1, BEGIN), (1.5, Heal("f1")), (3, Inject("kill", "deposed", id="f2")), (4, Heal("f2")))
     begun = next(event for event in played.recorder.events if event.fault == "f2")
     assert begun.value["targets"] == ["n1"]

@@ -9,7 +9,7 @@ from raftstorm.checkers.checker import Recording
 from raftstorm.checkers.coverage.fault_coverage import FaultCoverage
 from raftstorm.checkers.history import History
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.nemesis import Begin, End, Nemesis, load_kinds
+from raftstorm.harness.nemesis import Heal, Inject, Nemesis, load_kinds
 from raftstorm.harness.plugins.node.capabilities import Evidence, NodeEvent
 from raftstorm.harness.run.planning import read_plan
 from raftstorm.harness.schedules import script_from_history
@@ -77,7 +77,7 @@ def play(lines, *script):
 
 def trigger(fault, *steps, until=10.0, **details):
     tables = [{"on": "log vote", "do": "kill", "for": 2.0} | step for step in steps or [{}]]
-    return (0.0, Begin(fault, "trigger", exact={"steps": tables, **details})), (until, End(fault))
+    return (0.0, Inject("trigger", id=fault, exact={"steps": tables, **details})), (until, Heal(fault))
 
 
 def actions(stage):
@@ -114,7 +114,7 @@ def test_steps_choose_their_nodes(steps, expected):
 
 
 def test_an_action_takes_a_healing_node_and_the_healing_resumes_after_it():
-    kill = (0.5, Begin("f2", "kill", exact={"nodes": ["n2"]})), (1.0, End("f2"))
+    kill = (0.5, Inject("kill", id="f2", exact={"nodes": ["n2"]})), (1.0, Heal("f2"))
     stage = play([(1.4, "n2", "vote")], *trigger("f1", {"for": 4.0}), *kill)
     assert [call for call in stage.cluster.calls if " " in call][1:] == [
         "start n2 at 1", "kill n2 frozen", "start n2 at 5", "start n2 at 6",
@@ -125,13 +125,13 @@ def test_an_action_takes_a_healing_node_and_the_healing_resumes_after_it():
 @pytest.mark.parametrize(("kind", "details"), [("kill", {"nodes": ["n2"]}), ("partition", {"groups": [["n2"]]})])
 def test_a_step_can_wait_for_the_node_that_was_absent_when_its_trigger_began(kind, details):
     (_, begin), end = trigger("f1", {"node": "absent"})
-    outage = (0.0, Begin("f2", kind, exact=details)), (1.0, End("f2"))
+    outage = (0.0, Inject(kind, id="f2", exact=details)), (1.0, Heal("f2"))
     stage = play([(3, "n1", "vote"), (4, "n2", "vote")], (0.5, begin), end, *outage)
     assert actions(stage) == [("kill", "n2")]
 
 
 def test_a_node_that_another_fault_has_just_paused_stays_paused():
-    pause = (0.9995, Begin("f2", "pause", exact={"nodes": ["n2"]})), (3.0, End("f2"))
+    pause = (0.9995, Inject("pause", id="f2", exact={"nodes": ["n2"]})), (3.0, Heal("f2"))
     assert actions(play([(1, "n2", "vote"), (5, "n2", "vote")], *trigger("f1"), *pause)) == [("kill", "n2")]
 
 

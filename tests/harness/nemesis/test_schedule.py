@@ -16,7 +16,7 @@ from raftstorm.harness import plugins
 from raftstorm.harness.backends.selection import load_backend
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.clock import FAULT as CLOCK
-from raftstorm.harness.nemesis.commands import Begin, End, Load, check_command, load_kinds
+from raftstorm.harness.nemesis.commands import Heal, Inject, Load, check_command, load_kinds
 from raftstorm.harness.nemesis.partition import FAULT as PARTITION
 from raftstorm.harness.nemesis.process import KILL, PAUSE
 from raftstorm.harness.nemesis.schedule import (
@@ -38,13 +38,13 @@ SEEDS = range(40)
 requested_kinds = st.sets(st.sampled_from(sorted(ALL))).map(lambda names: {name: ALL[name] for name in names})
 
 
-def begins(schedule: list[ScheduledCommand]) -> dict[str, tuple[float, Begin]]:
+def begins(schedule: list[ScheduledCommand]) -> dict[str, tuple[float, Inject]]:
     commands = ((timed.at_s, timed.command) for timed in schedule)
-    return {command.fault: (at_s, command) for at_s, command in commands if isinstance(command, Begin)}
+    return {command.id: (at_s, command) for at_s, command in commands if isinstance(command, Inject)}
 
 
 def ends(schedule: list[ScheduledCommand]) -> dict[str, float]:
-    return {timed.command.fault: timed.at_s for timed in schedule if isinstance(timed.command, End)}
+    return {timed.command.id: timed.at_s for timed in schedule if isinstance(timed.command, Heal)}
 
 
 @pytest.mark.heavy
@@ -214,15 +214,15 @@ def test_clock_faults_are_not_moved_without_partitions() -> None:
 @pytest.mark.parametrize(
     ("command", "message"),
     [
-        (Begin("f1", "partitoin"), "There is no fault named 'partitoin': did you mean 'partition'?"),
+        (Inject("partitoin", id="f1"), "There is no fault named 'partitoin': did you mean 'partition'?"),
         (
-            Begin("f1", "partition", "isolate-leeder"),
+            Inject("partition", "isolate-leeder", id="f1"),
             "There is no variant of partition named 'isolate-leeder': did you mean 'isolate-leader'?",
         ),
-        (Begin("f1", "zzz"), "There is no fault named 'zzz': there are: partition, kill, pause, clock."),
+        (Inject("zzz", id="f1"), "There is no fault named 'zzz': there are: partition, kill, pause, clock."),
     ],
 )
-def test_unknown_kinds_and_variants_are_rejected(command: Begin, message: str) -> None:
+def test_unknown_kinds_and_variants_are_rejected(command: Inject, message: str) -> None:
     with pytest.raises(BadInput) as caught:
         check_command(command, ALL)
     assert str(caught.value) == message
@@ -253,14 +253,14 @@ def test_swizzled_groups_end_in_a_different_order(seed: int) -> None:
     groups: list[tuple[list[str], list[str]]] = []
     active_counts: set[str] = set()
     for command in (timed.command for timed in schedule):
-        if isinstance(command, Begin):
+        if isinstance(command, Inject):
             if not active_counts:
                 groups.append(([], []))
-            active_counts.add(command.fault)
-            groups[-1][0].append(command.fault)
-        elif isinstance(command, End):
-            active_counts.remove(command.fault)
-            groups[-1][1].append(command.fault)
+            active_counts.add(command.id)
+            groups[-1][0].append(command.id)
+        elif isinstance(command, Heal):
+            active_counts.remove(command.id)
+            groups[-1][1].append(command.id)
     assert len(groups) > 3
     for begun, ended in groups:
         assert 2 <= len(begun) <= 4

@@ -7,7 +7,7 @@ import pytest
 from raftstorm.checkers.events import NEMESIS, Event, EventType
 from raftstorm.harness.driver.conditions import ConditionalSchedule
 from raftstorm.harness.driver.load.workload_mix import WorkloadMix
-from raftstorm.harness.nemesis.commands import End
+from raftstorm.harness.nemesis.commands import Heal
 from raftstorm.harness.nemesis.schedule import Condition
 from raftstorm.harness.plugins.workload import WorkloadOptions
 from raftstorm.harness.run.planning import prepare_plan
@@ -44,7 +44,7 @@ def seconds_until_healed(fault, faults, leaders_at=lambda second: {}):
         playing.cancel()
 
     world.run(main())
-    return round(sent_s[End])
+    return round(sent_s[Heal])
 
 
 @pytest.mark.parametrize(("group", "expected_s"), [({"group": "a"}, 10), ({}, 5)])
@@ -131,7 +131,7 @@ def test_an_outage_lasts_until_a_slow_stop_is_over_but_not_for_a_fault_that_may_
         playing.cancel()
 
     world.run(main())
-    assert round(sent_s[End]) == expected_s
+    assert round(sent_s[Heal]) == expected_s
 
 
 @pytest.mark.parametrize(("bearable_s", "delays_s"), [(0.04, [0.04]), (0.01, [0.04, 0.01]), (0, [0.04, 0.01])])
@@ -143,15 +143,15 @@ def test_a_search_lowers_latency_that_stops_writes_before_its_next_episode(beara
             player.observe(Event(index=0, time=world.now(), type=type, **fields))
 
     def put(command):
-        if isinstance(command, End):
-            active.pop(command.fault, None)
+        if isinstance(command, Heal):
+            active.pop(command.id, None)
         elif command.exact:
-            active[command.fault] = command.exact["delay_s"]
+            active[command.id] = command.exact["delay_s"]
             delays.append(command.exact["delay_s"])
         else:
             at_kill.append(sum(active.values()))
-        action = "end" if isinstance(command, End) else "begin"
-        record(process=NEMESIS, f="any", fault=command.fault, value={"action": action}, effects=["any"])
+        action = "end" if isinstance(command, Heal) else "begin"
+        record(process=NEMESIS, f="any", fault=command.id, value={"action": action}, effects=["any"])
 
     leadership = SimpleNamespace(group_statuses=dict, several_leaders=False)
     monitor = SimpleNamespace(view=dict, leadership=leadership, is_ready=lambda: True)

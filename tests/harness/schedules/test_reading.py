@@ -9,7 +9,7 @@ import pytest
 
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.nemesis import Begin, End, ScheduledCommand
+from raftstorm.harness.nemesis import Heal, Inject, ScheduledCommand
 from raftstorm.harness.plugins.client import Invocation
 from raftstorm.harness.schedules import Bounds, Script, ScriptedFault, read_script, write_script
 from raftstorm.harness.schedules.writing import toml
@@ -79,10 +79,10 @@ def test_faults_and_operations(tmp_path: Path) -> None:
 
 def test_commands_come_in_the_order_of_times_and_ends_before_begins(tmp_path: Path) -> None:
     assert read(tmp_path, WHOLE).commands() == [
-        ScheduledCommand(1.5, Begin("f1", "kill", insist=True, exact={"nodes": ["n3", "n1"]})),
-        ScheduledCommand(4.0, End("f1")),
-        ScheduledCommand(4.0, Begin("f2", "partition", "isolate-leader", insist=True)),
-        ScheduledCommand(6.5, End("f2")),
+        ScheduledCommand(1.5, Inject("kill", id="f1", insist=True, exact={"nodes": ["n3", "n1"]})),
+        ScheduledCommand(4.0, Heal("f1")),
+        ScheduledCommand(4.0, Inject("partition", "isolate-leader", id="f2", insist=True)),
+        ScheduledCommand(6.5, Heal("f2")),
     ]
 
 

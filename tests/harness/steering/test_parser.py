@@ -8,7 +8,7 @@ import pytest
 
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.nemesis.commands import Begin, check_command, load_kinds
+from raftstorm.harness.nemesis.commands import Inject, check_command, load_kinds
 from raftstorm.harness.steering.parser import FaultRequest, duration, fault
 
 KINDS = load_kinds(plugins.names("fault"))
@@ -44,7 +44,7 @@ def parse(text: str) -> FaultRequest:
 def test_valid_commands(text: str, kind: str, variant: str | None, exact: dict[str, Any] | None) -> None:
     request = parse(text)
     assert request == FaultRequest(kind, variant, exact, 30.0)
-    check_command(Begin("h1", request.kind, request.variant, exact=request.exact), KINDS, NODES)
+    check_command(Inject(request.kind, request.variant, id="h1", exact=request.exact), KINDS, NODES)
 
 
 def test_every_variant_parses() -> None:

@@ -6,7 +6,7 @@ from random import Random
 
 import pytest
 
-from raftstorm.harness.nemesis.commands import Begin, End
+from raftstorm.harness.nemesis.commands import Heal, Inject
 from raftstorm.harness.nemesis.schedule import ScheduledCommand, splice_schedules
 from raftstorm.harness.world.random_streams import Fork, parse_fork
 from raftstorm.harness.world.virtual import VirtualWorld
@@ -86,7 +86,7 @@ def spans(*faults: tuple[str, float, float]) -> list[ScheduledCommand]:
     return [
         timed
         for name, begin_s, end_s in faults
-        for timed in (ScheduledCommand(begin_s, Begin(name, "kill", "one")), ScheduledCommand(end_s, End(name)))
+        for timed in (ScheduledCommand(begin_s, Inject("kill", "one", id=name)), ScheduledCommand(end_s, Heal(name)))
     ]
 
 

@@ -4,7 +4,7 @@ from collections import Counter, defaultdict
 
 from raftstorm.checkers.faults.crash_points import read_crash_point
 from raftstorm.checkers.verdict import Verdict
-from raftstorm.harness.nemesis.commands import Begin, Load
+from raftstorm.harness.nemesis.commands import Inject, Load
 from raftstorm.harness.search.real.strategy import RealStrategy
 from raftstorm.harness.trials.avoidance import blamed_labels_of
 from raftstorm.harness.trials.reach import Played, Reach, WriteOutage, awaited_by
@@ -78,8 +78,8 @@ class FakeRun:
             if self.followers and entry.condition.new_leader and any("leader" in each for each in away):
                 self.elections += 1
                 self.occur(ELECTION)
-            name = entry.command.fault
-            (self.begin if isinstance(entry.command, Begin) else self.end)(name, faults[name])
+            name = entry.command.id
+            (self.begin if isinstance(entry.command, Inject) else self.end)(name, faults[name])
         assert self.rate == (self.trial.choices.get("rate") or 100), "the load was not restored"
         return self.outcome()
 
