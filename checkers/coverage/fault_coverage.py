@@ -34,8 +34,6 @@ NO_TRAFFIC: Final = "no-traffic: the nodes sent nothing over the affected links"
 NOT_FIRED: Final = f"{NO_EFFECT}: the trigger ended before its event occurred on an available node"
 OPTIONAL: Final = "optional"
 """The field of a begin event that is true if the run does not depend on this fault taking effect."""
-TRIGGERED_BY: Final = "triggered_by"
-"""The field of a fault's events that has the id of the trigger that started it."""
 
 
 @dataclass(frozen=True)

@@ -17,7 +17,8 @@ from typing import Any, Final, Protocol
 
 import msgspec
 
-from raftstorm.checkers.coverage.fault_coverage import NOT_FIRED, TRIGGERED_BY
+from raftstorm.checkers.coverage.fault_coverage import NOT_FIRED
+from raftstorm.checkers.faults.fault_event import TRIGGERED_BY
 from raftstorm.harness.errors import ControlError
 from raftstorm.harness.nemesis.commands import Inject
 from raftstorm.harness.nemesis.fault_arguments import EXACT, STEPS

@@ -11,9 +11,9 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from typing import Any
 
-from raftstorm.checkers.coverage.fault_coverage import TRIGGERED_BY
 from raftstorm.checkers.events import LOAD, NOTE, Event, EventType
 from raftstorm.checkers.faults.crash_points import was_strict
+from raftstorm.checkers.faults.fault_event import TRIGGERED_BY
 from raftstorm.checkers.faults.outcomes import DEVIATION
 from raftstorm.checkers.history import History
 from raftstorm.checkers.units import NS

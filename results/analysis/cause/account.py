@@ -11,9 +11,9 @@ from typing import Final
 from msgspec.structs import replace
 
 from raftstorm.checkers.counterexample import join_and
-from raftstorm.checkers.coverage.fault_coverage import TRIGGERED_BY
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.faults.effects import CHILD, SILENT, Effect
+from raftstorm.checkers.faults.fault_event import TRIGGERED_BY
 from raftstorm.checkers.raft.member_changes import BY_REQUEST, MEMBER_CHANGE, ChangeKind
 from raftstorm.results.analysis.cause.damaged_files import DISK_ERRORS, display_path
 from raftstorm.results.analysis.cause.disruptions import (
