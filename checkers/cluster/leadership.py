@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from itertools import pairwise
 from operator import attrgetter
-from typing import Any, Final
+from typing import Any, Final, Protocol
 
 from raftstorm.checkers.cluster.node_timelines import (
     LEADER,
@@ -90,6 +90,28 @@ class ReplicationGroup:
         """Returns the latest poll of the leader with the highest term. A tie shows no leader."""
         newest = _newest(self.claims_at(time))
         return newest[0] if len(newest) == 1 and self.leaderships else None
+
+
+class RoleInTerm(Protocol):
+    """What a node has last reported, such as a status or a poll."""
+
+    @property
+    def role(self) -> str | None: ...
+    @property
+    def term(self) -> int: ...
+
+
+def leader_of(statuses: Mapping[str, RoleInTerm | None], *, min_term: int = 0) -> str | None:
+    """Returns who leads now: of the nodes that claim to, the first one with the highest term.
+
+    A follower's higher term deposes nobody, since it may reach nobody. A caller that knows better passes `min_term`."""
+    terms = {name: term for name, term in claimed_terms(statuses).items() if term >= min_term}
+    return next(iter(of_highest_term(terms)), None)
+
+
+def claimed_terms(statuses: Mapping[str, RoleInTerm | None]) -> dict[str, int]:
+    """Returns the term of each node that claims to lead, even if it has been deposed."""
+    return {name: status.term for name, status in statuses.items() if status is not None and status.role == LEADER}
 
 
 def of_highest_term(terms: Mapping[str, int]) -> list[str]:

@@ -14,10 +14,11 @@ from math import ceil
 from pathlib import Path
 from typing import Final
 
+from raftstorm.checkers.cluster.leadership import claimed_terms
 from raftstorm.checkers.cluster.replication_groups import DECLARE_GROUPS
 from raftstorm.harness import plugins
 from raftstorm.harness.doctor import Check
-from raftstorm.harness.doctor.leader import MOVED_HINT, current_leaders, wait_settled
+from raftstorm.harness.doctor.leader import MOVED_HINT, wait_settled
 from raftstorm.harness.doctor.operations import check_forms, check_operations, check_settings
 from raftstorm.harness.doctor.raft import check_raft, leaders_terms
 from raftstorm.harness.doctor.roles import check_roles
@@ -241,14 +242,14 @@ class _Diagnosis:
         self, target: Node, read_logs: Callable[[], Awaitable[dict[str, str]]]
     ) -> AsyncIterator[Check]:
         """Adds to each failure what the cluster has shown of its reason."""
-        leaders = current_leaders(self.monitor)
+        claims = self.monitor.claims()
         async for check in check_operations(self.world, self.system, target):
             if check.ok is False:
                 if error := last_error((await read_logs()).get(target.name, "")):
                     found = f'{check.found}; the last error in the log of {target.name} is "{error}"'
                     check = check._replace(found=found)
                 await self.world.sleep(2 * POLL_INTERVAL_S)  # so that a status shows a new leader
-                if not leaders <= current_leaders(self.monitor):
+                if not claims.items() <= self.monitor.claims().items():
                     check = check._replace(hint=MOVED_HINT)
             yield check
 
@@ -414,4 +415,4 @@ def recommend_pace(failover_s: float) -> tuple[int, int]:
 
 def _has_successor(monitor: Monitor, view: ClusterView, followers: list[str]) -> bool:
     statuses = monitor.leadership.group_statuses().get(view.group, {}) if view.group else monitor.view()
-    return any(status and status.role == "leader" for status in map(statuses.get, followers))
+    return any(node in followers for node in claimed_terms(statuses))

@@ -10,7 +10,6 @@ from typing import Final
 
 from raftstorm.checkers.units import NS
 from raftstorm.harness.doctor import Check
-from raftstorm.harness.driver.raft_polls import by_group
 from raftstorm.harness.driver.status_monitor import Monitor
 from raftstorm.harness.world import World
 
@@ -22,20 +21,11 @@ MOVED_HINT: Final = (
 )
 
 
-def current_leaders(monitor: Monitor) -> set[tuple[str, str, int]]:
-    """Returns the node, the group and the term of each leader."""
-    leaders = set()
-    for node, status in monitor.view().items():
-        groups = by_group(status) if status else {}
-        leaders |= {(node, group, own.term) for group, own in groups.items() if own.role == "leader"}
-    return leaders
-
-
 async def wait_settled(world: World, monitor: Monitor) -> Check | None:
     """Waits until the leaders have stayed the same for a while. Returns a warning if they never do.
 
     It is no failure, because some systems move their leader by design."""
-    leaders = current_leaders(monitor)
+    leaders = monitor.claims()
     if not leaders and monitor.is_ready():  # the system reports no leader
         return None
     began_ns = changed_ns = world.now()
@@ -47,7 +37,7 @@ async def wait_settled(world: World, monitor: Monitor) -> Check | None:
             )
             return Check("leader", None, found, is_warning=True)
         await monitor.wait_for_polls(began_ns)
-        latest = current_leaders(monitor)
+        latest = monitor.claims()
         if latest != leaders:
             leaders = latest
             changed_ns = world.now()

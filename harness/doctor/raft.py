@@ -11,7 +11,6 @@ from raftstorm.checkers.history import History
 from raftstorm.checkers.raft.polled_invariants import RULES, missing_fields, reported_fields
 from raftstorm.checkers.raft.polls import poll_traces
 from raftstorm.harness.doctor import Check
-from raftstorm.harness.driver.raft_polls import by_group
 from raftstorm.harness.driver.status_monitor import INTERVAL_S, Monitor
 from raftstorm.harness.errors import PluginError
 from raftstorm.harness.world import World
@@ -19,8 +18,7 @@ from raftstorm.harness.world import World
 
 def leaders_terms(monitor: Monitor) -> dict[str, int]:
     """Returns the highest term in which a node leads each group."""
-    statuses = (each for status in filter(None, monitor.view().values()) for each in by_group(status).items())
-    return dict(sorted((group, own.term) for group, own in statuses if own.role == "leader"))
+    return dict(sorted((group, term) for (group, _), term in monitor.claims().items()))
 
 
 async def check_raft(world: World, monitor: Monitor, terms_before_failover: dict[str, int]) -> AsyncIterator[Check]:

@@ -15,15 +15,14 @@ from math import inf
 from typing import Any, Final
 
 from raftstorm.checkers.cluster.responses import Stalls, WriteEvidence, is_answer
-from raftstorm.checkers.coverage.fault_coverage import TRIGGERED_BY
 from raftstorm.checkers.events import LOAD, NEMESIS, Event, EventType
 from raftstorm.checkers.faults.effects import Effect
+from raftstorm.checkers.faults.fault_event import TRIGGERED_BY
 from raftstorm.checkers.operations.operation import is_read_only
 from raftstorm.checkers.units import NS
 from raftstorm.harness.driver.status_monitor import FAST_INTERVAL_S, Monitor
 from raftstorm.harness.nemesis.commands import Command, Heal, Inject, Load
 from raftstorm.harness.nemesis.fault_arguments import STEPS
-from raftstorm.harness.nemesis.leadership import LEADER
 from raftstorm.harness.nemesis.schedule import Condition, ScheduledCommand
 from raftstorm.harness.plugins.system import SUPPORTING, UNAVAILABLE
 from raftstorm.harness.world import World
@@ -356,13 +355,7 @@ class ConditionalSchedule:
         return True
 
     def _leaders(self) -> Claims:
-        groups = self._monitor.leadership.group_statuses() or {"": self._monitor.view()}  # or one unnamed group
-        return {
-            (group, node)
-            for group, members in groups.items()
-            for node, status in members.items()
-            if status is not None and status.role == LEADER
-        }
+        return set(self._monitor.claims())
 
     def _all_nodes_caught_up(self) -> bool:
         """Returns whether all nodes serve again, and have applied what was committed when a fault last changed."""

@@ -10,6 +10,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Coroutine, Iterable, Mapping
 from typing import Any, Protocol
 
+from raftstorm.checkers.cluster.leadership import leader_of
 from raftstorm.checkers.events import LOAD, NEMESIS, Event
 from raftstorm.checkers.raft.scenario_log import ScenarioLog
 from raftstorm.checkers.verdict import Anomaly
@@ -17,7 +18,6 @@ from raftstorm.harness.driver.conditions import ConditionalSchedule
 from raftstorm.harness.driver.parts import Parts
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.nemesis.commands import Command, Heal, Inject, Load, Stop
-from raftstorm.harness.nemesis.nemesis import leader_of
 from raftstorm.harness.nemesis.schedule import ScheduledCommand, play_schedule
 from raftstorm.harness.options.experiment import Experiment
 from raftstorm.harness.options.load_shapes import BURSTS, burst_schedule

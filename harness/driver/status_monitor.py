@@ -14,6 +14,7 @@ from typing import Any
 
 import msgspec
 
+from raftstorm.checkers.cluster.leadership import claimed_terms, leader_of
 from raftstorm.checkers.cluster.node_timelines import COLD_STANDBY, REPLICA
 from raftstorm.checkers.events import NEMESIS, Event, EventType
 from raftstorm.checkers.faults.effects import CRASHES, effects_of
@@ -140,10 +141,23 @@ class Monitor:
         latest = {name: sample.status for name, sample in self._samples.items() if sample.time >= horizon}
         return {node.name: latest.get(node.name) for node in self._nodes}
 
+    def view_by_group(self) -> dict[str, dict[str, Status | None]]:
+        """Returns the view of each replication group. A system that declares none has one, without a name."""
+        return self.leadership.group_statuses() or {"": self.view()}
+
     def leader(self) -> Status | None:
-        """Returns the known leader with the highest term."""
-        leaders = [status for status in self.view().values() if status is not None and status.role == "leader"]
-        return max(leaders, key=lambda status: status.term, default=None)
+        """Returns the status of the node that leads now."""
+        view = self.view()
+        leader = leader_of(view)
+        return None if leader is None else view[leader]
+
+    def claims(self) -> dict[tuple[str, str], int]:
+        """Returns the term of each claim to lead, by group and node, even if that node has been deposed."""
+        return {
+            (group, node): term
+            for group, members in self.view_by_group().items()
+            for node, term in claimed_terms(members).items()
+        }
 
     def is_ready(self) -> bool:
         """Returns whether each group has a leader or, if the system reports none, a node that serves requests."""
@@ -153,7 +167,7 @@ class Monitor:
             return False
         return all(
             any(status is not None and status.role in ("leader", READY) for status in members.values())
-            for members in self.leadership.group_statuses().values() or [self.view()]
+            for members in self.view_by_group().values()
         )
 
     def raise_error(self) -> None:
@@ -194,11 +208,13 @@ class Monitor:
 
     def why_not_one_cluster(self) -> str | None:
         """Some Raft libraries start each server as a cluster of its own, which it leads until it is added."""
-        groups = self.leadership.group_statuses() or {"": self.view()}
-        for group, members in groups.items() if traits(self._system).implements_raft else ():
+        if not traits(self._system).implements_raft:
+            return None
+        for group, members in self.view_by_group().items():
             where = f"in the group {group}, " if group else ""
             known = {name: status for name, status in members.items() if status is not None}
-            if len(leaders := [name for name, status in known.items() if status.role == "leader"]) > 1:
+            leaders = list(claimed_terms(members))
+            if len(leaders) > 1:
                 return f"{where}{' and '.join(leaders)} claim to lead"
             for name, status in known.items():
                 is_awaited = name not in self.unawaited and "term" not in status.omitted
@@ -365,7 +381,7 @@ class Monitor:
 
 def _disagreement(replicas: Mapping[str, Status], at_least: int) -> list[Lag]:
     committed = max([at_least, *(status.commit for status in replicas.values())])
-    leaders = [name for name, status in replicas.items() if status.role == "leader"]
+    leaders = list(claimed_terms(replicas))
     if not committed and len(leaders) > 1:  # without indexes, a deposed leader is the only sign of disagreement
         return [Lag(leaders[0], f"{' and '.join(leaders)} claim to lead")]
     lags = []

@@ -12,7 +12,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Final
 
-from raftstorm.checkers.cluster.leadership import of_highest_term, polled_groups
+from raftstorm.checkers.cluster.leadership import claimed_terms, of_highest_term, polled_groups
 from raftstorm.checkers.events import NEMESIS, Event, EventType
 from raftstorm.harness.errors import RaftstormError
 from raftstorm.harness.plugins.client import keys_of
@@ -110,7 +110,7 @@ class Leadership:
 
     def leaders(self) -> list[str]:
         """Returns the nodes that claim to lead, apart from those that a higher term has visibly deposed."""
-        terms = {name: status.term for name, status in self._statuses().items() if status and status.role == LEADER}
+        terms = claimed_terms(self._statuses())
         if len(terms) > 1 and self.several_leaders:
             return list(terms)
         return of_highest_term(terms)
@@ -133,7 +133,7 @@ class Leadership:
         return {name: self._group(name, members, name in used) for name, members in self.group_statuses().items()}
 
     def _group(self, name: str, members: Mapping[str, Status | None], in_use: bool) -> Group:
-        terms = {node: status.term for node, status in members.items() if status and status.role == LEADER}
+        terms = claimed_terms(members)
         newest_first = [node for node in self._leader_history.get(name, ()) if node in members]
         leaders = sorted((node for node in newest_first if node in terms), key=lambda node: -terms[node])
         current_leader = leaders[0] if leaders else None

@@ -15,7 +15,7 @@ from functools import cached_property
 from random import Random
 from typing import Any, Final, Protocol
 
-from raftstorm.checkers.cluster.leadership import of_highest_term
+from raftstorm.checkers.cluster.leadership import leader_of
 from raftstorm.checkers.events import LOAD, NEMESIS, NOTE, EventType
 from raftstorm.harness.errors import BadInput, ControlError, HealFailed
 from raftstorm.harness.nemesis.commands import (
@@ -30,7 +30,7 @@ from raftstorm.harness.nemesis.commands import (
     check_kinds,
 )
 from raftstorm.harness.nemesis.fault_lifecycle import FaultContext, FaultLifecycle
-from raftstorm.harness.nemesis.leadership import LEADER, Leadership
+from raftstorm.harness.nemesis.leadership import Leadership
 from raftstorm.harness.nemesis.logged_action import EventSink, LoggedAction
 from raftstorm.harness.nemesis.node_trigger import NodeTrigger
 from raftstorm.harness.nemesis.targets import spares_quorum
@@ -303,12 +303,6 @@ class Nemesis:
     def _verifiers(self) -> dict[str, Callable[[], Awaitable[Evidence]]]:
         capabilities = vars(self._capabilities).items()
         return {name: capability.verify_healed for name, capability in capabilities if capability is not None}
-
-
-def leader_of(statuses: Mapping[str, Status | None]) -> str | None:
-    """Returns the leader of the highest term."""
-    terms = {name: status.term for name, status in statuses.items() if status is not None and status.role == LEADER}
-    return next(iter(of_highest_term(terms)), None)
 
 
 class QuorumRecovery:

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Final, TypeVar
 
+from raftstorm.checkers.cluster.leadership import leader_of
 from raftstorm.checkers.counterexample import join_and
 from raftstorm.checkers.raft.records import Poll
 from raftstorm.harness.scenarios.not_reached import TimedOut
@@ -47,9 +48,8 @@ class Observer:
 
     def leader(self, among: Iterable[str]) -> str | None:
         """Returns the node that leads the highest term which any of these is in."""
-        running = [self.latest[node] for node in among if node not in self.stopped | self.absent]
-        term = max((poll.term for poll in running), default=0)
-        return next((poll.node for poll in running if (poll.role, poll.term) == ("leader", term)), None)
+        running = {node: self.latest[node] for node in among if node not in self.stopped | self.absent}
+        return leader_of(running, min_term=max((poll.term for poll in running.values()), default=0))
 
     async def within(self, seconds: float, condition: Callable[[], T | None]) -> T | None:
         """Returns the first true value of `condition`, or None after this time."""

@@ -13,6 +13,7 @@ from typing import Any, Final
 
 import msgspec
 
+from raftstorm.checkers.cluster.leadership import leader_of
 from raftstorm.checkers.events import LOAD, NEMESIS, NOTE, Event, EventType
 from raftstorm.checkers.faults.effects import Effect, Effects, effects_of
 from raftstorm.checkers.faults.outcomes import deviation_of
@@ -23,7 +24,6 @@ from raftstorm.harness.driver.status_monitor import Monitor
 from raftstorm.harness.errors import BadInput, RaftstormError
 from raftstorm.harness.nemesis.commands import MAX_LOAD, Command, Heal, Inject, Load, Note, check_command
 from raftstorm.harness.nemesis.fault_arguments import FOLLOWER, KEY, named_groups, node_list, select_group, target_names
-from raftstorm.harness.nemesis.nemesis import leader_of
 from raftstorm.harness.nemesis.schedule import play_schedule
 from raftstorm.harness.nemesis.targets import LEADER, without_leader
 from raftstorm.harness.options.plan import Plan

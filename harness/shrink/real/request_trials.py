@@ -13,6 +13,7 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from raftstorm.checkers.checker import Budget, OutOfTime, Recording
+from raftstorm.checkers.cluster.leadership import leader_of
 from raftstorm.checkers.events import Event, EventWithRequests
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.history import History
@@ -25,7 +26,7 @@ from raftstorm.harness.driver.recorder import MemoryRecorder
 from raftstorm.harness.driver.status_monitor import Monitor
 from raftstorm.harness.errors import CannotRun, RaftstormError
 from raftstorm.harness.nemesis.commands import Stop, load_kinds
-from raftstorm.harness.nemesis.nemesis import Nemesis, leader_of
+from raftstorm.harness.nemesis.nemesis import Nemesis
 from raftstorm.harness.nemesis.schedule import play_schedule
 from raftstorm.harness.options.plan import Plan
 from raftstorm.harness.options.stated_promises import unawaited_nodes

@@ -20,6 +20,7 @@ from collections.abc import Collection, Mapping, Sequence
 from contextlib import closing, suppress
 from typing import Any, Final, NamedTuple, Protocol
 
+from raftstorm.checkers.cluster.leadership import leader_of
 from raftstorm.checkers.raft.member_changes import ChangeKind
 from raftstorm.harness.errors import ServerEnded
 from raftstorm.harness.plugins.node import Node
@@ -246,11 +247,12 @@ class EtcdMembership:
             name: self._system.status(self._world, node, timeout_s=REQUEST_TIMEOUT_S)
             for name, node in self._nodes.items()
         }
-        statuses = (await gather(self._world, requests, name="members")).values()
-        leading = [status for status in statuses if status is not None and status.role == "leader"]
-        if not leading:
+        statuses = await gather(self._world, requests, name="members")
+        responses = {name: status for name, status in statuses.items() if status is not None}
+        leader = leader_of(responses)
+        if leader is None:
             raise Definite("there is no leader")
-        return max(leading, key=lambda status: status.term)
+        return responses[leader]
 
     async def _members(self, leader: str) -> list[Member]:
         """Returns the current members in node order. Raises Definite (no effect) or Indefinite (unknown outcome).

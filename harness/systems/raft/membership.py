@@ -6,10 +6,11 @@ from collections.abc import Collection, Mapping, Sequence
 from contextlib import closing
 from typing import Any, Final
 
+from raftstorm.checkers.cluster.leadership import claimed_terms, leader_of
 from raftstorm.checkers.raft.member_changes import RESULTS, ChangeKind, Standing
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.node.capabilities import Evidence
-from raftstorm.harness.plugins.system import Definite, Indefinite
+from raftstorm.harness.plugins.system import Definite, Indefinite, Status
 from raftstorm.harness.systems.raft.client import RaftSession
 from raftstorm.harness.world import World
 
@@ -128,13 +129,12 @@ class RaftMembership:
     def leader(self, statuses: Mapping[str, Mapping[str, Any]]) -> Mapping[str, Any] | None:
         """Returns the status of the leader, unless a desired member has seen a later term."""
         newest = max((term_of(statuses[name]) for name in self.desired_members() if name in statuses), default=0)
-        leading = [status for status in statuses.values() if status.get("role") == "leader"]
-        return next((status for status in leading if term_of(status) >= newest), None)
+        leader = leader_of(_roles(statuses), min_term=newest)
+        return None if leader is None else statuses[leader]
 
     async def _leaders(self) -> list[Node]:
-        statuses = await self.statuses()
-        leads = {name: status.get("role") == "leader" for name, status in statuses.items()}
-        return [node for node in self._nodes if leads.get(node.name)]
+        claims = claimed_terms(_roles(await self.statuses()))
+        return [node for node in self._nodes if node.name in claims]
 
     async def statuses(self) -> dict[str, Mapping[str, Any]]:
         tasks = {
@@ -160,6 +160,10 @@ def _describe_mismatch(members: Sequence[str] | None, desired: Sequence[str]) ->
 
 def _describe_errors(errors: Mapping[str, str]) -> str:
     return "".join(f"; the request to {node} failed with {error!r}" for node, error in errors.items())
+
+
+def _roles(statuses: Mapping[str, Mapping[str, Any]]) -> dict[str, Status]:
+    return {name: Status(id=name, role=str(each.get("role")), term=term_of(each)) for name, each in statuses.items()}
 
 
 def term_of(status: Mapping[str, Any]) -> int:

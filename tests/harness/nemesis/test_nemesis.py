@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 import pytest
 from hypothesis import strategies as st
 
+from raftstorm.checkers.cluster.leadership import leader_of
 from raftstorm.checkers.coverage.fault_coverage import coverage
 from raftstorm.checkers.events import EventType
 from raftstorm.harness.errors import BadInput, CannotRun, HealFailed
@@ -22,7 +23,6 @@ from raftstorm.harness.nemesis import (
     generate_schedule,
     load_kinds,
 )
-from raftstorm.harness.nemesis.nemesis import leader_of
 from raftstorm.harness.nemesis.schedule import play_schedule
 from raftstorm.harness.plugins.node.capabilities import Capabilities, Evidence
 from raftstorm.harness.world.sync import Queue
