@@ -186,7 +186,7 @@ def test_only_an_untested_kind_starts_late() -> None:
     played = stage()
     lines = played.play(
         *((1, everybody), (2, killing), (4, Heal("k1")), (20, Heal("p1"))),
-        *((40, replace(everybody, id="p2")), (41, replace(killing, fault="k2")), (43, Heal("k2")), (60, Heal("p2"))),
+        *((40, replace(everybody, id="p2")), (41, replace(killing, id="k2")), (43, Heal("k2")), (60, Heal("p2"))),
     )
     first = ["p1 begin ok", "k1 begin fail no-target", "p1 end ok", "k1.2 begin ok", "k1.2 end ok"]
     assert lines == [*first, "p2 begin ok", "k2 begin fail no-target", "p2 end ok", "heal ok"]
