@@ -20,6 +20,7 @@ import msgspec
 
 from raftstorm.checkers.events import NOT_LEADER, OTHER_SESSION, EventType
 from raftstorm.checkers.operations.operation import REJECTIONS
+from raftstorm.checkers.units import NS
 from raftstorm.harness.plugins.client import Client, ClientFactory, Completion, Invocation, is_read_only
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.session import Unacknowledged
@@ -32,7 +33,6 @@ from raftstorm.harness.plugins.system import (
     Response,
     Session,
     System,
-    traits,
 )
 from raftstorm.harness.world import World
 from raftstorm.workloads.guarantees import SEQUENTIAL
@@ -149,10 +149,10 @@ class SessionClient:
         kind = _kind(is_read_only(invocation.f, invocation.value, invocation.read), invocation.read)
         node = self._choose_node(invocation, kind)
         self.writes |= not kind.read_only
-        # Stored simulations were recorded without this, and a script's sessions wait for each other by design.
-        if (invocation.node is None or invocation.may_avoid_node) and self._search.is_last(self, node, kind):
-            is_exempt = invocation.parts or traits(self._system).simulated
-            node = node if is_exempt else await self._search.avoid_silence(self, node, kind, self._world)
+        may_avoid_node = invocation.node is None or invocation.may_avoid_node
+        is_scripted = bool(invocation.parts)  # a script's sessions wait for each other by design
+        if may_avoid_node and not is_scripted and self._search.is_last(self, node, kind):
+            node = await self._search.avoid_silence(self, node, kind, self._world)
         self._search.waits[self] = node.name, self._world.now()
         min_index = self._highest_index if invocation.read == SEQUENTIAL else None
         try:
@@ -245,8 +245,7 @@ class SessionClient:
         """Reports an error to the search for the leader, and returns the operation's completion."""
         if isinstance(error, Refused):
             completion = self._failure(node, str(error))
-            is_unmarked = str(error) in REJECTIONS or traits(self._system).simulated
-            return completion if is_unmarked else msgspec.structs.replace(completion, refused=True)
+            return completion if str(error) in REJECTIONS else msgspec.structs.replace(completion, refused=True)
         if isinstance(error, NotLeader):
             self._search.rejected(node, kind)
             return self._failure(node, f"{NOT_LEADER}: {error}".removesuffix(": "), BACK_OFF_S)
@@ -255,9 +254,7 @@ class SessionClient:
             return self._failure(node, str(error), BACK_OFF_S)
 
         # An indefinite error can come at once too, because a container's port accepts connections for a dead server.
-        # Stored simulations were recorded without this back-off.
-        back_off_s = 0 if traits(self._system).simulated else BACK_OFF_S
-        completion = self._failure(node, str(error), back_off_s)
+        completion = self._failure(node, str(error), BACK_OFF_S)
         if not kind.read_only:
             completion = msgspec.structs.replace(completion, type=EventType.INFO)
         if isinstance(error, Unacknowledged):
@@ -307,12 +304,11 @@ class LeaderSearch:
         """Returns the node as soon as it has responded to another client, or else the next guess."""
         waits = {other: wait for other, wait in self._waits_of_peers(client).items() if wait}
         silent_ns = max((since_ns for _, since_ns in waits.values()), default=0) + SILENT_NS
-        while waits.items() <= self.waits.items():
-            if world.now() >= silent_ns:
-                self.rejected(node, kind)
-                return self._guess
-            await world.sleep(0.002)
-        return node
+        timeout_s = (silent_ns - world.now()) / NS
+        if await world.until(lambda: not waits.items() <= self.waits.items(), timeout_s, every_s=0.002):
+            return node
+        self.rejected(node, kind)
+        return self._guess
 
     def node_for(self, home: Node, kind: Hashable, f: str, now_ns: int, timeout_s: float) -> Node:
         route = home.name, kind, f

@@ -1,10 +1,9 @@
 """counter: additions, subtractions and reads.
 
-On real nodes, the amounts are powers of three, so the digits of a sum show whether each add counted never, once or
-twice. With small amounts, a few timeouts could account for any difference.
+The amounts are powers of three, so the digits of a sum show whether each add counted never, once or twice.
+With small amounts, a few timeouts could account for any difference.
 
-Two cases still use small amounts: a simulation, because a seed's history must not change between releases, and an
-eventually consistent counter, because its checker lists all possible sums.
+An eventually consistent counter still uses small amounts, because its checker lists all possible sums.
 """
 
 from __future__ import annotations
@@ -40,8 +39,7 @@ def distinct_updates(number: int, context: Context) -> Invocation:
 
 
 def operations(options: WorkloadOptions, processes: int) -> Source:
-    uses_powers = bool(options.nodes) and not only_converges(options)  # a simulation has no `nodes`
-    return half_read(gen.numbered(distinct_updates if uses_powers else updates), options, processes)
+    return half_read(gen.numbered(updates if only_converges(options) else distinct_updates), options, processes)
 
 
 async def call(session: Counters, invocation: Invocation, min_index: int) -> Response:

@@ -152,7 +152,7 @@ class TransactionWorkload(KeyedWorkload):
         fresh = options.first_key + options.keys
         keys = tuple(map(Key, range(options.first_key, fresh)))
         abort_share = 0.0 if "at-least" in options.omitted_operations else ABORT_SHARE
-        if not options.nodes or options.first_key:  # stored simulations must replay, and probes have only a few keys
+        if options.first_key:  # probes have only a few keys
             return TransactionGenerator(self.prefix, self.write, keys, fresh, abort_share)
         writes = WRITES_PER_KEY * options.ops_per_key / USUAL_OPS_PER_KEY
         return TransactionGenerator(

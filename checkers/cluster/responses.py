@@ -9,7 +9,6 @@ from collections import deque
 from collections.abc import Collection, Iterable
 from enum import Enum, auto
 from functools import lru_cache
-from statistics import median
 from typing import Final
 
 import msgspec
@@ -125,8 +124,7 @@ def _capped_mean(gaps_ns: Collection[int]) -> float:
 class Stalls:
     """Finds the *stalls*: unusually long times in which no write was served. A pause of the load is not one."""
 
-    def __init__(self, now_ns: int, *, is_simulated: bool = False) -> None:
-        self._usual_gap = median if is_simulated else _capped_mean  # stored simulations must replay unchanged
+    def __init__(self, now_ns: int) -> None:
         self.periods: list[tuple[int, int]] = []
         self.total_ns = 0
         self._began_ns = self._last_served_ns = now_ns
@@ -136,7 +134,7 @@ class Stalls:
     def served(self, time_ns: int) -> None:
         gap_ns = time_ns - self._last_served_ns
         self._gaps_ns.append(gap_ns)
-        if gap_ns > min(STALL_NS) and gap_ns > min(STALL_IN_GAPS * self._usual_gap(self._gaps_ns), max(STALL_NS)):
+        if gap_ns > min(STALL_NS) and gap_ns > min(STALL_IN_GAPS * _capped_mean(self._gaps_ns), max(STALL_NS)):
             self.periods.append((self._last_served_ns, time_ns))
             self.total_ns += gap_ns
         self._last_served_ns = time_ns

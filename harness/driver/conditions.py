@@ -14,7 +14,7 @@ from dataclasses import dataclass, field, replace
 from math import inf
 from typing import Any, Final
 
-from raftstorm.checkers.cluster.responses import Stalls, WriteEvidence, is_answer
+from raftstorm.checkers.cluster.responses import Stalls, WriteEvidence
 from raftstorm.checkers.events import LOAD, NEMESIS, Event, EventType
 from raftstorm.checkers.faults.effects import Effect
 from raftstorm.checkers.faults.fault_event import TRIGGERED_BY
@@ -162,9 +162,8 @@ class ConditionalSchedule:
         *,
         has_background_work: bool = False,
         tolerates: Callable[[Callable[[float], Awaitable[None]]], Awaitable[bool]] | None = None,
-        is_simulated: bool = False,
     ) -> None:
-        self._tolerates, self._is_simulated = tolerates, is_simulated
+        self._tolerates = tolerates
         self.is_holding = self._is_over = False
         self._begins: dict[str, Inject] = {}
         self._successors: dict[str, str] = {}
@@ -173,7 +172,7 @@ class ConditionalSchedule:
         self._world, self._monitor, self._put, self._recovers = world, monitor, put, recovers
         self._has_background_work = has_background_work
         self._since_change = _SinceLastChange(world.now())
-        self._stalls = Stalls(world.now(), is_simulated=is_simulated)
+        self._stalls = Stalls(world.now())
         self._pending_writes: dict[int | str, Event] = {}
         self._faults = _FaultTracker()
         self._leaders_before: dict[str, Claims] = {}
@@ -392,8 +391,7 @@ class ConditionalSchedule:
             return
         if (invoke := self._pending_writes.pop(event.process, None)) is None:
             return
-        # Stored simulations must replay unchanged, and they counted rejections too.
-        if not (is_answer(event) if self._is_simulated else self._evidence.shows_service(invoke, event)):
+        if not self._evidence.shows_service(invoke, event):
             return
         self._stalls.served(event.time)
         if invoke.time >= self._since_change.since_ns:

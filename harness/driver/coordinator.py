@@ -297,7 +297,6 @@ class Coordinator:
                 parts.recorder,
                 power_loss=plan.final_power_loss,
                 loses_all=final_restart.loses_all_unsynced(plan),
-                simulated=plan.backend.simulated,
                 retries=final_restart.start_retries(plan),
             )
             await self._unless_hung(final_restart.PHASE, restart)

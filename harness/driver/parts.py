@@ -61,12 +61,11 @@ class Parts:
         self.manual_faults = manual_faults
         """The kinds of fault that a user may request during the run."""
         self.client_nodes = [node for node in self.nodes if node.name in plan.topology.client_nodes]
-        experiment, simulated = plan.experiment, plan.backend.simulated
-        options = replace(experiment.workload_options(traits(plan.system)), convergent_mode=convergent_mode(plan))
-        if not simulated:
-            options = replace(options, nodes=plan.topology.client_nodes)
+        experiment = plan.experiment
+        options = experiment.workload_options(traits(plan.system))
+        options = replace(options, convergent_mode=convergent_mode(plan), nodes=plan.topology.client_nodes)
         self.meter = LoadMeter(self.world.now, has_local_servers=experiment.inventory is None)
-        if not simulated:
+        if not plan.backend.simulated:
             recorder.subscribe(self.meter.observe)
         self.mix = WorkloadMix(plan.workloads, experiment, options, plan.script)
         self.nemesis = Nemesis(
@@ -77,7 +76,6 @@ class Parts:
             monitor.view,
             plan.topology,
             monitor.leadership,
-            simulated=simulated,
             volatile_roles=volatile_roles(plan),
         )
         self.interpreter = Interpreter(
@@ -87,7 +85,6 @@ class Parts:
             concurrency=self.mix.concurrency,
             call_timeout_s=experiment.call_timeout,
             log=lambda message, error: log.error("%s: %r", message, error, exc_info=error),
-            backs_off_first=simulated,
             successor_step=self.mix.successor_step,
             forms=self.forms.chooser if self.forms else None,
         )

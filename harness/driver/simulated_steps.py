@@ -1,7 +1,6 @@
 """The steps of a simulated run, where they differ from those on real nodes. real_steps.py describes each.
 
-The simulator checks its nodes' state directly, so it needs no probes and no extra reads. A stored simulation must
-replay to the same end, so these steps must not gain a wait, a task or a random number.
+The simulator checks its nodes' state directly, so it needs no probes and no extra reads.
 """
 
 from __future__ import annotations
@@ -41,7 +40,6 @@ class SimulatedSteps:
             self._parts.monitor,
             main.put_scheduled,
             has_background_work=convergent_mode(self._parts.plan) is not None,
-            is_simulated=True,
         )
         self._parts.recorder.subscribe(main.player.observe)
         await main.player.play(commands)

@@ -224,8 +224,8 @@ class Monitor:
 
     async def wait_for_polls(self, waiting_since_ns: int) -> None:
         """Pauses a loop that waits for a status. A short wait would mostly consist of the usual interval, so polls are
-        faster at first, except in a simulation, where waiting costs nothing."""
-        if not self._is_simulated and self._world.now() < waiting_since_ns + SHORT_WAIT_NS:
+        faster at first."""
+        if self._world.now() < waiting_since_ns + SHORT_WAIT_NS:
             self.poll_faster(2 * FAST_INTERVAL_S)
         await self._world.sleep(FAST_INTERVAL_S)
 
@@ -234,9 +234,9 @@ class Monitor:
         now = self._world.now()
         already_fast, self._fast_until = self._fast_until > now, now + int(seconds * 1e9)
         for node in () if already_fast else self._nodes:
-            # A task may outlast its period in a slow poll. Stored simulations then started a second one.
+            # A task may outlast its period in a slow poll.
             is_watched = node.name in self._fast_tasks and not self._fast_tasks[node.name].done()
-            if node.name not in self._supporting and (self._is_simulated or not is_watched):
+            if node.name not in self._supporting and not is_watched:
                 self._fast_tasks[node.name] = self._world.spawn(self._watch_fast(node), name=f"closely-{node.name}")
                 self._tasks.append(self._fast_tasks[node.name])
 

@@ -30,7 +30,7 @@ from raftstorm.checkers.coverage.fault_coverage import affected_traffic
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.faults.crash_points import SEMANTICS
 from raftstorm.checkers.faults.effects import CRASHES, Effect
-from raftstorm.checkers.faults.outcomes import NO_EFFECT, Deviation, Done, Obstacle, Outcome
+from raftstorm.checkers.faults.outcomes import Deviation, Done, Obstacle, Outcome
 from raftstorm.harness.errors import ControlError
 from raftstorm.harness.nemesis.commands import Inject
 from raftstorm.harness.nemesis.fault_arguments import EXACT, KEY, is_tier, named_groups, select_group
@@ -97,8 +97,6 @@ class FaultContext:
     """For each kind of fault and node or link that had an `Obstacle`, until when random faults avoid it, and why."""
     volatile_roles: Sequence[set[str]] = ()
     """The sets of nodes that random faults do not crash all at once, because their data need not survive that."""
-    simulated: bool = False
-    """A simulation records every ineffective attempt as a failure, so that stored seeds replay unchanged."""
 
 
 def held_by(injection: Injection | None) -> tuple[str, ...]:
@@ -288,8 +286,6 @@ class FaultLifecycle:
     def _plan(self, view: ClusterView, rng: Random) -> Injection:
         if self._command.exact is not None:
             return self._kind.from_schedule(self._command.exact, view)
-        if self._is_random and self._context.simulated:  # so that stored seeds replay unchanged
-            view = replace(view, paused_leader=None)
         stages = self._context.stages
         if stages.get(self._command.id, 0) > min(stages.values(), default=0):
             raise NoTarget("the faults of an earlier stage have not reached every node yet")
@@ -334,11 +330,7 @@ class FaultLifecycle:
             if affected_traffic(evidence.details) == 0 and self._is_random:  # it is None if traffic was not counted
                 self._context.on_idle(self._command)
             return True
-        if not self._context.simulated:
-            return await self._handle_deviation(injection, entry, evidence)
-        undone = await self._undo(injection)
-        entry.fail(f"{NO_EFFECT}: {evidence.reason}", {"begin": evidence.details, "undo": undone.details})
-        return not undone.effective
+        return await self._handle_deviation(injection, entry, evidence)
 
     async def _handle_deviation(self, injection: Injection, entry: LoggedAction, evidence: Evidence) -> bool:
         """Records what an ineffective injection did. Returns True if that stays active."""
@@ -359,13 +351,12 @@ class FaultLifecycle:
             self.is_healing = self._injection is not None
         return self._injection is not None
 
-    async def _undo(self, injection: Injection) -> Evidence:
+    async def _undo(self, injection: Injection) -> None:
         undone = await self._end_repeatedly(injection)
         if undone.effective:
             self._injection = None
         else:
             self.heal_error = undone.reason
-        return undone
 
     def _note_traffic(self, evidence: Evidence) -> None:
         if affected_traffic(evidence.details):

@@ -9,7 +9,7 @@ A fault on links is *idle* if it took effect but has met no traffic, like a cut 
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from contextlib import nullcontext, suppress
+from contextlib import suppress
 from dataclasses import replace
 from functools import cached_property
 from random import Random
@@ -72,10 +72,8 @@ class Nemesis:
         topology: Topology | None = None,
         leadership: Leadership | None = None,
         *,
-        simulated: bool = False,
         volatile_roles: Sequence[set[str]] = (),
     ) -> None:
-        self._simulated = simulated
         check_kinds(kinds, capabilities)
         self._world = world
         self._kinds = kinds
@@ -84,9 +82,7 @@ class Nemesis:
         self._statuses = statuses
         self._topology = topology
         self._leadership = leadership
-        self._context = FaultContext(
-            world, capabilities, sink, self.look, self._on_idle, simulated=simulated, volatile_roles=volatile_roles
-        )
+        self._context = FaultContext(world, capabilities, sink, self.look, self._on_idle, volatile_roles=volatile_roles)
         if leadership is not None:
             self._context = replace(self._context, locate=leadership.locate, find_leaders=leadership.find_role_leaders)
         self._quorum_recovery = QuorumRecovery()
@@ -244,15 +240,11 @@ class Nemesis:
         """Ends every fault and verifies that none has left anything behind. Raises HealFailed at the deadline."""
         deadline_s = HEAL_DEADLINE_S if deadline_s is None else deadline_s
         entry = LoggedAction(self._sink, "heal", {"action": "heal"})
-        deadline_ns = self._world.now() + int(deadline_s * 1e9)
         problems = ["the nodes could not be verified in time"]
         try:
-            # A simulation finishes its last pass, which costs no real time, so that stored seeds replay unchanged.
-            async with nullcontext() if self._simulated else self._world.timeout(deadline_s):
-                problems = await self._heal()
-                while problems and self._world.now() < deadline_ns:
+            async with self._world.timeout(deadline_s):
+                while problems := await self._heal():
                     await self._world.sleep(HEAL_RETRY_INTERVAL_S)
-                    problems = await self._heal()
         except TimeoutError:
             overdue = [lifecycle.report_overdue() for lifecycle in self._lifecycles.values()]
             problems = list(filter(None, overdue)) or problems

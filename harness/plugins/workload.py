@@ -60,7 +60,7 @@ class WorkloadOptions:
     broker_operations: Sequence[str] = ()
     """The optional session methods that the system has for queues and streams."""
     nodes: Sequence[str] = ()
-    """The nodes that the load and the final reads should go through. Simulations have none."""
+    """The nodes that the load and the final reads should go through."""
     idempotent: bool = False
     """True if additions to a set may be sent again."""
     first_key: int = 0

@@ -128,7 +128,8 @@ def _has_acted(failure: Event) -> bool:
     if failure.evidence is None:
         return False
     is_trigger = STEPS in failure.value
-    return not is_trigger or bool(failure.evidence["begin"])
+    first_step = failure.evidence.get("begin", failure.evidence)  # older simulations stored it beside the undoing
+    return not is_trigger or bool(first_step)
 
 
 def _note(event: Event) -> str:

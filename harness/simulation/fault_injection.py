@@ -10,8 +10,8 @@ from dataclasses import dataclass, field
 from random import Random
 from typing import Any, Final
 
+from raftstorm.checkers.faults.outcomes import Done
 from raftstorm.checkers.raft.catalog import APPLICATION
-from raftstorm.checkers.units import NS
 from raftstorm.harness.on_nodes.link_impairment import Impairment, combine
 from raftstorm.harness.plugins.node.capabilities import (
     Capabilities,
@@ -62,9 +62,11 @@ def capabilities(cluster: SimulatedCluster, busy: Callable[[], Collection[str]] 
     )
 
 
-def _evidence(details: Mapping[str, Any], problems: Iterable[str] = ()) -> Evidence:
+def _evidence(
+    details: Mapping[str, Any], problems: Iterable[str] = (), done: dict[str, Done] | None = None
+) -> Evidence:
     listed = list(problems)
-    return Evidence(effective=not listed, details=dict(details), reason="; ".join(listed) or None)
+    return Evidence(effective=not listed, details=dict(details), reason="; ".join(listed) or None, done=done)
 
 
 @dataclass
@@ -120,9 +122,7 @@ class _MachineFaults:
         return _evidence(details, [f"{name} refuses to start from its disk" for name in refused])
 
     async def _wait_until(self, holds: Callable[[], bool]) -> None:
-        deadline = self.cluster.world.now() + int(RECOVERY_TIMEOUT_S * NS)
-        while not holds() and self.cluster.world.now() < deadline:
-            await self.cluster.world.sleep(POLL_INTERVAL_S)
+        await self.cluster.world.until(holds, RECOVERY_TIMEOUT_S, every_s=POLL_INTERVAL_S)
 
     async def verify_healed(self) -> Evidence:
         machines = self.cluster.machines.values()
@@ -133,13 +133,13 @@ class _MachineFaults:
 
 class SimulatedProcesses(_MachineFaults):
     async def kill(self, names: Collection[str]) -> Evidence:
-        return await self._each(names, Machine.kill)
+        return await self._each(names, Machine.kill, Done.KILL)
 
     async def restart(self, names: Collection[str], *, prove: bool = True) -> Evidence:
         return await self._start(names, prove=prove)
 
     async def pause(self, names: Collection[str]) -> Evidence:
-        return await self._each(names, Machine.pause)
+        return await self._each(names, Machine.pause, Done.PLANNED)
 
     async def resume(self, names: Collection[str]) -> Evidence:
         for machine in self._machines(names):
@@ -147,7 +147,7 @@ class SimulatedProcesses(_MachineFaults):
                 machine.resume()
         return _evidence({machine.name: {"pid": machine.pid} for machine in self._machines(names)})
 
-    async def _each(self, names: Collection[str], act: Callable[[Machine], None]) -> Evidence:
+    async def _each(self, names: Collection[str], act: Callable[[Machine], None], does: Done) -> Evidence:
         down = [machine.name for machine in self._machines(names) if not machine.runs]
         for machine in self._machines(names):
             if machine.runs:
@@ -156,7 +156,8 @@ class SimulatedProcesses(_MachineFaults):
             machine.name: {"pid": machine.pid, "runs": machine.runs, "paused": machine.paused}
             for machine in self._machines(names)
         }
-        return _evidence(details, [f"{name}: no server process is running" for name in down])
+        done = {name: Done.NOTHING if name in down else does for name in details}
+        return _evidence(details, [f"{name}: no server process is running" for name in down], done)
 
 
 class SimulatedClocks(_MachineFaults):
@@ -183,7 +184,7 @@ class SimulatedPackets:
 
     async def impair(self, fault: str, links: Collection[Link], impairment: Impairment) -> Evidence:
         if impairment.connection:
-            return Evidence(effective=False, reason="simulated links have no connections: use a trigger's hold")
+            return Evidence.refused("simulated links have no connections: use a trigger's hold")
         listed = sorted(links)
         self._active[fault] = (listed, impairment)
         for link in listed:
@@ -235,7 +236,11 @@ class SimulatedPower(_MachineFaults):
             machine.name: {"pid": machine.pid, "lost_bytes": machine.disk.lost_bytes - before[machine.name]}
             for machine in machines
         }
-        return _evidence(details, [f"{machine.name} still runs" for machine in machines if machine.runs])
+        survivors = [machine for machine in machines if machine.runs]
+        for machine in survivors:  # the history says that they were left alone
+            machine.crash_in, machine.crash_torn = None, False
+        done = {machine.name: Done.NOTHING if machine.runs else Done.PLANNED for machine in machines}
+        return _evidence(details, [f"{machine.name} still runs" for machine in survivors], done)
 
     async def restore(self, names: Collection[str]) -> Evidence:
         for machine in self._machines(names):
@@ -271,22 +276,25 @@ class SimulatedDisks(_MachineFaults):
         details: dict[str, Any] = {}
         problems: list[str] = []
         if APPLICATION not in self.cluster.implementation.features:
-            return _evidence({}, ["an external node has no files of its own to corrupt"])
+            return Evidence.refused("an external node has no files of its own to corrupt")
         among = file_patterns(SimulatedSystem(self.cluster), file_kind)
         if problem := majority_error({*self._damages, *names}, self.cluster.machines):
-            return _evidence({}, [problem])
+            return Evidence.refused(problem)
+        done = dict.fromkeys(names, Done.NOTHING)
         for machine in self._machines(names):
             if machine.runs:
                 machine.kill()
+                done[machine.name] = Done.KILL
             damage = machine.disk.corrupt(corruption, self._rng, among)
             if damage is None:
                 problems.append(f"{machine.name}: there is no file that could be damaged that way")
                 continue
             self._damages[machine.name] = damage
             machine.damaged = True
+            done[machine.name] = Done.PLANNED
             starts = machine.start()
             details[machine.name] = {"file": damage.file, "byte": damage.byte, "starts": starts}
-        return _evidence(details, problems)
+        return _evidence(details, problems, done)
 
     async def repair(self, names: Collection[str]) -> Evidence:
         for machine in self._machines(names):

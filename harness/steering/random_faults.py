@@ -9,7 +9,6 @@ from random import Random
 from typing import Final
 
 from raftstorm.harness.nemesis.commands import Heal, Inject
-from raftstorm.harness.nemesis.power import FAULT as POWER
 from raftstorm.harness.nemesis.schedule import ScheduledCommand, generate_schedule
 from raftstorm.harness.options.plan import Plan
 from raftstorm.harness.options.plugin_selection import DEFAULT_FAULTS, USUAL, resolve_faults
@@ -19,10 +18,8 @@ ROUND_INTERVALS: Final = 50
 
 
 def default_kinds(plan: Plan, available: Mapping[str, FaultKind]) -> dict[str, FaultKind]:
-    """A stored simulation replays its commands, so its kinds must stay those that it was recorded with."""
-    names = [name for name in DEFAULT_FAULTS if name != POWER.name or not plan.backend.simulated]
     usual = resolve_faults([USUAL], plan.backend, plan.limitations, not_promised=plan.experiment.not_promised)
-    return {name: available[name] for name in names if name in usual and name in available}
+    return {name: available[name] for name in DEFAULT_FAULTS if name in usual and name in available}
 
 
 def endless_schedule(

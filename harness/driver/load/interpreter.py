@@ -69,7 +69,6 @@ class Interpreter:
         call_timeout_s: float = 5.0,
         nemesis: Client | None = None,
         log: Log = silent,
-        backs_off_first: bool = False,
         successor_step: int | None = None,
         forms: FormChooser | None = None,
     ) -> None:
@@ -80,8 +79,6 @@ class Interpreter:
         self._forms = forms
         self.concurrency: Final = concurrency
         self.successor_step: Final = successor_step
-        self.backs_off_first: Final = backs_off_first
-        """Records a failure only after its back-off, which the latency then includes. Stored simulations do that."""
         self._call_timeout_ns = round(call_timeout_s * NS)
         self.extended_timeout_s: float | None = None
         self._threads = [_Thread(self, world, factory, number, log) for number in range(concurrency)]
@@ -361,7 +358,7 @@ class Interpreter:
         """Ends the run if programming errors keep all reads, or all updates, from ever working.
 
         Any other run with such an error cannot be valid either, but it may still show a violation."""
-        if self.backs_off_first or isinstance(error, OSError):  # a stored simulation must replay to the same end
+        if isinstance(error, OSError):
             return
         is_read = is_read_only(invocation.f, invocation.value, invocation.read)
         self._raised[is_read] += 1
@@ -473,8 +470,6 @@ class _Thread:
         if self.call is not None:
             CURRENT_CALL.set(self.call)
         completion, healthy = await self._call(invocation)
-        if completion.back_off_s and self._interpreter.backs_off_first:
-            await self._world.sleep(completion.back_off_s)
         if self._invocation is invocation:  # else it was abandoned
             retire = completion.type is EventType.INFO or not healthy
             retire |= completion.type is EventType.FAIL and self.has_old_timeout
@@ -508,7 +503,7 @@ class _Thread:
             await self.retire(self._interpreter.successor_step)
             if self._task is not task:  # the phase has ended meanwhile, and the thread may be busy in the next one
                 return
-        if completion.back_off_s and not self._interpreter.backs_off_first:
+        if completion.back_off_s:
             await self._world.sleep(completion.back_off_s)
         self._interpreter.freed(self.number)
 

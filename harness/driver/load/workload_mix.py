@@ -99,7 +99,7 @@ class WorkloadMix:
         """Returns the generator for the main phase, which starts at run time `begins_ns`."""
         if self._scripted:
             ends_ns = begins_ns + round(self._experiment.time_limit * NS)
-            if has_turns(self._scripted) and self._options.nodes:
+            if has_turns(self._scripted):
                 # If a slow response were taken for a lock, the order would change, and a bug could seem to be gone.
                 blocked_s = max(BLOCKED_S, 3 * update_s)
                 return InTurn(
@@ -108,8 +108,6 @@ class WorkloadMix:
             return gen.play(self._scripted, concurrency=self.concurrency, begins_ns=begins_ns, ends_ns=ends_ns)
         generators = [self._main_operations(workload) for workload in self._workloads]
         rate, in_groups = self._experiment.rate or None, GROUPS in self._experiment.load_shape
-        if not (self._options.nodes or in_groups):  # so that stored seeds replay unchanged
-            return gen.time_limit(self._experiment.time_limit, gen.load(rate, gen.clients(self._reserve(generators))))
         combined = self._reserve(generators) if len(generators) > 1 else gen.lift(generators[0])
         return gen.time_limit(self._experiment.time_limit, Arrivals(rate, combined, in_groups))
 

@@ -115,7 +115,6 @@ async def restart_all(
     *,
     power_loss: bool,
     loses_all: bool = False,
-    simulated: bool = False,
     retries: int = 0,
 ) -> None:
     """Crashes and restarts all nodes.
@@ -145,7 +144,7 @@ async def restart_all(
         if started.reason and processes is not None:
             started = await processes.restart(names)
     evidence = dict(started.details)
-    if power is not None and not simulated:  # a cause needs the lost files, but stored simulations must not change
+    if power is not None:  # a cause needs the lost files
         evidence |= {name: {**mapping(crashed.details.get(name)), **mapping(evidence.get(name))} for name in names}
     if problem := problem or started.reason:
         entry.fail(problem, evidence)

@@ -77,10 +77,12 @@ class RunningChain:
     async def wait_first_step(self, timeout_s: float) -> Evidence:
         await self._wait(self._first_applied, timeout_s + self._steps[0].delay_s)
         if not self._fired:
-            return Evidence(effective=False, reason=f"no `{self._steps[0].on}` event within {timeout_s:g} s")
+            return Evidence.refused(f"no `{self._steps[0].on}` event within {timeout_s:g} s")
         await self._first_applied.wait()
         record = self._fired[0].record
-        return Evidence(effective="no_effect" not in record, details=dict(record), reason=record.get("no_effect"))
+        if "no_effect" in record:
+            return Evidence(effective=False, details=dict(record), reason=record["no_effect"], done={})
+        return Evidence(effective=True, details=dict(record))
 
     async def stop(self) -> Evidence:
         already_stopped = self._stopped.is_set()
