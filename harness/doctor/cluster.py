@@ -388,14 +388,16 @@ async def check_failover(world: World, view: ClusterView, capabilities: Capabili
         begun = await fault.begin(FAILOVER, capabilities)
         if not begun.effective:
             return Check(FAILOVER, None, f"not measured: {leader} could not be {action}: {begun.reason}")
-        deadline_ns = began_ns + FAILOVER_TIMEOUT_S * 1e9
-        while not _has_successor(monitor, view, followers):
-            if world.now() >= deadline_ns:
-                found = f"no other node led within {FAILOVER_TIMEOUT_S:g} s after {leader} was {action}"
-                found += ". That is a bug, unless the leader is meant to be fixed"
-                return Check(FAILOVER, None, found, is_warning=True)
+
+        def has_successor() -> bool:
             monitor.poll_faster(1.0)
-            await world.sleep(FAST_INTERVAL_S)
+            return _has_successor(monitor, view, followers)
+
+        remaining_s = FAILOVER_TIMEOUT_S - (world.now() - began_ns) / 1e9
+        if not await world.until(has_successor, remaining_s, every_s=FAST_INTERVAL_S):
+            found = f"no other node led within {FAILOVER_TIMEOUT_S:g} s after {leader} was {action}"
+            found += ". That is a bug, unless the leader is meant to be fixed"
+            return Check(FAILOVER, None, found, is_warning=True)
         seconds = (world.now() - began_ns) / 1e9
     finally:
         await fault.end(FAILOVER, capabilities)

@@ -128,14 +128,14 @@ class Coordinator:
 
         `before_restart` runs after the final reads, and returns False to skip the final restart.
         """
-        world, steering = self.parts.world, self.main.steering
-        watchers = [] if steering is None else [world.spawn(steering.watch(), name="steering")]
-        watchers += [world.spawn(watcher, name=name) for name, watcher in self.backend_steps.watchers().items()]
         try:
-            await self._run_phases(before_restart)
+            with self.parts.world.background() as tasks:
+                if self.main.steering is not None:
+                    tasks.spawn(self.main.steering.watch(), name="steering")
+                for name, watcher in self.backend_steps.watchers().items():
+                    tasks.spawn(watcher, name=name)
+                await self._run_phases(before_restart)
         finally:
-            for task in watchers:
-                task.cancel()
             await self.parts.nemesis.abandon()
 
     async def _run_phases(self, before_restart: Callable[[], Awaitable[bool]] | None) -> None:

@@ -101,18 +101,12 @@ class RealSteps:
             await self.recovery.without_load(trials)
 
     async def apply_load(self, main: MainPhase) -> None:
-        watchers = [
-            self._world.spawn(self._end_at_outage(main), name="outage"),
-            self._world.spawn(self._deliver_batches(), name="observers"),
-            self._world.spawn(use_one_cpu_while_busy(self._world), name="cpu"),
-        ]
         self._parts.monitor.before_sample = self._parts.recorder.catch_up
-        try:
-            with self._parts.recorder.batches():
-                await self._interpreter.run(None if main.is_stopped() else main.operations())
-        finally:
-            for watcher in watchers:
-                watcher.cancel()
+        with self._world.background() as tasks, self._parts.recorder.batches():
+            tasks.spawn(self._end_at_outage(main), name="outage")
+            tasks.spawn(self._deliver_batches(), name="observers")
+            tasks.spawn(use_one_cpu_while_busy(self._world), name="cpu")
+            await self._interpreter.run(None if main.is_stopped() else main.operations())
         if main.player is not None and main.player.is_holding:
             await self.recovery.without_load(partial(main.player.finish, main.is_stopped))
         if main.may_add_faults() and await self._try_missing_faults(self._parts.nemesis):
@@ -167,11 +161,9 @@ class RealSteps:
                 await nemesis.try_kind(kind)
             self._interpreter.stop()
 
-        task = self._world.spawn(try_each(), name="missing faults")
-        try:
+        with self._world.background() as tasks:
+            tasks.spawn(try_each(), name="missing faults")
             await self._interpreter.resume(MISSING_KIND_S * len(missing))
-        finally:
-            task.cancel()
         return True
 
     # 2. Healing

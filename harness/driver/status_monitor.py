@@ -99,8 +99,8 @@ class Monitor:
         """Is called before `samples` changes, so that the events before a poll can be observed before it."""
         self._write = write
         self._wall_base_ns = wall_base_ns
-        self._tasks: list[Task[None]] = []
-        self._connections = ExitStack()
+        self._running = ExitStack()
+        self._tasks = world.background()
         self._samples: dict[str, StatusSample] = {}
         self._fast_until = 0
         self._fast_tasks: dict[str, Task[None]] = {}
@@ -116,10 +116,12 @@ class Monitor:
 
     def start(self) -> None:
         if isinstance(self._system, KeepsPollsOpen) and not self._is_simulated:  # there, a connection costs nothing
-            self._connections.enter_context(self._system.keeping_polls_open(self._world))
-        self._tasks = [self._world.spawn(self._watch(node), name=f"monitor-{node.name}") for node in self._nodes]
+            self._running.enter_context(self._system.keeping_polls_open(self._world))
+        self._running.enter_context(self._tasks)
+        for node in self._nodes:
+            self._tasks.spawn(self._watch(node), name=f"monitor-{node.name}")
         if isinstance(self._system, LocatesKeys):
-            self._tasks.append(self._world.spawn(self._locate_keys(), name="monitor-keys"))
+            self._tasks.spawn(self._locate_keys(), name="monitor-keys")
 
     def watch_raft(self, *, even_if_undeclared: bool = False) -> None:
         """Call it once the cluster has formed. Until then, each server may lead a cluster of its own."""
@@ -127,9 +129,7 @@ class Monitor:
             self.raft = RaftPoller(self._world, self._system)
 
     def stop(self) -> None:
-        for task in self._tasks:
-            task.cancel()
-        self._connections.close()
+        self._running.close()
 
     @property
     def samples(self) -> Mapping[str, StatusSample]:
@@ -237,8 +237,7 @@ class Monitor:
             # A task may outlast its period in a slow poll.
             is_watched = node.name in self._fast_tasks and not self._fast_tasks[node.name].done()
             if node.name not in self._supporting and not is_watched:
-                self._fast_tasks[node.name] = self._world.spawn(self._watch_fast(node), name=f"closely-{node.name}")
-                self._tasks.append(self._fast_tasks[node.name])
+                self._fast_tasks[node.name] = self._tasks.spawn(self._watch_fast(node), name=f"closely-{node.name}")
 
     def observe(self, event: Event) -> None:
         """Polls Raft's nodes just before a crash, and after it, before a leader can tell them what they forgot."""
@@ -278,8 +277,9 @@ class Monitor:
         """A node that does not respond may be starting, and its first status shows what it had on its disk."""
         polled_ns = self._world.now()
         await self._world.sleep(OBSERVED_INTERVAL_S)
-        while raft.can_wait(polled_ns) and self.view()[node.name] is not None:
-            await self._world.sleep(OBSERVED_INTERVAL_S)
+        await self._world.until(
+            lambda: not raft.can_wait(polled_ns) or self.view()[node.name] is None, every_s=OBSERVED_INTERVAL_S
+        )
 
     async def _locate_keys(self) -> None:
         while self._error is None:

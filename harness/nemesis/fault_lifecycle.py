@@ -208,15 +208,15 @@ class FaultLifecycle:
         if self._end_requested.done():
             await self._keep_late_fault_active()
         sustaining = self._start_sustaining(self._injection)
-        watching = self._watch_for_supervisor()
         try:
-            await self._end_requested
+            with self._context.world.background() as tasks:
+                processes = self._context.capabilities.processes
+                if type(self._injection) in (Kill, Terminate, Outage) and isinstance(processes, NoticesSupervisors):
+                    tasks.spawn(self._watch_for_supervisor(processes), name=f"supervisor-{self.fault}")
+                await self._end_requested
         except Cancelled:
             await cancel_all([sustaining] if sustaining is not None else [])
             raise
-        finally:
-            if watching is not None:
-                watching.cancel()
         if sustaining is not None:
             await sustaining
         await self.heal()
@@ -374,17 +374,10 @@ class FaultLifecycle:
 
     # 3. Sustaining
 
-    def _watch_for_supervisor(self) -> Task[None] | None:
+    async def _watch_for_supervisor(self, processes: NoticesSupervisors) -> None:
         """Ends a kill as soon as a supervisor has undone it, so that the history shows how long it really lasted."""
-        processes = self._context.capabilities.processes
-        if type(self._injection) not in (Kill, Terminate, Outage) or not isinstance(processes, NoticesSupervisors):
-            return None
-
-        async def watch() -> None:
-            if await processes.wait_for_supervisor(self.targets):
-                self.request_end()
-
-        return self._context.world.spawn(watch(), name=f"supervisor-{self.fault}")
+        if await processes.wait_for_supervisor(self.targets):
+            self.request_end()
 
     def _start_sustaining(self, injection: Injection) -> Task[None] | None:
         sustain = getattr(injection, "sustain", None)

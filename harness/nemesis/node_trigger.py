@@ -32,7 +32,7 @@ from raftstorm.harness.plugins.fault import FaultKind
 from raftstorm.harness.plugins.node.capabilities import NodeEvent, NodeEvents
 from raftstorm.harness.plugins.node.trigger_steps import ABSENT, APPLIED, CALL_ACTIONS, CHAIN_EVENTS, Step
 from raftstorm.harness.world import Future, Task
-from raftstorm.harness.world.sync import gather, wait_at_most
+from raftstorm.harness.world.sync import gather
 
 POLL_INTERVAL_S: Final = 0.05
 MAX_ARMED: Final = 16
@@ -77,7 +77,7 @@ class Action(FaultLifecycle):
             self.applied.set_result(self._injection is not None)
         if self._injection is not None:
             sustaining = self._start_sustaining(self._injection)
-            await wait_at_most(self._context.world, self._end_requested, self._for_s)
+            await self._context.world.wait(self._end_requested, self._for_s)
             self.request_end()
             if sustaining is not None:
                 await sustaining
@@ -143,7 +143,7 @@ class NodeTrigger(FaultLifecycle):
             previous, task = self._actions[-1]
             if step.on != APPLIED:
                 await task
-            await wait_at_most(world, self._end_requested, step.delay_s)
+            await world.wait(self._end_requested, step.delay_s)
             while not self._end_requested.done() and not self._fire(step, NodeEvent(previous.nodes[0], {})):
                 await world.sleep(POLL_INTERVAL_S)
         else:
@@ -156,7 +156,7 @@ class NodeTrigger(FaultLifecycle):
         """Watches one node until the step has fired, there or elsewhere. A server that is down logs once it starts."""
         while not self._disarm.done():
             if not self._is_watched(step, name):
-                await wait_at_most(self._context.world, self._disarm, POLL_INTERVAL_S)
+                await self._context.world.wait(self._disarm, POLL_INTERVAL_S)
                 continue
             freeze = name in self._targets(step, name) and step.do in _FORCED_ACTIONS and step.do not in CALL_ACTIONS
             try:
@@ -171,7 +171,7 @@ class NodeTrigger(FaultLifecycle):
                 await self._hold_until_applied(step)
             await self._thaw(event)
             while not self._disarm.done() and not self._available(step, name):  # do not freeze it again in vain
-                await wait_at_most(self._context.world, self._disarm, POLL_INTERVAL_S)
+                await self._context.world.wait(self._disarm, POLL_INTERVAL_S)
 
     def _narrowed(self, step: Step) -> Step:
         """A step that names no file or single crash point passes over those at which this run's triggers have fired."""
@@ -197,7 +197,7 @@ class NodeTrigger(FaultLifecycle):
         if step.do in _FORCED_ACTIONS:
             await applied
         else:
-            await wait_at_most(self._context.world, applied, COOPERATION_S)
+            await self._context.world.wait(applied, COOPERATION_S)
 
     def _stop_waiting(self) -> None:
         if not self._disarm.done():

@@ -54,8 +54,7 @@ class ScenarioList(FaultSource):
         shortfall = parts.mix.shortfall()
         parts.recorder.subscribe(shortfall.observe)
         await parts.world.sleep(1)
-        while shortfall.remains():
-            await parts.world.sleep(0.1)
+        await parts.world.until(lambda: not shortfall.remains(), every_s=0.1)
         parts.interpreter.stop()
 
     def is_complete(self) -> bool:

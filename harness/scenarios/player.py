@@ -246,8 +246,7 @@ class ScenarioPlayer:
                     await self._play_one(play)
                     await self._help_with_sweeps(taken_elsewhere)
             await self._help_with_sweeps(taken_elsewhere)
-            while self._cluster.requests.pending:
-                await self._world.sleep(0.05)
+            await self._world.until(lambda: not self._cluster.requests.pending, every_s=0.05)
         except (Stopped, NotHealed, Stalled):
             return False
         except ScenarioViolated:

@@ -409,11 +409,9 @@ class Stage:
 
     @contextmanager
     def _meanwhile(self, coroutine: Coroutine[Any, Any, None], name: str) -> Iterator[None]:
-        task = self._cluster.world.spawn(coroutine, name=name)
-        try:
+        with self._cluster.world.background() as tasks:
+            tasks.spawn(coroutine, name=name)
             yield
-        finally:
-            task.cancel()
 
     @contextmanager
     def polling_closely(self, node: str) -> Iterator[None]:

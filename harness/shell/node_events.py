@@ -26,7 +26,6 @@ from raftstorm.harness.shell.process_faults import STATUS_TIMEOUT_S
 from raftstorm.harness.shell.process_state import holder_mount
 from raftstorm.harness.shell.server import LOG, log_path, node_pid
 from raftstorm.harness.world import Cancelled, Future, World
-from raftstorm.harness.world.sync import wait_at_most
 
 T = TypeVar("T")
 
@@ -108,21 +107,20 @@ class ShellNodeEvents(NodeCapability):
         self._disks_in_use.add(node.name)
         if not step.delay_s:
             return NodeEvent(node.name, found, held=stop_file)
-        return None if await wait_at_most(self._world, stop, step.delay_s) else NodeEvent(node.name, found)
+        return None if await self._world.wait(stop, step.delay_s) else NodeEvent(node.name, found)
 
     def _new_stop_file(self, node: Node) -> str:
         return f"{node.layout.state}/trigger-{next(self._numbers)}.stop"
 
     async def _run_watcher(self, node: Node, watcher: Awaitable[T], stop_file: str, stop: Future[None]) -> T:
         """Awaits a command that ends once its stop file exists, and creates that file when `stop` is done."""
-        stopper = self._world.spawn(self._stop_watcher(node, stop_file, stop), name=f"disarm-{node.name}")
-        try:
-            return await watcher
-        except (Cancelled, ControlError):
-            await self._stop_watcher(node, stop_file)
-            raise
-        finally:
-            stopper.cancel()
+        with self._world.background() as tasks:
+            tasks.spawn(self._stop_watcher(node, stop_file, stop), name=f"disarm-{node.name}")
+            try:
+                return await watcher
+            except (Cancelled, ControlError):
+                await self._stop_watcher(node, stop_file)
+                raise
 
     async def _stop_watcher(self, node: Node, stop_file: str, after: Future[None] | None = None) -> None:
         if after is not None:
@@ -148,7 +146,7 @@ class ShellNodeEvents(NodeCapability):
             new = await node_status(self._world, self._system, node, timeout_s=STATUS_TIMEOUT_S)
             if old is not None and new is not None and _CHANGES[step.on](old, new):
                 if not skip:
-                    stopped = await wait_at_most(self._world, stop, step.delay_s)
+                    stopped = await self._world.wait(stop, step.delay_s)
                     return None if stopped else NodeEvent(node.name, {"role": new.role, "term": new.term})
                 skip -= 1
             old = new or old

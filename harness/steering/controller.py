@@ -311,10 +311,7 @@ class Controller:
         drawn, self.drawn = self.drawn, False
         self._monitor.poll_faster(FAST_POLL_PERIOD_S)
         self._give_up()
-        ends_ns = self._world.now() + round(HEAL_TIMEOUT_S * NS)
-        while self._active and self._world.now() < ends_ns:
-            await self._world.sleep(POLL_S)
-        if self._active:
+        if not await self._world.until(lambda: not self._active, HEAL_TIMEOUT_S, every_s=POLL_S):
             stuck = "; ".join(active.text for active in self._active.values())
             raise BadInput(f"After {HEAL_TIMEOUT_S:g} s these faults are still active: {stuck}.")
         return {"text": "all faults healed" + ("; random faults are off until `random-faults on`" if drawn else "")}
@@ -397,14 +394,10 @@ class Controller:
 
     async def _wait_until(self, is_met: Callable[[], bool], timeout_s: float | None) -> bool:
         """Returns False on a timeout. Raises BadInput if the main phase ends first."""
-        began_ns = self._world.now()
-        while not is_met():
-            if self._closed:
-                raise BadInput("The wait was cut short: the main phase has ended.")
-            if timeout_s is not None and self._world.now() - began_ns >= timeout_s * NS:
-                return False
-            await self._world.sleep(POLL_S)
-        return True
+        await self._world.until(lambda: is_met() or self._closed, timeout_s, every_s=POLL_S)
+        if self._closed and not is_met():
+            raise BadInput("The wait was cut short: the main phase has ended.")
+        return is_met()
 
     def _timed_faults_ended(self) -> bool:
         return all(active.until_ns is None for active in self._active.values())

@@ -90,8 +90,8 @@ class World(Protocol):
     def timeout(self, seconds: float) -> AbstractAsyncContextManager[Any]:
         """Returns a context manager that raises TimeoutError if its body takes longer than `seconds`."""
 
-    async def wait(self, future: Future[Any], seconds: float) -> None:
-        """Returns once the future is done, or after `seconds`."""
+    async def wait(self, future: Future[Any], seconds: float) -> bool:
+        """Waits for a future, but no longer than `seconds`. Returns whether it is done."""
 
     def random(self, name: str) -> Random:
         """Returns a new RNG that depends only on the seed and `name`."""

@@ -79,7 +79,7 @@ class RealWorld(World):
     def timeout(self, seconds: float) -> AbstractAsyncContextManager[Any]:
         return asyncio.timeout(seconds)
 
-    async def wait(self, future: Future[Any], seconds: float) -> None:
+    async def wait(self, future: Future[Any], seconds: float) -> bool:
         """A timeout would do, but its cancellation and its exceptions would cost a paced load a tenth of its time."""
         assert isinstance(future, RealFuture)
         if not future.done():
@@ -89,6 +89,7 @@ class RealWorld(World):
                 await waiter
             finally:
                 timer.cancel()
+        return future.done()
 
     def random(self, name: str) -> Random:
         return stream(self.seed, name)

@@ -9,7 +9,6 @@ from __future__ import annotations
 import logging
 from collections import deque
 from collections.abc import Collection, Coroutine, Hashable, Mapping
-from contextlib import suppress
 from types import TracebackType
 from typing import Any, Generic, TypeVar
 
@@ -136,14 +135,6 @@ async def gather(world: World, coroutines: Mapping[K, Coroutine[Any, Any, T]], *
     if errors:
         raise errors[0]
     return results
-
-
-async def wait_at_most(world: World, future: Future[Any], seconds: float) -> bool:
-    """Waits for a future, but no longer than `seconds`. Returns whether it is done."""
-    with suppress(TimeoutError):
-        async with world.timeout(seconds):
-            await future
-    return future.done()
 
 
 async def cancel_all(tasks: Collection[Task[Any]]) -> None:

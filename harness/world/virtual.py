@@ -150,10 +150,11 @@ class VirtualWorld(World):
     def timeout(self, seconds: float) -> AbstractAsyncContextManager[Any]:
         return _Timeout(self, seconds)
 
-    async def wait(self, future: Future[Any], seconds: float) -> None:
+    async def wait(self, future: Future[Any], seconds: float) -> bool:
         with suppress(TimeoutError):
             async with self.timeout(seconds):
                 await future
+        return future.done()
 
     def random(self, name: str) -> Random:
         rng = stream(self.seed, name)

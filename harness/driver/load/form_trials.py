@@ -172,10 +172,11 @@ class FormTrials:
                     response.set_result(event)
 
         async def send(thread: int, pins: Pins, invocation: Invocation) -> Event:
-            while not (free := interpreter.free_processes(range(thread, thread + 1))):
-                if is_stopped():
-                    return _invoke_event(invocation)  # which counts as a failure
-                await self._world.sleep(RETRY_S / 10)
+            own = range(thread, thread + 1)
+            await self._world.until(lambda: interpreter.free_processes(own) or is_stopped(), every_s=RETRY_S / 10)
+            free = interpreter.free_processes(own)
+            if not free:
+                return _invoke_event(invocation)  # which counts as a failure
             self.chooser.pins[free[0]], responses[free[0]] = pins, self._world.future()
             interpreter.interject(msgspec.structs.replace(invocation, process=free[0]))
             return await responses[free[0]]

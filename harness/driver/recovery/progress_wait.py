@@ -237,14 +237,11 @@ class ProgressWait:
 
     async def unless_stalled(self, hook: Callable[[], Coroutine[Any, Any, None]]) -> None:
         """Runs a hook, but gives it up once work has stalled: it may be waiting for that work."""
-        running = self._world.spawn(hook(), name="hook")
-        try:
-            while not running.done() and not self.has_stalled:
-                await self._world.sleep(POLL_INTERVAL_S)
+        with self._world.background() as tasks:
+            running = tasks.spawn(hook(), name="hook")
+            await self._world.until(lambda: running.done() or self.has_stalled, every_s=POLL_INTERVAL_S)
             if running.done():
                 await running
-        finally:
-            running.cancel()
 
     async def _wait_while(self, is_waiting: Callable[[], bool], timeout_s: float) -> None:
         async def probe() -> bool:

@@ -243,7 +243,6 @@ class RecoveryWait:
 
     async def with_requests(self, wait_for_leader: Coroutine[Any, Any, None]) -> None:
         """Awaits a leader, and sends requests through every node if that takes a while."""
-        waiting = self._world.spawn(wait_for_leader, name="leader")
         began_ns = self._world.now()
 
         async def probe() -> bool:
@@ -255,15 +254,12 @@ class RecoveryWait:
                     self._probes.send(route, [Service(route.node)], only_reads=True)
             return True
 
-        try:
-            while not waiting.done() and self._world.now() < began_ns + WAKE_UP_S * NS:
-                await self._world.sleep(MIN_POLL_INTERVAL_S)
-            if not waiting.done():
+        with self._world.background() as tasks:
+            waiting = tasks.spawn(wait_for_leader, name="leader")
+            if not await self._world.until(waiting.done, WAKE_UP_S, every_s=MIN_POLL_INTERVAL_S):
                 self._probes.use_new_keys()
                 await self.without_load(lambda: self._probes.in_rounds(probe, inf))
             await waiting
-        finally:
-            waiting.cancel()
 
     async def _wake_with_updates(self, waiting_since_ns: int) -> None:
         """Makes every other probe an update once reads have brought no leader for a quarter of the limit.
@@ -357,15 +353,13 @@ class RecoveryWait:
     async def without_load(self, work: Callable[[], Awaitable[T]]) -> T:
         """Lets the clients execute probes during `work`, and nothing else."""
         paused = gen.load(0, None)  # a rate of 0, which keeps the interpreter running without operations
-        idle = self._world.spawn(self._interpreter.run(paused), name="probes")
-        try:
+        with self._world.background() as tasks:
+            idle = tasks.spawn(self._interpreter.run(paused), name="probes")
             await self._world.sleep(MIN_POLL_INTERVAL_S)  # lets the interpreter start
             result = await work()
             self._interpreter.stop()
             await idle
             return result
-        finally:
-            idle.cancel()
 
     def _unproven(self, since_ns: int) -> list[Service]:
         """Leaves out the kinds of operation that only the load has sent, because a probe may never draw them."""

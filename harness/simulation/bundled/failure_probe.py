@@ -12,7 +12,6 @@ from dataclasses import dataclass
 from math import inf
 from typing import Any, Final
 
-from raftstorm.checkers.units import NS
 from raftstorm.harness.nemesis.partition_shapes import both_ways
 from raftstorm.harness.on_nodes.link_impairment import NO_IMPAIRMENT, Impairment
 from raftstorm.harness.plugins.node.capabilities import Link
@@ -105,7 +104,7 @@ class FailureProbe:
             await self._check_reads(leader)
             await self._expect(change, _error("leader-changed", definite=False), timeouts=NOTICE_TIMEOUTS)
             await self._check_leaderless(leader)
-            await self._wait_until(lambda: len(committed) > before, RECOVERY_S)
+            await self._world.until(lambda: len(committed) > before, RECOVERY_S, every_s=POLL_INTERVAL_S)
             if len(committed) == before:
                 raise ProbeFailed("a-majority-is-enough", leader, f"{self._situation}, the others commit nothing")
         covered_by_a_snapshot = _error("unavailable", definite=False)
@@ -208,7 +207,9 @@ class FailureProbe:
         limit_s = min(RECOVERY_S if timeouts is None else timeouts * self._election_timeout_s, call.timeout_s)
         clocks = self._cluster.machines[call.node].clocks
         deadline_s = call.sent_s + limit_s + MARGIN_S
-        await self._wait_until(lambda: call.response is not None or clocks().monotonic > deadline_s, inf)
+        await self._world.until(
+            lambda: call.response is not None or clocks().monotonic > deadline_s, every_s=POLL_INTERVAL_S
+        )
         what = f"{self._situation}, {call.node}".removeprefix(", ")
         if call.response is None or call.took_s > limit_s + MARGIN_S:
             raise ProbeFailed(RESPONDS, call.node, f"{what} does not respond to {show(call.request)} in {limit_s:g} s")
@@ -219,8 +220,3 @@ class FailureProbe:
             actual = {name: response.get(name) for name in (*allowed[0], "error") if name in response}
             what += f" responds to {show(call.request)} with {show(actual)} instead of {show(allowed[0])}"
             raise ProbeFailed(rule, call.node, what)
-
-    async def _wait_until(self, holds: Callable[[], bool], limit_s: float) -> None:
-        began = self._world.now()
-        while not holds() and self._world.now() - began < limit_s * NS:
-            await self._world.sleep(POLL_INTERVAL_S)

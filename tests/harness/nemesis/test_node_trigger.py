@@ -13,7 +13,6 @@ from raftstorm.harness.nemesis import Heal, Inject, Nemesis, load_kinds
 from raftstorm.harness.plugins.node.capabilities import Evidence, NodeEvent
 from raftstorm.harness.run.planning import read_plan
 from raftstorm.harness.schedules import script_from_history
-from raftstorm.harness.world.sync import wait_at_most
 from raftstorm.harness.world.virtual import VirtualWorld
 from tests.harness.nemesis.fakes import FakeCluster, FakeRecorder
 from tests.harness.nemesis.test_nemesis import Stage
@@ -36,7 +35,7 @@ class LoggingCluster(FakeCluster):
             left_s = at_s - self.world.now() / 1e9
             matches = text not in step.other_than if step.disk_call else re.search(step.pattern, text)
             if node == name and left_s > 0 and matches:
-                if await wait_at_most(self.world, stop, left_s):
+                if await self.world.wait(stop, left_s):
                     return None
                 self.frozen |= {name} if freeze else set()
                 await self.world.sleep(0.001)
