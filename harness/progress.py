@@ -17,6 +17,7 @@ from rich.table import Table
 from rich.text import Text
 
 from raftstorm.checkers.events import NEMESIS, Event, EventType
+from raftstorm.checkers.faults.fault_event import FaultEvent
 from raftstorm.harness.checking.time_budgets import KEY_PROGRESS
 from raftstorm.harness.errors import WarningText
 from raftstorm.results.model.fault_intervals import place_text, size_text
@@ -95,13 +96,12 @@ class Progress:
             self.info += 1
 
     def _observe_fault(self, event: Event) -> None:
-        if event.fault is None or event.type is not EventType.OK or not isinstance(event.value, dict):
-            return
-        if event.value.get("action") == "begin":
-            place = place_text(event.value).replace(" | ", " / ")  # bars separate the parts of the line
-            self.faults[event.fault] = " ".join(filter(None, (event.f, place, size_text(event.value))))
-        else:
-            self.faults.pop(event.fault, None)
+        fault = FaultEvent.of(event)
+        if fault.confirms_injection:
+            place = place_text(fault.details).replace(" | ", " / ")  # bars separate the parts of the line
+            self.faults[fault.attempt] = " ".join(filter(None, (fault.kind, place, size_text(fault.details))))
+        elif fault.confirms_healing:
+            self.faults.pop(fault.attempt, None)
 
     @property
     def elapsed_s(self) -> float:

@@ -26,6 +26,7 @@ from msgspec.structs import replace
 
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.faults.effects import Effect, Effects, declared_effects, effects_of
+from raftstorm.checkers.faults.fault_event import Action, FaultEvent, fault_events
 from raftstorm.checkers.faults.outcomes import DEVIATION, Deviation, deviation_of
 from raftstorm.checkers.operations.operation import Operation
 from raftstorm.checkers.operations.selection import select, sent_between
@@ -126,6 +127,11 @@ class FaultInterval:
     @property
     def events(self) -> list[Event]:
         return [event for event in (self.begin, self.begun, self.end, self.ended) if event is not None]
+
+    @property
+    def healings(self) -> list[Event]:
+        """The requests and the results of all attempts to heal the fault."""
+        return [each.event for each in fault_events(self.recorded, Action.END)]
 
     @property
     def deviation(self) -> Deviation | None:
@@ -321,9 +327,9 @@ def fault_intervals(
 
 def _attach(fault: FaultInterval, event: Event) -> None:
     fault.recorded.append(event)
-    value = event.value if isinstance(event.value, dict) else {}
+    decoded = FaultEvent.of(event)
     # An event that names no action belongs to the healing if the injection already has its result.
-    is_healing = (value["action"] == "end") if "action" in value else (fault.begun is not None)
+    is_healing = fault.begun is not None if decoded.action is None else decoded.action is Action.END
     is_request = event.type is EventType.INVOKE
     if is_healing and is_request:
         fault.end = event
@@ -335,9 +341,9 @@ def _attach(fault: FaultInterval, event: Event) -> None:
         fault.begin = event
     else:
         fault.begun = event
-        if DEVIATION in value and fault.begin is not None:
+        if DEVIATION in decoded.details and fault.begin is not None:
             fault.kind = type(fault)(fault.id, event.f).kind  # a subclass makes it safe to display
-            fault.begin = replace(fault.begin, f=event.f, value=value, effects=event.effects)
+            fault.begin = replace(fault.begin, f=event.f, value=event.value, effects=event.effects)
 
 
 def injected_faults(

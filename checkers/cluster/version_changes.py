@@ -11,6 +11,7 @@ from typing import Final, NamedTuple
 
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.faults.effects import Effect, effects_of
+from raftstorm.checkers.faults.fault_event import Action, fault_events
 from raftstorm.checkers.verdict import Gap
 
 VERSIONS: Final = "versions"
@@ -52,15 +53,13 @@ def initial_versions(nemesis: Iterable[Event]) -> dict[str, str]:
 def version_changes(nemesis: Sequence[Event]) -> list[VersionChange]:
     """Returns the changes in order, including those to a version that failed to start."""
     current, changes, requested = initial_versions(nemesis), [], dict[str, int]()
-    for event in nemesis:
-        if event.fault is None or not isinstance(event.value, dict) or event.value.get("action") != "end":
-            continue
-        if event.type is EventType.INVOKE:
-            requested.setdefault(event.fault, event.time)
-        for node, new in _versions(event).items():
-            if node in event.value.get("targets", ()) and (old := current.get(node, new)) != new:
-                time = requested.get(event.fault, event.time)
-                changes.append(VersionChange(node, event.f, event.fault, old, new, time))
+    for healing in fault_events(nemesis, Action.END):
+        if healing.type is EventType.INVOKE:
+            requested.setdefault(healing.attempt, healing.time)
+        for node, new in _versions(healing.event).items():
+            if node in healing.targets and (old := current.get(node, new)) != new:
+                time = requested.get(healing.attempt, healing.time)
+                changes.append(VersionChange(node, healing.kind, healing.attempt, old, new, time))
                 current[node] = new
     return sorted(changes, key=lambda change: change.time)
 

@@ -20,6 +20,7 @@ from raftstorm.checkers.cluster.responses import is_write
 from raftstorm.checkers.cluster.version_changes import NOT_LAUNCHED, not_launched
 from raftstorm.checkers.events import FINAL_RESTART, Event, EventType
 from raftstorm.checkers.faults.effects import CHILD
+from raftstorm.checkers.faults.fault_event import Action, FaultEvent, fault_events
 from raftstorm.checkers.faults.outcomes import NO_EFFECT as NO_EFFECT
 from raftstorm.checkers.faults.outcomes import OBSTACLE, Done, Obstacle, deviation_of, was_unseen
 from raftstorm.checkers.history import History
@@ -112,15 +113,15 @@ def _describe_lapses(nemesis: Sequence[Event]) -> Iterator[str]:
                 f"The {fault.noun} was to last until {fault.end.time / 1e9:.1f} s, but had ended early: "
                 f"{fault.lapse}. It was last seen to hold at {fault.held_until_ns / 1e9:.1f} s."
             )
-        elif fault.begun and _action(fault.begun) == "sustain":
+        elif fault.begun and FaultEvent.of(fault.begun).action is Action.SUSTAIN:
             yield f"It is unknown how long {fault.phrase} lasted ({fault.begun.error})."
 
 
 def _optional_kinds(nemesis: Sequence[Event]) -> set[str]:
     """Returns the kinds of which every fault was optional."""
-    begins = [event for event in nemesis if _action(event) == "begin"]
-    required = {event.f for event in begins if event.value.get(OPTIONAL) is not True}
-    return {event.f for event in begins} - required
+    begins = fault_events(nemesis, Action.BEGIN)
+    required = {begin.kind for begin in begins if begin.details.get(OPTIONAL) is not True}
+    return {begin.kind for begin in begins} - required
 
 
 def _describe_unfired_triggers(unfired: Sequence[Event]) -> str:
@@ -211,12 +212,12 @@ def affected_traffic(evidence: Any) -> int | None:
 def idle_faults(nemesis: Sequence[Event]) -> list[Event]:
     """Finds the faults that never met any traffic, and returns the events that confirmed their injection."""
     busy = {event.fault for event in nemesis if affected_traffic(event.evidence)}
-    confirmed = [event for event in nemesis if event.fault and event.type is EventType.OK and _action(event) == "begin"]
+    confirmed = [each.event for each in fault_events(nemesis) if each.confirms_injection]
     return [event for event in confirmed if affected_traffic(event.evidence) == 0 and event.fault not in busy]
 
 
 def _count(row: dict[str, Any], event: Event) -> None:
-    if _action(event) == "end":
+    if FaultEvent.of(event).action is Action.END:
         if event.type is EventType.OK:
             row["lifted"] += 1
     elif event.type is EventType.INVOKE:
@@ -225,7 +226,3 @@ def _count(row: dict[str, Any], event: Event) -> None:
         row["effective"] += 1
     else:
         row["reason"] = event.error
-
-
-def _action(event: Event) -> str:
-    return str(event.value.get("action")) if isinstance(event.value, dict) else ""

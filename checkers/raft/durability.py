@@ -18,7 +18,8 @@ from typing import Final, NamedTuple
 import msgspec
 
 from raftstorm.checkers.events import Event, EventType
-from raftstorm.checkers.faults.effects import Effect, declaration_advice, declared_effects, effects_of
+from raftstorm.checkers.faults.effects import Effect, declaration_advice, declared_effects
+from raftstorm.checkers.faults.fault_event import Action, FaultEvent
 from raftstorm.checkers.raft.records import START, records
 from raftstorm.checkers.raft.trace_lines import TraceLine, Traces
 from raftstorm.checkers.verdict import Anomaly
@@ -105,11 +106,11 @@ def exempt_damaged_disks(traces: Traces, nemesis: Sequence[Event]) -> tuple[Trac
     """
     damaged: dict[tuple[str, bool], set[str]] = {}
     for event in nemesis:
-        value = event.value if isinstance(event.value, dict) else {}
-        if Effect.DAMAGES_FILES not in effects_of(event) or value.get("action") in ("end", "sustain"):
+        fault = FaultEvent.of(event)
+        if Effect.DAMAGES_FILES not in fault.effects or fault.action in (Action.END, Action.SUSTAIN):
             continue
         # A fault that names no targets may have hit any node, unless it never took effect.
-        targets = value.get("targets") or (traces if event.type in (EventType.OK, EventType.INFO) else ())
+        targets = fault.targets or (traces if event.type in (EventType.OK, EventType.INFO) else ())
         if nodes := traces.keys() & targets:
             damaged.setdefault((event.f, declared_effects(event) is not None), set()).update(nodes)
     exempt = {node for nodes in damaged.values() for node in nodes}

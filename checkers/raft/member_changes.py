@@ -13,6 +13,7 @@ import msgspec
 
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.faults.effects import Effect, effects_of
+from raftstorm.checkers.faults.fault_event import Action, FaultEvent
 
 MEMBER_CHANGE: Final = "member-change"
 """The `f` of such an event. Its value has the `kind`, the `node`, and the node `via` which it was requested."""
@@ -99,13 +100,13 @@ def periods(nemesis: Sequence[Event], scenario_begins: Sequence[int] = ()) -> It
                 acknowledged[change.node] = change.kind
             elif not change.is_refused:
                 unknown.append(change)
-        if event.fault and event.value.get("action") == "end":  # a node may also have rejoined by itself
+        if FaultEvent.of(event).action is Action.END:  # a node may also have rejoined by itself
             acknowledged = {node: kind for node, kind in acknowledged.items() if kind is not ChangeKind.REMOVE}
         yield Period(event.time, not pending, _possible(acknowledged, unknown))
 
 
 def _concerns_members(event: Event) -> bool:
-    if not isinstance(event.value, dict) or (is_by_request(event) and event.value.get("action") == "begin"):
+    if not isinstance(event.value, dict) or (is_by_request(event) and FaultEvent.of(event).action is Action.BEGIN):
         return False
     return event.f == MEMBER_CHANGE or (event.fault is not None and Effect.CHANGES_MEMBERSHIP in effects_of(event))
 
@@ -114,7 +115,7 @@ def _ends_change(completion: Event, evidence: Mapping[str, object]) -> bool:
     """A fault may go on changing the members until it is healed, unless its injection has verified a list of them."""
     if completion.fault is None:
         return True
-    if completion.value.get("action") == "end":
+    if FaultEvent.of(completion).action is Action.END:
         return completion.type is EventType.OK
     return completion.type is EventType.FAIL or (completion.type is EventType.OK and "members" in evidence)
 

@@ -30,6 +30,7 @@ from raftstorm.checkers.cluster.fault_intervals import FaultInterval, evidence_w
 from raftstorm.checkers.cluster.version_changes import version_changes
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.faults.effects import CHILD, CRASHES, Effect, Effects
+from raftstorm.checkers.faults.fault_event import FaultEvent, fault_events
 from raftstorm.checkers.raft.member_changes import Period, is_by_request, periods
 from raftstorm.checkers.raft.quorums import mark_deciding_votes, mark_own_quorums
 from raftstorm.checkers.raft.records import LAG_NS, Poll, Polls, RaftPoll, records
@@ -227,7 +228,7 @@ def poll_traces(
 
 def _crashes(nemesis: Sequence[Event], exits: Sequence[Mapping[str, Any]]) -> _Faults:
     """Leaves out slow disks, which stop no server, and dates a stop and the exits that it caused by its end."""
-    slow_disks = {event.fault for event in nemesis if isinstance(event.value, dict) and "sync_s" in event.value}
+    slow_disks = {each.attempt for each in fault_events(nemesis) if "sync_s" in each.details}
     outages = downtimes(event for event in nemesis if event.fault not in slow_disks)
     stops = [*_stops(nemesis)]
     over_ns = {(stop.requested_ns, *stop.targets): stop.over_ns for stop in stops}
@@ -244,8 +245,8 @@ def _stops(nemesis: Sequence[Event]) -> Iterator[_Stop]:
             continue
         if fault.details.get(CHILD) or any(evidence_with(event, SUPERVISED) for event in fault.recorded):
             continue
-        heals_ns = (event.time for event in fault.recorded if event.value.get("action") == "end")
-        yield _Stop(request.value.get("targets", ()), request.time, min([result.time + LAG_NS, *heals_ns]))
+        heals_ns = (event.time for event in fault.healings)
+        yield _Stop(FaultEvent.of(request).targets, request.time, min([result.time + LAG_NS, *heals_ns]))
 
 
 def _dated_by_stop(exited: Mapping[str, Any], stops: Sequence[_Stop]) -> Mapping[str, Any]:

@@ -13,6 +13,7 @@ from typing import Any, Final
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.faults.effects import Effect, effects_of
+from raftstorm.checkers.faults.fault_event import Action, FaultEvent
 from raftstorm.checkers.promises import RAFT_INVARIANTS
 from raftstorm.checkers.raft.catalog import describe_violation
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
@@ -52,12 +53,13 @@ def _violations(events: Sequence[Event]) -> Iterator[tuple[Event, str, str]]:
     """Yields the event, the node and a description for each node that ignored a disk fault."""
     pids: dict[tuple[str | None, str], int | None] = {}  # each server's pid at the injection, by fault id and node
     for event in events:
-        value = event.value if isinstance(event.value, Mapping) else {}
+        fault = FaultEvent.of(event)
         for node, evidence in _by_node(event):
-            if value.get("action") == "begin":
+            if fault.action is Action.BEGIN:
                 pids[event.fault, node] = evidence.get("pid")
                 if evidence.get("starts") is True:
-                    yield event, node, f"{node} started although {_describe_damage(value.get('shape'), evidence)}"
+                    damage = _describe_damage(fault.details.get("shape"), evidence)
+                    yield event, node, f"{node} started although {damage}"
                 continue
             # At the healing, the same process is still running, or had to be killed.
             pid, failed = pids.get((event.fault, node)), evidence.get("syncs_failed")

@@ -53,6 +53,7 @@ from raftstorm.checkers.faults.effects import (
     declared_effects,
     effects_of,
 )
+from raftstorm.checkers.faults.fault_event import FaultEvent
 from raftstorm.checkers.promises import NO_CRASHES
 from raftstorm.checkers.servers.stack_traces import Crash, bounded, last_crash, last_words
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
@@ -278,8 +279,8 @@ def downtimes(nemesis: Iterable[Event], effects: Effects = CRASHES | MAKES_SERVE
 def _downtime(fault: FaultInterval, final_heal_failed: bool) -> Downtime:
     """Returns a fault's period. The final heal is the one that ends all faults after the main phase."""
     request, injection_result = fault.events[0], fault.begun
-    targets, effects = request.value.get("targets", ()), effects_of(request)
-    heals = [event for event in fault.recorded if event.value.get("action") == "end"]
+    targets, effects = FaultEvent.of(request).targets, effects_of(request)
+    heals = fault.healings
     heal_failed = any(event.type is EventType.FAIL for event in heals)
 
     if heals and heals[-1].type is EventType.OK:
@@ -338,7 +339,7 @@ def _recorded_kills(heals: Sequence[Event]) -> dict[str, list[Moment]] | None:
 def _final_downtime(request: Event, latest: Event) -> Downtime:
     """Returns the period of the final restart. That kills and starts in one action, so its healing begins at once."""
     return Downtime(
-        request.value.get("targets", ()),
+        FaultEvent.of(request).targets,
         effects_of(request),
         request.time,
         healing=request.time,

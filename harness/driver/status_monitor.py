@@ -18,6 +18,7 @@ from raftstorm.checkers.cluster.leadership import claimed_terms, leader_of
 from raftstorm.checkers.cluster.node_timelines import COLD_STANDBY, REPLICA
 from raftstorm.checkers.events import NEMESIS, Event, EventType
 from raftstorm.checkers.faults.effects import CRASHES, effects_of
+from raftstorm.checkers.faults.fault_event import Action, FaultEvent
 from raftstorm.checkers.raft.polls import RAFT
 from raftstorm.harness import plugins
 from raftstorm.harness.driver.raft_polls import RaftPoller, UnusableResult, by_group
@@ -38,7 +39,6 @@ from raftstorm.harness.plugins.system import (
 from raftstorm.harness.plugins.topology import Topology
 from raftstorm.harness.shell.node_status import node_status, protocol_servers
 from raftstorm.harness.world import Task, World
-from raftstorm.results.storage.untrusted_values import mapping
 
 INTERVAL_S = 0.5
 FAST_INTERVAL_S = 0.05
@@ -245,7 +245,7 @@ class Monitor:
             self.raft.nemesis.append(event)
             if event.type is EventType.INVOKE and effects_of(event) & CRASHES:
                 self.raft.polled_ns.clear()
-                is_injection = event.fault is not None and mapping(event.value).get("action") == "begin"
+                is_injection = FaultEvent.of(event).action is Action.BEGIN
                 self._poll_faster_at_least(FAST_INTERVAL_S if is_injection else INTERVAL_S)
                 if not is_injection:
                     self._restarting_until = event.time + RESTART_NS

@@ -30,6 +30,7 @@ from raftstorm.checkers.coverage.fault_coverage import affected_traffic
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.faults.crash_points import SEMANTICS
 from raftstorm.checkers.faults.effects import CRASHES, Effect
+from raftstorm.checkers.faults.fault_event import Action
 from raftstorm.checkers.faults.outcomes import Deviation, Done, Obstacle, Outcome
 from raftstorm.harness.errors import ControlError
 from raftstorm.harness.nemesis.commands import Inject
@@ -312,7 +313,7 @@ class FaultLifecycle:
         self._attempts += 1
         self._outcome = None
         self.fault = self._command.id if self._attempts == 1 else f"{self._command.id}.{self._attempts}"
-        return self._log_action("begin", injection)
+        return self._log_action(Action.BEGIN, injection)
 
     async def _inject(self, injection: Injection) -> bool:
         """Injects the fault. Returns True if it is now active, or might be."""
@@ -389,7 +390,7 @@ class FaultLifecycle:
         try:
             await sustain(self.fault, self._context.capabilities, self._context.world, self._end_requested)
         except ControlError as error:
-            self._log({"action": "sustain"}).info(f"control: {error}")
+            self._log({"action": Action.SUSTAIN.value}).info(f"control: {error}")
 
     # 4. Healing
 
@@ -398,7 +399,7 @@ class FaultLifecycle:
         if self._injection is None:
             return
         self.is_healing = True
-        self._open_heal_entry, self._last_failed_healing = self._log_action("end", self._injection), None
+        self._open_heal_entry, self._last_failed_healing = self._log_action(Action.END, self._injection), None
         self._record_healing(await self._end_repeatedly(self._injection))
 
     async def _end_repeatedly(self, injection: Injection) -> Evidence:
@@ -440,7 +441,7 @@ class FaultLifecycle:
 
     def _record_healing(self, evidence: Evidence) -> None:
         # `report_overdue` may have completed the entry already. A later outcome then gets a new one.
-        entry = self._open_heal_entry or self._log_action("end", self._injection)
+        entry = self._open_heal_entry or self._log_action(Action.END, self._injection)
         self._open_heal_entry = None
         self._note_traffic(evidence)
         if evidence.effective:
@@ -455,14 +456,14 @@ class FaultLifecycle:
 
     # Recording in the history
 
-    def _log_action(self, action: str, injection: Injection | None) -> LoggedAction:
-        value: dict[str, Any] = {"action": action, "kind": self._kind.name, "variant": self._recorded_variant}
+    def _log_action(self, action: Action, injection: Injection | None) -> LoggedAction:
+        value: dict[str, Any] = {"action": action.value, "kind": self._kind.name, "variant": self._recorded_variant}
         # Only a variant that targets the leader or its followers is changed by `without_leader`.
         may_target_raft_role = self._variant == EXACT or without_leader(self._variant) != self._variant
         if self._view.group is not None and may_target_raft_role:
             value["group"] = self._view.group
         value["targets"] = [] if injection is None else list(injection.targets)
-        if injection is not None and action == "begin":
+        if injection is not None and action is Action.BEGIN:
             value.update(injection.describe())
         return self._log(value)
 

@@ -17,6 +17,7 @@ from typing import Any, Final, Protocol
 
 from raftstorm.checkers.cluster.leadership import leader_of
 from raftstorm.checkers.events import LOAD, NEMESIS, NOTE, EventType
+from raftstorm.checkers.faults.fault_event import Action
 from raftstorm.harness.errors import BadInput, ControlError, HealFailed
 from raftstorm.harness.nemesis.commands import (
     Command,
@@ -239,7 +240,7 @@ class Nemesis:
     async def heal_all(self, *, deadline_s: float | None = None) -> None:
         """Ends every fault and verifies that none has left anything behind. Raises HealFailed at the deadline."""
         deadline_s = HEAL_DEADLINE_S if deadline_s is None else deadline_s
-        entry = LoggedAction(self._sink, "heal", {"action": "heal"})
+        entry = LoggedAction(self._sink, "heal", {"action": Action.HEAL_ALL.value})
         problems = ["the nodes could not be verified in time"]
         try:
             async with self._world.timeout(deadline_s):

@@ -18,7 +18,7 @@ from typing import Any, Final, Protocol
 import msgspec
 
 from raftstorm.checkers.coverage.fault_coverage import NOT_FIRED
-from raftstorm.checkers.faults.fault_event import TRIGGERED_BY
+from raftstorm.checkers.faults.fault_event import TRIGGERED_BY, Action
 from raftstorm.harness.errors import ControlError
 from raftstorm.harness.nemesis.commands import Inject
 from raftstorm.harness.nemesis.fault_arguments import EXACT, STEPS
@@ -53,7 +53,7 @@ class Faults(Protocol):
     def absent_nodes(self) -> list[str]: ...
 
 
-class Action(FaultLifecycle):
+class TriggeredFault(FaultLifecycle):
     """The fault that one step starts. It holds its nodes from the moment it is created."""
 
     def __init__(
@@ -97,7 +97,7 @@ class NodeTrigger(FaultLifecycle):
         self._events, self._kinds, self._faults = events, kinds, faults
         self._variant = EXACT
         self._absent = faults.absent_nodes()
-        self._actions: list[tuple[Action, Task[None]]] = []
+        self._actions: list[tuple[TriggeredFault, Task[None]]] = []
         self._fired: list[dict[str, Any]] = []
         self._begun: LoggedAction | None = None
         self._disarm: Future[None] = context.world.future()
@@ -111,7 +111,7 @@ class NodeTrigger(FaultLifecycle):
 
     async def run(self) -> None:
         details = self._command.exact or {}
-        value = {"action": "begin", "kind": self._kind.name, "variant": EXACT, "targets": []}
+        value = {"action": Action.BEGIN.value, "kind": self._kind.name, "variant": EXACT, "targets": []}
         semantics = self._power_semantics() if cuts_power(self._kind.name, details) else {}
         self._begun = self._log({**value, **details, **semantics})
         try:
@@ -123,12 +123,12 @@ class NodeTrigger(FaultLifecycle):
             if not self._fired:
                 self._begun.info(f"control: {error}")
                 return
-            self._log({"action": "sustain"}).info(f"control: {error}")
+            self._log({"action": Action.SUSTAIN.value}).info(f"control: {error}")
         if not self._fired:
             self._begun.fail(NOT_FIRED)
             return
         await self._end_requested
-        ended = self._log(value | {"action": "end"})
+        ended = self._log(value | {"action": Action.END.value})
         for _, task in self._actions:
             await task
         ended.ok({STEPS: self._fired})
@@ -207,7 +207,7 @@ class NodeTrigger(FaultLifecycle):
         """Lets the server continue, unless another fault has paused it meanwhile or is about to crash it."""
         if event.frozen:
             for holder in self._faults.holders(event.node):
-                if isinstance(holder, Action):
+                if isinstance(holder, TriggeredFault):
                     await holder.applied
         if event.held or not any(holder.is_pausing for holder in self._faults.holders(event.node)):
             await self._events.thaw(event)
@@ -251,7 +251,7 @@ class NodeTrigger(FaultLifecycle):
             return False
         kind, details = self._kinds[action_kind(step)], action_details(step, targets, self._context.get_view().nodes)
         command = Inject(kind.name, id=f"{self.fault}-{len(self._fired) + 1}", once=True, exact=details)
-        action = Action(self._context, kind, command, self.fault, targets, step.duration_s)
+        action = TriggeredFault(self._context, kind, command, self.fault, targets, step.duration_s)
         interrupted = {holder for each in targets for holder in self._faults.holders(each) if kind.exclusive}
         self._fired.append({"node": event.node, **event.details, "fault": command.id})
         if POINT in event.details:

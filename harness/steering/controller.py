@@ -15,7 +15,8 @@ import msgspec
 
 from raftstorm.checkers.cluster.leadership import leader_of
 from raftstorm.checkers.events import LOAD, NEMESIS, NOTE, Event, EventType
-from raftstorm.checkers.faults.effects import Effect, Effects, effects_of
+from raftstorm.checkers.faults.effects import Effect
+from raftstorm.checkers.faults.fault_event import Action, FaultEvent
 from raftstorm.checkers.faults.outcomes import deviation_of
 from raftstorm.checkers.raft.scenario_log import Ending, Play
 from raftstorm.checkers.units import NS
@@ -71,20 +72,15 @@ Listener = Callable[[dict[str, Any]], object]
 class ActiveFault:
     """A fault that is, or may be, in effect."""
 
-    fault: str
-    kind: str
-    text: str
-    since_ns: int
-    value: Mapping[str, Any]
-    effects: Effects
+    begun: FaultEvent
     until_ns: int | None = None
 
 
 def _undo_priority(active: ActiveFault) -> tuple[bool, int]:
     """The user's own faults go by their numbers, since several may take effect at one time, or in another order."""
-    number = active.fault.removeprefix("h")
-    is_manual = active.fault.startswith("h") and number.isdecimal()
-    return is_manual, int(number) if is_manual else active.since_ns
+    number = active.begun.fault.removeprefix("h")
+    is_manual = active.begun.fault.startswith("h") and number.isdecimal()
+    return is_manual, int(number) if is_manual else active.begun.time
 
 
 async def _or_error(response: Awaitable[dict[str, Any]]) -> dict[str, Any] | BadInput:
@@ -130,7 +126,7 @@ class Controller:
         self._stats = ClientStats()
         self._listeners: list[Listener] = []
         self._active: dict[str, ActiveFault] = {}
-        self._pending: dict[tuple[str, str], Future[Event]] = {}
+        self._pending: dict[tuple[str, Action], Future[FaultEvent]] = {}
         self._closed = False
         self._count = 0
         self._last: Sequence[parser.FaultRequest] = ()
@@ -250,46 +246,41 @@ class Controller:
         begin = Inject(request.kind, request.variant, id=fault, insist=True, once=True, exact=request.exact)
         leaders = self._leadership.leaders()
         self._monitor.poll_faster(FAST_POLL_PERIOD_S)
-        event = await self._submit(fault, "begin", begin)
-        is_healed_at_once = deviation_of(event) and (event.type is EventType.INFO or event.f != request.kind)
-        if event.type is EventType.FAIL or is_healed_at_once:
+        begun = await self._submit(fault, Action.BEGIN, begin)
+        is_healed_at_once = deviation_of(begun.event) and (begun.type is EventType.INFO or begun.kind != request.kind)
+        if begun.type is EventType.FAIL or is_healed_at_once:
             self._put(Heal(fault))  # it may have been partly applied
-            raise BadInput(f"{describe_event(event)}.")
+            raise BadInput(f"{describe_event(begun)}.")
         if request.seconds is not None:
             if fault in self._active:  # unless a concurrent `heal` has lifted it
-                self._active[fault].until_ns = event.time + round(request.seconds * NS)
+                self._active[fault].until_ns = begun.time + round(request.seconds * NS)
             self._world.spawn(self._end_after(fault, request.seconds), name=f"end-{fault}")
         lasts = "until undone" if request.seconds is None else f"for {request.seconds:g} s"
-        text = f"{self._describe(event, fault)} ({fault}, {lasts})"
+        text = f"{self._describe(begun)} ({fault}, {lasts})"
         named = (request.exact or {}).get("nodes")
-        if named and "group" not in event.value and all(word.startswith(FOLLOWER) for word in named):
-            text += "".join(f"; {node} also claimed to lead" for node in event.value["targets"] if node in leaders)
-        if event.type is not EventType.OK:  # possibly active, but unverified
+        if named and begun.group is None and all(word.startswith(FOLLOWER) for word in named):
+            text += "".join(f"; {node} also claimed to lead" for node in begun.targets if node in leaders)
+        if begun.type is not EventType.OK:  # possibly active, but unverified
             raise BadInput(f"{text}.")
-        return self._fault_response(event, text)
+        return self._fault_response(begun, text)
 
     async def _end_after(self, fault: str, seconds: float) -> None:
         await self._world.sleep(seconds)
         self._put(Heal(fault))
 
-    async def _submit(self, fault: str, action: str, command: Command) -> Event:
+    async def _submit(self, fault: str, action: Action, command: Command) -> FaultEvent:
         """Enqueues a nemesis command and waits for its completion event."""
         future = self._pending.setdefault((fault, action), self._world.future())
         self._put(command)
         return await future
 
     @staticmethod
-    def _fault_response(event: Event, text: str) -> dict[str, Any]:
-        return {
-            "text": text,
-            "fault": event.fault,
-            "targets": event.value.get("targets", []),
-            "evidence": event.evidence,
-        }
+    def _fault_response(result: FaultEvent, text: str) -> dict[str, Any]:
+        return {"text": text, "fault": result.attempt, "targets": [*result.targets], "evidence": result.event.evidence}
 
-    def _describe(self, event: Event, fault: str) -> str:
-        alike = (each for each in self._active.values() if each.fault != fault and each.kind == event.f)
-        return describe_among(event, {each.fault: each.value for each in alike})
+    def _describe(self, result: FaultEvent) -> str:
+        others = (active.begun for fault, active in self._active.items() if fault != result.fault)
+        return describe_among(result, [other for other in others if other.kind == result.kind])
 
     async def _undo(self, faults: Sequence[str]) -> dict[str, Any]:
         if not self._active:
@@ -297,22 +288,22 @@ class Controller:
         latest = max(self._active.values(), key=_undo_priority)
         self._monitor.poll_faster(FAST_POLL_PERIOD_S)
         lines = []
-        for fault in faults or [latest.fault]:
+        for fault in faults or [latest.begun.fault]:
             if fault in self._active:  # a later one may have expired meanwhile
-                event = await self._submit(fault, "end", Heal(fault))
-                if event.type is not EventType.OK:
-                    raise BadInput(f"{describe_event(event)}.")
-                lines.append(f"{self._describe(event, fault)} ({fault})")
+                ended = await self._submit(fault, Action.END, Heal(fault))
+                if ended.type is not EventType.OK:
+                    raise BadInput(f"{describe_event(ended)}.")
+                lines.append(f"{self._describe(ended)} ({fault})")
         if not lines:
             raise BadInput(f"{' '.join(faults)!r} is not among the active faults: {', '.join(self._active)}.")
-        return self._fault_response(event, "\n".join(lines))
+        return self._fault_response(ended, "\n".join(lines))
 
     async def _heal(self, rest: Sequence[str]) -> dict[str, Any]:
         drawn, self.drawn = self.drawn, False
         self._monitor.poll_faster(FAST_POLL_PERIOD_S)
         self._give_up()
         if not await self._world.until(lambda: not self._active, HEAL_TIMEOUT_S, every_s=POLL_S):
-            stuck = "; ".join(active.text for active in self._active.values())
+            stuck = "; ".join(describe_event(active.begun) for active in self._active.values())
             raise BadInput(f"After {HEAL_TIMEOUT_S:g} s these faults are still active: {stuck}.")
         return {"text": "all faults healed" + ("; random faults are off until `random-faults on`" if drawn else "")}
 
@@ -560,13 +551,13 @@ class Controller:
     def _fault_status(self) -> list[dict[str, Any]]:
         return [
             {
-                "fault": active.fault,
-                "kind": active.kind,
-                "effects": sorted(map(str, active.effects)),
-                "text": active.text,
-                "targets": list(active.value.get("targets", ())),
-                "links": list(active.value.get("cut", active.value.get("links", ()))),
-                "since_s": _seconds(active.since_ns),
+                "fault": active.begun.fault,
+                "kind": active.begun.kind,
+                "effects": sorted(map(str, active.begun.effects)),
+                "text": describe_event(active.begun),
+                "targets": list(active.begun.targets),
+                "links": list(active.begun.details.get("cut", active.begun.details.get("links", ()))),
+                "since_s": _seconds(active.begun.time),
                 "until_s": None if active.until_ns is None else _seconds(active.until_ns),
             }
             for active in self._active.values()
@@ -592,40 +583,37 @@ class Controller:
         """Processes an event from the history recorder."""
         self._stats.observe(event)
         if event.process == NEMESIS:
-            self._observe_fault(event)
+            self._observe_fault(FaultEvent.of(event))
 
-    def _observe_fault(self, event: Event) -> None:
-        if event.f in (LOAD, NOTE):
-            self._publish(event.f, describe_event(event))
+    def _observe_fault(self, event: FaultEvent) -> None:
+        if event.kind in (LOAD, NOTE):
+            self._publish(event.kind, describe_event(event))
             return
-        action = event.value.get("action") if isinstance(event.value, Mapping) else None
-        if event.fault is None or action not in ("begin", "end"):
+        action = event.action
+        if action is not Action.BEGIN and action is not Action.END:
             return
         if event.type is EventType.INVOKE:
-            if effects_of(event) == {Effect.SKEWS_CLOCK} and self._is_change_recent(event.time):
+            if event.effects == {Effect.SKEWS_CLOCK} and self._is_change_recent(event.time):
                 return  # the fault that it accompanies is the likelier reason for what follows
-            self._last_change = event.time, f"the {event.f}{' ended' if action == 'end' else ''}"
+            self._last_change = event.time, f"the {event.kind}{' ended' if action is Action.END else ''}"
             for group, (leader, _) in self._leaders.items():
-                if action == "begin" and leader in event.value.get("targets", ()):
+                if action is Action.BEGIN and leader in event.targets:
                     self._leader_faults[group] = self._last_change
             return
-        fault = event.fault.partition(".")[0]
-        text = describe_event(event)
-        if action == "end" and event.type is EventType.OK:
-            self._active.pop(fault, None)
-        elif action == "begin" and event.type is not EventType.FAIL:
-            self._active[fault] = ActiveFault(fault, event.f, text, event.time, event.value, effects_of(event))
-        effects = sorted(map(str, effects_of(event)))
+        if event.confirms_healing:
+            self._active.pop(event.fault, None)
+        elif action is Action.BEGIN and event.type is not EventType.FAIL:
+            self._active[event.fault] = ActiveFault(event)
         self._publish(
             "fault",
-            self._describe(event, fault),
-            fault=fault,
-            action=action,
+            self._describe(event),
+            fault=event.fault,
+            action=action.value,
             outcome=event.type.value,
-            kind=event.f,
-            effects=effects,
+            kind=event.kind,
+            effects=sorted(map(str, event.effects)),
         )
-        future = self._pending.pop((fault, action), None)
+        future = self._pending.pop((event.fault, action), None)
         if future is not None:
             future.set_result(event)
 

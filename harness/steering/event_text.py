@@ -2,48 +2,51 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Final
 
 from raftstorm.checkers.cluster.fault_intervals import FORCED
 from raftstorm.checkers.cluster.leadership import of_highest_term
 from raftstorm.checkers.cluster.version_changes import VERSIONS
-from raftstorm.checkers.events import FINAL_RESTART, LOAD, NOTE, Event, EventType
-from raftstorm.checkers.faults.effects import Effect, Effects, effects_of
+from raftstorm.checkers.events import FINAL_RESTART, LOAD, NOTE, EventType
+from raftstorm.checkers.faults.effects import Effect, Effects
+from raftstorm.checkers.faults.fault_event import Action, FaultEvent
 from raftstorm.harness.plugins.system import READY
 from raftstorm.results.model.fault_intervals import load_text, place_text, size_text
 from raftstorm.results.storage.sanitize import printable
+from raftstorm.results.storage.untrusted_values import mapping
 
 
-def describe_event(event: Event) -> str:
+def describe_event(fault: FaultEvent) -> str:
     """Describes the outcome of a fault, a load change or a note."""
-    value = event.value if isinstance(event.value, Mapping) else {}
-    if event.f == NOTE:
-        return f"note: {printable(str(value.get('text', '')))}"
-    if event.f == LOAD:
-        return load_text(value.get("per_second"))
-    if event.type is not EventType.OK:
-        return printable(_describe_failure(event, value))
-    describe = _describe_start if value.get("action") == "begin" else _describe_end
-    return printable(describe(event, value))
+    if fault.kind == NOTE:
+        return f"note: {printable(str(fault.details.get('text', '')))}"
+    if fault.kind == LOAD:
+        return load_text(fault.details.get("per_second"))
+    if fault.type is not EventType.OK:
+        return printable(_describe_failure(fault))
+    describe = _START_TEXT.get(fault.effects, _other) if fault.action is Action.BEGIN else _describe_end
+    return printable(describe(fault))
 
 
-def describe_among(event: Event, others: Mapping[str, Mapping[str, Any]]) -> str:
-    """Describes a fault's event, given the details of the other active faults with the same effects, by id."""
-    value, text = event.value, describe_event(event)
-    hit = set(value.get("targets", ()))
-    shared = {fault: other for fault, other in others.items() if hit & set(other.get("targets", ()))}
-    if event.type is not EventType.OK or not shared:
+def describe_among(fault: FaultEvent, others: Iterable[FaultEvent]) -> str:
+    """Describes a fault's event, given the injections of the other active faults of its kind."""
+    text = describe_event(fault)
+    hit = set(fault.targets)
+    shared = [other for other in others if hit.intersection(other.targets)]
+    if fault.type is not EventType.OK or not shared:
         return text
-    if value["action"] == "end":
-        text = f"{event.f} on {place_text(value)} ended"
-    everyone = [*shared.values(), value] if value["action"] == "begin" else [*shared.values()]
-    if all("offset_s" in each and "period_s" not in each for each in everyone):  # jumps add up
-        totals = {node: sum(each["offset_s"] for each in everyone if node in each["targets"]) for node in sorted(hit)}
+    if fault.action is Action.END:
+        text = f"{fault.kind} on {place_text(fault.details)} ended"
+    active = [*shared, fault] if fault.action is Action.BEGIN else shared
+    if all("offset_s" in each.details and "period_s" not in each.details for each in active):  # jumps add up
+        totals = {
+            node: sum(each.details["offset_s"] for each in active if node in each.targets) for node in sorted(hit)
+        }
         state = ", ".join(f"{node} is now {_offset(round(total, 6))}" for node, total in totals.items())
     else:
         state = "still active: " + ", ".join(
-            f"{fault} {place_text(other)} {size_text(other)}".strip() for fault, other in shared.items()
+            f"{other.fault} {place_text(other.details)} {size_text(other.details)}".strip() for other in shared
         )
     return printable(f"{text}; {state}")
 
@@ -52,9 +55,9 @@ def _offset(seconds: float) -> str:
     return f"{abs(seconds):g} s {'ahead' if seconds > 0 else 'behind'}" if seconds else "in sync"
 
 
-def _describe_failure(event: Event, value: Mapping[str, Any]) -> str:
-    name = f"{event.f} {nodes(value)}".strip()
-    kind, _, why = (event.error or "").partition(": ")
+def _describe_failure(fault: FaultEvent) -> str:
+    name = f"{fault.kind} {_nodes(fault)}".strip()
+    kind, _, why = (fault.event.error or "").partition(": ")
     messages: Final = {
         "no-target": f"{name} has no target: {why}",
         "no-effect": f"{name} had no effect: {why}",
@@ -63,78 +66,76 @@ def _describe_failure(event: Event, value: Mapping[str, Any]) -> str:
         "unverified": f"{name} could not be verified, and is undone: {why}",
         "control": f"{name} could not be verified: {why}",
     }
-    return messages.get(kind, f"{name}: {event.error}")
+    return messages.get(kind, f"{name}: {fault.event.error}")
 
 
-def nodes(value: Mapping[str, Any]) -> str:
-    """Lists a fault's targets, such as "n1 n3"."""
-    return " ".join(map(str, value.get("targets", ())))
+def _nodes(fault: FaultEvent) -> str:
+    return " ".join(fault.targets)
 
 
-def _describe_start(event: Event, value: Mapping[str, Any]) -> str:
-    describe = _START_TEXT.get(effects_of(event), _other)
-    return describe(event.f, value, event.evidence if isinstance(event.evidence, Mapping) else {})
+def _evidence(fault: FaultEvent) -> Mapping[str, Any]:
+    return mapping(fault.event.evidence)
 
 
-def _describe_end(event: Event, value: Mapping[str, Any]) -> str:
-    if event.f == "heal":
+def _describe_end(fault: FaultEvent) -> str:
+    if fault.action is Action.HEAL_ALL:
         return "all faults healed"
-    if event.f == FINAL_RESTART:
+    if fault.kind == FINAL_RESTART:
         return "all nodes restarted"
-    if Effect.CHANGES_VERSION in effects_of(event) and isinstance(event.evidence, Mapping):
-        versions = event.evidence.get(VERSIONS, {})
-        return ", ".join(f"{node} runs {versions.get(node)}" for node in value.get("targets", ()))
-    verb = _END_TEXT.get(effects_of(event))
-    return f"{nodes(value)} {verb}" if verb else f"{event.f} on {nodes(value)} ended"
+    if Effect.CHANGES_VERSION in fault.effects and isinstance(fault.event.evidence, Mapping):
+        versions = _evidence(fault).get(VERSIONS, {})
+        return ", ".join(f"{node} runs {versions.get(node)}" for node in fault.targets)
+    verb = _END_TEXT.get(fault.effects)
+    return f"{_nodes(fault)} {verb}" if verb else f"{fault.kind} on {_nodes(fault)} ended"
 
 
-def _killed(kind: str, value: Mapping[str, Any], evidence: Mapping[str, Any]) -> str:
-    if stops := [seen for seen in evidence.values() if isinstance(seen, Mapping) and FORCED in seen]:
+def _killed(fault: FaultEvent) -> str:
+    if stops := [seen for seen in _evidence(fault).values() if isinstance(seen, Mapping) and FORCED in seen]:
         forced = ", but only by SIGKILL after the grace period" if any(seen[FORCED] for seen in stops) else ""
-        return f"{nodes(value)} stopped{forced}"
-    pids = [str(seen["pid"]) for seen in evidence.values() if isinstance(seen, Mapping) and "pid" in seen]
+        return f"{_nodes(fault)} stopped{forced}"
+    pids = [str(seen["pid"]) for seen in _evidence(fault).values() if isinstance(seen, Mapping) and "pid" in seen]
     process = f", pid {pids[0]}" if len(pids) == 1 else ""
-    return f"{nodes(value)} killed{process}"
+    return f"{_nodes(fault)} killed{process}"
 
 
-def _cut(kind: str, value: Mapping[str, Any], evidence: Mapping[str, Any]) -> str:
-    cut: Sequence[str] = value.get("cut", ())
-    groups = [" ".join(group) for group in value.get("groups", ())]
-    if len(groups) > 1 and not str(value.get("variant")).startswith("one-way"):
+def _cut(fault: FaultEvent) -> str:
+    cut: Sequence[str] = fault.details.get("cut", ())
+    groups = [" ".join(group) for group in fault.details.get("groups", ())]
+    if len(groups) > 1 and not fault.variant.startswith("one-way"):
         separator = " and " if len(cut) == 2 else " | "  # two links are both directions between two nodes
         return f"{separator.join(groups)} partitioned"
-    return f"cut: {', '.join(cut)}" if cut else _other(kind, value, evidence)
+    return f"cut: {', '.join(cut)}" if cut else _other(fault)
 
 
-def _clock(kind: str, value: Mapping[str, Any], evidence: Mapping[str, Any]) -> str:
-    if not value.keys() & {"step_s", "offset_s"}:
-        return _other(kind, value, evidence)
-    whose = f"the clock{'s' if len(value.get('targets', ())) > 1 else ''} of {nodes(value)}"
-    if "step_s" in value:
-        return f"{whose} {'runs fast' if value['step_s'] > 0 else 'runs slow'}"
-    return f"{whose}: {_offset(value['offset_s'])}" + (", strobing" if "period_s" in value else "")
+def _clock(fault: FaultEvent) -> str:
+    if not fault.details.keys() & {"step_s", "offset_s"}:
+        return _other(fault)
+    whose = f"the clock{'s' if len(fault.targets) > 1 else ''} of {_nodes(fault)}"
+    if "step_s" in fault.details:
+        return f"{whose} {'runs fast' if fault.details['step_s'] > 0 else 'runs slow'}"
+    return f"{whose}: {_offset(fault.details['offset_s'])}" + (", strobing" if "period_s" in fault.details else "")
 
 
-def _packets(kind: str, value: Mapping[str, Any], evidence: Mapping[str, Any]) -> str:
-    if "links" not in value:
-        return _other(kind, value, evidence)
-    return f"{place_text(value)}: {size_text(value)}"
+def _packets(fault: FaultEvent) -> str:
+    if "links" not in fault.details:
+        return _other(fault)
+    return f"{place_text(fault.details)}: {size_text(fault.details)}"
 
 
-def _other(kind: str, value: Mapping[str, Any], evidence: Mapping[str, Any]) -> str:
-    return f"{kind} on {nodes(value)}" + (f": {size}" if (size := size_text(value)) else "")
+def _other(fault: FaultEvent) -> str:
+    return f"{fault.kind} on {_nodes(fault)}" + (f": {size}" if (size := size_text(fault.details)) else "")
 
 
 _CRASH: Final = frozenset({Effect.STOPS_PROCESS})
 _POWER_LOSS: Final = _CRASH | {Effect.LOSES_UNSYNCED_DATA}
-_START_TEXT: Final[Mapping[Effects, Callable[[str, Mapping[str, Any], Mapping[str, Any]], str]]] = {
+_START_TEXT: Final[Mapping[Effects, Callable[[FaultEvent], str]]] = {
     _CRASH: _killed,
-    _CRASH | {Effect.CHANGES_VERSION}: lambda kind, value, evidence: f"{_killed(kind, value, evidence)} to {kind}",
-    frozenset({Effect.PAUSES_PROCESS}): lambda kind, value, evidence: f"{nodes(value)} paused",
+    _CRASH | {Effect.CHANGES_VERSION}: lambda fault: f"{_killed(fault)} to {fault.kind}",
+    frozenset({Effect.PAUSES_PROCESS}): lambda fault: f"{_nodes(fault)} paused",
     frozenset({Effect.CUTS_LINKS}): _cut,
     frozenset({Effect.SKEWS_CLOCK}): _clock,
     frozenset({Effect.IMPAIRS_LINKS}): _packets,
-    _POWER_LOSS: lambda kind, value, evidence: f"{nodes(value)} lost power",
+    _POWER_LOSS: lambda fault: f"{_nodes(fault)} lost power",
 }
 _END_TEXT: Final = {
     _CRASH: "restarted",

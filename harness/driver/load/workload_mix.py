@@ -18,6 +18,7 @@ from typing import Final
 
 from raftstorm.checkers.coverage.stats import Statistics
 from raftstorm.checkers.events import NEMESIS, Event, EventType
+from raftstorm.checkers.faults.fault_event import FaultEvent
 from raftstorm.checkers.units import NS
 from raftstorm.harness.driver.load.every_node import DueRequests, EveryNode
 from raftstorm.harness.driver.load.rereads import Rereads, Traffic
@@ -74,10 +75,10 @@ class WorkloadMix:
         self._due_requests = {workload.name: DueRequests(options.nodes) for workload in workloads}
 
     def observe_fault(self, event: Event) -> None:
-        match event.type, event.value:
-            case EventType.OK, {"action": "end", "targets": [*targets]}:
-                for requests in self._due_requests.values():
-                    requests.on_return(targets)
+        fault = FaultEvent.of(event)
+        if fault.confirms_healing:
+            for requests in self._due_requests.values():
+                requests.on_return(fault.targets)
 
     def client_factory(self, system: System, nodes: Sequence[Node]) -> ClientFactory:
         factories = [workload.client(system, nodes, self._options) for workload in self._workloads]
