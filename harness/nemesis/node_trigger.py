@@ -144,8 +144,8 @@ class NodeTrigger(FaultLifecycle):
             if step.on != APPLIED:
                 await task
             await world.wait(self._end_requested, step.delay_s)
-            while not self._end_requested.done() and not self._fire(step, NodeEvent(previous.nodes[0], {})):
-                await world.sleep(POLL_INTERVAL_S)
+            event = NodeEvent(previous.nodes[0], {})
+            await world.until(lambda: self._end_requested.done() or self._fire(step, event), every_s=POLL_INTERVAL_S)
         else:
             self._disarm = world.future()
             nodes = self._context.get_view().nodes

@@ -139,11 +139,8 @@ class ShellProcesses(NodeCapability):
     async def _exits_by(self, node: Node, pid: int, deadline_ns: float) -> bool:
         left_s = (deadline_ns - self._world.now()) / 1e9
         await call_within(left_s + TIMEOUT_S, node, server_launch.wait_for_exit, pid, left_s)
-        while not await self._has_exited(node, pid):  # a daemon that it has launched may still run
-            if self._world.now() >= deadline_ns:
-                return False
-            await self._world.sleep(POLL_INTERVAL_S)
-        return True
+        left_s = (deadline_ns - self._world.now()) / 1e9  # a daemon that it has launched may still run
+        return await self._world.until(lambda: self._has_exited(node, pid), left_s, every_s=POLL_INTERVAL_S)
 
     async def _has_exited(self, node: Node, pid: int) -> bool:
         return await process_state(node, pid) == GONE and not await is_still_running(self._system, node, pid)

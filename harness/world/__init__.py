@@ -13,6 +13,7 @@ from asyncio import CancelledError as Cancelled
 from collections.abc import Callable, Coroutine, Generator
 from contextlib import AbstractAsyncContextManager
 from random import Random
+from types import CoroutineType
 from typing import Any, Generic, Protocol, Self, TypeVar
 
 from raftstorm.checkers.units import NS
@@ -104,9 +105,10 @@ class World(Protocol):
     ) -> bool:
         """Waits until `condition()` is true. Returns False if it still is not after `timeout_s`.
 
-        The condition is checked at once, then every `every_s`, and a last time at the deadline."""
+        The condition is checked at once, then every `every_s`, and a last time at the deadline. It may be a coroutine
+        function, whose call the deadline does not interrupt."""
         deadline_ns = math.inf if timeout_s is None else self.now() + timeout_s * NS
-        while not condition():
+        while not await _holds(condition):
             remaining_ns = deadline_ns - self.now()
             if remaining_ns < 1:
                 return False
@@ -116,6 +118,11 @@ class World(Protocol):
     def background(self) -> Background:
         """Returns a scope for tasks that must not outlive a `with` block."""
         return Background(self)
+
+
+async def _holds(condition: Callable[[], object]) -> bool:
+    result = condition()
+    return bool(await result if isinstance(result, CoroutineType) else result)
 
 
 class Background:

@@ -160,9 +160,12 @@ class LocalResets:
         now = await self._resets()
         before = self._before.setdefault(fault, {link.label: now[link.label] for link in sorted(links)})
         await self._relay.execute(Reset(fault, sorted(links), every_s))
-        deadline_ns = self._world.now() + int((RESET_TIMEOUT_S + every_s) * 1e9)
-        while not any((resets := await self._since(before)).values()) and self._world.now() < deadline_ns:
-            await self._world.sleep(POLL_INTERVAL_S)
+
+        async def has_reset() -> bool:
+            return any((await self._since(before)).values())
+
+        await self._world.until(has_reset, RESET_TIMEOUT_S + every_s, every_s=POLL_INTERVAL_S)
+        resets = await self._since(before)
         return evidence({"resets": resets}, [] if any(resets.values()) else ["there was no connection to reset"])
 
     async def end(self, fault: str) -> Evidence:

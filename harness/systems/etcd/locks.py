@@ -150,10 +150,8 @@ class Locks(SessionBase):
         self._world.spawn(self._retry_revoke(lease, seconds), name="revoke-lease")
 
     async def _retry_revoke(self, lease: int, seconds: float) -> None:
-        deadline_ns = self._world.now() + int(seconds * 1e9)
         with closing(Requester(self._world, self._node, timeout_s=self._timeout_s)) as requester:
-            while not await _revoke(requester, lease) and self._world.now() < deadline_ns:
-                await self._world.sleep(REVOKE_RETRY_INTERVAL_S)
+            await self._world.until(lambda: _revoke(requester, lease), seconds, every_s=REVOKE_RETRY_INTERVAL_S)
 
     async def _token(self, locked: wire.Message) -> Response | None:
         """Returns the lock's fencing token, or None if the lock is no longer held."""

@@ -60,6 +60,17 @@ def test_until_returns_once_the_condition_holds_and_does_not_sleep_if_it_already
     assert 2 * tested.tick * 0.99 <= world.now() / 1e9 < 60
 
 
+def test_until_awaits_a_condition_that_is_a_coroutine(tested: WorldUnderTest) -> None:
+    answers = [False, True]
+
+    async def ask() -> bool:
+        await tested.world.sleep(0)
+        return answers.pop(0)
+
+    assert tested.run(tested.world.until(ask, every_s=tested.tick))
+    assert answers == []
+
+
 def test_until_gives_up_at_its_deadline_rather_than_at_the_next_check(tested: WorldUnderTest) -> None:
     assert not tested.run(tested.world.until(lambda: False, tested.tick, every_s=3600))
     assert tested.tick <= tested.world.now() / 1e9 < 60
