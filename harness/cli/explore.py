@@ -239,11 +239,8 @@ def _simulated_session(given: Mapping[str, Any], search: _SearchOptions, resumed
     plan = create_plan(experiment)
     plan.system.check(plan.system_options)
     node_loader.check(experiment)
-    if resumed_store and resumed_store.settings.had_other_simulator:
-        echo(
-            "warning: this search began in another simulator, so its first seeds give other runs now",
-            err=True,
-        )
+    if resumed_store and resumed_store.settings.version != version("raftstorm"):
+        echo("warning: this search began in another version, so its first seeds may give other runs now", err=True)
 
     dask = connect_workers(search.workers)
     store = resumed_store or _create_store(given, search, varied=varied_options(experiment, given))

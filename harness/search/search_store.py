@@ -44,8 +44,6 @@ class SearchSettings(msgspec.Struct, kw_only=True, frozen=True):
     """The options that the search chooses for each run."""
     real: bool = False
     """True for a search of real nodes."""
-    had_other_simulator: bool = False
-    """True if its first runs cannot be repeated from their seeds."""
     signatures: dict[str, str] | None = None
     """Proof that this user has named the code in `options`, so that resuming may load it (stored_code.py)."""
     version: str

@@ -24,7 +24,7 @@ from raftstorm.results.storage.migration.failures import (
 )
 from raftstorm.results.storage.migration.options import rename_options
 from raftstorm.results.storage.migration.runs import Writer
-from raftstorm.results.storage.migration.simulations import SIMULATOR_VERSION, migrate_simulator_options
+from raftstorm.results.storage.migration.simulations import migrate_simulator_options
 from raftstorm.results.storage.migration.verdicts import rule_from_text
 from raftstorm.results.storage.untrusted_values import mapping, plain
 
@@ -51,11 +51,8 @@ def _convert_options(options: Record, *, is_simulated: bool = False) -> Record:
 
 
 def _convert_settings(settings: Record) -> Record:
-    """0.1 had another simulator, and did not store that option."""
     is_simulated = not settings.get("real")
-    simulator_version = mapping(settings.get("options")).get(SIMULATOR_VERSION, 1)
     settings = convert_members(settings, options=partial(_convert_options, is_simulated=is_simulated))
-    settings["had_other_simulator"] = is_simulated and simulator_version == 1
     if str(settings.get("version")).startswith(("0.4.", "0.5.")):
         settings = convert_members(settings, options=_with_shorter_patterns)
     return settings

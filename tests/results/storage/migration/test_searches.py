@@ -16,23 +16,22 @@ QUOTING = "Crash freedom containing code 1. It logged: out of luck"
 
 
 @pytest.mark.parametrize(
-    ("stored", "options", "had_other_simulator"),
+    ("stored", "options"),
     [
-        ({"options": {"expect": "serializable"}}, {"guarantee": "serializable", "final-restart": False}, True),
-        ({"options": {"simulator-version": 2, "longest-gap": 3}, "format": 2}, {"max-outage": 3}, False),
-        ({"options": {}, "real": True, "format": 3}, {}, False),
-        ({"options": {}, "real": True, "format": 3, "version": "0.10.0"}, {"failover-timeout": 0}, False),
+        ({"options": {"expect": "serializable"}}, {"guarantee": "serializable", "final-restart": False}),
+        ({"options": {"simulator-version": 2, "longest-gap": 3}, "format": 2}, {"max-outage": 3}),
+        ({"options": {}, "real": True, "format": 3}, {}),
+        ({"options": {}, "real": True, "format": 3, "version": "0.10.0"}, {"failover-timeout": 0}),
         (
             {"options": {"expected": [QUOTING]}, "real": True, "format": 3, "version": "0.5.0"},
             {"expected": ["Crash freedom containing out of luck"]},
-            False,
         ),
-        ({"options": {"expected": [QUOTING]}, "real": True, "version": "0.15.0"}, {"expected": [QUOTING]}, False),
+        ({"options": {"expected": [QUOTING]}, "real": True, "version": "0.15.0"}, {"expected": [QUOTING]}),
     ],
 )
-def test_settings(stored, options, had_other_simulator):
+def test_settings(stored, options):
     settings = migrate_settings(stored, options_of_runs=[{}, {"failover-timeout": 0}])
-    assert settings == stored | {"options": options, "had_other_simulator": had_other_simulator, "format": FORMAT}
+    assert settings == stored | {"options": options, "format": FORMAT}
 
 
 def test_todays_settings_are_unchanged():
