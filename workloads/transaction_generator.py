@@ -32,7 +32,7 @@ from raftstorm.workloads.register_generator import key_name
 MAX_STEPS: Final = 4
 WRITES_PER_KEY: Final = 48
 USUAL_OPS_PER_KEY: Final = 300
-"""A key is retired after this many writes. On real nodes, that scales with `--ops-per-key`, whose default this is."""
+"""A key is retired after this many writes. That scales with `--ops-per-key`, whose default this is."""
 LIFETIMES: Final = (1, 0.1, 0.5, 0.1, 0.25)
 """Varied keys get these shares of it in turn. Some bugs concern only a row that has just been inserted."""
 KEYS_PER_FINAL_READ: Final = 10

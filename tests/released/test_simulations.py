@@ -24,22 +24,40 @@ def replay(name: str, capsys: pytest.CaptureFixture[str]) -> str:
     return capsys.readouterr().out
 
 
+@pytest.fixture
+def reworded(stored: Path, capsys: pytest.CaptureFixture[str]) -> Path:
+    """A run of today's simulator with another digest, as if another installation had described its faults."""
+    assert command("replay", "triggers", "--results", "runs", "--name", "reworded") == 0
+    assert DIFFERS in capsys.readouterr().out
+    path = Path("runs/reworded/run.json")
+    run = json.loads(path.read_text())
+    run["simulation"]["digest"] = "0" * 16
+    path.write_text(json.dumps(run))
+    return path.parent
+
+
 @pytest.mark.heavy
 @releases_with("runs/triggers")
-def test_the_records_decide_if_the_digests_differ(stored: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """That release described its faults with other fields, which the digest covers."""
-    assert IDENTICAL in replay("triggers", capsys)
-    recorded, replayed = (json.loads(Path("runs", name, "run.json").read_text()) for name in ("triggers", "latest"))
-    assert recorded["simulation"]["digest"] != replayed["simulation"]["digest"]
+def test_the_records_decide_if_the_digests_differ(reworded: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    assert IDENTICAL in replay(reworded.name, capsys)
 
 
 @pytest.mark.heavy
 @releases_with("runs/triggers")
 @pytest.mark.parametrize("file", ["history.jsonl", "status.jsonl", "nodes/n1/trace.jsonl", "nodes/n2/node.log"])
-def test_one_line_less_is_a_difference(stored: Path, file: str, capsys: pytest.CaptureFixture[str]) -> None:
-    path = Path("runs/triggers", file)
+def test_one_line_less_is_a_difference(reworded: Path, file: str, capsys: pytest.CaptureFixture[str]) -> None:
+    path = reworded / file
     path.write_bytes(b"".join(path.read_bytes().splitlines(keepends=True)[:-1]))
-    assert DIFFERS in replay("triggers", capsys)
+    assert DIFFERS in replay(reworded.name, capsys)
+
+
+@pytest.mark.heavy
+@releases_with("runs/triggers")
+def test_an_older_simulation_still_confirms_a_fix(stored: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    assert command("replay", "invalid", "--results", "runs", "--bug", "none", "--jobs", "1") == 0
+    output = capsys.readouterr().out
+    assert DIFFERS in output
+    assert "Gone: " in output
 
 
 @pytest.mark.heavy

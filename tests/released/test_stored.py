@@ -88,12 +88,11 @@ def test_searches_and_hunts_resume(stored: Path, capsys: pytest.CaptureFixture[s
     exit_code = command("explore", "--resume", "search", "--runs", "1", "--jobs", "1", "--json")
     *earlier, added = search.journal.read()
     assert (earlier, added.error, added.findings) == (before, None, ())
-    if search.settings.had_other_simulator:  # its runs of 3 s are too short for today's faults
+    assert "began in another version" in capsys.readouterr().err
+    if search.settings.version == "0.1.0":  # its runs of 3 s are too short for today's faults
         assert exit_code in (0, 2)
-        assert "began in another simulator" in capsys.readouterr().err
     else:
         assert exit_code == 0
-    capsys.readouterr()
     hunt = ["bugs", "hunt", "forget-vote", "--runs-per-bug", "2", "--minutes-per-bug", "1", "--jobs", "1"]
     assert command(*hunt, "--store", "hunt.jsonl", "--json") == 0
     assert "forget-vote" in capsys.readouterr().out
@@ -226,15 +225,13 @@ def test_failures_of_earlier_nightly_runs_stay_known(stored: Path) -> None:
 @pytest.mark.heavy
 @releases_with("runs/live")
 @pytest.mark.parametrize("name", ["valid", "invalid", "live"])
-def test_a_simulated_run_replays_with_the_same_history(
+def test_a_simulated_run_replays_to_the_same_verdict_and_says_that_it_differs(
     stored: Path, name: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Only the swarm of release 0.1 chose differently, and the replay says so."""
-    recorded = json.loads(Path("runs", name, "run.json").read_text())
-    is_repeatable = recorded["version"] != "0.1.0" or not recorded["simulation"]["asked"]["swarm"]
-    assert command("replay", name, "--results", "runs", "--name", "again", "--json") == (name == "invalid")
-    assert last_line(capsys)["replay"]["identical"] == is_repeatable
-    assert (client_events(stored / "runs" / "again") == client_events(stored / "runs" / name)) == is_repeatable
+    for source, replay, is_identical in ((name, "again", False), ("again", "once-more", True)):
+        assert command("replay", source, "--results", "runs", "--name", replay, "--json") == (name == "invalid")
+        assert last_line(capsys)["replay"]["identical"] == is_identical
+        assert (client_events(stored / "runs" / replay) == client_events(stored / "runs" / source)) == is_identical
 
 
 @pytest.mark.heavy
@@ -243,8 +240,10 @@ def test_triggers_replay_and_fire_from_their_schedule(stored: Path) -> None:
     assert command("replay", "triggers", "--results", "runs", "--name", "again") == 0
     options = "--cluster sim --workload register --seed 1 --time-limit 5 --rate 15 --nodes 3 --keys 1"
     assert command("run", *options.split(), "--schedule", "triggers.toml", "--results", "runs", "--name", "new") == 0
-    for name in ("again", "new"):
-        assert client_events(stored / "runs" / name) == client_events(stored / "runs" / "triggers")
+    assert client_events(stored / "runs" / "again") == client_events(stored / "runs" / "new")
+    for name in ("triggers", "again", "new"):
+        verdict = json.loads((stored / "runs" / name / "verdict.json").read_text())
+        assert [(row["kind"], row["effective"]) for row in verdict["faults"]] == [("trigger", 1)]
 
 
 @releases_with("runs/compose")

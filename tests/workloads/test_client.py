@@ -159,11 +159,9 @@ def test_only_sequential_reads_send_the_index() -> None:
     assert [completion.min_index for completion in completions] == [0, None, None, None, 12]
 
 
-@pytest.mark.parametrize(("simulated", "back_off_s"), [(False, 0.1), (True, 0)])
-def test_an_indefinite_error_is_followed_by_a_back_off_except_in_the_simulator(simulated, back_off_s):
+def test_an_indefinite_error_is_followed_by_a_back_off():
     system = Fixed(Indefinite("the connection was closed"))
-    system.simulated = simulated
-    assert [completion.back_off_s for completion in invoke(system, WRITE, READ)] == [back_off_s] * 2
+    assert [completion.back_off_s for completion in invoke(system, WRITE, READ)] == [0.1, 0.1]
 
 
 class Deduplicating:

@@ -29,6 +29,7 @@ from raftstorm.workloads.rw_register import WORKLOAD as RW_REGISTER
 from raftstorm.workloads.sessions import WORKLOAD as SESSIONS
 from raftstorm.workloads.set import WORKLOAD as SET
 from raftstorm.workloads.stream import WORKLOAD as STREAM
+from raftstorm.workloads.transaction_generator import USUAL_OPS_PER_KEY
 from raftstorm.workloads.unique_ids import WORKLOAD as UNIQUE_IDS
 from raftstorm.workloads.watch import WORKLOAD as WATCH
 from tests.harness.plugins.generator.simulation import simulate
@@ -238,7 +239,8 @@ def test_transfers_fail_on_insufficient_funds(tmp_path: Path) -> None:
 
 @pytest.fixture(scope="module", params=[APPEND, RW_REGISTER], ids=name)
 def transactions(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Run:
-    return Run(request.param, tmp_path_factory.mktemp("transactions"), seconds=5.0)
+    options = WorkloadOptions(keys=3, ops_per_key=USUAL_OPS_PER_KEY, call_timeout_s=1.0, lease_share=None)
+    return Run(request.param, tmp_path_factory.mktemp("transactions"), options=options, seconds=5.0)
 
 
 @pytest.mark.heavy

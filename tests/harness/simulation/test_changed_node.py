@@ -98,7 +98,7 @@ def test_copy_has_its_own_bug_catalogue(runs: int, capsys: pytest.CaptureFixture
     assert command("run", "--cluster", "sim", "--seed", "2", "--rate", "50", *bug, "--node-source", "mine") == 1
     assert command("run", *QUICK, *bug) == 3
     assert "There is no bug named 'lose-vote'" in capsys.readouterr().err
-    hunt = f"hunt lose-vote --runs-per-bug {runs} --time-limit 6 --rate 50 --jobs 1 --json".split()
+    hunt = f"hunt lose-vote --runs-per-bug {runs} --seed 2 --time-limit 6 --rate 50 --jobs 1 --json".split()
     for arguments in (("--node-source", "mine", *hunt), (*hunt, "--node-source", "mine", "--fresh")):
         assert command("bugs", *arguments) == 0
         assert [row["found"] for row in _last_json(capsys)["bugs"]] == [True, False]

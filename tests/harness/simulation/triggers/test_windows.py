@@ -62,7 +62,7 @@ def test_a_crash_after_the_window_does_not_count() -> None:
 )
 def test_a_focused_run_reaches_its_window(focus: str) -> None:
     simulated = simulate(
-        plan(nemesis="trigger", nemesis_interval=2, focus=focus, time_limit=10, rate=15, final_restart=False)
+        plan(nemesis="trigger", nemesis_interval=2, focus=focus, seed=2, time_limit=10, rate=15, final_restart=False)
     )
     assert simulated.windows[focus]
     assert not simulated.findings
