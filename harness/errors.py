@@ -72,10 +72,6 @@ class StartFailed(CannotRun):
         """The cluster's images, if it was created."""
 
 
-class FixedClock(BadInput):
-    """A run has clock faults, but its servers turned out to have no clocks of their own."""
-
-
 class WrongGuess(CannotRun):
     """The running cluster contradicts the topology that its backend inferred, and must start again with `services`."""
 
@@ -95,6 +91,7 @@ class NameTaken(CannotRun):
             f"A cluster for a run named {name!r} already exists: choose another --name, or remove the cluster with "
             "`raftstorm clean`."
         )
+        self.name = name
 
 
 class OutOfCapacity(CannotRun):

@@ -41,7 +41,7 @@ RULES = {
             # Capabilities of a backend or a system:
             "harness/backends/": {"membership", "packets", "power"},
             "harness/plugins/": {"membership", "power"},
-            "harness/run/default_disks.py": {"power"},
+            "harness/options/plan.py": {"power"},
             "harness/systems/custom/system.py": {"membership"},
             "harness/search/real/summary.py": {"packets"},
             # A feature of a simulated Raft implementation:

@@ -154,7 +154,7 @@ class ScenarioClusters:
             if self._pool.jobs:
                 names = self._order_beside_others(names)
             if self._whole is None:
-                run = self._series.create(self._series.plan.with_scenarios(names))
+                run = self._series.create(self._series.plan.with_options(scenario=names))
             else:
                 run = self._series.create_part(self._whole, names, len(self._records))
             state.owners[names[0]] = run.folder.name
@@ -163,7 +163,8 @@ class ScenarioClusters:
             self._further.add(run.folder.name)
         if self._series.plan.backend.simulated:
             return run
-        return replace(run, share=Share(self._list.path, run.folder.name))
+        share = Share(self._list.path, run.folder.name)
+        return replace(run, request=replace(run.request, share=share))
 
     def _order_beside_others(self, untaken: tuple[str, ...]) -> tuple[str, ...]:
         """The first cluster keeps the list's order, in which simple scenarios find a bug first. The second begins with

@@ -12,8 +12,6 @@ from itertools import islice
 from pathlib import Path
 from typing import Any
 
-import msgspec
-
 from raftstorm.harness.batch.cluster_pool import ClusterPool
 from raftstorm.harness.batch.executors import InlineExecutor, ProcessExecutor
 from raftstorm.harness.batch.machine_load import CLUSTERS_PER_CPU, ClusterLimit
@@ -23,12 +21,11 @@ from raftstorm.harness.checking.time_budgets import available_cpus
 from raftstorm.harness.errors import RaftstormError
 from raftstorm.harness.interrupts import interruptible
 from raftstorm.harness.options.experiment import Experiment
-from raftstorm.harness.options.plan import Plan, Share
+from raftstorm.harness.options.plan import Plan, Request
 from raftstorm.harness.progress import Display, Progress, display, echo_detail, start_stopwatch
 from raftstorm.harness.run import execute
 from raftstorm.harness.run.naming import create_run
 from raftstorm.harness.run.record import RunRecord
-from raftstorm.harness.schedules import Script
 from raftstorm.results.storage.store import PARTS, RunFolder, create, make_folder
 
 Planner = Callable[[], tuple[Plan, str]]
@@ -52,17 +49,14 @@ def why_one_cluster(plan: Plan) -> str:
 class SeriesRun:
     """A run whose directory has been created."""
 
+    request: Request
     experiment: Experiment
+    """The options of its plan."""
     folder: RunFolder
     planner: Planner
-    script: Script | None
-    cluster_name: str | None
-    share: Share | None = None
 
     def execute(self, plan: Plan, output: Display) -> RunRecord:
-        own = replace(
-            plan, experiment=self.experiment, script=self.script, cluster_name=self.cluster_name, share=self.share
-        )
+        own = replace(plan, request=self.request, experiment=self.experiment)
         make_folder(self.folder.path / "nodes")  # an attempt for which there was no room has removed it
         whole = self.folder.whole  # the only part of a list is moved there
         cluster = "" if whole == self.folder else f", cluster {self.folder.name}"
@@ -126,20 +120,19 @@ class Series:
 
     def create(self, plan: Plan) -> SeriesRun:
         if self.fresh_seeds and self.started and not plan.clock_rates:  # the seed chooses those rates
-            plan = replace(plan, experiment=msgspec.structs.replace(plan.experiment, seed=None))
+            plan = plan.with_options(seed=None)
         self.started += 1
         plan, folder = create_run(plan, self.started - 1)
-        return SeriesRun(plan.experiment, folder, self.planner, plan.script, plan.cluster_name)
+        return SeriesRun(plan.request, plan.experiment, folder, self.planner)
 
     def create_part(self, whole: SeriesRun, scenarios: Sequence[str], number: int) -> SeriesRun:
         """Creates the run of a list's cluster. `number` counts from 0."""
         assert whole.experiment.seed is not None
-        plan = replace(self.plan, experiment=whole.experiment).with_scenarios(tuple(scenarios))
         seed = whole.experiment.seed + number  # also in a replay, whose clusters must repeat the recorded ones
         folder = create(whole.folder.path / PARTS, str(number + 1))
-        cluster_name = (whole.cluster_name or whole.folder.name) + (f"-{folder.name}" if number else "")
-        experiment = msgspec.structs.replace(plan.experiment, seed=seed)
-        return SeriesRun(experiment, folder, self.planner, plan.script, cluster_name)
+        cluster_name = (whole.request.cluster_name or whole.folder.name) + (f"-{folder.name}" if number else "")
+        plan = self.plan.with_options(seed=seed, scenario=tuple(scenarios)).with_request(cluster_name=cluster_name)
+        return SeriesRun(plan.request, plan.experiment, folder, self.planner)
 
     @contextmanager
     def open_pool(

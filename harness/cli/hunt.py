@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Mapping, Sequence
+from functools import partial
 from importlib.metadata import version
 from pathlib import Path
 from typing import Any, Final
@@ -115,7 +116,7 @@ def hunt(
     experiment = msgspec.structs.replace(
         experiment, **{name: tuple(hunt_store.settings.options[name]) for name in wildcards}
     )
-    finished = _run(Hunt(experiment, hunt_store, minutes_per_bug * 60, runs_per_bug), bugs, jobs)
+    finished = _run(Hunt(experiment, hunt_store, minutes_per_bug * 60, runs_per_bug), bugs, jobs, plan.requested_faults)
     bug_results = [hunt_store.result(name) for name in bugs]
     _report(experiment, path, bug_results, finished, as_json)
     *buggy, control = bug_results
@@ -136,7 +137,7 @@ def _select_bugs(catalogue: Mapping[str, Bug], names: Sequence[str], simulated: 
     return [*dict.fromkeys(names or detectable), None]
 
 
-def _run(hunt: Hunt, bugs: Sequence[str | None], jobs: int | None) -> int:
+def _run(hunt: Hunt, bugs: Sequence[str | None], jobs: int | None, requested_faults: tuple[str, ...]) -> int:
     """Runs the hunt and returns the number of bugs whose result is final."""
     on_docker = not hunt.experiment.simulated
     finished = 0
@@ -145,7 +146,7 @@ def _run(hunt: Hunt, bugs: Sequence[str | None], jobs: int | None) -> int:
         show_progress("hunting") as progress,
         local_executor(1 if on_docker else jobs) as executor,
     ):
-        runner = Pool(executor, _run_on_docker) if on_docker else trial_runner(executor)
+        runner = Pool(executor, partial(_run_on_docker, requested_faults)) if on_docker else trial_runner(executor)
         for result in hunt.run(bugs, runner, progress):
             finished += 1
             columns = zip(HEADERS[1:], _row(result)[1:], strict=True)
@@ -153,19 +154,21 @@ def _run(hunt: Hunt, bugs: Sequence[str | None], jobs: int | None) -> int:
     return finished
 
 
-def _run_on_docker(trial: Trial) -> TrialOutcome:
+def _run_on_docker(requested_faults: tuple[str, ...], trial: Trial) -> TrialOutcome:
     """Executes a trial as a stored run."""
     from raftstorm.harness.run import execute  # `raftstorm bugs` starts faster without it
 
     experiment, seed = trial.experiment, trial.experiment.seed
     assert seed is not None
     cpu_started_s = time.process_time()
+    requested = msgspec.structs.replace(experiment, nemesis=requested_faults)
+    plan = create_plan(experiment).with_request(experiment=requested)
     timestamp = time.strftime("%Y%m%dT%H%M%S", time.gmtime())
     folder = create(Path(experiment.results), f"hunt-{experiment.bug or 'none'}-{seed}-{timestamp}")
     with display(Progress(now_s=start_stopwatch())) as output:
         output.echo(f"run {folder.name}, seed {seed}, in {folder.path}")
         try:
-            verdict = execute.execute_run(create_plan(experiment), folder, output, keep_data=True).content
+            verdict = execute.execute_run(plan, folder, output, keep_data=True).content
         except BaseException:
             folder.discard_if_empty()
             raise

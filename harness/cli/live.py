@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any, Final, NoReturn
 
 import click
+import msgspec
 
 from raftstorm.checkers.formatting.durations import format_duration
 from raftstorm.checkers.formatting.plural import plural
@@ -68,7 +69,8 @@ def live(experiment: str | None, join: str | None, **given: Any) -> None:
     plan, notice = prepare_plan(options)
     if notice:
         echo(notice, err=True)
-    background_run = BackgroundRun(with_seed_and_name(plan.experiment))
+    requested = msgspec.structs.replace(plan.experiment, nemesis=plan.requested_faults)
+    background_run = BackgroundRun(with_seed_and_name(requested))
     try:
         if _has_terminal():
             import_module("raftstorm.harness.live.screen.app")  # slow, so overlap it with the run's startup

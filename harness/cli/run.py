@@ -5,7 +5,6 @@ from __future__ import annotations
 import shlex
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
@@ -216,11 +215,10 @@ class RunSession:
 
         runs = self._runs
         expected = (*runs.plan.experiment.expected, *play.tolerated)  # or else they would end the scenario first
-        experiment = msgspec.structs.replace(
-            runs.plan.experiment, seed=source.info().seed, expected=tuple(dict.fromkeys(expected))
-        )
-        plan = replace(runs.plan, experiment=experiment)
-        is_list = len(experiment.scenario) > 1
+        recorded = source.info()
+        faults = tuple(recorded.options["nemesis"])  # the run may have done without some of the plan's
+        plan = runs.plan.with_options(seed=recorded.seed, nemesis=faults, expected=tuple(dict.fromkeys(expected)))
+        is_list = len(plan.experiment.scenario) > 1
         results, name = (source.whole.path / REPRODUCERS, play.name) if is_list else (source.path.parent, None)
         self._echo("")
         try:

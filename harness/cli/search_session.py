@@ -44,6 +44,7 @@ from raftstorm.results.analysis.expected_patterns import no_fault_warning
 from raftstorm.results.analysis.triggers import describe
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.replay_command import explicit_options, replay_command
+from raftstorm.results.storage.store import create
 from raftstorm.results.storage.untrusted_values import plain
 from raftstorm.results.views.contained import contained
 from raftstorm.results.views.survey_table import TITLE, SurveyTable
@@ -291,8 +292,10 @@ class SimulatedSession(Session):
         progress.echo(f"seed {outcome.seed} failed: {'; '.join(group.title for group in outcome.groups)}")
         try:
             # The trial ran in memory, so storing it means simulating it again.
-            digest = store_simulation(create_plan(trial.experiment), self.store.run_path(outcome))
-            if digest != outcome.digest:
+            path = self.store.run_path(outcome)
+            folder = create(path.parent, path.name)
+            store_simulation(create_plan(trial.experiment), folder)
+            if folder.run()["simulation"]["digest"] != outcome.digest:
                 progress.echo(
                     f"warning: seed {outcome.seed} behaved differently when repeated; it is not deterministic"
                 )

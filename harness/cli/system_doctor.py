@@ -25,8 +25,8 @@ from raftstorm.harness.errors import BadInput
 from raftstorm.harness.options.plan import Plan
 from raftstorm.harness.progress import PlainDisplay, Progress
 from raftstorm.harness.run.planning import prepare_plan
-from raftstorm.harness.run.real.deploy import Deployment
 from raftstorm.harness.run.real.log_collection import capture_client_log
+from raftstorm.harness.run.restarts import with_restarts
 from raftstorm.results.storage.untrusted_values import plain
 
 LABELS: Final = {True: "ok", False: "FAILED", None: "skipped"}
@@ -44,8 +44,9 @@ def check_system(options: Mapping[str, Any], *, as_json: bool) -> bool:
         if not check.unsupported_fault:
             echo(_format(checks[-1]), err=as_json)
 
-    async def main() -> Deployment:
-        display = PlainDisplay(Progress(), Console(stderr=True))
+    display = PlainDisplay(Progress(), Console(stderr=True))
+
+    async def attempt(plan: Plan) -> Plan:
         task = asyncio.ensure_future(diagnose(plan, f"doctor-{secrets.token_hex(4)}", display, report))
         asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, task.cancel)
         return await task
@@ -56,33 +57,32 @@ def check_system(options: Mapping[str, Any], *, as_json: bool) -> bool:
     echo(f"Starting {', '.join(plan.node_names)}{images}.", err=True)
     with TemporaryDirectory() as directory, capture_client_log(Path(directory)):
         try:
-            deployment = asyncio.run(main())
+            deployed = with_restarts(lambda plan: asyncio.run(attempt(plan)), plan, display.echo)
         except asyncio.CancelledError:
             raise KeyboardInterrupt from None
     if names := ", ".join(filter(None, (check.unsupported_fault for check in checks))):
         echo(_format(Check("unsupported faults", None, f"{names} (--json says why)")), err=as_json)
     failed = sum(check.ok is False for check in checks)
     guessed = plan.backend.has_guesses and "(guess)" in table
-    if deployment.correction or (guessed and not failed):
-        echo(_describe_observed(plan, deployment), err=as_json)
+    if deployed.facts.correction or (guessed and not failed):
+        echo(_describe_observed(deployed), err=as_json)
     if isinstance(plan.backend, ComposeBackend):
         for advice in dockerignore_advice(plan.backend.project):
             echo(f"\n{advice}", err=as_json)
     workloads = ", ".join(plan.experiment.workload)
     echo(f"\n{failed} of {len(checks)} checks failed." if failed else f"\nReady to run: {workloads}.", err=as_json)
     if as_json:
-        services = deployment.plan.experiment.services
+        services = deployed.experiment.services
         echo_json({"ok": not failed, "checks": [check._asdict() for check in checks], "services": services})
     return not failed
 
 
-def _describe_observed(inferred: Plan, deployment: Deployment) -> str:
-    plan, correction = deployment.plan, deployment.correction
+def _describe_observed(plan: Plan) -> str:
+    correction = plan.facts.correction
     line = f"services = {json.dumps(plan.experiment.services)}"
     if correction is None or not correction.changes:
         return f"\nThe stack works as guessed. To settle that, put this in raftstorm.toml:\n  {line}"
-    reasons = {**inferred.backend.other_services(), **correction.outsiders}
-    others = {name: reasons[name].removesuffix(" (guess)") for name in plan.backend.other_services()}
+    others = {name: correction.left_out[name].removesuffix(" (guess)") for name in plan.backend.other_services()}
     advice = "Until this is in raftstorm.toml, each run starts the stack twice to find it out:"
     return f"\nAs observed:\n{format_topology(plan.topology, others)}\n\n{advice}\n  {line}"
 

@@ -25,7 +25,7 @@ from raftstorm.harness.doctor.roles import check_roles
 from raftstorm.harness.driver.readiness import describe_status
 from raftstorm.harness.driver.status_monitor import FAST_INTERVAL_S, Monitor
 from raftstorm.harness.driver.status_monitor import INTERVAL_S as POLL_INTERVAL_S
-from raftstorm.harness.errors import DiskUnusable, RaftstormError
+from raftstorm.harness.errors import RaftstormError
 from raftstorm.harness.nemesis.leadership import Leadership
 from raftstorm.harness.nemesis.partition import FAULT as PARTITION
 from raftstorm.harness.nemesis.process import Kill
@@ -48,9 +48,8 @@ from raftstorm.harness.plugins.system import (
     traits,
 )
 from raftstorm.harness.progress import Display
-from raftstorm.harness.run.default_disks import has_default_disks, without_faulty_disks
 from raftstorm.harness.run.real.client_paths import client_paths
-from raftstorm.harness.run.real.deploy import Deployment, deploy_cluster
+from raftstorm.harness.run.real.deploy import Deployment, deploy
 from raftstorm.harness.run.real.exit_watcher import ExitWatcher
 from raftstorm.harness.run.real.log_collection import collect_logs, logs_notice
 from raftstorm.harness.run.real.node_data import keep_data
@@ -61,7 +60,6 @@ from raftstorm.harness.shell.server import log_tail
 from raftstorm.harness.world import World
 from raftstorm.harness.world.real import RealWorld
 from raftstorm.results.analysis.cause.log_messages import last_error
-from raftstorm.results.storage.masking import mask
 from raftstorm.results.storage.store import RunFolder, make_folder
 
 APPLY_S: Final = 1.0
@@ -74,30 +72,20 @@ INTERVALS_PER_RUN: Final = 12
 """Few faults hit the leader, so a run needs this many of each kind."""
 
 
-async def diagnose(plan: Plan, name: str, display: Display, report: Callable[[Check], None]) -> Deployment:
-    """Reports each check as it completes, and returns what was deployed. Raises RaftstormError if it cannot start.
+async def diagnose(plan: Plan, name: str, display: Display, report: Callable[[Check], None]) -> Plan:
+    """Reports each check as it completes, and returns the plan as deployed. Raises RaftstormError if it cannot start.
 
     After any failure, the servers' logs are kept in the results directory."""
-    try:
-        return await _diagnose(plan, name, display, report)
-    except DiskUnusable as error:
-        if not has_default_disks(plan):
-            raise
-        reason = f"an attempt on the faulty disk failed ({mask(str(error), foreign=True).rstrip('.')})"
-    return await _diagnose(without_faulty_disks(plan, reason), name, display, report)
-
-
-async def _diagnose(plan: Plan, name: str, display: Display, report: Callable[[Check], None]) -> Deployment:
     folder = RunFolder(Path(plan.experiment.results) / name)
     deployment = Deployment(plan, name, display, lambda _: nullcontext(), folder)
-    deployment.may_drop_disks = has_default_disks(plan)
+    deployment.may_drop_disks = plan.has_default_disks
 
     def report_and_keep_disks(check: Check) -> None:
         deployment.may_drop_disks = False  # what has been printed cannot be taken back
         report(check)
 
     try:
-        async with deploy_cluster(deployment, plan.system) as cluster:
+        async with deploy(deployment) as cluster:
             passed = False
             try:
                 passed = await _check_cluster(deployment.plan, cluster, folder, report_and_keep_disks)
@@ -107,7 +95,7 @@ async def _diagnose(plan: Plan, name: str, display: Display, report: Callable[[C
     finally:
         if notice := logs_notice(folder):
             display.echo(notice)
-    return deployment
+    return deployment.plan
 
 
 async def _check_cluster(plan: Plan, cluster: Cluster, folder: RunFolder, report: Callable[[Check], None]) -> bool:

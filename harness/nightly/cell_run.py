@@ -34,7 +34,7 @@ from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome
 from raftstorm.results.storage.comments import remove_unless_commented
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.masking import mask
-from raftstorm.results.storage.store import RunFolder, make_folder
+from raftstorm.results.storage.store import RunFolder, create, make_folder
 
 
 def execute_real_run(run: PlannedRun, display: Display) -> RunResult:
@@ -103,7 +103,7 @@ def _execute_stored(run: PlannedRun, display: Display) -> RunResult:
     runs = None
     with watch_load() as was_overloaded:
         try:
-            plan = replace(planner({})[0], command=run_command(run.experiment))
+            plan = planner({})[0].with_request(command=run_command(run.experiment))
             runs = ExperimentRuns(
                 plan, planner, {}, jobs=1, combines_clusters=False, create_display=lambda _: nullcontext(display)
             )
@@ -146,7 +146,7 @@ def _simulate(run: PlannedRun) -> JournalEntry:
     if not _is_worth_storing(run, entry):
         return entry
     try:
-        store_simulation(create_plan(run.experiment, run.script), run.folder)
+        store_simulation(create_plan(run.experiment, run.script), create(run.folder.parent, run.folder.name))
     except StoreError as error:
         return msgspec.structs.replace(entry, reason=f"not stored: {error}")
     return msgspec.structs.replace(entry, run=run.relative_folder)

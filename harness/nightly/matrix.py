@@ -94,6 +94,8 @@ class Cell:
     """What its table says about the test. A night compares that with earlier nights."""
     notice: str = ""
     """What `raftstorm run` would say about these options."""
+    requested_faults: tuple[str, ...] | None = None
+    """The value of `--nemesis` for its runs, if that is not the one in `experiment`."""
 
 
 def min_duration_s(experiment: Experiment) -> float:
@@ -146,7 +148,8 @@ def search_cell(name: str, table: Mapping[str, Any], folder: Path, seconds: floa
         cell = replace(cell, experiment=msgspec.structs.replace(cell.experiment, scenario=names))
     if cell.experiment.simulated:
         raise BadInput("'explore' searches real nodes; to search in the simulator, give the cell more 'runs'")
-    return replace(cell, search=Search(seconds, frozenset(table) - {"runs"}), options=_describe(table))
+    search = Search(seconds, frozenset(table) - {"runs"})
+    return replace(cell, search=search, options=_describe(table), requested_faults=None)  # its pool is a list of names
 
 
 def _describe(table: Mapping[str, Any]) -> dict[str, str]:
@@ -221,7 +224,8 @@ def _create_cell(name: str, table: Mapping[str, Any], folder: Path, canary: bool
         return _create_cell(name, {**table, "rate": rate}, folder, canary)
     forms = frozenset[str]().union(*select_forms(plan.system, plan.experiment.forms).values())
     inputs = tuple(plan.backend.inputs())
-    return Cell(name, plan.experiment, plan.script, runs, seed, canary, inputs=inputs, forms=forms, notice=notice)
+    cell = Cell(name, plan.experiment, plan.script, runs, seed, canary, inputs=inputs, forms=forms, notice=notice)
+    return replace(cell, requested_faults=plan.requested_faults)
 
 
 def _source_error(options: Mapping[str, Any]) -> str | None:

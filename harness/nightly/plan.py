@@ -132,6 +132,8 @@ def plan_runs(cells: Sequence[Cell], nightly_seed: int, shard: Shard, folder: Pa
         seed = seed_of(cell.name, number, nightly_seed) if cell.first_seed is None else cell.first_seed + number
         name = f"{re.sub(r'[^A-Za-z0-9._-]', '-', cell.name)[:MAX_CELL_NAME]}-{number}-{session}"
         experiment = msgspec.structs.replace(cell.experiment, seed=seed, runs=1, name=name, results=str(folder))
+        if cell.requested_faults is not None:
+            experiment = msgspec.structs.replace(experiment, nemesis=cell.requested_faults)
         tested, source = identified[cell.name]
         return PlannedRun(
             cell.name,

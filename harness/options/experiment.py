@@ -17,7 +17,7 @@ from raftstorm.harness.nemesis.schedule import INTERVAL_S, SHAPES, rarity_of
 from raftstorm.harness.options.clock_drift import DRIFT_RANGE_PERCENT
 from raftstorm.harness.options.load_shapes import DELETES, LARGE_VALUES, LOAD_SHAPES, REREADS
 from raftstorm.harness.options.option import DURATION, Heading, Limits, Option, declared_options, seconds
-from raftstorm.harness.options.plugin_selection import NONE, USUAL, select_system
+from raftstorm.harness.options.plugin_selection import ALL, NONE, USUAL, select_system
 from raftstorm.harness.plugins.client import READ_MODES
 from raftstorm.harness.plugins.fault import kind_names
 from raftstorm.harness.plugins.node.trigger_steps import FOCUSES
@@ -387,7 +387,8 @@ def _must_name_workloads(experiment: Experiment, left_out: Sequence[str]) -> boo
     if experiment.scenario or (experiment.swarm and "swarm" not in left_out):
         return False
     replays_manual_faults = experiment.interactive and "interactive" in left_out
-    return CLOCK.name in experiment.fault_kinds or replays_manual_faults
+    may_skew_clocks = not {CLOCK.name, USUAL, ALL}.isdisjoint(experiment.fault_kinds)
+    return may_skew_clocks or replays_manual_faults
 
 
 def run_command(experiment: Experiment, left_out: Sequence[str] = ()) -> str:

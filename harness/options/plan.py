@@ -1,4 +1,8 @@
-"""The plan of a run: its options, with every file read and every plug-in loaded."""
+"""The plan of a run, and the two things from which it follows: the `Request` and the `Facts`.
+
+run/planning.py reads both, and `resolve` in run/resolution.py makes the plan. The plan keeps them, so that it can be
+made again when the cluster contradicts what was assumed.
+"""
 
 from __future__ import annotations
 
@@ -14,6 +18,7 @@ from raftstorm.harness import plugins
 from raftstorm.harness.backends.selection import load_backend
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.by_role import by_role
+from raftstorm.harness.nemesis.clock import FAULT as CLOCK
 from raftstorm.harness.nemesis.commands import load_kinds
 from raftstorm.harness.nemesis.node_trigger import MAX_ARMED, action_kinds
 from raftstorm.harness.nemesis.power import FAULT as POWER
@@ -21,7 +26,8 @@ from raftstorm.harness.nemesis.trigger import is_triggered
 from raftstorm.harness.nemesis.variant_subset import restrict_variants
 from raftstorm.harness.options.clock_drift import clock_rates
 from raftstorm.harness.options.experiment import Experiment
-from raftstorm.harness.plugins.backend import Backend, Limitation
+from raftstorm.harness.options.plugin_selection import ALL, USUAL
+from raftstorm.harness.plugins.backend import DISK_CAPABILITIES, Backend, Limitation
 from raftstorm.harness.plugins.fault import FaultKind, any_declares
 from raftstorm.harness.plugins.session import unsupported_capabilities
 from raftstorm.harness.plugins.system import System, traits
@@ -53,27 +59,23 @@ class Share(NamedTuple):
 
 
 @dataclass(frozen=True, kw_only=True)
-class Plan:
-    """Everything needed to execute a run."""
+class Request:
+    """What the user or a command asks for, with every file read. It can be sent to another process."""
 
     experiment: Experiment
-    backend: Backend
-    system: System
-    topology: Topology
-    workloads: Sequence[Workload]
-    kinds: Mapping[str, FaultKind]
-    limitations: Mapping[str, Limitation]
-    """The capabilities that the backend, the system or the options rule out."""
-    faulty_disks: bool
-    """Whether the nodes' data must be on disks that support fault injection."""
+    """Its workloads and scenarios are names, but `nemesis` may be a keyword, and the backend decides on the nodes."""
     script: Script | None = None
     """The schedule that replaces random faults."""
+    may_add_workloads: bool = False
+    """True if nobody has chosen the workloads, so that random faults may bring those that observe them."""
     server: bytes | None = field(default=None, repr=False)
     """The content of the `--server` executable."""
     upgrade: bytes | None = field(default=None, repr=False)
     """The content of the `--upgrade-to` executable. A backend that provides the servers reads that option itself."""
     commands: Sequence[RecordedCommand] | None = None
     """The commands that stand in for the user when a simulated run is replayed."""
+    runs_to_end: bool = False
+    """True for a simulation whose outcome is known, and which is repeated to store it. Only an abort ends it early."""
     same_seed: bool = False
     """Whether all runs of a series use one seed, instead of consecutive ones."""
     cluster_name: str | None = None
@@ -84,10 +86,112 @@ class Plan:
     """The command that the run records, if that is not the command line of this process."""
     keeps_sources: bool = False
     """Whether to store the code and the settings that a bug report quotes. They may contain passwords."""
+
+    @property
+    def fault_keyword(self) -> str | None:
+        """The keyword with which `--nemesis` asks for whatever faults are possible, or None if the faults are named."""
+        if self.script is None and list(self.experiment.nemesis) in ([ALL], [USUAL]):
+            return self.experiment.nemesis[0]
+        return None
+
+
+class Correction(NamedTuple):
+    """How a starting cluster has contradicted the topology that its backend had guessed."""
+
+    guessed: Topology
+    changes: Sequence[str]
+    """What is different, for the user."""
+    services: tuple[str, ...]
+    """The value of `--services` that selects the observed topology."""
+    left_out: Mapping[str, str]
+    """Why each service that is no node was taken for none, or has turned out to be none."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Facts:
+    """What is known about the cluster and its machines. The fields with defaults are learnt by starting it."""
+
+    backend: Backend
+    topology: Topology
+    limitations: Mapping[str, Limitation]
+    """The capabilities that the backend, the system or the options rule out."""
+    correction: Correction | None = None
+    free_name: str | None = None
+    """The name of the cluster, if another one has the name that was meant for it."""
+    disk_problem: str | None = None
+    """Why the servers cannot use faulty disks. It completes "The run had no power faults, because ..."."""
+    clock_problem: str | None = None
+    """Why the servers have no clocks of their own."""
+
+    @property
+    def learnt_limitations(self) -> dict[str, Limitation]:
+        limitations: dict[str, Limitation] = {}
+        if self.disk_problem:
+            limitations |= dict.fromkeys(DISK_CAPABILITIES, Limitation("This run", self.disk_problem, here=True))
+        if self.clock_problem:
+            limitations[CLOCK.needs] = Limitation("This system", self.clock_problem, here=True)
+        return limitations
+
+
+@dataclass(frozen=True, kw_only=True)
+class Plan:
+    """Everything needed to execute a run."""
+
+    request: Request
+    facts: Facts
+    experiment: Experiment
+    """The options of the request, with names for all keywords, and with what the backend has decided."""
+    system: System
+    workloads: Sequence[Workload]
+    kinds: Mapping[str, FaultKind]
+    faulty_disks: bool
+    """Whether the nodes' data must be on disks that support fault injection."""
     loses_setup: bool = False
     """True if its crashes erase what the clients need, by the settings of every server."""
-    disk_problem: str | None = None
-    """Why it does without faulty disks, if an earlier attempt at the run had them."""
+
+    def with_options(self, **options: Any) -> Plan:
+        """Replaces options, such as the seed, in the plan and in its request. The rest of the plan stays as it is."""
+        plan = self.with_request(experiment=msgspec.structs.replace(self.request.experiment, **options))
+        return replace(plan, experiment=msgspec.structs.replace(self.experiment, **options))
+
+    def with_request(self, **fields: Any) -> Plan:
+        """Replaces fields of the request on which no other part of the plan depends, such as `command`."""
+        return replace(self, request=replace(self.request, **fields))
+
+    @property
+    def backend(self) -> Backend:
+        return self.facts.backend
+
+    @property
+    def topology(self) -> Topology:
+        return self.facts.topology
+
+    @property
+    def limitations(self) -> Mapping[str, Limitation]:
+        """The capabilities that the run cannot use."""
+        return {**self.facts.limitations, **self.facts.learnt_limitations}
+
+    @property
+    def script(self) -> Script | None:
+        return self.request.script
+
+    @property
+    def requested_faults(self) -> tuple[str, ...]:
+        """The value of `--nemesis` with which another process makes this plan.
+
+        On real nodes a keyword stays, because only with it may the run do without faults that turn out not to work."""
+        if self.request.fault_keyword and not self.backend.simulated:
+            return self.request.experiment.nemesis
+        return self.experiment.nemesis
+
+    @property
+    def has_default_disks(self) -> bool:
+        """Whether the run has faulty disks although the user has asked for nothing that needs them."""
+        if not self.faulty_disks or self.experiment.sync_delay is not None or self.experiment.final_power_loss:
+            return False
+        if DISK_CAPABILITIES.isdisjoint(kind.needs for kind in self.kinds.values()):
+            return True  # they serve the final restart, or a user who may ask for such faults
+        return self.request.fault_keyword is not None
 
     @property
     def node_names(self) -> list[str]:
@@ -107,9 +211,6 @@ class Plan:
         if has_own_crashes or self.backend.simulated or not self.experiment.final_restart:
             return False
         return POWER.needs in self.backend.capabilities and POWER.needs not in self.limitations
-
-    def with_scenarios(self, names: tuple[str, ...]) -> Plan:
-        return replace(self, experiment=msgspec.structs.replace(self.experiment, scenario=names))
 
     @property
     def system_options(self) -> dict[str, Any]:
@@ -133,30 +234,37 @@ class Plan:
         return clock_rates(self.node_names, experiment.drift, stream(experiment.seed or 0, "drift"))
 
 
-def create_plan(experiment: Experiment, script: Script | None = None, *, backend: Backend | None = None) -> Plan:
-    """Builds a plan from options that `loading.read_plan` has resolved. Raises BadInput for an unknown plug-in.
-
-    The fault kinds of `script` replace those of the experiment. Without `backend`, it is set up from the options.
-    """
+def create_plan(experiment: Experiment, script: Script | None = None) -> Plan:
+    """Builds a plan from the options of another plan, without validating them again. Raises BadInput."""
     if script is not None:
-        experiment = msgspec.structs.replace(experiment, nemesis=script.kinds, focus=())
+        experiment = msgspec.structs.replace(experiment, nemesis=script.kinds)
     system = experiment.select_system()
-    if backend is None:
-        backend = load_backend(experiment.cluster, experiment.compose)(msgspec.to_builtins(experiment), system)
-    kinds, limitations = load_kinds(experiment.fault_kinds), find_limitations(experiment, backend)
-    kinds |= load_kinds(_trigger_actions(kinds, script, backend))
-    optional = optional_capabilities(experiment, backend, limitations)
+    backend = load_backend(experiment.cluster, experiment.compose)(msgspec.to_builtins(experiment), system)
+    return assemble_plan(Request(experiment=experiment, script=script), read_facts(experiment, backend), experiment)
+
+
+def read_facts(experiment: Experiment, backend: Backend) -> Facts:
+    """Finds out what can be known without starting a cluster. Raises BadInput or CannotRun."""
+    return Facts(backend=backend, topology=_read_topology(backend), limitations=find_limitations(experiment, backend))
+
+
+def assemble_plan(request: Request, facts: Facts, experiment: Experiment) -> Plan:
+    """Loads the workloads and the faults that the resolved options name, and decides on the disks. Raises BadInput."""
+    backend = facts.backend
+    if request.script is not None:
+        experiment = msgspec.structs.replace(experiment, focus=())
+    kinds = load_kinds(experiment.fault_kinds)
+    kinds |= load_kinds(_trigger_actions(kinds, request.script, backend))
     plan = Plan(
+        request=request,
+        facts=facts,
         experiment=experiment,
-        backend=backend,
         system=backend.system,
-        topology=read_topology(backend),
         workloads=[plugins.load("workload", name) for name in experiment.workload],
         kinds=kinds,
-        limitations=limitations,
         faulty_disks=False,
-        script=script,
     )
+    optional = optional_capabilities(experiment, backend, plan.limitations)
     needed = {kind.needs for kind in kinds.values()}
     if plan.final_power_loss:
         needed.add(POWER.needs)
@@ -179,7 +287,7 @@ def _trigger_actions(kinds: Mapping[str, FaultKind], script: Script | None, back
     return action_kinds([fault.exact for fault in triggers], simulated=backend.simulated)
 
 
-def read_topology(backend: Backend) -> Topology:
+def _read_topology(backend: Backend) -> Topology:
     """Returns the backend's nodes with the roles that the system gives them. Raises BadInput."""
     nodes, system = list(backend.topology()), backend.system
     topology = Topology(system.assign_roles(nodes) if isinstance(system, AssignsRoles) else nodes)

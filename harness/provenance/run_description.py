@@ -45,7 +45,7 @@ def describe_run(plan: Plan, name: str) -> dict[str, Any]:
         "version": version("raftstorm"),
         "tested": msgspec.to_builtins(tested),
         "seed": plan.experiment.seed,
-        "command": plan.command or shlex.join(["raftstorm", *sys.argv[1:]]),
+        "command": plan.request.command or shlex.join(["raftstorm", *sys.argv[1:]]),
         "options": plan.experiment.stored_options(),
         SIGNATURES: sign(plan.experiment.stored_options()),
         "backend": msgspec.to_builtins(RecordedBackend(backend.name, backend.simulated, backend.shares_clock)),

@@ -3,20 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from contextlib import AbstractContextManager, closing, nullcontext
+from functools import partial
 from typing import Any, Final
 
-from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.control_socket.server import ControlServer
-from raftstorm.harness.errors import DiskUnusable
-from raftstorm.harness.interrupts import TO_ABORT, interrupt_count, interruptible
+from raftstorm.harness.interrupts import interruptible
 from raftstorm.harness.options.plan import Plan
 from raftstorm.harness.progress import Display
-from raftstorm.harness.run.default_disks import on_usable_disks
-from raftstorm.harness.run.real.testbed import RealTestbed
+from raftstorm.harness.run.real.real_run import run_on_real_nodes
 from raftstorm.harness.run.record import RunRecord
-from raftstorm.harness.run.simulated_testbeds import LiveSimulatedTestbed, SimulatedTestbed
-from raftstorm.harness.run.testbed import Testbed
+from raftstorm.harness.run.restarts import with_restarts
+from raftstorm.harness.run.simulated_run import run_live_simulation, run_simulation
 from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.stored_verdict import decode_verdict
 
@@ -28,54 +25,24 @@ def execute_run(plan: Plan, folder: RunFolder, display: Display, *, keep_data: b
     """Raises RaftstormError if the run is not possible, and KeyboardInterrupt if it is aborted.
 
     With `keep_data`, a run that fails also stores the servers' files."""
-
-    def attempt(plan: Plan) -> dict[str, Any]:
-        with closing(_create_testbed(plan, folder, display, control)) as testbed:
-            try:
-                testbed.deploy()  # start the nodes, and wait until they serve
-                testbed.drive()  # apply load and faults, heal, and read everything
-            finally:
-                testbed.collect()  # store the logs
-            if not keep_data:
-                testbed.tear_down()  # the next cluster can start while this run is checked
-            _raise_if_aborted()
-            verdict = testbed.check()  # run the checkers, and write the reports
-            has_failed = verdict["verdict"] == Verdict.INVALID
-            if has_failed and keep_data:
-                testbed.keep_data()
-        if testbed.disk_problem and not has_failed and not is_interrupted():
-            raise DiskUnusable(testbed.disk_problem)
-        return verdict
-
-    with (
-        interruptible(display.echo) as is_interrupted,
-        folder.mark_in_progress(),
-        _open_control_socket(plan, folder) as control,
-    ):
-        verdict = on_usable_disks(attempt, plan, folder, display)
-        if control is not None:
-            control.publish(_end_event(verdict, folder))
+    with interruptible(display.echo) as is_interrupted, folder.mark_in_progress():
+        awaits_commands = plan.experiment.interactive and plan.request.commands is None
+        if plan.backend.simulated and not awaits_commands:
+            verdict = run_simulation(plan, folder, display)
+        else:
+            verdict = _run_with_control_socket(plan, folder, display, keep_data=keep_data)
         return RunRecord(verdict, is_interrupted(), tuple(display.progress.warnings))
 
 
-def _open_control_socket(plan: Plan, folder: RunFolder) -> AbstractContextManager[ControlServer | None]:
-    """A simulation has one only if it waits for a user, which one that replays recorded commands does not."""
-    awaits_commands = plan.experiment.interactive and plan.commands is None
-    return nullcontext() if plan.backend.simulated and not awaits_commands else ControlServer(folder.path)
-
-
-def _create_testbed(plan: Plan, folder: RunFolder, display: Display, control: ControlServer | None) -> Testbed:
-    if control is None:
-        return SimulatedTestbed(plan, folder, display)
-    if plan.backend.simulated:
-        return LiveSimulatedTestbed(plan, folder, display, control)
-    return RealTestbed(plan, folder, display, control)
-
-
-def _raise_if_aborted() -> None:
-    """The steps that clean up go on after the second interrupt."""
-    if interrupt_count() >= TO_ABORT:
-        raise KeyboardInterrupt
+def _run_with_control_socket(plan: Plan, folder: RunFolder, display: Display, *, keep_data: bool) -> dict[str, Any]:
+    with ControlServer(folder.path) as control:
+        if plan.backend.simulated:
+            verdict = run_live_simulation(plan, folder, display, control)
+        else:
+            attempt = partial(run_on_real_nodes, folder=folder, display=display, control=control, keep_data=keep_data)
+            verdict = with_restarts(attempt, plan, display.echo, folder)
+        control.publish(_end_event(verdict, folder))
+        return verdict
 
 
 def _end_event(verdict: Mapping[str, Any], folder: RunFolder) -> dict[str, Any]:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import secrets
-from dataclasses import replace
 from datetime import UTC, datetime
 from itertools import count
 from pathlib import Path
@@ -21,15 +20,15 @@ MAX_SEED: Final = 2**31
 
 def create_run(plan: Plan, number: int = 0) -> tuple[Plan, RunFolder]:
     """Picks the seed and creates the directory for run `number` of a series, counted from 0. Raises StoreError."""
-    experiment = _with_seed(plan.experiment, 0 if plan.same_seed else number)
+    experiment = _with_seed(plan.experiment, 0 if plan.request.same_seed else number)
     root, name = Path(experiment.results), _name(experiment, number)
     if experiment.name is None and (root / name).exists():  # a replay can reuse a seed within one second
         name = next(f"{name}-{suffix}" for suffix in count(2) if not (root / f"{name}-{suffix}").exists())
     if experiment.name is None and not experiment.keep:
         # A run in another directory may get the same name, so the cluster's name has a random suffix. A cluster that
         # is kept has none, so that the user can find it by the run's name.
-        plan = replace(plan, cluster_name=f"{name}-{secrets.token_hex(2)}")
-    return replace(plan, experiment=experiment), create(root, name)
+        plan = plan.with_request(cluster_name=f"{name}-{secrets.token_hex(2)}")
+    return plan.with_options(seed=experiment.seed), create(root, name)
 
 
 def with_seed_and_name(experiment: Experiment) -> Experiment:

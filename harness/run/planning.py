@@ -1,11 +1,14 @@
-"""Turns options into a validated plan, with the defaults of the system, the backend and the machine filled in."""
+"""Turns options into a validated plan.
+
+`read_plan` does all the reading: it loads the system, sets up the backend, and reads the files that the options name.
+That gives a `Request` and the `Facts`, from which resolution.py makes the plan.
+"""
 
 from __future__ import annotations
 
 import os
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
-from dataclasses import replace
 from functools import reduce
 from pathlib import Path
 from typing import Any, Final
@@ -16,51 +19,36 @@ from raftstorm.harness import node_loader, plugins
 from raftstorm.harness.backends.selection import AUTO, SIMULATOR, choose_backend, is_simulator, load_backend
 from raftstorm.harness.driver.recovery.final_restart import durability_notice
 from raftstorm.harness.errors import BadInput, warning
-from raftstorm.harness.nemesis.clock import FAULT as CLOCK
-from raftstorm.harness.nemesis.power import FAULT as POWER
-from raftstorm.harness.nemesis.upgrade import UPGRADE
 from raftstorm.harness.options.experiment import INTERACTIVE_DEFAULTS, INTERACTIVE_SIM_DEFAULTS, OPTIONS, Experiment
 from raftstorm.harness.options.loading import decode_options, normalize, override, read_schedule, select_plugins
-from raftstorm.harness.options.plan import Plan, create_plan, find_limitations, read_topology
+from raftstorm.harness.options.plan import Facts, Plan, Request, read_facts
 from raftstorm.harness.options.plugin_selection import (
-    ALL,
     NONE,
-    USUAL,
     clock_workloads,
     default_read_mode,
     default_workloads,
-    resolve_faults,
     resolve_workloads,
 )
 from raftstorm.harness.options.server_binary import read_program
-from raftstorm.harness.options.stated_promises import check_promises
 from raftstorm.harness.options.validation import (
     check,
     check_cluster,
-    check_faults,
-    check_focus,
-    check_schedule_length,
 )
 from raftstorm.harness.plugins import session
 from raftstorm.harness.plugins.backend import Backend
-from raftstorm.harness.plugins.fault import kind_names
 from raftstorm.harness.plugins.forms import ops_per_key, select_forms
 from raftstorm.harness.plugins.system import Registers, System, Traits, traits
 from raftstorm.harness.provenance.run_description import repository_root
 from raftstorm.harness.run.capacity import capacity_warnings
+from raftstorm.harness.run.resolution import resolve
 from raftstorm.harness.scenarios.options import (
-    check_scenarios,
     needed_workloads,
     resolve_scenarios,
     safe_settings,
-    scenario_faults,
     scenarios_of,
 )
 from raftstorm.results.storage.masking import has_mask, known_secrets
 
-CLOCK_WORKLOADS_MIN_S: Final = 20
-CLOCK_WORKLOADS_MIN_RATE: Final = 100
-"""In a shorter or slower run, too few locks would change hands, and the verdict would be unknown."""
 OTHER_NODE_OPTIONS: Final = ("node-source", "node-command", "server", "compose", "opens")
 """With any of these, the user has chosen what the nodes run."""
 ATTRIBUTE_USERS: Final[Mapping[str, tuple[type, ...]]] = {
@@ -145,35 +133,46 @@ def build_experiment(*layers: Mapping[str, Any]) -> Experiment:
 
 def read_plan(*layers: Mapping[str, Any]) -> Plan:
     """Merges layers of options, later ones winning, into a plan. Raises BadInput for invalid options."""
-    options = _merge(layers)
-    if options.get("param"):  # the parameters of a stored run have their secrets masked
-        latest = {str(setting).partition("=")[0]: str(setting) for setting in options["param"]}
-        if any(map(has_mask, latest.values())):
-            _learn_secrets(decode_options(options))
-        options["param"] = [known_secrets().reveal(setting) for setting in latest.values()]
-    is_system_given, given_settings = "system" in options, options.get("param", ())
-    options["system"] = plugins.register_system(options.get("system", OPTIONS["system"].default))
+    given = _merge(layers)
+    system, options = _load_system(given)
+    if "system" in given:
+        options = _defaults_of(system, given) | options
+    experiment = decode_options(options)
+    backend = _set_up_backend(experiment, system, has_chosen_size="nodes" in given)
+    facts = read_facts(experiment, backend)
+    request = _read_request(experiment, facts, has_chosen_workloads="workload" in given or _lists_workloads(system))
+    return resolve(request, facts)
+
+
+def _load_system(given: Mapping[str, Any]) -> tuple[System, dict[str, Any]]:
+    """Returns the system, and the options with its validated parameters and with names for the user's plug-ins."""
+    options = dict(given)
+    settings = _reveal_settings(given)
+    options["system"] = plugins.register_system(given.get("system", OPTIONS["system"].default))
+    options["param"] = settings
     system = select_plugins(options)  # this also rewrites `options`
-    if {*options.get("scenario", ())} - {NONE} and (settings := safe_settings(system)):
-        options["param"] = [*settings, *given_settings]
+    plays_scenarios = any(name != NONE for name in given.get("scenario", ()))
+    if plays_scenarios and (safe := safe_settings(system)):
+        options["param"] = [*safe, *settings]
         system = select_plugins(options)
         # A default that the user has chosen must be stored too, or a replay would replace it.
-        stored = {setting.partition("=")[0] for setting in options["param"]}
-        options["param"] = [
-            *options["param"],
-            *(each for each in given_settings if each.partition("=")[0] not in stored),
-        ]
-    has_chosen_workloads = "workload" in options or _lists_workloads(system)
-    if is_system_given:
-        for key, default in _defaults_of(system, options).items():
-            options.setdefault(key, default)
-    experiment = decode_options(options)
-    backend_class = load_backend(experiment.cluster, experiment.compose)
-    check(experiment, backend_class, system)
-    select_forms(system, experiment.forms)
-    size = experiment.nodes if "nodes" in options else None  # with None, the backend decides
-    backend = backend_class(msgspec.to_builtins(experiment) | {"nodes": size}, system)
-    return _resolve(experiment, backend, has_chosen_workloads=has_chosen_workloads)
+        stored = {_name_of(setting) for setting in options["param"]}
+        chosen_defaults = [setting for setting in settings if _name_of(setting) not in stored]
+        options["param"] = [*options["param"], *chosen_defaults]
+    return system, options
+
+
+def _reveal_settings(options: Mapping[str, Any]) -> list[str]:
+    """Returns the last setting of each parameter. Those of a stored run have their secrets masked, which it undoes."""
+    settings = [str(setting) for setting in options.get("param") or ()]
+    latest = {_name_of(setting): setting for setting in settings}
+    if any(map(has_mask, latest.values())):
+        _learn_secrets(decode_options(options))
+    return [known_secrets().reveal(setting) for setting in latest.values()]
+
+
+def _name_of(setting: str) -> str:
+    return setting.partition("=")[0]
 
 
 def _lists_workloads(system: System) -> bool:
@@ -183,11 +182,11 @@ def _lists_workloads(system: System) -> bool:
 
 def _learn_secrets(experiment: Experiment) -> None:
     """A masked parameter may have its value from the compose file, which the backend reads only later."""
-    from raftstorm.harness.backends.compose.cli import resolve  # slow to import
+    from raftstorm.harness.backends.compose import cli  # slow to import
 
     if experiment.compose is not None:
         with suppress(BadInput):  # the backend reports it
-            resolve(experiment.compose, overrides=experiment.compose_override)
+            cli.resolve(experiment.compose, overrides=experiment.compose_override)
 
 
 def _merge(layers: Iterable[Mapping[str, Any]]) -> dict[str, Any]:
@@ -207,70 +206,44 @@ def _defaults_of(system: System, options: Mapping[str, Any]) -> dict[str, Any]:
     return defaults | {"read-mode": default_read_mode(system), "guarantee": traits(system).isolation}
 
 
-def _resolve(experiment: Experiment, backend: Backend, *, has_chosen_workloads: bool) -> Plan:
-    """Builds the plan, filling in what the backend decides and replacing keywords such as "all" with names."""
+def _set_up_backend(experiment: Experiment, system: System, *, has_chosen_size: bool) -> Backend:
+    backend_class = load_backend(experiment.cluster, experiment.compose)
+    check(experiment, backend_class, system)
+    select_forms(system, experiment.forms)
+    size = experiment.nodes if has_chosen_size else None  # with None, the backend decides
+    backend = backend_class(msgspec.to_builtins(experiment) | {"nodes": size}, system)
     check_cluster(experiment, backend)
+    return backend
+
+
+def _read_request(experiment: Experiment, facts: Facts, *, has_chosen_workloads: bool) -> Request:
+    """Finds the workloads and the scenarios, which depend only on the system, and reads the files."""
+    system = facts.backend.system
     experiment = msgspec.structs.replace(
         experiment,
-        nodes=backend.size,
-        # If the backend had to guess which services are nodes, they are filled in only once the cluster is up.
-        services=experiment.services if backend.has_guesses else tuple(backend.selection()),
-        workload=resolve_workloads(experiment.workload, backend.system),
-        scenario=resolve_scenarios(experiment.scenario, scenarios_of(backend.system, experiment.system)),
+        workload=resolve_workloads(experiment.workload, system),
+        scenario=resolve_scenarios(experiment.scenario, scenarios_of(system, experiment.system)),
     )
-    script = read_schedule(experiment, read_topology(backend))
-    limitations = find_limitations(experiment, backend)
-    swarm = experiment.swarm
-    if swarm is None:
-        swarm = backend.simulated and list(experiment.nemesis) in ([ALL], [USUAL]) and script is None
-        swarm = swarm and not experiment.scenario
-
-    if experiment.scenario:
-        faults = scenario_faults(experiment, backend, limitations)
-    elif script is None:
-        faults = _with_upgrade(
-            resolve_faults(experiment.nemesis, backend, limitations, swarm=swarm, not_promised=experiment.not_promised),
-            experiment,
-        )
-        check_faults(kind_names(faults), experiment, backend, limitations)
-        check_focus(experiment, kind_names(faults))
-        check_schedule_length(msgspec.structs.replace(experiment, nemesis=faults))
-    else:
-        faults = script.kinds
-        check_faults(faults, experiment, backend, limitations)
-
-    experiment = msgspec.structs.replace(experiment, nemesis=faults, swarm=swarm)
-    if not has_chosen_workloads and not (script and script.operations):
-        experiment = _with_clock_workloads(experiment, backend)
-    plan = create_plan(experiment, script, backend=backend)
-    check_faults(list(plan.kinds), experiment, backend, limitations)  # triggers add the kinds of their actions
-    if plan.final_power_loss:
-        check_faults([POWER.name], experiment, backend, limitations)
-    check_promises(plan)
-    if experiment.scenario:
-        check_scenarios(plan)
-    if backend.provides_servers:
-        return plan
-    server = None if experiment.server is None else read_program(experiment.server)
-    upgrade = None if experiment.upgrade_to is None else read_program(experiment.upgrade_to)
-    return replace(plan, server=server, upgrade=upgrade)
+    if experiment.scenario and not has_chosen_workloads:
+        experiment = _with_scenario_workloads(experiment, system)
+    script = read_schedule(experiment, facts.topology)
+    has_fixed_load = has_chosen_workloads or experiment.scenario or (script and script.operations)
+    return Request(
+        experiment=experiment,
+        script=script,
+        may_add_workloads=not has_fixed_load,
+        server=_read_executable(experiment.server, facts.backend),
+        upgrade=_read_executable(experiment.upgrade_to, facts.backend),
+    )
 
 
-def _with_clock_workloads(experiment: Experiment, backend: Backend) -> Experiment:
-    """Skew can only show in what depends on clocks. A swarm chooses such operations itself."""
-    is_too_little = experiment.time_limit < CLOCK_WORKLOADS_MIN_S or 0 < experiment.rate < CLOCK_WORKLOADS_MIN_RATE
-    if experiment.scenario:
-        needed = needed_workloads(experiment, backend.system)
-        added = [name for name in clock_workloads(backend.system, experiment.read_mode) if name in needed]
-    elif CLOCK.name in experiment.fault_kinds and not experiment.swarm and not is_too_little:
-        added = clock_workloads(backend.system, experiment.read_mode)
-    else:
-        return experiment
+def _with_scenario_workloads(experiment: Experiment, system: System) -> Experiment:
+    needed = needed_workloads(experiment, system)
+    added = [name for name in clock_workloads(system, experiment.read_mode) if name in needed]
     return msgspec.structs.replace(experiment, workload=tuple(dict.fromkeys([*experiment.workload, *added])))
 
 
-def _with_upgrade(faults: tuple[str, ...], experiment: Experiment) -> tuple[str, ...]:
-    """--upgrade-to implies upgrade faults, except with `--nemesis none`."""
-    if experiment.upgrade_to is None or list(experiment.nemesis) == [NONE] or UPGRADE.name in kind_names(faults):
-        return faults
-    return (*faults, UPGRADE.name)
+def _read_executable(path: str | None, backend: Backend) -> bytes | None:
+    if path is None or backend.provides_servers:
+        return None
+    return read_program(path)

@@ -131,7 +131,7 @@ class ScenarioPlayer:
         self.has_crashed: Callable[[], bool] = bool
         self._play = Play("", Ending.NOT_PLAYED)
         self._events: list[Event] = []
-        self._shared = SharedList(*plan.share) if plan.share else None
+        self._shared = SharedList(*plan.request.share) if plan.request.share else None
         self._unshared = ListState()
         self._listed: Mapping[str, str] = {}
         self._tolerated: list[Finding] = []

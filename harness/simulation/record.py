@@ -31,14 +31,12 @@ class NotStored(StoreError):
         self.simulated = simulated
 
 
-def record(
-    plan: Plan, folder: RunFolder, *, command: str | None = None, tick: Tick = lambda phase, time: False
-) -> Simulated:
-    """Simulates a plan and stores the result. `command` defaults to this process's command line."""
+def record(plan: Plan, folder: RunFolder, *, tick: Tick = lambda phase, time: False) -> Simulated:
+    """Simulates a plan and stores the result."""
     messages = MessageLog()
     simulated = simulate(plan, observer=messages, tick=tick)
     try:
-        keep(plan, folder, simulated, messages, command)
+        keep(plan, folder, simulated, messages)
     except StoreError as error:
         raise NotStored(simulated, error) from error
     return simulated
@@ -49,7 +47,6 @@ def keep(
     folder: RunFolder,
     simulated: Simulated,
     messages: MessageLog,
-    command: str | None,
     by_hand: Sequence[Mapping[str, Any]] = (),
 ) -> None:
     """Writes the run directory. `by_hand` holds the user's commands in a live session. Raises StoreError."""
@@ -63,7 +60,7 @@ def keep(
         make_folder(node)
         write_atomically(node / "trace.jsonl", b"".join(line + b"\n" for line in trace))
         write_atomically(node / "node.log", "".join(line + "\n" for line in simulated.logs[name]).encode())
-    run = _run_metadata(plan, folder, simulated, command)
+    run = _run_metadata(plan, folder, simulated)
     if source := plan.experiment.node_source:
         run["simulation"]["node_digest"] = keep_copy(Path(source))
     if by_hand:
@@ -76,7 +73,7 @@ def position_saver(plan: Plan, folder: RunFolder) -> Callable[[int], None]:
 
     Write errors are left for the end of the run to report."""
     run = {**describe_run(plan, folder.name), "phases": []}
-    commands = (plan.commands or ()) if plan.experiment.interactive else ()
+    commands = (plan.request.commands or ()) if plan.experiment.interactive else ()
     if plan.script is not None:
         with suppress(StoreError):
             folder.save_schedule(write_script(plan.script))
@@ -90,10 +87,9 @@ def position_saver(plan: Plan, folder: RunFolder) -> Callable[[int], None]:
     return save
 
 
-def _run_metadata(plan: Plan, folder: RunFolder, simulated: Simulated, command: str | None) -> dict[str, Any]:
+def _run_metadata(plan: Plan, folder: RunFolder, simulated: Simulated) -> dict[str, Any]:
     return {
         **describe_run(plan, folder.name),
-        **({} if command is None else {"command": command}),
         "options": simulated.experiment.stored_options(),
         "engine": ENGINE,
         "nodes": [{"name": name, "host": name, "port": 0, "peer_address": name} for name in plan.node_names],

@@ -47,7 +47,7 @@ def _run(request: StartRequest, channel: SimulatorConnection) -> None:
 
     if experiment.schedule is not None:
         experiment = msgspec.structs.replace(experiment, schedule=str(folder.path / "schedule.toml"))
-    plan = create_plan(experiment, read_schedule(experiment))
+    plan = create_plan(experiment, read_schedule(experiment)).with_request(command=request.command)
     metadata = folder.run()
 
     def save_position(commands: Sequence[LoggedCommand], now_ns: int) -> None:
@@ -58,7 +58,7 @@ def _run(request: StartRequest, channel: SimulatorConnection) -> None:
     debugger = Debugger(plan, channel, save_position, request.opening)
     debugger.run()
     manual_commands = msgspec.to_builtins(debugger.manual_commands)
-    keep(plan, folder, debugger.simulation.outcome, debugger.messages_in_flight, request.command, manual_commands)
+    keep(plan, folder, debugger.simulation.outcome, debugger.messages_in_flight, manual_commands)
 
 
 if __name__ == "__main__":

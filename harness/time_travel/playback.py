@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import shlex
-import sys
 from collections import deque
 from collections.abc import Sequence
 
@@ -25,8 +24,7 @@ def play_back(plan: Plan, folder: RunFolder, tick: Tick) -> None:
     """Simulates the plan with its recorded commands and stores the run. Raises StoreError."""
     playback = _Playback(plan, tick)
     outcome = playback.simulation.run()
-    command_line = shlex.join(["raftstorm", *sys.argv[1:]])
-    keep(plan, folder, outcome, playback.messages, command_line, msgspec.to_builtins(playback.executed))
+    keep(plan, folder, outcome, playback.messages, msgspec.to_builtins(playback.executed))
     if playback.errors:  # a replay that left out some commands must not pass
         folder.save_run(folder.run() | {"trouble": " ".join(playback.errors)})
 
@@ -35,7 +33,7 @@ class _Playback:
     def __init__(self, plan: Plan, tick: Tick) -> None:
         assert plan.experiment.seed is not None
         self._world = SteppingWorld(plan.experiment.seed, plan.experiment.forks, self._before_event)
-        self._pending = deque(plan.commands or ())
+        self._pending = deque(plan.request.commands or ())
         self.executed: list[RecordedCommand] = []
         self.errors: list[str] = []
         self.messages = InFlightMessages()

@@ -21,7 +21,7 @@ from raftstorm.checkers.verdict import Result, Verdict
 from raftstorm.harness.backends.search_cache import SEARCH_CACHE
 from raftstorm.harness.checking.missing_files import require_intact
 from raftstorm.harness.checking.online_checker_process import run_online_checker
-from raftstorm.harness.errors import BadInput, FixedClock, WrongGuess
+from raftstorm.harness.nemesis.clock import FAULT as CLOCK
 from raftstorm.harness.nemesis.schedule import Condition
 from raftstorm.harness.options.experiment import Experiment
 from raftstorm.harness.options.loading import override
@@ -31,6 +31,7 @@ from raftstorm.harness.progress import MAIN, Display, Progress
 from raftstorm.harness.provenance.fingerprint import fingerprint_of
 from raftstorm.harness.run import execute
 from raftstorm.harness.run.planning import prepare_plan
+from raftstorm.harness.run.resolution import RuledOut
 from raftstorm.harness.schedules import Script, write_script
 from raftstorm.harness.trials.episode_schedule import Episode, compile_episodes
 from raftstorm.harness.trials.reach import Cell, Reach, measure
@@ -138,8 +139,8 @@ def _execute(trial: RealTrial, display: Display, cache: dict[str, Any]) -> Trial
     root, name = Path(trial.experiment.results), str(trial.experiment.name)
     shutil.rmtree(root / name, ignore_errors=True)  # it holds only the schedule, or an attempt that was killed
     folder = create(root, name)
-    plan = replace(plan, cluster_name=f"{name}-{token_hex(2)}")  # another search may have the same seed
-    plan = replace(plan, keeps_sources=trial.is_for_shrinker)
+    cluster_name = f"{name}-{token_hex(2)}"  # another search may have the same seed
+    plan = plan.with_request(cluster_name=cluster_name, keeps_sources=trial.is_for_shrinker)
     target, early_end = trial.ends_at, None
     if target and target.failure.workload and repr(target) not in cache:
         early_end = _EarlyEnd(folder, target.failure, display.progress)
@@ -150,16 +151,16 @@ def _execute(trial: RealTrial, display: Display, cache: dict[str, Any]) -> Trial
     except KeyboardInterrupt:
         folder.discard()
         return TrialResult(None)
-    except FixedClock:
-        is_users_choice = ALL not in trial.options.get("nemesis", [ALL])
-        if is_users_choice or _UNAVAILABLE_KINDS in cache:
+    except RuledOut as error:  # the schedule is the search's own choice, so it can ask for less
+        facts = error.facts
+        may_drop_faults = ALL in trial.options.get("nemesis", [ALL]) and _UNAVAILABLE_KINDS not in cache
+        if facts.clock_problem and may_drop_faults:
+            cache[_UNAVAILABLE_KINDS] = {name for name, kind in plan.kinds.items() if kind.needs == CLOCK.needs}
+        elif facts.correction and "services" not in trial.choices:
+            trial = _for_services(trial, facts.correction.services)
+        else:
             raise
-        cache[_UNAVAILABLE_KINDS] = {name for name, kind in plan.kinds.items() if kind.needs == "clocks"}
         return _execute(trial, display, cache)
-    except BadInput as error:
-        if not isinstance(error.__context__, WrongGuess) or "services" in trial.choices:
-            raise
-        return _execute(_for_services(trial, error.__context__.services), display, cache)
 
     has_ended_early = early_end is not None and early_end.has_happened and not record.was_interrupted
     if target and has_ended_early and not _shows(target, record.details):

@@ -11,7 +11,6 @@ import traceback
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import msgspec
@@ -24,23 +23,26 @@ from raftstorm.checkers.raft.scenario_log import Play
 from raftstorm.checkers.verdict import Result, Verdict, merge
 from raftstorm.harness.batch.executors import Executor, WorkerDied
 from raftstorm.harness.batch.pool import Pool
-from raftstorm.harness.checking.stored_run import check_run
 from raftstorm.harness.checking.verdict_json import serialize_anomalies
 from raftstorm.harness.errors import BadInput, RaftstormError
 from raftstorm.harness.options.experiment import Experiment, run_command
 from raftstorm.harness.options.plan import Plan, create_plan
+from raftstorm.harness.progress import Progress, quiet_display
 from raftstorm.harness.provenance.fingerprint import Fingerprint
+from raftstorm.harness.run.execute import execute_run
 from raftstorm.harness.run.in_memory_check import check_simulated, explained
+from raftstorm.harness.run.record import RunRecord
 from raftstorm.harness.schedules import Script
 from raftstorm.harness.trials.reach import Reach
 from raftstorm.results.analysis.failure_signature import FailureGroup, ObservedFailure
 from raftstorm.results.analysis.fix_evidence import Witness
 from raftstorm.results.analysis.same_failure import failure_groups, flatten_groups, restore_groups
 from raftstorm.results.analysis.triggers import narrowest
+from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.journal_lines import LineFormat
 from raftstorm.results.storage.migration import searches
 from raftstorm.results.storage.run_info import RunInfo
-from raftstorm.results.storage.store import create
+from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.stored_verdict import decode_verdict
 
 if TYPE_CHECKING:
@@ -262,11 +264,12 @@ def _count_effective_faults(history: History) -> Counter[str]:
     )
 
 
-def store_simulation(plan: Plan, path: Path) -> str:
-    """Repeats a simulation into a new run directory, checks it, and returns its digest. Raises StoreError."""
-    from raftstorm.harness.simulation.record import record
+def store_simulation(plan: Plan, folder: RunFolder, command: str | None = None) -> RunRecord:
+    """Repeats a simulation that has run in memory as a stored run. Raises StoreError.
 
-    folder = create(path.parent, path.name)
-    simulated = record(plan, folder, command=run_command(plan.experiment))
-    check_run(folder)
-    return simulated.digest
+    The run records `command`, or else the one that has its options."""
+    plan = plan.with_request(command=command or run_command(plan.experiment), runs_to_end=True)
+    record = execute_run(plan, folder, quiet_display(Progress()))
+    if record.folder is None:
+        raise StoreError(record.content["not_kept"])
+    return record

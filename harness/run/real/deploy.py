@@ -3,10 +3,8 @@
 The cluster is always torn down afterwards, unless `--keep` is given.
 
 The compose backend may have to *guess* which services are nodes, and which ports clients use. The first start checks
-those guesses (guesses.py). If it raises `WrongGuess`, the cluster is started once more with a corrected plan.
-
-If the servers do not start on faulty disks that the run has only by default, `DiskUnusable` tells the caller to start
-again without them. A mistake in the set-up looks the same, and is reported when that start fails too.
+those guesses (client_probes.py), and may raise `WrongGuess`. If the servers do not start on faulty disks that the run
+has only by default, the error is `DiskUnusable`. A caller starts again after these with run/restarts.py.
 """
 
 from __future__ import annotations
@@ -15,19 +13,14 @@ import asyncio
 from collections.abc import AsyncIterator, Callable, Collection, Sequence
 from contextlib import AbstractContextManager, AsyncExitStack, asynccontextmanager, closing
 from dataclasses import dataclass, replace
-from secrets import token_hex
 from threading import Event
 from typing import Any, Final
 
-import msgspec
-
 from raftstorm.checkers.faults.effects import Effect
-from raftstorm.harness import plugins
 from raftstorm.harness.backends.uncancellable_tasks import gather_all
 from raftstorm.harness.errors import (
     CannotRun,
     DiskUnusable,
-    FixedClock,
     NameTaken,
     OutOfCapacity,
     StartFailed,
@@ -35,12 +28,10 @@ from raftstorm.harness.errors import (
     warning,
 )
 from raftstorm.harness.nemesis.clock import FAULT as CLOCK
-from raftstorm.harness.nemesis.power import FAULT as POWER
 from raftstorm.harness.on_nodes import server_processes
 from raftstorm.harness.options import server_binary
 from raftstorm.harness.options.plan import Plan, optional_capabilities
-from raftstorm.harness.options.plugin_selection import resolve_faults
-from raftstorm.harness.plugins.backend import BlocksOutbound, Cluster, ClusterSpec, Limitation
+from raftstorm.harness.plugins.backend import BlocksOutbound, Cluster, ClusterSpec
 from raftstorm.harness.plugins.fault import any_declares
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.system import (
@@ -52,11 +43,11 @@ from raftstorm.harness.plugins.system import (
     traits,
 )
 from raftstorm.harness.progress import Display
-from raftstorm.harness.run.default_disks import fault_keyword, has_default_disks
 from raftstorm.harness.run.real import tcpdump
+from raftstorm.harness.run.real.client_probes import ClientProbes
 from raftstorm.harness.run.real.crash_points import recording_crash_points
-from raftstorm.harness.run.real.guesses import ClientProbes, corrected_plan, settled_plan
 from raftstorm.harness.run.real.log_collection import collect_logs
+from raftstorm.harness.run.resolution import resolve_again, skipped_faults
 from raftstorm.harness.shell.disk_faults import excusing_unsupported_calls
 from raftstorm.harness.shell.execution import call, required
 from raftstorm.harness.shell.server import (
@@ -79,14 +70,12 @@ class Deployment:
     """The plan and name of the run to deploy, and where to report progress."""
 
     plan: Plan
-    """Once the cluster is up, it has the topology that was observed."""
+    """Once the cluster is up, it names its services, and has no clock faults if they cannot work."""
     name: str
     display: Display
     phase: Phase
     folder: RunFolder | None = None
     """Where to keep the logs if the cluster fails to start."""
-    correction: WrongGuess | None = None
-    """Set if the first start was abandoned, and the plan corrected."""
     may_drop_disks: bool = False
     """True until the servers have worked, if the caller would start again after a `DiskUnusable`."""
 
@@ -162,41 +151,23 @@ class FirstStart:
 
 
 @asynccontextmanager
-async def deploy_cluster(deployment: Deployment, system: System) -> AsyncIterator[Cluster]:
+async def deploy(deployment: Deployment) -> AsyncIterator[Cluster]:
     """Starts the cluster on entry and tears it down on exit. Raises BadInput or CannotRun."""
-    async with AsyncExitStack() as stack:
-        try:
-            cluster = await _deploy_under_free_name(deployment, system, stack)
-        except WrongGuess as correction:
-            deployment.display.echo(f"starting again: {correction}")
-            deployment.plan = corrected_plan(deployment.plan, correction.services)
-            deployment.correction = correction
-            cluster = await stack.enter_async_context(_deploy(deployment, system))
-        deployment.plan = settled_plan(deployment.plan)
+    async with _start_cluster(deployment) as cluster, AsyncExitStack() as disks:
+        plan = deployment.plan
         if reason := next(filter(None, await gather_all([why_clock_is_fixed(node) for node in cluster.nodes])), None):
-            deployment.plan = _without_clock_faults(deployment.plan, reason)
+            plan = resolve_again(plan, replace(plan.facts, clock_problem=reason))
             deployment.display.echo(f"without clock faults: {reason}")
-        if deployment.plan.faulty_disks:
-            sync_delay_s = deployment.plan.experiment.sync_delay or 0.0
-            await stack.enter_async_context(recording_crash_points(cluster.nodes, sync_delay_s, deployment.folder))
+        deployment.plan = plan.with_options(services=tuple(plan.backend.selection()))  # a replay must not guess
+        if plan.faulty_disks:
+            sync_delay_s = plan.experiment.sync_delay or 0.0
+            await disks.enter_async_context(recording_crash_points(cluster.nodes, sync_delay_s, deployment.folder))
         yield cluster
 
 
-async def _deploy_under_free_name(deployment: Deployment, system: System, stack: AsyncExitStack) -> Cluster:
-    """A run in another directory may have the same name. A cluster that is kept must be found by its name, though."""
-    try:
-        return await stack.enter_async_context(_deploy(deployment, system))
-    except NameTaken:
-        if deployment.plan.experiment.keep:
-            raise
-    deployment.name = f"{deployment.name}-{token_hex(2)}"
-    deployment.display.echo(f"another cluster has this run's name, so this one is called {deployment.name}")
-    return await stack.enter_async_context(_deploy(deployment, system))
-
-
 @asynccontextmanager
-async def _deploy(deployment: Deployment, system: System) -> AsyncIterator[Cluster]:
-    plan = deployment.plan
+async def _start_cluster(deployment: Deployment) -> AsyncIterator[Cluster]:
+    plan, system = deployment.plan, deployment.plan.system
     for reason, kinds in skipped_faults(plan).items():
         deployment.display.echo(f"without {' and '.join(kinds)} faults: {reason}")
     is_interactive = plan.experiment.interactive
@@ -205,7 +176,7 @@ async def _deploy(deployment: Deployment, system: System) -> AsyncIterator[Clust
         deployment.display.echo(warning("no fault of this run upgrades a node, so --upgrade-to has no effect"))
     first_start = FirstStart(system, plan.topology.client_nodes)
     probes = ClientProbes(system)
-    probe = None if deployment.correction else probes.probe  # only the first start checks the guesses
+    probe = None if plan.facts.correction else probes.probe  # only the first start checks the guesses
     cluster = await plan.backend.create(
         replace(_cluster_spec(deployment, first_start), probe=probe, standby_probe=probes.probe)
     )
@@ -231,7 +202,7 @@ async def _deploy(deployment: Deployment, system: System) -> AsyncIterator[Clust
         has_reached_servers = bool(cluster.nodes) or plan.backend.provides_servers
         is_about_cluster = isinstance(error, WrongGuess | NameTaken | OutOfCapacity)
         may_be_disk = isinstance(error, DiskUnusable) or (has_reached_servers and not is_about_cluster)
-        if may_be_disk and deployment.may_drop_disks and has_default_disks(plan):
+        if may_be_disk and deployment.may_drop_disks:
             keep = False  # the next attempt needs the name
             raise DiskUnusable(str(error)) from error
         raise
@@ -261,42 +232,16 @@ async def _tear_down(deployment: Deployment, system: System, cluster: Cluster, *
 
 
 async def _install_and_start(plan: Plan, system: System, nodes: Sequence[Node]) -> None:
-    if plan.upgrade is not None:
+    if plan.request.upgrade is not None:
         paths = plan.experiment.server, plan.experiment.upgrade_to
-        await server_binary.upload_versions(plan.server, plan.upgrade, paths, nodes, system)
-    elif plan.server is not None:
-        await server_binary.upload(plan.server, nodes, system)
+        await server_binary.upload_versions(plan.request.server, plan.request.upgrade, paths, nodes, system)
+    elif plan.request.server is not None:
+        await server_binary.upload(plan.request.server, nodes, system)
     if not plan.backend.provides_servers:
         with required("read the uptime"):
             await gather_all([call(node, server_processes.mark_deployed, node.layout.state) for node in nodes])
         await system.install(nodes, plan.system_options)
         await gather_all([start_and_adopt(system, node) for node in nodes])  # the cleanup must not overtake a start
-
-
-def _without_clock_faults(plan: Plan, reason: str) -> Plan:
-    """Raises BadInput if the user has asked for them."""
-    kinds = {name: kind for name, kind in plan.kinds.items() if kind.needs != "clocks"}
-    if len(kinds) < len(plan.kinds) and fault_keyword(plan) is None and plan.experiment.required_faults:
-        raise FixedClock(f"Clock faults cannot work here, because {reason}: choose other faults with --nemesis.")
-    nemesis = tuple(name for name in plan.experiment.nemesis if name in kinds or name not in plan.kinds)
-    limitations = {**plan.limitations, "clocks": Limitation("This system", reason, here=True)}
-    experiment = msgspec.structs.replace(plan.experiment, nemesis=nemesis)
-    return replace(plan, experiment=experiment, kinds=kinds, limitations=limitations)
-
-
-def skipped_faults(plan: Plan) -> dict[str, list[str]]:
-    """Returns the kinds that the default faults or `--nemesis all` lack because of these machines, by reason.
-
-    Power faults are listed whatever the reason, since only they show whether data is synced."""
-    skipped: dict[str, list[str]] = {}
-    if keyword := fault_keyword(plan):
-        for name in resolve_faults([keyword], plan.backend, (), not_promised=plan.experiment.not_promised):
-            limitation = plan.limitations.get(plugins.load("fault", name).needs)
-            if limitation is not None and (limitation.here or name == POWER.name):
-                skipped.setdefault(limitation.reason, []).append(name)
-    if plan.disk_problem:
-        skipped.setdefault(plan.disk_problem, [POWER.name])
-    return skipped
 
 
 def _cluster_spec(deployment: Deployment, first_start: FirstStart) -> ClusterSpec:
@@ -309,7 +254,7 @@ def _cluster_spec(deployment: Deployment, first_start: FirstStart) -> ClusterSpe
     if CLOCK.name in faults and not experiment.required_faults:  # the run does without it if it cannot work
         optional.add(faults.pop(CLOCK.name))
     return ClusterSpec(
-        name=deployment.name,
+        name=plan.facts.free_name or deployment.name,
         topology=plan.topology,
         faults=faults,
         optional=optional,

@@ -10,6 +10,7 @@ import asyncio
 import logging
 from collections.abc import Mapping, Sequence
 from contextlib import closing, suppress
+from dataclasses import replace
 from functools import partial
 from typing import Any, Final
 
@@ -44,13 +45,14 @@ from raftstorm.harness.options.plan import supported_variants
 from raftstorm.harness.options.stated_promises import withdrawals
 from raftstorm.harness.plugins.backend import Cluster
 from raftstorm.harness.plugins.system import traits
-from raftstorm.harness.run.default_disks import has_default_disks, without_faulty_disks
+from raftstorm.harness.progress import REFRESH_S
 from raftstorm.harness.run.real.client_paths import client_paths
 from raftstorm.harness.run.real.preparation import Preparation
 from raftstorm.harness.run.real.run_state import RunState
 from raftstorm.harness.run.real.server_cpu import watch_server_cpu
 from raftstorm.harness.run.real.servers import Servers
 from raftstorm.harness.run.real.stacks import StackCapture
+from raftstorm.harness.run.resolution import resolve
 from raftstorm.harness.shell.reachability_probe import peer_host_and_port
 from raftstorm.harness.shell.sockets import read_sockets
 from raftstorm.harness.steering.controller import Controller
@@ -80,18 +82,10 @@ class HistoryRecording:
         self._preparation = preparation
         self._coordinator: Coordinator | None = None
         self._cutoff: asyncio.Timeout | None = None
-        """A timeout around the running coordinator. It has no deadline until `stop` gives it one."""
-        self._is_stopped = False
+        """A timeout around the running coordinator. It has no deadline until `_stop` gives it one."""
         self._stacks: StackCapture | None = StackCapture(servers.cluster.nodes, run.folder, servers.read_log)
         """None once they have been taken."""
         self._failed_to_recover = False
-        self.refusal_by_default_disk: str | None = None
-        """Set if a server has failed over a call that its disk lacks, and the run can be repeated without that disk."""
-
-    @property
-    def has_begun(self) -> bool:
-        """True once the history may contain something worth checking."""
-        return self._coordinator is not None
 
     async def record(self) -> None:
         run, servers = self._run, self._servers
@@ -117,30 +111,35 @@ class HistoryRecording:
                     echo=run.echo_detail,
                 )
                 self._coordinator = self._create_coordinator(environment, servers, recorder)
+                run.has_begun = True
+                run.loop.stop = self._stop
                 await self._run_watching_exits(self._coordinator, servers)
         await self._preparation.record_limits()
-
-    def stop(self) -> None:
-        """Ends the main phase gracefully. Healing, final reads and log collection still follow.
-
-        In a later phase, it cuts the run short, and what has been recorded is checked."""
-        self._is_stopped = True
-        if self._coordinator is not None:
-            self._coordinator.main.stop()
-        if self._cutoff is not None and self._run.phase_name != "main":
-            self._cutoff.reschedule(asyncio.get_running_loop().time() + INTERRUPT_GRACE_S)
-
-    def end_load(self) -> None:
-        """Ends the main phase as its time limit would."""
-        phase = self._run.phases[-1]
-        is_long_enough = self._run.clock() - phase["begin"] > MIN_MAIN_NS
-        if self._coordinator is not None and phase["name"] == "main" and is_long_enough:
-            self._coordinator.parts.interpreter.stop()
 
     async def take_last_stacks(self) -> None:
         """Records what the servers of a stuck cluster are doing. That may end them, so it follows the logs."""
         if self._is_stuck():
-            await self._take_stacks(may_end_servers=not self._run.plan.experiment.keep)
+            with self._run.loop.cleaning_up():
+                await self._take_stacks(may_end_servers=not self._run.plan.experiment.keep)
+
+    def _stop(self) -> bool:
+        """Ends the main phase gracefully. Healing, final reads and log collection still follow.
+
+        In a later phase, it cuts the run short, and what has been recorded is checked."""
+        assert self._coordinator is not None
+        self._coordinator.main.stop()
+        if self._cutoff is not None and self._run.phase_name != "main":
+            self._cutoff.reschedule(asyncio.get_running_loop().time() + INTERRUPT_GRACE_S)
+        return True
+
+    async def _end_load_when_out_of_time(self, coordinator: Coordinator) -> None:
+        """A search may end the main phase as its time limit would."""
+        while True:  # a stop between two scenarios has no effect, so it is repeated
+            phase = self._run.phases[-1]
+            is_long_enough = self._run.clock() - phase["begin"] > MIN_MAIN_NS
+            if self._run.display.progress.is_out_of_time and phase["name"] == "main" and is_long_enough:
+                coordinator.parts.interpreter.stop()
+            await self._servers.world.sleep(REFRESH_S)
 
     def _create_coordinator(self, environment: Environment, servers: Servers, recorder: Recorder) -> Coordinator:
         variants = supported_variants(self._run.plan.backend, faulty_disks=self._run.plan.faulty_disks)
@@ -155,8 +154,6 @@ class HistoryRecording:
         self._run.steering = steer(coordinator.main)
         self._run.steering.listen(self._run.control.publish)
         self._run.steering.read_log = servers.read_log
-        if self._is_stopped:
-            coordinator.main.stop()
         return coordinator
 
     def _save_scenarios(self, coordinator: Coordinator, event: Event) -> None:
@@ -181,47 +178,47 @@ class HistoryRecording:
             servers.world.raise_unretrieved()  # the errors of background tasks
         if servers.accidents.accident is not None:
             self._run.file.save(accident=msgspec.to_builtins(servers.accidents.accident))
-        if has_default_disks(self._run.plan):
+        if self._run.plan.has_default_disks:
             self._review_default_disks(servers)
 
     def _review_default_disks(self, servers: Servers) -> None:
         """Nobody asked for these disks, so a run must not be unknown only because the servers cannot use them."""
-        experiment = self._run.plan.experiment
-        if servers.accidents.refusal and servers.deployment.may_drop_disks:
+        plan = self._run.plan
+        experiment = plan.experiment
+        if servers.accidents.refusal and self._run.deployment.may_drop_disks:
             raise DiskUnusable(servers.accidents.refusal)
-        if not (experiment.interactive or experiment.keep or self._run.plan.share):  # those cannot begin again
-            self.refusal_by_default_disk = servers.accidents.refusal
+        if not (experiment.interactive or experiment.keep or plan.request.share):  # those cannot begin again
+            self._run.disk_refusal = servers.accidents.refusal
         if POWER.name in experiment.required_faults and _was_disk_unused(servers.nemesis):
             reason = Obstacle.NOTHING_WRITTEN.text
-            kinds = without_faulty_disks(self._run.plan, reason).experiment.nemesis
+            kinds = resolve(plan.request, replace(plan.facts, disk_problem=reason)).experiment.nemesis
             omitted = {**self._run.file.content["omitted_faults"], reason: [POWER.name]}
             self._run.file.save(options=self._run.file.content["options"] | {"nemesis": kinds}, omitted_faults=omitted)
 
     async def _run_coordinator(self, coordinator: Coordinator, servers: Servers) -> None:
         """Runs the clients and the faults, with measurements in the background."""
         world, cluster, meter = servers.world, servers.cluster, coordinator.parts.meter
-        background = [world.spawn(meter.run(world), name="delay")]
-        if meter.has_local_servers:
-            background.append(world.spawn(watch_server_cpu(world, cluster.nodes, meter.delay), name="server cpu"))
-        background.append(world.spawn(self._end_at_violation(servers, coordinator.main.source), name="invariants"))
-        background.append(world.spawn(servers.settings.watch(), name="settings"))
-        if self._run.plan.backend.provides_servers and self._run.plan.topology.supporting_nodes:
-            background.append(world.spawn(self._watch_connections(world, cluster), name="connections"))
+        run, plan = self._run, self._run.plan
         try:
-            await self._verify_drift(world, cluster)
-            if self._run.plan.experiment.interactive and self._run.steering is not None:
-                background.append(world.spawn(self._stop_when_idle(self._run.steering), name="idle"))
-                background.append(
-                    world.spawn(run_online_checker(self._run.folder, self._run.control.publish), name="checker")
-                )
-            elif self._run.plan.experiment.time_limit >= LONG_RUN_S:
-                background.append(world.spawn(run_online_checker(self._run.folder, self._announce), name="checker"))
-            await self._run_until_cutoff(coordinator)
-            await self._verify_drift(world, cluster)
+            with world.background() as background:
+                background.spawn(meter.run(world), name="delay")
+                if meter.has_local_servers:
+                    background.spawn(watch_server_cpu(world, cluster.nodes, meter.delay), name="server cpu")
+                background.spawn(self._end_at_violation(servers, coordinator.main.source), name="invariants")
+                background.spawn(self._end_load_when_out_of_time(coordinator), name="out of time")
+                background.spawn(servers.settings.watch(), name="settings")
+                if plan.backend.provides_servers and plan.topology.supporting_nodes:
+                    background.spawn(self._watch_connections(world, cluster), name="connections")
+                await self._verify_drift(world, cluster)
+                if plan.experiment.interactive and run.steering is not None:
+                    background.spawn(self._stop_when_idle(run.steering), name="idle")
+                    background.spawn(run_online_checker(run.folder, run.control.publish), name="checker")
+                elif plan.experiment.time_limit >= LONG_RUN_S:
+                    background.spawn(run_online_checker(run.folder, self._announce), name="checker")
+                await self._run_until_cutoff(coordinator)
+                await self._verify_drift(world, cluster)
         finally:
-            for task in background:
-                task.cancel()
-            self._run.file.save(scheduling_delay=msgspec.to_builtins(meter.delay))
+            run.file.save(scheduling_delay=msgspec.to_builtins(meter.delay))
             self._save_results_of(coordinator)
 
     async def _end_at_violation(self, servers: Servers, source: FaultSource) -> None:

@@ -1,4 +1,4 @@
-"""What the steps of a run on real nodes share: its plan, its phases and run.json."""
+"""What the steps of a run on real nodes share: its plan, its event loop, its phases and run.json."""
 
 from __future__ import annotations
 
@@ -17,6 +17,8 @@ from raftstorm.harness.errors import (
 from raftstorm.harness.options.plan import Plan
 from raftstorm.harness.progress import Display, echo_detail
 from raftstorm.harness.provenance.run_description import with_images
+from raftstorm.harness.run.real.deploy import Deployment
+from raftstorm.harness.run.run_loop import RunLoop
 from raftstorm.harness.steering.controller import Controller
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.masking import mask
@@ -70,6 +72,15 @@ class RunState:
         self.clock: Callable[[], int] = lambda: 0  # the run's time begins when the cluster is up
         self.steering: Controller | None = None
         """It executes a user's commands during the main phase."""
+        self.loop = RunLoop(display.echo)
+        name = plan.request.cluster_name or folder.name
+        self.deployment = Deployment(plan, name, display, self.phase, folder, may_drop_disks=plan.has_default_disks)
+        self.has_begun = False
+        """True once the history may contain something worth checking."""
+        self.is_recorded = False
+        """True once the history and the logs are stored, and no error has ended the run."""
+        self.disk_refusal: str | None = None
+        """Set if a server has failed over a call that its disk lacks, and the run can be repeated without that disk."""
 
     @property
     def phase_name(self) -> str:

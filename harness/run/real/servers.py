@@ -33,7 +33,6 @@ from raftstorm.harness.plugins.backend import Cluster
 from raftstorm.harness.plugins.fault import any_declares
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.run.real.accidents import AccidentDetector
-from raftstorm.harness.run.real.deploy import Deployment
 from raftstorm.harness.run.real.exit_watcher import ExitWatcher
 from raftstorm.harness.run.real.run_state import RunState
 from raftstorm.harness.run.real.settings_reader import SettingsReader
@@ -49,14 +48,11 @@ MAX_CLIENT_ERRORS: Final = 1000
 class Servers:
     """The servers of a deployed cluster: reads their logs, watches their exits, and handles their crashes."""
 
-    def __init__(
-        self, run: RunState, world: RealWorld, cluster: Cluster, monitor: Monitor, deployment: Deployment
-    ) -> None:
+    def __init__(self, run: RunState, world: RealWorld, cluster: Cluster, monitor: Monitor) -> None:
         self._run = run
         self.world = world
         self.cluster = cluster
         self.monitor = monitor
-        self.deployment = deployment
         self._nodes = {node.name: node for node in self.cluster.nodes}
         self._crashed: set[str] = set()
         self._has_failed_start = False
@@ -90,9 +86,9 @@ class Servers:
         """Raises DiskUnusable if the servers do not work on disks that the run can do without."""
         if problem and self._has_crashed_early:  # `on_crash` decides
             return
-        if problem and self.deployment.may_drop_disks:
+        if problem and self._run.deployment.may_drop_disks:
             raise DiskUnusable(problem)
-        self.deployment.may_drop_disks = False
+        self._run.deployment.may_drop_disks = False
 
     def has_crashed(self) -> bool:
         return bool(self._crashed) or self._has_failed_start
@@ -135,7 +131,7 @@ class Servers:
         if self._run.plan.faulty_disks:
             await self.accidents.check_unsupported_calls(crash, await self.read_log(crash.node) or "")
         text = await self.watcher.describe(crash)
-        may_be_disk = self.deployment.may_drop_disks and not self._has_written
+        may_be_disk = self._run.deployment.may_drop_disks and not self._has_written
         if may_be_disk and self._has_crashed_early:  # a disk that lacks something makes a server crash every time
             raise DiskUnusable(f"A server again crashed before its first write, {text}")
         self._has_crashed_early |= may_be_disk

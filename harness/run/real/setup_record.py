@@ -41,7 +41,7 @@ _IMPORT: Final = re.compile(r"^ *(?:from|import) \.?([\w.]+)(?: import (\w+))?",
 async def describe_setup(plan: Plan, cluster: Cluster, folder: RunFolder) -> dict[str, Any]:
     """Returns the `setup` of run.json, and stores the sources if the plan asks for that."""
     setups = cluster.server_setups() if isinstance(cluster, ProvidesServers) else {}
-    if plan.keeps_sources:
+    if plan.request.keeps_sources:
         setups = setups or {node.name: await _started_by_system(node) for node in cluster.nodes}
         write_atomically(folder.path / SOURCES, to_json(_masked_sources(plan, setups)))
     return {"files": _local_files(plan, [path for setup in setups.values() for path in setup.inputs])}

@@ -95,7 +95,7 @@ def plan_scenario_run(
 
     plan = space.plan
     names = _next_batch(names)
-    needed = needed_workloads(plan.with_scenarios(tuple(names)).experiment, plan.system)
+    needed = needed_workloads(plan.with_options(scenario=tuple(names)).experiment, plan.system)
     workloads = [each.name for each in scenario_workloads(plan)]
     workloads += [name for name in space.workloads if name in needed and name not in workloads]
     choices: dict[str, Any] = {"final-restart": False, **({"nodes": SIZES[turn % 2]} if space.resizable else {})}

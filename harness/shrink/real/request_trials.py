@@ -36,10 +36,11 @@ from raftstorm.harness.plugins.forms import FormChooser, select_forms
 from raftstorm.harness.plugins.system import Definite, Indefinite, traits
 from raftstorm.harness.progress import REFRESH_S, Progress, quiet_display
 from raftstorm.harness.run.real.client_paths import client_paths
-from raftstorm.harness.run.real.deploy import Deployment, deploy_cluster
+from raftstorm.harness.run.real.deploy import Deployment, deploy
 from raftstorm.harness.run.real.exit_watcher import ExitWatcher
 from raftstorm.harness.run.real.startup import complete_startup, startup_timeout_s, wait_whole
 from raftstorm.harness.run.real.wake_up import WakeUp
+from raftstorm.harness.run.restarts import with_restarts
 from raftstorm.harness.schedules import Script
 from raftstorm.harness.shrink.real.request_guesses import Surroundings, lay_out
 from raftstorm.harness.shrink.real.request_search import RequestReducer
@@ -81,7 +82,7 @@ def reduce_requests(
     reducer, needed_forms, is_minimal = RequestReducer(fails), tuple[str, ...](), False
     with asyncio.Runner() as loop:
         try:
-            loop.run(cluster.start(stack))
+            with_restarts(lambda plan: loop.run(cluster.start(plan, stack)), plan, progress.echo)
             began_s = progress.now_s()
             with suppress(OutOfTime):
                 until_s = began_s + min(GUESSING_S, seconds / 2)
@@ -113,12 +114,12 @@ class _Cluster:
         self._workload = next(each for each in plan.workloads if each.owns(example.own[0]))
         self.trials = 0
 
-    async def start(self, stack: AsyncExitStack) -> None:
+    async def start(self, plan: Plan, stack: AsyncExitStack) -> None:
         stack.callback(asyncio.create_task(self._show_progress()).cancel)
         display = quiet_display(Progress())  # runs show the same notices
-        deployment = Deployment(self._plan, f"requests-{token_hex(4)}", display, lambda _: nullcontext())
+        deployment = Deployment(plan, f"requests-{token_hex(4)}", display, lambda _: nullcontext())
         system: Any = self._plan.system
-        cluster = await stack.enter_async_context(deploy_cluster(deployment, system))
+        cluster = await stack.enter_async_context(deploy(deployment))
         plan, world = self._plan, self._world = deployment.plan, RealWorld(0)
         monitor = self._monitor = Monitor(
             world, system, cluster.nodes, lambda _: None, wall_base_ns=world.wall_base_ns, topology=plan.topology

@@ -9,7 +9,7 @@ from typing import Any
 
 from raftstorm.harness import node_loader
 from raftstorm.harness.errors import BadInput, UntrustedCode
-from raftstorm.harness.run.simulated_testbeds import record_simulation
+from raftstorm.harness.run.simulated_run import record_simulation
 from raftstorm.harness.shrink.replay.planning import plan_replay
 from raftstorm.results.storage.replay_command import replay_command
 from raftstorm.results.storage.store import RunFolder

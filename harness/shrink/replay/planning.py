@@ -292,7 +292,5 @@ def _create_plan(
     plan, notice = prepare_plan({**options, "interactive": False})
     # A recorded schedule is named by its copy in the new run's directory, instead of the temporary file.
     schedule = overrides.get("schedule", SCHEDULE if plan.experiment.schedule else None)
-    experiment = msgspec.structs.replace(
-        plan.experiment, interactive=options.get("interactive", False), schedule=schedule
-    )
-    return replace(plan, experiment=experiment, commands=commands, same_seed="seed" not in overrides), notice
+    plan = plan.with_options(interactive=options.get("interactive", False), schedule=schedule)
+    return plan.with_request(commands=commands, same_seed="seed" not in overrides), notice

@@ -14,11 +14,9 @@ The variants are numbered, and run in whole rounds. Repeating the command theref
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from itertools import takewhile
 from typing import Final
-
-import msgspec
 
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.verdict import Verdict
@@ -52,9 +50,9 @@ def variant(plan: Plan, number: int) -> Plan:
     """Returns a plan whose random streams are reseeded from the start, except those that choose the settings."""
     fork = Fork(0, number + 1, VARIED_STREAMS[number % len(VARIED_STREAMS)])
     if scenarios := plan.experiment.scenario:  # a violation ends the run, and would hide the next scenario's
-        plan = plan.with_scenarios((scenarios[number % len(scenarios)],))
-    experiment = msgspec.structs.replace(plan.experiment, fork=(*plan.experiment.fork, str(fork)))
-    return replace(plan, experiment=experiment, commands=None, same_seed=True)
+        plan = plan.with_options(scenario=(scenarios[number % len(scenarios)],))
+    plan = plan.with_options(fork=(*plan.experiment.fork, str(fork)))
+    return plan.with_request(commands=None, same_seed=True)
 
 
 @dataclass

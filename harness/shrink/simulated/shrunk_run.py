@@ -12,7 +12,6 @@ from raftstorm.checkers.formatting.plural import plural
 from raftstorm.harness import node_loader
 from raftstorm.harness.batch.executors import local_executor
 from raftstorm.harness.batch.progress import BatchProgress
-from raftstorm.harness.checking.stored_run import check_run
 from raftstorm.harness.errors import BadInput, CannotRun
 from raftstorm.harness.options.experiment import run_command
 from raftstorm.harness.options.loading import read_schedule
@@ -22,7 +21,7 @@ from raftstorm.harness.shrink.replay.open_ended import unshrunk_options
 from raftstorm.harness.shrink.result import NotReproduced, create_result
 from raftstorm.harness.shrink.simulated.scripted_run import RunSize, ScriptedRun
 from raftstorm.harness.shrink.simulated.search import Shrinker, candidate_runner, capture_failing_run
-from raftstorm.harness.trials.trial import findings_in
+from raftstorm.harness.trials.trial import findings_in, store_simulation
 from raftstorm.results.analysis.failure_signature import ObservedFailure
 from raftstorm.results.nightly.artifacts import portable_path
 from raftstorm.results.storage.store import RunFolder
@@ -83,8 +82,6 @@ def shrink_simulation(
 
 def _store(scripted: ScriptedRun, source: RunFolder, original: Plan, folder: RunFolder) -> dict[str, Any]:
     """Repeats the shrunk run from a schedule file in `folder`, and returns its verdict."""
-    from raftstorm.harness.simulation.record import record
-
     experiment = msgspec.structs.replace(
         scripted.experiment, schedule=str(portable_path(folder.path / "schedule.toml"))
     )
@@ -96,7 +93,7 @@ def _store(scripted: ScriptedRun, source: RunFolder, original: Plan, folder: Run
     ]
     text = write_script(scripted.script, head=head)
     folder.save_schedule(text)
-    record(create_plan(experiment, read_schedule(experiment)), folder, command=command)
+    record = store_simulation(create_plan(experiment, read_schedule(experiment)), folder, command)
     folder.save_schedule(text)  # recording has rewritten it without the comment
     folder.save_run(folder.run() | {"unshrunk": unshrunk_options(source, original.experiment)})
-    return check_run(folder)
+    return record.content

@@ -18,7 +18,7 @@ from raftstorm.harness.backends.control.ssh_keys import generate, public_text
 from raftstorm.harness.backends.docker import fuse_check
 from raftstorm.harness.progress import PlainDisplay, Progress
 from raftstorm.harness.run.planning import read_plan
-from raftstorm.harness.run.real.deploy import Deployment, deploy_cluster
+from raftstorm.harness.run.real.deploy import Deployment, deploy
 from raftstorm.harness.world.real import RealWorld
 from raftstorm.results.storage.store import RunFolder
 from tests.command import clean_run, command
@@ -136,7 +136,7 @@ def test_a_paused_or_killed_server_answers_nothing(options, name):
     deployment = Deployment(plan, name, PlainDisplay(Progress(), Console()), lambda _: nullcontext())
 
     async def main():
-        async with deploy_cluster(deployment, plan.system) as cluster:
+        async with deploy(deployment) as cluster:
             processes = cluster.capabilities(RealWorld(0), plan.system).processes
             for inject, heal in ((processes.pause, processes.resume), (processes.kill, processes.restart)):
                 wait(lambda: all(map(answers, cluster.nodes)), "all servers answer")

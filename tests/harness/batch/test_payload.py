@@ -16,7 +16,7 @@ from raftstorm.harness.options.plan import create_plan
 from raftstorm.harness.plugins.node.bundle import node_files, shipped_source
 from raftstorm.harness.trials.trial import store_simulation
 from raftstorm.results.storage.errors import StoreError
-from raftstorm.results.storage.store import RunFolder
+from raftstorm.results.storage.store import RunFolder, create
 from tests.harness.search.helpers import experiment
 
 pytestmark = pytest.mark.heavy
@@ -33,7 +33,7 @@ def remote(local: PlannedRun, tmp_path: Path) -> PlannedRun:
     """The same run after a worker has executed it."""
     request = payload.Request(local, "", {"node_source": payload.pack_input(str(shipped_source()))})
     run = request.unpack(tmp_path / "worker", tmp_path / "worker")
-    store_simulation(create_plan(run.experiment), run.folder)
+    store_simulation(create_plan(run.experiment), create(run.folder.parent, run.folder.name))
     return run
 
 

@@ -8,7 +8,7 @@ import pytest
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.batch.executors import InlineExecutor, ProcessExecutor, WorkerDied
 from raftstorm.harness.nightly import cell_run
-from raftstorm.harness.run import execute
+from raftstorm.harness.run.real import real_run
 from raftstorm.harness.search.real import run_search
 from raftstorm.harness.trials.trial import OUTCOME_LINES, TrialOutcome
 from raftstorm.results.nightly.journal_entry import Outcome
@@ -76,10 +76,10 @@ def test_the_next_night_continues_a_search_that_did_not_end(monkeypatch, ending)
 
 @pytest.mark.parametrize("ending", [KeyboardInterrupt, Killed], ids=["timed out", "killed"])
 def test_the_directory_of_a_run_that_did_not_end_is_kept(monkeypatch, ending):
-    def end():
+    def end(*_):
         raise ending
 
-    monkeypatch.setattr(execute, "_raise_if_aborted", end)
+    monkeypatch.setattr(real_run, "check_new_run", end)
     [entry] = night("runs = 1")
     assert (entry.outcome, entry.run is not None) == (Outcome.HARNESS, True)
     assert (LATEST / entry.run / "history.jsonl").exists()

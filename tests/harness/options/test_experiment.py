@@ -15,7 +15,7 @@ from raftstorm.harness.options.experiment import run_command
 from raftstorm.harness.options.loading import load_file
 from raftstorm.harness.plugins.system import Traits
 from raftstorm.harness.run.planning import build_experiment, read_plan
-from raftstorm.harness.run.real.deploy import skipped_faults
+from raftstorm.harness.run.resolution import skipped_faults
 
 EVERY_KIND = {
     "clock",

@@ -9,6 +9,7 @@ import pytest
 from raftstorm.harness.trials.witnesses import needs_of, witness_of
 from raftstorm.results.analysis.fix_evidence import missing_evidence
 from raftstorm.results.analysis.same_failure import sightings_in
+from raftstorm.results.nightly.reader import ENTRY_LINES, read_entries
 from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.stored_verdict import decode_verdict
 from tests.command import command_output
@@ -86,6 +87,21 @@ def test_a_server_that_cannot_use_the_faulty_disk_gets_its_run_without_it(monkey
     [(because, kinds)] = FOLDER.run()["omitted_faults"].items()
     assert (reason in because, kinds, FOLDER.run()["options"]["nemesis"]) == (True, ["power"], ["kill", "pause"])
     assert "power" in json.loads((FOLDER.path / "on-faulty-disk/run.json").read_text())["options"]["nemesis"]
+
+
+def test_faults_that_were_named_are_required_even_if_they_are_the_default_ones(monkeypatch):
+    use_faulty_disks(monkeypatch)
+    code, _, err = command_output(*RUN, "--param=quirk=does-not-start", "--nemesis=kill,pause,power")
+    assert (code, "starting again" in err) == (3, False)
+
+
+def test_a_night_also_does_without_disks_that_its_cell_has_not_asked_for(monkeypatch):
+    use_faulty_disks(monkeypatch, can_mount=False)
+    cell = f'name = "it"\nsystem = "{page_cache.__file__}"\ncluster = "local"\nnodes = 1\nruns = 1\n'
+    Path("night.toml").write_text(f"[[cell]]\n{cell}time-limit = 10\nrate = 20\n")
+    command_output("nightly", "night.toml")
+    [entry] = read_entries(Path("results/nights/latest/journal.jsonl"), ENTRY_LINES)
+    assert (entry.outcome, "--nemesis" in entry.command) == ("valid", False)
 
 
 def test_a_single_crash_at_the_first_write_is_not_blamed_on_the_disk(monkeypatch):

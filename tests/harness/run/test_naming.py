@@ -7,7 +7,7 @@ from raftstorm.harness.run.planning import prepare_plan
 def cluster_name(results, **options):
     plan, _ = prepare_plan({"cluster": "sim", "seed": 1, "results": str(results), **options})
     plan, folder = naming.create_run(plan)
-    return plan.cluster_name or folder.name
+    return plan.request.cluster_name or folder.name
 
 
 def test_runs_that_begin_in_the_same_second_in_different_directories_get_different_clusters(tmp_path, monkeypatch):

@@ -230,6 +230,6 @@ def test_simulator_only_bugs_are_skipped_on_docker(
 
 def test_outcome_of_a_docker_run(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("raftstorm.harness.run.execute.execute_run", FakeRuns())
-    made = _run_on_docker(Trial(build_experiment({"seed": 5, "bug": "forget-vote"}), 4))
+    made = _run_on_docker(("usual",), Trial(build_experiment({"seed": 5, "bug": "forget-vote"}), 4))
     assert (made.number, made.seed, made.verdict, made.findings) == (4, 5, Verdict.VALID, ())
     assert made.faults == {"kill": 2}

@@ -4,15 +4,18 @@ from __future__ import annotations
 
 import pickle
 import shlex
+import signal
 
 import pytest
 
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.cli.run import run
+from raftstorm.harness.interrupts import interruptible
 from raftstorm.harness.options.plan import create_plan
 from raftstorm.harness.run.planning import build_experiment
 from raftstorm.harness.simulation.simulate import simulate
-from raftstorm.harness.trials.trial import Trial, run_command, run_trial
+from raftstorm.harness.trials.trial import Trial, run_command, run_trial, store_simulation
+from raftstorm.results.storage.store import create
 from tests.harness.search.helpers import BUGGY, experiment, first_finding
 
 
@@ -68,3 +71,12 @@ def test_run_command_recreates_the_experiment() -> None:
         if value is not None and name not in ("as_json", "debug", "experiment", "verbose")
     }
     assert build_experiment(given) == tried
+
+
+def test_a_batch_that_is_stopping_still_stores_the_whole_of_a_trial(tmp_path) -> None:
+    tried, folder = experiment(time_limit=1, rate=10), create(tmp_path, "it")
+    with interruptible(bool):
+        signal.raise_signal(signal.SIGINT)
+        store_simulation(create_plan(tried), folder)
+    stored = folder.run()
+    assert (stored["simulation"]["digest"], stored["command"]) == (run_trial(Trial(tried)).digest, run_command(tried))

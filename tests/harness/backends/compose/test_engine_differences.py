@@ -25,7 +25,7 @@ from raftstorm.harness.backends.docker.engine import RUN_LABEL
 from raftstorm.harness.backends.docker.shared_fuse_mounts import create_shared_mount, propagation_problem
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.run.planning import read_plan
-from raftstorm.harness.run.real.deploy import skipped_faults
+from raftstorm.harness.run.resolution import skipped_faults
 from raftstorm.harness.world.real import RealWorld
 from tests.end_to_end.processes import leftovers
 from tests.harness.backends.compose.test_cluster import HttpSystem, create_cluster, get

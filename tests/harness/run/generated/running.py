@@ -21,7 +21,7 @@ from raftstorm.harness.errors import RaftstormError
 from raftstorm.harness.fault_sources import create_fault_source
 from raftstorm.harness.nemesis.commands import load_kinds
 from raftstorm.harness.options.experiment import Experiment
-from raftstorm.harness.options.plan import Plan
+from raftstorm.harness.options.plan import Facts, Plan, Request
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.node.capabilities import Capabilities
 from raftstorm.harness.plugins.topology import Topology, TopologyNode
@@ -90,16 +90,16 @@ def _plan(case, system, schedule, options):
         "read_mode": "eventual" if "eventual" in system.read_modes else None,
         "final_restart": case.final_restart,
     }
+    experiment = Experiment(**defaults | options)
+    topology = Topology(TopologyNode(node, role, role == "server") for node, role in case.roles.items())
     return Plan(
-        experiment=Experiment(**defaults | options),
-        backend=SimpleNamespace(simulated=False, capabilities=()),
+        request=Request(experiment=experiment, script=script),
+        facts=Facts(backend=SimpleNamespace(simulated=False, capabilities=()), topology=topology, limitations={}),
+        experiment=experiment,
         system=system,
-        topology=Topology(TopologyNode(node, role, role == "server") for node, role in case.roles.items()),
         workloads=[plugins.load("workload", name) for name in case.workloads],
         kinds=load_kinds(script.kinds if script else options["nemesis"]),
-        limitations={},
         faulty_disks=False,
-        script=script,
     )
 
 

@@ -8,18 +8,15 @@ from tests.end_to_end.processes import MAIN, finish, start
 
 pytestmark = [pytest.mark.processes, pytest.mark.skipif(sys.platform != "linux", reason="needs the local backend")]
 SIGNAL_DURING_TEARDOWN = """
-import contextlib, signal
-from raftstorm.harness.run.real import testbed
+import signal
+from raftstorm.harness.run.real import deploy
 
-class Teardown(contextlib.AsyncExitStack):
-    async def aclose(self):
-        if not self._exit_callbacks:
-            return
-        signal.raise_signal(signal.SIGTERM)
-        await super().aclose()
-        print("the cluster is gone")
+async def tear_down(*arguments, tear_down=deploy._tear_down, **options):
+    signal.raise_signal(signal.SIGTERM)
+    await tear_down(*arguments, **options)
+    print("the cluster is gone")
 
-testbed.AsyncExitStack = Teardown
+deploy._tear_down = tear_down
 """
 
 

@@ -17,7 +17,7 @@ import pytest
 
 import raftstorm
 from raftstorm.harness.options.experiment import Experiment
-from raftstorm.harness.run import simulated_testbeds
+from raftstorm.harness.run import simulated_run
 from raftstorm.harness.run.execute import execute_run
 from raftstorm.harness.run.naming import create_run
 from raftstorm.harness.run.planning import read_plan
@@ -228,7 +228,7 @@ def test_a_running_simulation_is_listed_and_a_killed_one_is_checked(
             seen.update({row["run"]: row["verdict"] for row in json.loads(capsys.readouterr().out)})
             seen["check"] = command("check", "running"), "is still running" in capsys.readouterr().err
 
-    monkeypatch.setattr(simulated_testbeds, "REFRESH_S", 0)
+    monkeypatch.setattr(simulated_run, "REFRESH_S", 0)
     execute_run(plan, running, Mock(progress=Mock(note=copy_as_if_killed, warnings=[])))
     assert seen == {"running": "running", "killed": "not checked (raftstorm check)", "check": (3, True)}
 

@@ -7,7 +7,7 @@ import pytest
 
 from raftstorm.harness.plugins.backend import ProbeResult
 from raftstorm.harness.plugins.system import Status
-from raftstorm.harness.run.real.guesses import ClientProbes
+from raftstorm.harness.run.real.client_probes import ClientProbes
 from tests.workloads.memory_system import make_nodes
 
 
