@@ -213,12 +213,13 @@ def _what_is_left(
     yield str(before)
     yield f"  -> {shrunk.schedule}, in {plural(len(shrinker.trials), 'run')}"
     script = shrunk.schedule.script
-    if shrunk.schedule.episodes or len(script.faults) > MAX_LISTED_FAULTS:
+    if script.episodes or len(script.faults) > MAX_LISTED_FAULTS:
         yield f"     {plain(shrunk.schedule.recipe, 2000)}: {shrunk.rate.of_schedule}"
     else:
-        for fault in script.faults:
+        for span in script.spans:
+            fault = span.fault
             details = ", ".join(f"{name} = {toml(value)}" for name, value in (fault.exact or {}).items())
-            yield f"     {fault.at_s:g} s to {fault.until_s:g} s: {fault.kind}, {plain(fault.variant or details, 300)}"
+            yield f"     {span.at_s:g} s to {span.until_s:g} s: {fault.kind}, {plain(fault.variant or details, 300)}"
         if script.has_conditions:
             yield "     these times are postponed while the schedule waits for writes"
     experiment = parse_options(folder.info())

@@ -26,9 +26,11 @@ from raftstorm.harness.driver.readiness import describe_status
 from raftstorm.harness.driver.status_monitor import FAST_INTERVAL_S, Monitor
 from raftstorm.harness.driver.status_monitor import INTERVAL_S as POLL_INTERVAL_S
 from raftstorm.harness.errors import RaftstormError
+from raftstorm.harness.nemesis.commands import Inject
 from raftstorm.harness.nemesis.leadership import Leadership
 from raftstorm.harness.nemesis.partition import FAULT as PARTITION
 from raftstorm.harness.nemesis.process import Kill
+from raftstorm.harness.nemesis.program import Span
 from raftstorm.harness.nemesis.schedule import INTERVAL_S
 from raftstorm.harness.nemesis.targets import choose_leader
 from raftstorm.harness.nemesis.trigger import is_triggered
@@ -55,7 +57,7 @@ from raftstorm.harness.run.real.log_collection import collect_logs, logs_notice
 from raftstorm.harness.run.real.node_data import keep_data
 from raftstorm.harness.run.real.startup import complete_startup, startup_timeout_s, wait_whole
 from raftstorm.harness.run.real.wake_up import WakeUp
-from raftstorm.harness.schedules import Script, ScriptedFault, write_script
+from raftstorm.harness.schedules import from_timetable, write_script
 from raftstorm.harness.shell.server import log_tail
 from raftstorm.harness.world import World
 from raftstorm.harness.world.real import RealWorld
@@ -114,9 +116,9 @@ async def _check_cluster(plan: Plan, cluster: Cluster, folder: RunFolder, report
         await collect_logs(cluster, system, folder)
         return folder.logs()
 
-    async def keep_run(fault: ScriptedFault) -> str:
+    async def keep_run(fault: Span) -> str:
         make_folder(folder.path)
-        folder.save_schedule(write_script(Script((fault,))))
+        folder.save_schedule(write_script(from_timetable([fault])))
         for node in cluster.nodes:
             await keep_data(cluster, node, folder)
         schedule = shlex.quote(str(folder.path / "schedule.toml"))
@@ -169,7 +171,7 @@ class _Diagnosis:
     monitor: Monitor
     health_problem: str | None
     """Why the cluster is unhealthy, if it is. It is updated after each fault."""
-    keep_run: Callable[[ScriptedFault], Awaitable[str]]
+    keep_run: Callable[[Span], Awaitable[str]]
     """Stores the evidence that the cluster did not recover from a fault, and returns a hint."""
     wake_up: WakeUp
 
@@ -216,8 +218,8 @@ class _Diagnosis:
             yield failover
             self.health_problem = await self._wait_healthy()
             if self.health_problem:
-                removal = ("partition", "isolate-leader") if capabilities.network else ("kill", "leader")
-                hint = await self.keep_run(ScriptedFault(2, 20, *removal))
+                removal = Inject("partition", "isolate-leader") if capabilities.network else Inject("kill", "leader")
+                hint = await self.keep_run(Span(2, 20, removal))
                 yield Check("recovery", False, f"after the failover, {self.health_problem}", hint)
         async for check in check_raft(self.world, self.monitor, terms):
             yield check
@@ -261,7 +263,7 @@ class _Diagnosis:
         if self.health_problem:
             description += f"; the cluster did not recover: {self.health_problem}"
             if ok is not None:  # a skipped check stays skipped
-                return Check(item, False, description, await self.keep_run(ScriptedFault(2, 3, kind.name, variant)))
+                return Check(item, False, description, await self.keep_run(Span(2, 3, Inject(kind.name, variant))))
         return Check(item, ok, description, "see the servers' logs, or leave this kind out of --nemesis")
 
     def _unavailable_faults(self) -> Iterator[Check]:

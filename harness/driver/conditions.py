@@ -1,8 +1,6 @@
-"""Plays a schedule whose faults wait for the cluster: to serve again before they begin, or to react before they end.
+"""Lets a fault program wait for the cluster: to serve again before a fault begins, or to react before it ends.
 
-The schedule has a clock of its own, which stands still during each wait. Its times are therefore the shortest ones, and
-its order never changes, whatever the speed of the machine. What the faults and the clients have done is read from the
-events of the history as they are recorded.
+What the faults and the clients have done is read from the events of the history as they are recorded.
 """
 
 from __future__ import annotations
@@ -23,16 +21,16 @@ from raftstorm.checkers.units import NS
 from raftstorm.harness.driver.status_monitor import FAST_INTERVAL_S, Monitor
 from raftstorm.harness.nemesis.commands import Command, Heal, Inject, Load
 from raftstorm.harness.nemesis.fault_arguments import STEPS
-from raftstorm.harness.nemesis.schedule import Condition, ScheduledCommand
+from raftstorm.harness.nemesis.program import Action, Step, Until, play
 from raftstorm.harness.plugins.system import SUPPORTING, UNAVAILABLE
 from raftstorm.harness.world import World
 
-POLL_INTERVAL_S: Final = 0.02
+AFTER_INJECTION_S: Final = 0.02
 RETRY_WAIT_S: Final = 1.5
 """How long the schedule waits for another attempt at a fault that found no target or had no effect."""
 OVERLAP_WAIT_S: Final = 5.0
 """How long the schedule waits for a fault that is injected during another one. It may need that one to end."""
-SERVING: Final = Condition(writes=1)
+SERVING: Final = Until(writes=1)
 FINAL_LOAD_S: Final = 1.0
 """How long the clients continue after the last entry, once the cluster serves."""
 MAX_EXTRA_LOAD_S: Final = 15.0
@@ -147,8 +145,8 @@ class _NodeStuck(Exception):
     """Ends the schedule, because its next failover or restart would often cure the node, and hide the bug."""
 
 
-class ConditionalSchedule:
-    """Passes a schedule's commands to `put`. It must `observe` the history.
+class ClusterConditions:
+    """Passes a program's actions to `put` once their conditions hold. It must `observe` the history.
 
     `recovers` waits for the nodes that have stopped serving, and returns False if one has exceeded its limit.
     `tolerates` may hold or repeat a fault during which the awaited writes did not come (tolerance_wait.py)."""
@@ -165,6 +163,7 @@ class ConditionalSchedule:
     ) -> None:
         self._tolerates = tolerates
         self.is_holding = self._is_over = False
+        self._is_load_paused = False
         self._begins: dict[str, Inject] = {}
         self._successors: dict[str, str] = {}
         """The ids of the faults that have taken the place of scheduled ones."""
@@ -182,7 +181,7 @@ class ConditionalSchedule:
 
     async def play(
         self,
-        schedule: Iterable[ScheduledCommand],
+        steps: Iterable[Step],
         is_too_short: Callable[[], bool] = lambda: False,
         rate: float | None = 0,
     ) -> None:
@@ -191,39 +190,35 @@ class ConditionalSchedule:
         A load that the schedule has left paused resumes at this `rate`."""
         awaited = (name for name in self._monitor.view() if name not in self._monitor.unawaited)
         self._members = [name for name in awaited if self._serves(name, since_ns=0)]
-        clock_s, is_paused = 0.0, False
         with suppress(_NodeStuck):
-            for scheduled in schedule:
-                await self._world.sleep(scheduled.at_s - clock_s)
-                clock_s = scheduled.at_s
-                await self._play_command(scheduled.command, scheduled.condition)
-                if isinstance(scheduled.command, Load):
-                    is_paused = scheduled.command.per_second == 0
-            if is_paused and rate != 0:
+            await play(self._world, steps, self)
+            if self._is_load_paused and rate != 0:
                 self._send(Load(rate))
             await self._require_recovery()
             await self._wait_for(SERVING)
             await self._world.sleep(FINAL_LOAD_S)
-            await self._wait_until(lambda: not is_too_short(), MAX_EXTRA_LOAD_S)
+            await self._world.until(lambda: not is_too_short(), MAX_EXTRA_LOAD_S)
 
-    async def _play_command(self, command: Command, condition: Condition | None) -> None:
-        if isinstance(command, Load) and self._has_background_work:
-            await self._require_recovery()  # a burst would pile up behind a worker that is starting or stuck
-        if isinstance(command, Heal):
-            command = replace(command, id=self._successors.get(command.id, command.id))
+    async def send(self, action: Action, condition: Until | None) -> None:
+        if isinstance(action, Load):
+            self._is_load_paused = action.per_second == 0
+            if self._has_background_work:
+                await self._require_recovery()  # a burst would pile up behind a worker that is starting or stuck
+        if isinstance(action, Heal):
+            action = Heal(self._successors.get(action.id, action.id))
         if condition is None:
-            self._send(command)
-        elif isinstance(command, Inject):
+            self._send(action)
+        elif isinstance(action, Inject):
             await self._wait_to_begin(condition)
-            await self._begin(command)
-        elif isinstance(command, Heal):
-            await self._end(command, condition)
+            await self._begin(action)
+        elif isinstance(action, Heal):
+            await self._end(action, condition)
 
     def _send(self, command: Command) -> None:
         self._faults.on_command(command)
         self._put(command)
 
-    async def _wait_to_begin(self, condition: Condition) -> None:
+    async def _wait_to_begin(self, condition: Until) -> None:
         if condition.all_nodes and condition.timeout_s is None:
             await self._require_recovery()  # the condition would wait for a stuck node forever
         timed_out = not await self._wait_for(condition)
@@ -236,7 +231,7 @@ class ConditionalSchedule:
         elif condition.all_nodes:
             await self._require_recovery()
 
-    async def _lower_latency(self, ready: Condition) -> bool:
+    async def _lower_latency(self, ready: Until) -> bool:
         """Lowers the latency under which a search's episodes run, and the next time ends it, if it stops writes."""
         slow = [self._begins[fault] for fault in self._faults.active if fault in self._begins]
         is_starved = self._since_change.writes.total() < ready.writes
@@ -267,16 +262,16 @@ class ConditionalSchedule:
         self._leaders_before[command.id] = self._leaders()
         self._begins[command.id] = command
         await self._wait_until_injected(command.id)
-        await self._world.sleep(POLL_INTERVAL_S)
+        await self._world.sleep(AFTER_INJECTION_S)
 
     async def _wait_until_injected(self, fault: str) -> None:
         """Follows the nemesis's attempts at a fault, until one has succeeded or no further one begins."""
-        while await self._wait_until(lambda: self._faults.is_injecting_or_active(fault), RETRY_WAIT_S):
-            await self._wait_until(lambda: not self._faults.is_attempt_awaited(fault, self._world.now()))
+        while await self._world.until(lambda: self._faults.is_injecting_or_active(fault), RETRY_WAIT_S):
+            await self._world.until(lambda: not self._faults.is_attempt_awaited(fault, self._world.now()))
             if self._faults.is_injecting_or_active(fault):  # otherwise the attempt has failed, and may be retried
                 return
 
-    async def _end(self, command: Heal, condition: Condition) -> None:
+    async def _end(self, command: Heal, condition: Until) -> None:
         fault = command.id
         injection_failed = fault in self._begins and fault not in self._faults.active
         if condition.fired:
@@ -310,31 +305,23 @@ class ConditionalSchedule:
     async def finish(self, is_stopped: Callable[[], bool]) -> None:
         """At the end of the load, waits for the result of holding a fault."""
         self._is_over = True
-        await self._wait_until(lambda: not self.is_holding or is_stopped())
+        await self._world.until(lambda: not self.is_holding or is_stopped())
 
     async def _wait_for_step(self, trigger: str, timeout_s: float | None) -> bool:
         """Waits for the actions so far to end, and returns whether another step of the trigger then fires in time."""
         await self._wait_until_settled()
         unfired = self._faults.unfired_steps[trigger]
-        return unfired > 0 and await self._wait_until(lambda: self._faults.unfired_steps[trigger] < unfired, timeout_s)
+        return unfired > 0 and await self._world.until(lambda: self._faults.unfired_steps[trigger] < unfired, timeout_s)
 
     async def _wait_until_settled(self) -> None:
         """Waits until no fault is being injected or healed."""
-        await self._wait_for(Condition())
+        await self._wait_for(Until())
 
-    async def _wait_for(self, condition: Condition, ended_fault: str | None = None) -> bool:
+    async def _wait_for(self, condition: Until, ended_fault: str | None = None) -> bool:
         """Waits until no fault is being injected or healed and the condition holds. Returns False on a timeout."""
-        return await self._wait_until(lambda: self._holds(condition, ended_fault), condition.timeout_s)
+        return await self._world.until(lambda: self._holds(condition, ended_fault), condition.timeout_s)
 
-    async def _wait_until(self, is_true: Callable[[], bool], timeout_s: float | None = None) -> bool:
-        deadline_ns = inf if timeout_s is None else self._world.now() + timeout_s * NS
-        while not is_true():
-            if self._world.now() >= deadline_ns:
-                return False
-            await self._world.sleep(POLL_INTERVAL_S)
-        return True
-
-    def _holds(self, condition: Condition, ended_fault: str | None) -> bool:
+    def _holds(self, condition: Until, ended_fault: str | None) -> bool:
         now_ns = self._world.now()
         if self._faults.is_any_changing(now_ns) or self._stalls.served_share(now_ns) < condition.served_share:
             return False

@@ -14,11 +14,11 @@ from raftstorm.checkers.cluster.leadership import leader_of
 from raftstorm.checkers.events import LOAD, NEMESIS, Event
 from raftstorm.checkers.raft.scenario_log import ScenarioLog
 from raftstorm.checkers.verdict import Anomaly
-from raftstorm.harness.driver.conditions import ConditionalSchedule
+from raftstorm.harness.driver.conditions import ClusterConditions
 from raftstorm.harness.driver.parts import Parts
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.nemesis.commands import Command, Heal, Inject, Load, Stop
-from raftstorm.harness.nemesis.schedule import ScheduledCommand, play_schedule
+from raftstorm.harness.nemesis.program import Step, play
 from raftstorm.harness.options.experiment import Experiment
 from raftstorm.harness.options.load_shapes import BURSTS, burst_schedule
 from raftstorm.harness.plugins.generator import Generator
@@ -91,7 +91,7 @@ class LoadSteps(Protocol):
 
     async def apply_load(self, main: MainPhase) -> None: ...
 
-    async def play_with_conditions(self, main: MainPhase, commands: Iterable[ScheduledCommand]) -> None: ...
+    async def play_with_conditions(self, main: MainPhase, steps: Iterable[Step]) -> None: ...
 
 
 class _ScheduleSwitch:
@@ -125,7 +125,7 @@ class MainPhase:
         """How long the system may take to recover from a fault."""
         self._began_ns: int | None = None
         self.is_over = False
-        self.player: ConditionalSchedule | None = None
+        self.player: ClusterConditions | None = None
         """Plays a schedule that has conditions."""
         self.steering: Steering | None = None
         self.interrupted: Interruption | None = None
@@ -146,7 +146,7 @@ class MainPhase:
         nemesis_task = self._world.spawn(self.parts.nemesis.run(self._commands), name="nemesis")
         schedules = [self._world.spawn(self.source.during_load(), name="schedule")]
         if self._has_bursts():
-            bursts = play_schedule(self._world, burst_schedule(self._plan.experiment.rate), self.put_scheduled)
+            bursts = play(self._world, burst_schedule(self._plan.experiment.rate), self.put_scheduled)
             schedules.append(self._world.spawn(bursts, name="bursts"))
         try:
             await self.steps.apply_load(self)
@@ -173,10 +173,8 @@ class MainPhase:
         """Returns True if bursts of load must be generated.
 
         A script that changes the load gets none. If it was made from a history, it already contains the bursts."""
-        scripted = () if self._plan.script is None else self._plan.script.timed_commands
-        return BURSTS in self._plan.experiment.load_shape and not any(
-            isinstance(each.command, Load) for each in scripted
-        )
+        script = self._plan.script
+        return BURSTS in self._plan.experiment.load_shape and not (script and script.changes_load)
 
     def _forward_to_load(self, event: Event) -> None:
         if event.process == NEMESIS and event.f == LOAD:

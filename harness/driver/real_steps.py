@@ -13,7 +13,7 @@ from raftstorm.checkers.cluster.silences import RecoveryTerms
 from raftstorm.checkers.coverage.run_outline import DataLocation
 from raftstorm.checkers.promises import DURABILITY, RECOVERY_LIMIT
 from raftstorm.checkers.servers.server_exits import UNRESPONSIVE
-from raftstorm.harness.driver.conditions import ConditionalSchedule
+from raftstorm.harness.driver.conditions import ClusterConditions
 from raftstorm.harness.driver.main_phase import MainPhase
 from raftstorm.harness.driver.parts import Parts
 from raftstorm.harness.driver.readiness import wait_leader
@@ -30,10 +30,9 @@ from raftstorm.harness.driver.recovery.tolerance_wait import is_loss_tolerated
 from raftstorm.harness.errors import ControlError, StartFailed
 from raftstorm.harness.nemesis.catch_up import Behind, wait_caught_up
 from raftstorm.harness.nemesis.nemesis import Nemesis
-from raftstorm.harness.nemesis.schedule import ScheduledCommand
+from raftstorm.harness.nemesis.program import Step
 from raftstorm.harness.plugins.node.capabilities import LocatesData, SeesRetransmissions
 from raftstorm.harness.plugins.system import PreparesFinalReads, traits
-from raftstorm.harness.schedules import Script
 from raftstorm.harness.world.one_cpu import use_one_cpu_while_busy
 from raftstorm.results.storage.untrusted_values import mapping
 
@@ -124,11 +123,11 @@ class RealSteps:
                 main.end()
             await self._world.sleep(1)
 
-    async def play_with_conditions(self, main: MainPhase, commands: Iterable[ScheduledCommand]) -> None:
+    async def play_with_conditions(self, main: MainPhase, steps: Iterable[Step]) -> None:
         # A user who steers the run may inject faults of which the schedule knows nothing.
         waits = not self._plan.experiment.interactive
-        has_episodes = any(fault.episode for fault in (self._plan.script or Script()).faults)
-        main.player = ConditionalSchedule(
+        has_episodes = bool(self._plan.script and self._plan.script.episodes)
+        main.player = ClusterConditions(
             self._world,
             self._parts.monitor,
             main.put_scheduled,
@@ -139,7 +138,7 @@ class RealSteps:
         self._parts.recorder.subscribe(main.player.observe)
         shortfall = self._parts.mix.shortfall()  # the successful operations that a verdict still needs
         self._parts.recorder.subscribe(shortfall.observe)
-        await main.player.play(commands, shortfall.remains, self._plan.experiment.rate or None)
+        await main.player.play(steps, shortfall.remains, self._plan.experiment.rate or None)
 
     async def _between_faults(self) -> bool:
         """Waits until the nodes serve and work advances. Returns False if either takes too long."""

@@ -8,14 +8,14 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Coroutine, Iterable
 from typing import Any
 
-from raftstorm.harness.driver.conditions import ConditionalSchedule
+from raftstorm.harness.driver.conditions import ClusterConditions
 from raftstorm.harness.driver.main_phase import MainPhase
 from raftstorm.harness.driver.parts import Parts
 from raftstorm.harness.driver.readiness import wait_leader
 from raftstorm.harness.driver.recovery import final_restart
 from raftstorm.harness.driver.recovery.convergence import convergent_mode
 from raftstorm.harness.nemesis.catch_up import Behind, Lag, wait_caught_up
-from raftstorm.harness.nemesis.schedule import ScheduledCommand
+from raftstorm.harness.nemesis.program import Step
 
 
 class SimulatedSteps:
@@ -34,15 +34,15 @@ class SimulatedSteps:
     async def apply_load(self, main: MainPhase) -> None:
         await self._parts.interpreter.run(main.operations())
 
-    async def play_with_conditions(self, main: MainPhase, commands: Iterable[ScheduledCommand]) -> None:
-        main.player = ConditionalSchedule(
+    async def play_with_conditions(self, main: MainPhase, steps: Iterable[Step]) -> None:
+        main.player = ClusterConditions(
             self._parts.world,
             self._parts.monitor,
             main.put_scheduled,
             has_background_work=convergent_mode(self._parts.plan) is not None,
         )
         self._parts.recorder.subscribe(main.player.observe)
-        await main.player.play(commands)
+        await main.player.play(steps)
 
     async def heal(self, heal_all: Callable[[], Awaitable[None]]) -> None:
         await heal_all()

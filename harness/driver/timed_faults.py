@@ -6,7 +6,8 @@ from collections.abc import Iterable
 from random import Random
 
 from raftstorm.harness.driver.main_phase import FaultSource, MainPhase, Work
-from raftstorm.harness.nemesis.schedule import ScheduledCommand, generate_schedule, play_schedule, splice_schedules
+from raftstorm.harness.nemesis.program import Step, Steps, play
+from raftstorm.harness.nemesis.schedule import fork_schedule, generate_schedule
 from raftstorm.harness.schedules import Script
 
 
@@ -16,21 +17,21 @@ class RandomFaults(FaultSource):
     is_random = True
 
     def during_load(self) -> Work:
-        return play_schedule(self.main.parts.world, self.commands(), self.main.put_scheduled)
+        return play(self.main.parts.world, self.program(), self.main.put_scheduled)
 
-    def commands(self) -> Iterable[ScheduledCommand]:
+    def program(self) -> Steps:
         world = self.main.parts.world
         experiment = self.main.parts.plan.experiment
-        commands = self.draw(world.random("nemesis"))
+        steps = self.draw(world.random("nemesis"))
         begins_s = world.now() / 1e9
         # A fork reseeds a simulation at some time. The faults from then on come from the fork's random stream.
         for number, fork in enumerate(experiment.forks, start=1):
             if fork.at_s > begins_s and fork.touches("nemesis"):
                 after_fork = self.draw(fork.stream(experiment.seed or 0, "nemesis"))
-                commands = splice_schedules(commands, after_fork, fork.at_s - begins_s, f"-{number}")
-        return commands
+                steps = fork_schedule(steps, after_fork, fork.at_s - begins_s, f"-{number}")
+        return steps
 
-    def draw(self, rng: Random) -> list[ScheduledCommand]:
+    def draw(self, rng: Random) -> list[Step]:
         plan = self.main.parts.plan
         return generate_schedule(
             rng,
@@ -55,13 +56,13 @@ class ScheduledFaults(FaultSource):
     def during_load(self) -> Work:
         if self._script.has_conditions:
             return self._play_with_conditions()
-        return play_schedule(self.main.parts.world, self.commands(), self.main.put_scheduled)
+        return play(self.main.parts.world, self.program(), self.main.put_scheduled)
 
-    def commands(self) -> Iterable[ScheduledCommand]:
-        return self._script.commands()
+    def program(self) -> Iterable[Step]:
+        return self._script.program()
 
     async def _play_with_conditions(self) -> None:
-        await self.main.steps.play_with_conditions(self.main, self.commands())
+        await self.main.steps.play_with_conditions(self.main, self.program())
         if not self.main.parts.plan.experiment.interactive:
             self.main.parts.interpreter.stop()
 

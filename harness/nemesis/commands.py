@@ -9,8 +9,10 @@ from typing import Any, Final
 
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput
+from raftstorm.harness.nemesis.fault_arguments import STEPS
 from raftstorm.harness.plugins.fault import ClusterView, FaultKind, NoTarget, all_variants, declared_by
 from raftstorm.harness.plugins.node.capabilities import Capabilities, NodeEvents
+from raftstorm.results.storage.untrusted_values import mappings
 
 
 @dataclass(frozen=True)
@@ -34,10 +36,21 @@ class Inject:
     """Whether its power failures may lose whatever POSIX allows."""
     any_byte: bool = False
     """Whether its power failures may cut an appending write at any byte, even without `strict`."""
+    note: str = field(default="", compare=False)
+    """A comment for a schedule file."""
 
     def __post_init__(self) -> None:
         if not self.id:
             object.__setattr__(self, "id", f"{self.kind} {self.variant or self.exact}")
+
+    @property
+    def trigger_steps(self) -> Sequence[Mapping[str, Any]]:
+        """The steps of a trigger. Other faults have none."""
+        return mappings((self.exact or {}).get(STEPS))
+
+    @property
+    def actions(self) -> list[str]:
+        return [step["do"] for step in self.trigger_steps]
 
 
 @dataclass(frozen=True)

@@ -38,6 +38,8 @@ from dataclasses import dataclass, replace
 from random import Random
 from typing import Final
 
+from raftstorm.harness.nemesis.commands import Inject
+from raftstorm.harness.nemesis.program import Span
 from raftstorm.harness.plugins.fault import FaultKind
 
 
@@ -70,8 +72,8 @@ class Coincidence:
     companions: tuple[Companion, ...]
     at_end: bool = False
 
-    def matches(self, anchor: Slot) -> bool:
-        return anchor.kind == self.kind and (not self.variants or anchor.variant in self.variants)
+    def matches(self, anchor: Span) -> bool:
+        return anchor.fault.kind == self.kind and (not self.variants or anchor.fault.variant in self.variants)
 
 
 COINCIDENCES: Final = (
@@ -135,10 +137,10 @@ _CALM_S: Final = 0.6
 
 
 def aim_clocks(
-    rng: Random, tracks: Mapping[str, Sequence[Slot]], kinds: Mapping[str, FaultKind], window: Window
-) -> list[Slot]:
+    rng: Random, tracks: Mapping[str, Sequence[Span]], kinds: Mapping[str, FaultKind], window: Window
+) -> list[Span]:
     """Returns further faults, so that clocks are wrong at the moments at which that is most likely to do harm."""
-    others = [slot for name, track in tracks.items() if name != CLOCK for slot in track]
+    others = [span for name, track in tracks.items() if name != CLOCK for span in track]
     can_isolate = "partition" in kinds and "isolate-leader" in kinds["partition"].variants
     added = _isolations_between(rng, others, window) if can_isolate else []
     anchors = [*others, *added]
@@ -147,37 +149,37 @@ def aim_clocks(
         for anchor in anchors:
             if companion is None or not coincidence.matches(anchor) or rng.random() >= coincidence.share:
                 continue
-            slot, _ = _move(rng, companion, replace(anchor, kind=CLOCK), anchor, anchor.begin_s, window)
-            if slot.begin_s < slot.end_s:  # otherwise the faults are over by then
-                added.append(slot)
+            span, _ = _move(rng, companion, anchor, anchor, anchor.at_s, window)
+            if span.at_s < span.until_s:  # otherwise the faults are over by then
+                added.append(span)
     return added
 
 
-def _isolations_between(rng: Random, slots: Sequence[Slot], window: Window) -> list[Slot]:
+def _isolations_between(rng: Random, spans: Sequence[Span], window: Window) -> list[Span]:
     """Isolates the leader once in each period without other faults that is long enough."""
     isolations = []
     calm_since_s = window.begin_s
-    periods = sorted((slot.begin_s, slot.end_s) for slot in slots)
+    periods = sorted((span.at_s, span.until_s) for span in spans)
     for begin_s, end_s in [*periods, (window.end_s, window.end_s)]:
         length_s = rng.uniform(*_ISOLATION_S)
         earliest_s = calm_since_s + _CALM_S
         latest_s = begin_s - _CALM_S / 2 - length_s
         if earliest_s <= latest_s:
             at_s = rng.uniform(earliest_s, latest_s)
-            isolations.append(Slot(at_s, at_s + length_s, "partition", "isolate-leader"))
+            isolations.append(Span(at_s, at_s + length_s, Inject("partition", "isolate-leader")))
         calm_since_s = max(calm_since_s, end_s)
     return isolations
 
 
 def align_faults(
     rng: Random,
-    tracks: Mapping[str, Sequence[Slot]],
+    tracks: Mapping[str, Sequence[Span]],
     kinds: Mapping[str, FaultKind],
     window: Window,
-) -> dict[str, list[Slot]]:
+) -> dict[str, list[Span]]:
     """Returns the per-kind schedules with some faults moved to coincide with others. No fault is moved twice."""
     unmoved = {name: list(track) for name, track in tracks.items()}
-    moved: dict[str, list[Slot]] = {name: [] for name in tracks}
+    moved: dict[str, list[Span]] = {name: [] for name in tracks}
     for coincidence in COINCIDENCES:
         possible = [
             _with_available_variants(companion, kinds)
@@ -188,12 +190,12 @@ def align_faults(
             candidates = [companion for companion in possible if companion is not None and unmoved[companion.kind]]
             if coincidence.matches(anchor) and candidates and rng.random() < coincidence.share:
                 companion = rng.choice(candidates)
-                at_s = anchor.end_s if coincidence.at_end else anchor.begin_s
+                at_s = anchor.until_s if coincidence.at_end else anchor.at_s
                 others = unmoved[companion.kind]
-                moved_slot, unmoved[coincidence.kind][index] = _move(
+                moved_span, unmoved[coincidence.kind][index] = _move(
                     rng, companion, others.pop(_nearest_index(others, at_s)), anchor, at_s, window
                 )
-                moved[companion.kind].append(moved_slot)
+                moved[companion.kind].append(moved_span)
     return {name: unmoved[name] + moved[name] for name in tracks}
 
 
@@ -203,39 +205,26 @@ def _with_available_variants(companion: Companion, kinds: Mapping[str, FaultKind
     return replace(companion, variants=variants) if variants or not companion.variants else None
 
 
-def _nearest_index(slots: Sequence[Slot], at_s: float) -> int:
-    """Returns the index of the slot that starts closest to `at_s`. `slots` must be sorted and not empty."""
-    right = bisect_left(slots, at_s, key=lambda slot: slot.begin_s)
-    around = [index for index in (right - 1, right) if 0 <= index < len(slots)]
-    return min(around, key=lambda index: abs(slots[index].begin_s - at_s))
+def _nearest_index(spans: Sequence[Span], at_s: float) -> int:
+    """Returns the index of the span that starts closest to `at_s`. `spans` must be sorted and not empty."""
+    right = bisect_left(spans, at_s, key=lambda span: span.at_s)
+    around = [index for index in (right - 1, right) if 0 <= index < len(spans)]
+    return min(around, key=lambda index: abs(spans[index].at_s - at_s))
 
 
 def _move(
-    rng: Random, companion: Companion, slot: Slot, anchor: Slot, at_s: float, window: Window
-) -> tuple[Slot, Slot]:
-    """Moves `slot` to the anchor's time `at_s`. Returns the moved slot and the anchor, which may have been extended."""
+    rng: Random, companion: Companion, span: Span, anchor: Span, at_s: float, window: Window
+) -> tuple[Span, Span]:
+    """Moves `span` to the anchor's time `at_s`. Returns the moved span and the anchor, which may have been extended."""
     begin_s = window.clamp(at_s + rng.uniform(*companion.lag_s))
-    lasts_s = rng.uniform(*companion.lasts_s) if companion.lasts_s else slot.end_s - slot.begin_s
+    lasts_s = rng.uniform(*companion.lasts_s) if companion.lasts_s else span.until_s - span.at_s
     end_s = window.clamp(begin_s + lasts_s)
     if companion.outlasts_s:
-        end_s = max(begin_s, window.clamp(anchor.end_s + rng.uniform(*companion.outlasts_s)))
-    until_s = end_s + rng.uniform(*companion.outlasted_s) if companion.outlasted_s else anchor.end_s
-    variant = rng.choice(companion.variants) if companion.variants else slot.variant
-    moved_slot = replace(slot, begin_s=begin_s, end_s=end_s, variant=variant)
-    return moved_slot, replace(anchor, end_s=window.clamp(max(anchor.end_s, until_s)))
-
-
-# The time spans from which fault schedules are built.
-
-
-@dataclass(frozen=True)
-class Slot:
-    """One scheduled fault."""
-
-    begin_s: float
-    end_s: float
-    kind: str
-    variant: str
+        end_s = max(begin_s, window.clamp(anchor.until_s + rng.uniform(*companion.outlasts_s)))
+    until_s = end_s + rng.uniform(*companion.outlasted_s) if companion.outlasted_s else anchor.until_s
+    variant = rng.choice(companion.variants) if companion.variants else span.fault.variant
+    moved_span = Span(begin_s, end_s, Inject(companion.kind, variant))
+    return moved_span, replace(anchor, until_s=window.clamp(max(anchor.until_s, until_s)))
 
 
 @dataclass(frozen=True)

@@ -1,4 +1,4 @@
-"""Generates a run's fault schedule from its seed, and plays it.
+"""Generates a program of faults at random times, which does not wait for the cluster.
 
 A run starts and ends without faults, so that there is data to lose and time to recover. Each kind of fault has its own
 track, so different kinds overlap. Targets are chosen only when a fault begins, since the leader is unknown until then.
@@ -12,19 +12,17 @@ With more than a few kinds, each is scheduled less often, because a cluster that
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
 from itertools import accumulate, pairwise
 from random import Random
 from typing import Final, NamedTuple
 
-from raftstorm.harness.nemesis.commands import Command, Heal, Inject, Load
-from raftstorm.harness.nemesis.fault_alignment import CLOCK, Slot, Window, aim_clocks, align_faults
+from raftstorm.harness.nemesis.commands import Heal, Inject, Load
+from raftstorm.harness.nemesis.fault_alignment import CLOCK, Window, aim_clocks, align_faults
+from raftstorm.harness.nemesis.program import Action, Span, Step, Steps, from_times, with_times
 from raftstorm.harness.nemesis.weighted_shuffle import WeightedShuffle
 from raftstorm.harness.plugins.fault import FaultKind, Variant, has_single_target, stage_of
-from raftstorm.harness.world import World
-
-NANOSECONDS: Final = 1_000_000_000
 
 QUIET_START_S: Final = 5.0
 QUIET_END_S: Final = 3.0
@@ -64,32 +62,6 @@ MIN_GAP_S: Final = 1.0
 """The minimum time between the end of a lull and the next shaped partition."""
 
 
-@dataclass(frozen=True)
-class Condition:
-    """What a scripted fault waits for before it begins or ends. harness/driver/conditions.py does the waiting."""
-
-    writes: int = 0
-    """This many writes were sent and acknowledged since a fault was last injected or healed."""
-    new_leader: bool = False
-    """A node leads that did not when the fault began. It is true of a system without leaders."""
-    all_nodes: bool = False
-    """Every node that served at the start does again, and has applied what was committed before the last healing."""
-    timeout_s: float | None = None
-    served_share: float = 0.0
-    """The cluster has served writes for at least this share of the main phase so far."""
-    fired: bool = False
-    """Every step of the trigger has fired, and its action has ended. The timeout applies to the wait for each event."""
-
-
-@dataclass(frozen=True)
-class ScheduledCommand:
-    """A command and its time, in seconds since the main phase began."""
-
-    at_s: float
-    command: Command
-    condition: Condition | None = None
-
-
 class Pace(NamedTuple):
     """The timing of a fault schedule. On average, faults of one kind start `rarity` intervals apart."""
 
@@ -119,8 +91,8 @@ def generate_schedule(
     load: float = 0.0,
     aims_clocks: bool = False,
     nodes: int = 1,
-) -> list[ScheduledCommand]:
-    """Returns a run's commands, sorted by time. Every kind occurs at least once, and every fault ends.
+) -> list[Step]:
+    """Returns a run's program. Every kind occurs at least once, and every fault ends.
 
     `interval_s` is the mean time between faults of one kind, and also scales their durations. `rarity` spaces them
     further apart without making them longer. A non-zero `load` is the normal request rate, and enables load shaping.
@@ -138,11 +110,19 @@ def generate_schedule(
         tracks = align_faults(rng, tracks, kinds, window)
     if shape == RANDOM and aims_clocks and CLOCK in tracks:
         for added in aim_clocks(rng, tracks, kinds, window):
-            tracks[added.kind].append(added)
-    slots = sorted((slot for track in tracks.values() for slot in track), key=_slot_order)
-    loads = load_changes(rng, tracks.get("partition", ()), load, window) if load else ()
-    changes = [ScheduledCommand(change.at_s, Load(change.per_second)) for change in loads]
-    return sorted([*changes, *_commands(slots)], key=lambda scheduled: scheduled.at_s)
+            tracks[added.fault.kind].append(added)
+    spans = sorted((span for track in tracks.values() for span in track), key=_span_order)
+    timed: list[tuple[float, Step]] = []
+    if load:
+        timed += load_changes(rng, tracks.get("partition", ()), load, window)
+    for number, span in enumerate(spans, start=1):
+        timed.append((span.at_s, replace(span.fault, id=f"f{number}")))
+        timed.append((span.until_s, Heal(f"f{number}")))
+    return _in_order(timed)
+
+
+def _in_order(timed: Iterable[tuple[float, Step]]) -> list[Step]:
+    return list(from_times(sorted(timed, key=lambda entry: entry[0])))
 
 
 def rarity_of(kinds: int) -> float:
@@ -151,75 +131,57 @@ def rarity_of(kinds: int) -> float:
     return max(1.0, kinds / FEW_KINDS)
 
 
-def splice_schedules(
-    commands: Iterable[ScheduledCommand], others: Iterable[ScheduledCommand], at_s: float, suffix: str
-) -> list[ScheduledCommand]:
-    """Combines the faults and loads changes that start before `at_s` in `commands` with those that start later in
-    `others`.
+def fork_schedule(before: Steps, after: Steps, at_s: float, suffix: str) -> list[Step]:
+    """Returns the faults and changes of the load that start before `at_s` in one program, and later in another.
 
-    `suffix` is appended to the fault ids of `others`."""
-    first, second = list(commands), [_with_id_suffix(scheduled, suffix) for scheduled in others]
-    begun = {
-        scheduled.command.id
-        for schedule, late in ((first, False), (second, True))
-        for scheduled in schedule
-        if isinstance(scheduled.command, Inject) and (scheduled.at_s >= at_s) is late
-    }
-    kept = [
-        scheduled
-        for scheduled in (*first, *second)
-        if isinstance(scheduled.command, Inject | Heal) and scheduled.command.id in begun
-    ]
-    loads = [
-        scheduled
-        for schedule, late in ((first, False), (second, True))
-        for lull in _lulls(schedule)
-        for scheduled in lull
-        if (lull[0].at_s >= at_s) is late
-    ]
-    return sorted([*loads, *kept], key=lambda scheduled: scheduled.at_s)
+    The ids of the later faults get the `suffix`."""
+    loads: list[tuple[float, Step]] = []
+    faults: list[tuple[float, Step]] = []
+    for steps, is_later in ((before, False), (after, True)):
+        for start_s, time_s, action in _with_starts(steps):
+            if (start_s >= at_s) is not is_later:
+                continue
+            if isinstance(action, Inject | Heal):
+                faults.append((time_s, replace(action, id=action.id + suffix) if is_later else action))
+            else:
+                loads.append((time_s, action))
+    return _in_order([*loads, *faults])
 
 
-def _with_id_suffix(scheduled: ScheduledCommand, suffix: str) -> ScheduledCommand:
-    if not isinstance(scheduled.command, Inject | Heal):
-        return scheduled
-    return replace(scheduled, command=replace(scheduled.command, id=f"{scheduled.command.id}{suffix}"))
+def _with_starts(steps: Steps) -> Iterator[tuple[float, float, Action]]:
+    """Yields each action with its time, and before that the time at which its fault or its lull began."""
+    timed = list(with_times(steps))
+    normal_load = next((step for _, step in reversed(timed) if isinstance(step, Load)), None)
+    starts_s: dict[str, float] = {}
+    lull_s = None
+    for at_s, step in timed:
+        if isinstance(step, Inject | Heal):
+            yield starts_s.setdefault(step.id, at_s), at_s, step
+        elif isinstance(step, Load):
+            if lull_s is None:
+                lull_s = at_s
+            yield lull_s, at_s, step
+            if step == normal_load:
+                lull_s = None
 
 
-def _lulls(commands: Iterable[ScheduledCommand]) -> list[list[ScheduledCommand]]:
-    """Groups the load changes, so that each group ends with a return to the normal load."""
-    loads = [scheduled for scheduled in commands if isinstance(scheduled.command, Load)]
-    load_changes: list[list[ScheduledCommand]] = [[]]
-    for scheduled in loads:
-        load_changes[-1].append(scheduled)
-        if scheduled.command == loads[-1].command:
-            load_changes.append([])
-    return load_changes[:-1]
+def _span_order(span: Span) -> tuple[float, str]:
+    return span.at_s, span.fault.kind
 
 
-def _slot_order(slot: Slot) -> tuple[float, str]:
-    return slot.begin_s, slot.kind
-
-
-def _commands(slots: Iterable[Slot]) -> Iterable[ScheduledCommand]:
-    for number, slot in enumerate(slots, start=1):
-        yield ScheduledCommand(slot.begin_s, Inject(slot.kind, slot.variant, id=f"f{number}"))
-        yield ScheduledCommand(slot.end_s, Heal(f"f{number}"))
-
-
-def _random_track(rng: Random, kind: FaultKind, window: Window, pace: Pace) -> list[Slot]:
+def _random_track(rng: Random, kind: FaultKind, window: Window, pace: Pace) -> list[Span]:
     """Schedules the faults of one kind. The first starts early, so that even a short run has one."""
     variants = WeightedShuffle(kind.variants, rng)
-    slots: list[Slot] = []
+    spans: list[Span] = []
     at_s = window.begin_s + rng.uniform(0.0, min(pace.spacing_s, window.seconds) / 2)
     last_s = window.end_s - min(BRIEF[1] * pace.interval_s, window.seconds / 2)
     while at_s <= last_s:
         variant = variants.next()
         min_duration_s = kind.variants[variant].min_duration_s
         end_s = at_s + max(pace.interval_s * _duration(rng, kind.variants[variant]), min_duration_s)
-        slots.append(Slot(at_s, min(end_s, window.end_s), kind.name, variant))
+        spans.append(Span(at_s, min(end_s, window.end_s), Inject(kind.name, variant)))
         at_s += max(pace.spacing_s, min_duration_s / MAX_OVERLAP) * rng.uniform(0.5, 1.5)
-    return slots
+    return spans
 
 
 def _divide(window: Window, parts: int) -> list[Window]:
@@ -227,45 +189,46 @@ def _divide(window: Window, parts: int) -> list[Window]:
     return [Window(*pair) for pair in pairwise(bounds_s)]
 
 
-def _staged_track(rng: Random, kind: FaultKind, window: Window, pace: Pace, nodes: int) -> list[Slot]:
+def _staged_track(rng: Random, kind: FaultKind, window: Window, pace: Pace, nodes: int) -> list[Span]:
     """Spreads one fault per node over the window, so that other faults meet every intermediate state."""
-    variants, slots = WeightedShuffle(kind.variants, rng), []
+    variants, spans = WeightedShuffle(kind.variants, rng), []
     for step in _divide(Window(window.begin_s, window.begin_s + window.seconds * STAGE_SHARE), nodes):
         at_s, variant = step.begin_s + step.seconds * rng.uniform(0.0, 0.5), variants.next()
         duration_s = min(pace.interval_s * _duration(rng, kind.variants[variant]), step.seconds / 2)
-        slots.append(Slot(at_s, at_s + duration_s, kind.name, variant))
-    return slots
+        spans.append(Span(at_s, at_s + duration_s, Inject(kind.name, variant)))
+    return spans
 
 
-def _swizzled_track(rng: Random, kind: FaultKind, window: Window, pace: Pace) -> list[Slot]:
+def _swizzled_track(rng: Random, kind: FaultKind, window: Window, pace: Pace) -> list[Span]:
     """Schedules the faults of one kind in groups, if it has variants with a single target."""
     single = {name: variant for name, variant in kind.variants.items() if has_single_target(name)}
     if not single:
         return _random_track(rng, kind, window, pace)
     variants = WeightedShuffle(single, rng)
-    slots: list[Slot] = []
+    spans: list[Span] = []
     at_s = window.begin_s + rng.uniform(0.0, min(pace.spacing_s, window.seconds) / 2)
     last_s = window.end_s - min(pace.interval_s, window.seconds / 2)
     while at_s <= last_s:
         group = _swizzled_group(
             rng, kind.name, [variants.next() for _ in range(rng.randint(*GROUP_SIZE))], at_s, pace.interval_s
         )
-        slots += [
-            replace(slot, begin_s=min(slot.begin_s, window.end_s), end_s=min(slot.end_s, window.end_s))
-            for slot in group
+        spans += [
+            replace(span, at_s=min(span.at_s, window.end_s), until_s=min(span.until_s, window.end_s)) for span in group
         ]
-        at_s = max(slot.end_s for slot in group) + pace.interval_s * (rng.uniform(0.2, 0.8) + pace.rarity - 1)
-    return slots
+        at_s = max(span.until_s for span in group) + pace.interval_s * (rng.uniform(0.2, 0.8) + pace.rarity - 1)
+    return spans
 
 
-def _swizzled_group(rng: Random, kind: str, variants: Sequence[str], at_s: float, interval_s: float) -> list[Slot]:
+def _swizzled_group(rng: Random, kind: str, variants: Sequence[str], at_s: float, interval_s: float) -> list[Span]:
     """Schedules faults that begin one after another and end in a different order."""
     begins_s = _staggered_times(rng, at_s, len(variants), interval_s)
     ends_s = _staggered_times(rng, begins_s[-1] + interval_s * rng.uniform(*SHORT), len(variants), interval_s)
     order = rng.sample(range(len(variants)), len(variants))
     if order == sorted(order):
         order.reverse()
-    return [Slot(begins_s[index], ends_s[order[index]], kind, variant) for index, variant in enumerate(variants)]
+    return [
+        Span(begins_s[index], ends_s[order[index]], Inject(kind, variant)) for index, variant in enumerate(variants)
+    ]
 
 
 def _staggered_times(rng: Random, at_s: float, count: int, interval_s: float) -> list[float]:
@@ -279,16 +242,6 @@ def _duration(rng: Random, variant: Variant) -> float:
     return rng.uniform(*(LONG if variant.long or rng.random() < LONG_PROBABILITY else SHORT))
 
 
-async def play_schedule(world: World, schedule: Iterable[ScheduledCommand], put: Callable[[Command], object]) -> None:
-    """Calls `put` with each command at its time, counted from now. `schedule` must be sorted by time."""
-    start_ns = world.now()
-    for scheduled in schedule:
-        wait_s = scheduled.at_s - (world.now() - start_ns) / NANOSECONDS
-        if wait_s > 0:
-            await world.sleep(wait_s)
-        put(scheduled.command)
-
-
 # Varies the client load around partitions.
 #
 # Under steady load, an isolated node falls so far behind that it can never win an election, which hides many bugs. So
@@ -296,24 +249,20 @@ async def play_schedule(world: World, schedule: Iterable[ScheduledCommand], put:
 # comes first: its log then ends with entries that no other node has, while the others do not get far ahead.
 
 
-class LoadChange(NamedTuple):
-    at_s: float
-    per_second: float
-
-
-def load_changes(rng: Random, partitions: Iterable[Slot], normal_rate: float, window: Window) -> Iterator[LoadChange]:
+def load_changes(
+    rng: Random, partitions: Iterable[Span], normal_rate: float, window: Window
+) -> Iterator[tuple[float, Load]]:
     """Yields changes of the request rate: temporary reductions, each followed by a return to `normal_rate`."""
     next_s = window.begin_s
-    for partition in sorted(partitions, key=lambda partition: partition.begin_s):
-        if partition.begin_s < next_s or rng.random() >= LULL_PROBABILITY:
+    for partition in sorted(partitions, key=lambda partition: partition.at_s):
+        if partition.at_s < next_s or rng.random() >= LULL_PROBABILITY:
             continue
-        ends_s = window.clamp(min(partition.end_s + rng.uniform(*LULL_LAG_S), partition.begin_s + MAX_LULL_S))
-        if partition.variant == "isolate-leader":
-            yield LoadChange(partition.begin_s, BURST_FACTOR * normal_rate)
-            yield LoadChange(
-                min(partition.begin_s + rng.uniform(*BURST_S), ends_s), rng.choice(LULL_FACTORS) * normal_rate
-            )
+        ends_s = window.clamp(min(partition.until_s + rng.uniform(*LULL_LAG_S), partition.at_s + MAX_LULL_S))
+        if partition.fault.variant == "isolate-leader":
+            yield partition.at_s, Load(BURST_FACTOR * normal_rate)
+            lull_s = min(partition.at_s + rng.uniform(*BURST_S), ends_s)
+            yield lull_s, Load(rng.choice(LULL_FACTORS) * normal_rate)
         else:
-            yield LoadChange(window.clamp(partition.begin_s - LULL_LEAD_S), 0.0)
-        yield LoadChange(ends_s, normal_rate)
+            yield window.clamp(partition.at_s - LULL_LEAD_S), Load(0.0)
+        yield ends_s, Load(normal_rate)
         next_s = ends_s + MIN_GAP_S

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from itertools import cycle
+from itertools import cycle, pairwise
 from typing import Final
 
 from raftstorm.checkers.cold_data import COLD_DATA
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.commands import Load
-from raftstorm.harness.nemesis.schedule import ScheduledCommand
+from raftstorm.harness.nemesis.program import Sleep, Step
 from raftstorm.harness.plugins.system import System, traits
 
 REREADS: Final = "rereads"
@@ -46,10 +46,8 @@ def _missing_support(system: System) -> dict[str, str]:
     return missing
 
 
-def burst_schedule(rate: float) -> Iterator[ScheduledCommand]:
+def burst_schedule(rate: float) -> Iterator[Step]:
     """Yields changes of the load without end. A `rate` of 0 means no limit, so only the pauses then have an effect."""
-    at_s = 0.0
-    for seconds, factor in cycle(BURST_CYCLE):
-        if at_s:
-            yield ScheduledCommand(at_s, Load(None if factor and not rate else factor * rate))
-        at_s += seconds
+    for (seconds, _), (_, factor) in pairwise(cycle(BURST_CYCLE)):
+        yield Sleep(seconds)
+        yield Load(None if factor and not rate else factor * rate)

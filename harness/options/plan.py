@@ -278,13 +278,13 @@ def _trigger_actions(kinds: Mapping[str, FaultKind], script: Script | None, back
     names = [name for name, kind in kinds.items() if is_triggered(kind)]
     if script is None:
         return action_kinds([None] * len(names), simulated=backend.simulated)  # None stands for a random trigger
-    triggers = [fault for fault in script.faults if fault.kind in names]
+    triggers = [span for span in script.spans if span.fault.kind in names]
     if not backend.simulated:
-        for fault in triggers:
-            armed = [other for other in triggers if other.at_s <= fault.at_s < other.until_s]
+        for span in triggers:
+            armed = [other for other in triggers if other.at_s <= span.at_s < other.until_s]
             if len(armed) > MAX_ARMED:
-                raise BadInput(f"The schedule has more than {MAX_ARMED} triggers at {fault.at_s:g} s: remove some.")
-    return action_kinds([fault.exact for fault in triggers], simulated=backend.simulated)
+                raise BadInput(f"The schedule has more than {MAX_ARMED} triggers at {span.at_s:g} s: remove some.")
+    return action_kinds([span.fault.exact for span in triggers], simulated=backend.simulated)
 
 
 def _read_topology(backend: Backend) -> Topology:

@@ -19,14 +19,15 @@ from raftstorm.checkers.history import History
 from raftstorm.checkers.units import NS
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.nemesis.commands import Load, Note
+from raftstorm.harness.nemesis.commands import Inject, Load, Note
 from raftstorm.harness.nemesis.fault_arguments import DELAYED_DETAILS, STEPS
 from raftstorm.harness.nemesis.method_fault import METHOD, MethodFault
 from raftstorm.harness.nemesis.power import cuts_power
+from raftstorm.harness.nemesis.program import Span
 from raftstorm.harness.nemesis.targets import LEADER
 from raftstorm.harness.plugins.client import Invocation
 from raftstorm.harness.plugins.fault import IN_ROLE, stage_of
-from raftstorm.harness.schedules.timeline import Script, ScriptedFault, TimedCommand
+from raftstorm.harness.schedules.script import Change, Script, from_timetable
 
 Roles = Callable[[int], Mapping[str, str]]
 """Maps a run time in nanoseconds to each node's role ("leader", "follower-1", ...). Empty if there was no leader."""
@@ -73,12 +74,9 @@ def script_from_history(
         until_ns = max(healed_ns, applied_ns + 1)  # a fault must end after it begins
         at_s, until_s = (at_ns - begins_ns) / NS, (until_ns - begins_ns) / NS
         strict = cuts_power(event.f, exact) and was_strict(event.value)
-        faults.append(ScriptedFault(at_s, until_s, event.f, exact=exact, note=_note(event), strict=strict))
-    return Script(
-        tuple(sorted(faults, key=lambda fault: fault.at_s)),
-        tuple(_operations(history, begins_ns, ends_ns)) if operations else (),
-        tuple(_timed_commands(history, begins_ns, ends_ns)),
-    )
+        faults.append(Span(at_s, until_s, _fault(event, exact, strict=strict)))
+    scripted = _operations(history, begins_ns, ends_ns) if operations else ()
+    return from_timetable(faults, _changes(history, begins_ns, ends_ns), scripted)
 
 
 def _begun(history: History) -> Iterator[Event]:
@@ -119,8 +117,8 @@ def exact_script(history: History, *, begins_ns: int, ends_ns: int) -> Script:
             until_ns = ends_ns
         until_ns = max(min(until_ns, ends_ns), event.time + 1)
         at_s, until_s = (event.time - begins_ns) / NS, (until_ns - begins_ns) / NS
-        faults.append(ScriptedFault(at_s, until_s, event.f, exact=_details(event, node_roles={}), note=_note(event)))
-    return Script(tuple(faults), tuple(_operations(history, begins_ns, ends_ns)))
+        faults.append(Span(at_s, until_s, _fault(event, _details(event, node_roles={}))))
+    return from_timetable(faults, operations=_operations(history, begins_ns, ends_ns))
 
 
 def _has_acted(failure: Event) -> bool:
@@ -132,15 +130,17 @@ def _has_acted(failure: Event) -> bool:
     return not is_trigger or bool(first_step)
 
 
-def _note(event: Event) -> str:
-    return f"{event.fault} {event.value.get('variant', '')}".strip()
+def _fault(event: Event, details: Mapping[str, Any], *, strict: bool = False) -> Inject:
+    """Returns a fault that keeps the id which it has in the history."""
+    note = f"{event.fault} {event.value.get('variant', '')}".strip()
+    return Inject(event.f, id=str(event.fault), exact=details, strict=strict, note=note)
 
 
-def _timed_commands(history: History, begins_ns: int, ends_ns: int) -> Iterator[TimedCommand]:
+def _changes(history: History, begins_ns: int, ends_ns: int) -> Iterator[Change]:
     for event in history.nemesis:
         if event.f in (LOAD, NOTE) and event.fault is None and begins_ns <= event.time < ends_ns:
             command = Load(event.value["per_second"]) if event.f == LOAD else Note(event.value["text"])
-            yield TimedCommand((event.time - begins_ns) / NS, command)
+            yield (event.time - begins_ns) / NS, command
 
 
 def _fault_events(history: History, action: str) -> list[Event]:

@@ -14,9 +14,8 @@ from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import History
 from raftstorm.checkers.operations.operation import is_read_only
 from raftstorm.checkers.units import NS
-from raftstorm.harness.nemesis.fault_arguments import STEPS
-from raftstorm.harness.nemesis.schedule import Condition
-from raftstorm.harness.schedules.timeline import Script, ScriptedFault
+from raftstorm.harness.nemesis.program import Span, Until
+from raftstorm.harness.schedules.script import Script, from_timetable
 
 ENOUGH_WRITES: Final = 20
 TIMEOUT_S: Final = 15.0
@@ -44,27 +43,27 @@ def with_observed_conditions(script: Script, history: History, begins_ns: int, p
         and not is_read_only(operation.invoke.f, operation.invoke.value, operation.invoke.read)
     ]
 
-    def condition_at(time_s: float) -> Condition | None:
+    def condition_at(time_s: float) -> Until | None:
         time_ns = begins_ns + round(time_s * NS)
         since_ns = changes_ns[max(0, bisect_left(changes_ns, time_ns - MARGIN_NS) - 1)]
         sent = writes[bisect_left(writes, (since_ns,)) : bisect_right(writes, (time_ns,))]
         served = sum(completed_ns <= time_ns for _, completed_ns in sent)
-        return Condition(writes=min(served, ENOUGH_WRITES), timeout_s=TIMEOUT_S) if served else None
+        return Until(writes=min(served, ENOUGH_WRITES), timeout_s=TIMEOUT_S) if served else None
 
-    ordered = sorted(played.faults if played else (), key=lambda fault: fault.at_s)
-    written = {f"f{number}": fault for number, fault in enumerate(ordered, start=1) if fault.has_conditions}
+    played_spans = played.numbered().spans if played else ()
+    written = {span.fault.id: span for span in played_spans if span.has_conditions}
 
-    def with_conditions(fault: ScriptedFault) -> ScriptedFault:
-        if STEPS in (fault.exact or {}):  # a trigger has its own
-            return fault
-        if own := written.get(scripted_id(fault.note)):
-            return replace(fault, begin_when=own.begin_when, end_when=own.end_when)
-        return replace(fault, begin_when=condition_at(fault.at_s), end_when=condition_at(fault.until_s))
+    def with_conditions(span: Span) -> Span:
+        if span.fault.trigger_steps:  # a trigger has its own
+            return span
+        if own := written.get(scripted_id(span.fault.id)):
+            return replace(span, begin_when=own.begin_when, end_when=own.end_when)
+        return replace(span, begin_when=condition_at(span.at_s), end_when=condition_at(span.until_s))
 
-    return replace(script, faults=tuple(map(with_conditions, script.faults)))
+    return from_timetable(map(with_conditions, script.spans), script.timetable.changes)
 
 
 def time_limit_for(script: Script, length_s: float) -> float:
     """Returns a time limit that leaves room for the waits. A script with conditions ends the main phase by itself."""
-    waits = sum(fault.has_conditions for fault in script.faults)
+    waits = sum(span.has_conditions for span in script.spans)
     return round(length_s + TIMEOUT_S * waits, 9)

@@ -24,11 +24,11 @@ from raftstorm.harness.nemesis.by_role import by_role
 from raftstorm.harness.nemesis.commands import MAX_LOAD, Inject, Load, Note, check_command
 from raftstorm.harness.nemesis.fault_arguments import check_names
 from raftstorm.harness.nemesis.power import cuts_power
-from raftstorm.harness.nemesis.schedule import Condition
+from raftstorm.harness.nemesis.program import Span, Until
 from raftstorm.harness.plugins.client import READ_MODES, Invocation, Part
 from raftstorm.harness.plugins.fault import ClusterView, FaultKind, NoTarget
 from raftstorm.harness.plugins.topology import Topology
-from raftstorm.harness.schedules.timeline import MAX, Script, ScriptedFault, TimedCommand
+from raftstorm.harness.schedules.script import MAX, Change, Script, Timetable, from_timetable
 from raftstorm.harness.toml_file import TomlFile, read_toml, with_final_period
 from raftstorm.results.storage.format_versions import unsupported_format
 
@@ -93,29 +93,34 @@ def read_script(path: str, bounds: Bounds) -> Script:
             except BadInput as error:
                 raise heading.error(str(error)) from error
 
-    faults = list(parse_all("fault", _fault))
-    _check_overlaps(faults, headings["fault"], bounds)
-    operations = list(parse_all("operation", _operation))
-    timed = [*parse_all("load", _load), *parse_all("note", _note)]
-    script = Script(
-        tuple(faults),
-        tuple(sorted(operations, key=lambda operation: operation.time)),
-        tuple(sorted(timed, key=lambda command: command.at_s)),
-        warning=_missing_value(tables["operation"], headings["operation"]),
-    )
+    spans = list(parse_all("fault", _fault))
+    _check_overlaps(spans, headings["fault"], bounds)
+    operations = sorted(parse_all("operation", _operation), key=lambda operation: operation.time)
+    timetable = Timetable(spans, [*parse_all("load", _load), *parse_all("note", _note)])
     for period, heading in zip(parse_all("repeat", _repeat), headings["repeat"], strict=True):
-        if period[2] * (len(script.faults) + len(script.timed_commands) + 1) > MAX_REPEATED:
-            raise heading.error(f"it would give more than {MAX_REPEATED:,} steps")
-        once, script = script, script.with_repeats(*period)
-        if script == once:
-            raise heading.error("no fault, load or note begins in its period")
-        end_s = max([*(each.until_s for each in script.faults), *(each.at_s for each in script.timed_commands)])
-        if end_s > bounds.time_limit_s:
-            raise heading.error(
-                f"it ends at {end_s:g} s, but the main phase at {bounds.time_limit_s:g} s (--time-limit)"
-            )
-        _check_overlaps(script.faults, [heading] * len(script.faults), bounds)
-    return script
+        timetable = _with_repeats(timetable, period, heading, bounds)
+    script = from_timetable(_with_ids(timetable.spans), timetable.changes, operations)
+    return replace(script, warning=_missing_value(tables["operation"], headings["operation"]))
+
+
+def _with_ids(spans: Sequence[Span]) -> Iterator[Span]:
+    for number, span in enumerate(sorted(spans, key=lambda span: span.at_s), start=1):
+        yield replace(span, fault=replace(span.fault, id=f"f{number}"))
+
+
+def _with_repeats(once: Timetable, period: tuple[float, float, int], heading: _Heading, bounds: Bounds) -> Timetable:
+    entries = len(once.spans) + len(once.changes)
+    if period[2] * (entries + 1) > MAX_REPEATED:
+        raise heading.error(f"it would give more than {MAX_REPEATED:,} steps")
+    repeated = once.with_repeats(*period)
+    if len(repeated.spans) + len(repeated.changes) == entries:
+        raise heading.error("no fault, load or note begins in its period")
+    if repeated.end_s > bounds.time_limit_s:
+        raise heading.error(
+            f"it ends at {repeated.end_s:g} s, but the main phase at {bounds.time_limit_s:g} s (--time-limit)"
+        )
+    _check_overlaps(repeated.spans, [heading] * len(repeated.spans), bounds)
+    return repeated
 
 
 def _repeat(table: Mapping[str, Any], bounds: Bounds) -> tuple[float, float, int]:
@@ -159,7 +164,7 @@ def _in_seconds(table: Mapping[str, Any]) -> dict[str, Any]:
 # Faults.
 
 
-def _fault(table: Mapping[str, Any], bounds: Bounds) -> ScriptedFault:
+def _fault(table: Mapping[str, Any], bounds: Bounds) -> Span:
     name = table.get("kind")
     if not isinstance(name, str):
         raise BadInput("it has no 'kind'")
@@ -176,21 +181,11 @@ def _fault(table: Mapping[str, Any], bounds: Bounds) -> ScriptedFault:
         raise BadInput("'new_leader' belongs in 'end_when', because it is about the leader before the fault")
     if not isinstance(episode := table.get("episode", ""), str):
         raise BadInput(f"'episode' takes a name, not {episode!r}")
-    return ScriptedFault(
-        at_s,
-        until_s,
-        name,
-        variant=variant,
-        exact=exact,
-        begin_when=begin_when,
-        end_when=end_when,
-        episode=episode,
-        strict=semantics == POSIX,
-        any_byte=semantics == LINUX_ANY_BYTE,
-    )
+    fault = Inject(name, variant, exact=exact, strict=semantics == POSIX, any_byte=semantics == LINUX_ANY_BYTE)
+    return Span(at_s, until_s, fault, begin_when=begin_when, end_when=end_when, episode=episode)
 
 
-def _condition(fault: Mapping[str, Any], key: str) -> Condition | None:
+def _condition(fault: Mapping[str, Any], key: str) -> Until | None:
     if key not in fault:
         return None
     table = fault[key]
@@ -211,7 +206,7 @@ def _condition(fault: Mapping[str, Any], key: str) -> Condition | None:
     if fired and (key != "end_when" or "steps" not in fault):
         raise BadInput("'fired' belongs in the 'end_when' of a trigger")
     new_leader, all_nodes = table.get("new_leader", False), table.get("all_nodes", False)
-    return Condition(writes, new_leader, all_nodes, timeout_s=timeout_s, served_share=share, fired=fired)
+    return Until(writes, new_leader, all_nodes, timeout_s=timeout_s, served_share=share, fired=fired)
 
 
 def _variant_or_details(
@@ -234,7 +229,7 @@ def _span(table: Mapping[str, Any], bounds: Bounds) -> tuple[float, float]:
     if ("for" in table) == ("until" in table):
         raise BadInput("it takes either 'for' or 'until', in seconds")
     until_s = _time(table, "until") if "until" in table else at_s + _time(table, "for")
-    if until_s <= at_s:
+    if round(until_s * NS) <= round(at_s * NS):
         raise BadInput(f"it ends at {until_s:g} s, before it begins")
     if until_s > bounds.time_limit_s:
         raise BadInput(f"it ends at {until_s:g} s, but the main phase at {bounds.time_limit_s:g} s (--time-limit)")
@@ -250,22 +245,22 @@ def _time(table: Mapping[str, Any], name: str) -> float:
     return float(value)
 
 
-def _check_overlaps(faults: Sequence[ScriptedFault], headings: Sequence[_Heading], bounds: Bounds) -> None:
+def _check_overlaps(spans: Sequence[Span], headings: Sequence[_Heading], bounds: Bounds) -> None:
     """Rejects faults that would kill or pause the same node at the same time.
 
     Faults given by variant are not checked, because they choose free nodes when they start."""
-    held: dict[str, list[tuple[ScriptedFault, _Heading]]] = defaultdict(list)
-    for fault, heading in sorted(zip(faults, headings, strict=True), key=lambda pair: pair[0].at_s):
-        for node in _held(fault, bounds):
+    held: dict[str, list[tuple[Span, _Heading]]] = defaultdict(list)
+    for span, heading in sorted(zip(spans, headings, strict=True), key=lambda pair: pair[0].at_s):
+        for node in _held(span.fault, bounds):
             for other, other_heading in held[node]:
-                if fault.at_s < other.until_s:
+                if span.at_s < other.until_s:
                     raise heading.error(
-                        f"{node} is held until {other.until_s:g} s by the {other.kind} of {other_heading}"
+                        f"{node} is held until {other.until_s:g} s by the {other.fault.kind} of {other_heading}"
                     )
-            held[node].append((fault, heading))
+            held[node].append((span, heading))
 
 
-def _held(fault: ScriptedFault, bounds: Bounds) -> Sequence[str]:
+def _held(fault: Inject, bounds: Bounds) -> Sequence[str]:
     """Returns the nodes that a fault needs for itself, as far as they are known before the run."""
     kind = bounds.load_kind(fault.kind)
     if not kind.exclusive or fault.exact is None:
@@ -279,21 +274,21 @@ def _held(fault: ScriptedFault, bounds: Bounds) -> Sequence[str]:
 # Loads and notes.
 
 
-def _load(table: Mapping[str, Any], bounds: Bounds) -> TimedCommand:
+def _load(table: Mapping[str, Any], bounds: Bounds) -> Change:
     check_names(table, ("at", "per_second"), "a load")
     rate = table.get("per_second")
     if rate != MAX and (isinstance(rate, bool) or not isinstance(rate, int | float) or not 0 <= rate <= MAX_LOAD):
         raise BadInput(
             f"'per_second' must be a number of operations per second, 0 for none, or \"{MAX}\", not {rate!r}"
         )
-    return TimedCommand(_start_time(table, bounds), Load(None if isinstance(rate, str) else rate))
+    return _start_time(table, bounds), Load(None if isinstance(rate, str) else rate)
 
 
-def _note(table: Mapping[str, Any], bounds: Bounds) -> TimedCommand:
+def _note(table: Mapping[str, Any], bounds: Bounds) -> Change:
     check_names(table, ("at", "text"), "a note")
     if not isinstance(table.get("text"), str):
         raise BadInput("it has no 'text'")
-    return TimedCommand(_start_time(table, bounds), Note(table["text"]))
+    return _start_time(table, bounds), Note(table["text"])
 
 
 def _start_time(table: Mapping[str, Any], bounds: Bounds) -> float:

@@ -13,58 +13,66 @@ from raftstorm.checkers.faults.crash_points import LINUX, LINUX_ANY_BYTE, POSIX,
 from raftstorm.checkers.units import NS
 from raftstorm.harness.nemesis.commands import Load, Note
 from raftstorm.harness.nemesis.fault_arguments import STEPS
-from raftstorm.harness.nemesis.schedule import Condition
+from raftstorm.harness.nemesis.power import cuts_power
+from raftstorm.harness.nemesis.program import Span, Until
 from raftstorm.harness.plugins.client import Invocation
 from raftstorm.harness.schedules.reading import format_comment
-from raftstorm.harness.schedules.timeline import MAX, Script, ScriptedFault, TimedCommand
+from raftstorm.harness.schedules.script import MAX, Script, Timetable
 
 
 def write_script(script: Script, *, head: Iterable[str] = ()) -> str:
     """Returns the script as TOML, with the lines of `head` as a leading comment."""
+    return _write(script.timetable, script.operations, head)
+
+
+def _write(timetable: Timetable, operations: Iterable[Invocation], head: Iterable[str]) -> str:
     parts = [f"# {_one_line(line)}\n" for line in (*head, format_comment())]
-    parts += ["\n" + "".join(_fault_lines(fault)) for fault in script.faults]
-    parts += ["\n" + "".join(_command_lines(entry)) for entry in script.timed_commands]
-    parts += ["\n" + "".join(_operation_lines(operation)) for operation in script.operations]
+    parts += ["\n" + "".join(_fault_lines(span)) for span in timetable.spans]
+    parts += ["\n" + "".join(_change_lines(*change)) for change in timetable.changes]
+    parts += ["\n" + "".join(_operation_lines(operation)) for operation in operations]
     return "".join(parts)
 
 
 def write_with_repeats(script: Script, *, head: Iterable[str] = ()) -> str:
     """Like `write_script`, but gives a count if the script ends by playing the same period several times."""
-    faults, commands = script.faults, script.timed_commands
-    for second in range(1, len(faults)):  # the positions at which the first two rounds may begin
+    spans = [replace(span, fault=replace(span.fault, id="any")) for span in script.spans]
+    changes = script.timetable.changes
+    for second in range(1, len(spans)):  # the positions at which the first two rounds may begin
         for first in range(second):
-            times, rest = divmod(len(faults) - first, second - first)
-            length_s = round(faults[second].at_s - faults[first].at_s, 9)
-            if rest or faults[first].kind != faults[second].kind:
+            times, rest = divmod(len(spans) - first, second - first)
+            length_s = round(spans[second].at_s - spans[first].at_s, 9)
+            if rest or spans[first].fault != spans[second].fault:
                 continue
-            at_s = min([faults[first].at_s, *(each.at_s for each in commands)])
-            once = replace(script, faults=faults[:second], timed_commands=commands[: len(commands) // times])
-            if once.with_repeats(at_s, length_s, times) == script:
-                return f"{write_script(once, head=head)}\n[[repeat]]\nat = {at_s}\nfor = {length_s}\ntimes = {times}\n"
+            at_s = min([spans[first].at_s, *(time_s for time_s, _ in changes)])
+            once = Timetable(spans[:second], changes[: len(changes) // times])
+            if once.with_repeats(at_s, length_s, times) == (spans, changes):
+                repeat = f"[[repeat]]\nat = {at_s}\nfor = {length_s}\ntimes = {times}\n"
+                return f"{_write(once, script.operations, head)}\n{repeat}"
     return write_script(script, head=head)
 
 
-def _fault_lines(fault: ScriptedFault) -> Iterator[str]:
+def _fault_lines(span: Span) -> Iterator[str]:
+    fault = span.fault
     yield "[[fault]]" + (f"  # {_one_line(fault.note)}" if fault.note else "") + "\n"
-    if fault.episode:
-        yield f"episode = {toml(fault.episode)}\n"
-    yield f"at = {seconds_text(round(fault.at_s * NS))}\n"
-    yield f"until = {seconds_text(round(fault.until_s * NS))}\n"
+    if span.episode:
+        yield f"episode = {toml(span.episode)}\n"
+    yield f"at = {seconds_text(round(span.at_s * NS))}\n"
+    yield f"until = {seconds_text(round(span.until_s * NS))}\n"
     yield f"kind = {toml(fault.kind)}\n"
     if fault.variant is not None:
         yield f"variant = {toml(fault.variant)}\n"
-    if fault.cuts_power:
+    if cuts_power(fault.kind, fault.exact):
         lenient = LINUX_ANY_BYTE if fault.any_byte else LINUX
         yield f"{SEMANTICS} = {toml(POSIX if fault.strict else lenient)}\n"
     for name, value in (fault.exact or {}).items():
         is_steps = name == STEPS and isinstance(value, list) and all(isinstance(step, dict) for step in value)
         yield f"{name} = {_step_list(value) if is_steps else toml(value)}\n"
-    for name, condition in (("begin_when", fault.begin_when), ("end_when", fault.end_when)):
+    for name, condition in (("begin_when", span.begin_when), ("end_when", span.end_when)):
         if condition is not None:
             yield f"{name} = {_condition_table(condition)}\n"
 
 
-def _condition_table(condition: Condition) -> str:
+def _condition_table(condition: Until) -> str:
     names = ("new_leader", "all_nodes", "fired", "writes", "served_share")
     given = {name: value for name in names if (value := getattr(condition, name))}
     if condition.timeout_s is not None:
@@ -78,10 +86,9 @@ def _step_list(steps: Iterable[Mapping[str, Any]]) -> str:
     return "[\n" + "".join(f"  {{{table}}},\n" for table in tables) + "]"
 
 
-def _command_lines(entry: TimedCommand) -> Iterator[str]:
-    command = entry.command
+def _change_lines(at_s: float, command: Load | Note) -> Iterator[str]:
     yield "[[load]]\n" if isinstance(command, Load) else "[[note]]\n"
-    yield f"at = {seconds_text(round(entry.at_s * NS))}\n"
+    yield f"at = {seconds_text(round(at_s * NS))}\n"
     if isinstance(command, Note):
         yield f"text = {toml(command.text)}\n"
     else:

@@ -25,7 +25,7 @@ from raftstorm.harness.driver.status_monitor import Monitor
 from raftstorm.harness.errors import BadInput, RaftstormError
 from raftstorm.harness.nemesis.commands import MAX_LOAD, Command, Heal, Inject, Load, Note, check_command
 from raftstorm.harness.nemesis.fault_arguments import FOLLOWER, KEY, named_groups, node_list, select_group, target_names
-from raftstorm.harness.nemesis.schedule import play_schedule
+from raftstorm.harness.nemesis.program import play
 from raftstorm.harness.nemesis.targets import LEADER, without_leader
 from raftstorm.harness.options.plan import Plan
 from raftstorm.harness.plugins.fault import IN_ROLE, ClusterView, FaultKind, NoTarget, all_variants
@@ -439,7 +439,7 @@ class Controller:
             rng = self._world.random("random-faults")
             schedule = endless_schedule(rng, kinds, plan.experiment.interval_s, aims_clocks=not plan.backend.simulated)
             self._default_faults = self._world.spawn(
-                play_schedule(self._world, schedule, self._put_random), name="random-faults"
+                play(self._world, schedule, self._put_random), name="random-faults"
             )
         return f"random faults are on: {', '.join(kinds)}"
 

@@ -20,9 +20,10 @@ from typing import Final, NamedTuple
 
 from raftstorm.checkers.faults.effects import ABSENCES
 from raftstorm.harness import plugins
+from raftstorm.harness.nemesis.commands import Inject
 from raftstorm.harness.nemesis.fault_arguments import STEPS
+from raftstorm.harness.nemesis.program import Episode
 from raftstorm.harness.nemesis.targets import LEADER
-from raftstorm.harness.trials.episode_schedule import Episode, Fault
 from raftstorm.harness.trials.space import effects_of_kind
 
 EXACT: Final = 1
@@ -66,12 +67,12 @@ def blamed_labels_of(episode: Episode) -> dict[str, int]:
     return _episode_labels(episode, blamed)
 
 
-def labels_of_fault(fault: Fault) -> dict[str, int]:
+def labels_of_fault(fault: Inject) -> dict[str, int]:
     return _action_labels(_actions_of(fault))
 
 
-def _actions_of(fault: Fault) -> list[_Action]:
-    details = fault.details or {}
+def _actions_of(fault: Inject) -> list[_Action]:
+    details = fault.exact or {}
     if steps := details.get(STEPS):
         return [_Action(step["do"], hits_leader=LEADER in (step.get("node"), step.get("target"))) for step in steps]
     if fault.variant and LEADER in fault.variant:

@@ -33,10 +33,10 @@ from raftstorm.checkers.liveness.recovery_time import load_pauses
 from raftstorm.checkers.units import NS
 from raftstorm.harness.driver.status_monitor import INTERVAL_S
 from raftstorm.harness.nemesis.fault_arguments import STEPS
+from raftstorm.harness.nemesis.program import Episode
 from raftstorm.harness.plugins.node.trigger_steps import CHAIN_EVENTS
 from raftstorm.harness.schedules import Script
 from raftstorm.harness.trials.avoidance import blamed_labels_of
-from raftstorm.harness.trials.episode_schedule import Episode
 from raftstorm.harness.trials.log_events import POINT, point_event
 from raftstorm.harness.trials.situations import (
     TimedEvent,
@@ -222,12 +222,10 @@ def _overlap_ns(one: Gap, other: Gap) -> int:
     return max(0, min(one.end, other.end) - max(one.begin, other.begin))
 
 
-def measure(
-    folder: RunFolder, failovers: Sequence[Failover], script: Script, episodes: Sequence[Episode]
-) -> Reach | None:
+def measure(folder: RunFolder, failovers: Sequence[Failover], script: Script) -> Reach | None:
     """Returns the figures of a stored run, or None if it has no main phase.
 
-    `failovers` come from its verdict, and the script was compiled from `episodes`."""
+    `failovers` come from its verdict, and it has played the `script`."""
     run = RunModel.of(folder.history(), None, folder.info(), folder.statuses(), folder.logs())
     phase = run.info.main_phase
     if phase is None:
@@ -241,7 +239,7 @@ def measure(
         fault_free_outage=fault_free_outage(run.operations, run.nemesis, main),
         elections=len(elections),
         followers=_followers(run),
-        episodes=tuple(_played(script, episodes, run.faults, throughput)),
+        episodes=tuple(_played(script.numbered().episodes, run.faults, throughput)),
         build=_build(run),
         **_timing_fields(throughput, failovers, faults, main),
         **_event_fields(folder, run, faults, elections, main),
@@ -325,43 +323,24 @@ def _undisturbed_failovers_s(failovers: Sequence[Failover]) -> dict[str, float]:
     return {row.fault: row.failover_ms / 1000 for row in undisturbed if row.failover_ms}
 
 
-class EpisodeFaults(NamedTuple):
-    name: str
-    fault_ids: list[str]
-
-
-def faults_by_episode(script: Script) -> list[EpisodeFaults]:
-    """Groups a script's faults by episode. An episode begins at each fault that has an episode name."""
-    episodes = []
-    for number, fault in enumerate(script.faults, start=1):
-        if fault.episode:
-            episodes.append(EpisodeFaults(fault.episode, []))
-        if episodes:
-            episodes[-1].fault_ids.append(f"f{number}")
-    return episodes
-
-
-def _played(
-    script: Script, planned: Sequence[Episode], faults: Sequence[Fault], throughput: _Throughput
-) -> Iterator[Played]:
+def _played(episodes: Sequence[Episode], faults: Sequence[Fault], throughput: _Throughput) -> Iterator[Played]:
     """Yields the episodes that began. The run may have ended before the last ones."""
-    remaining = iter(planned)  # the script has them in this order, without those that did not fit
     # The retries of the fault f3 have the ids f3.2, f3.3 and so on. An idle fault has met no traffic.
     held = (fault for fault in faults if fault.effective and not (fault.is_idle or fault.lapse))
     effective = {fault.id.partition(".")[0]: fault for fault in held}
-    scripted = faults_by_episode(script)
-    for (name, fault_ids), period in zip(scripted, _periods(scripted, faults, throughput.main), strict=False):
-        episode = next(episode for episode in remaining if episode.name == name)
+    for episode, period in zip(episodes, _periods(episodes, faults, throughput.main), strict=False):
+        fault_ids = [fault.id for fault in episode.faults]
         is_complete = all(each in effective and not effective[each].deviation for each in fault_ids)
         outage = throughput.outage(period, effective[fault_ids[-1]]) if is_complete else None
-        seconds, labels = _seconds(max(0, period.length)), blamed_labels_of(episode)
-        yield Played(episode.family, name, seconds, is_complete, episode.choices, labels, outage)
+        seconds = _seconds(max(0, period.length))
+        labels = blamed_labels_of(episode)
+        yield Played(episode.family, episode.name, seconds, is_complete, episode.choices, labels, outage)
 
 
-def _periods(episodes: Sequence[EpisodeFaults], faults: Sequence[Fault], main: Gap) -> list[Gap]:
+def _periods(episodes: Sequence[Episode], faults: Sequence[Fault], main: Gap) -> list[Gap]:
     """Returns the time from the start of each episode until the next began, or the main phase ended."""
     requested_ns = {fault.id: fault.requested_ns for fault in faults}
-    first_faults = [episode.fault_ids[0] for episode in episodes]
+    first_faults = [episode.faults[0].id for episode in episodes]
     starts_ns = [requested_ns[fault_id] for fault_id in first_faults if fault_id in requested_ns]
     return [Gap(*times_ns) for times_ns in pairwise([*starts_ns, main.end])]
 

@@ -11,7 +11,6 @@ from raftstorm.checkers.raft.polled_invariants import NAME as RAFT_POLLS
 from raftstorm.checkers.verdict import Result
 from raftstorm.harness.schedules import Script
 from raftstorm.harness.schedules.observed_conditions import scripted_id
-from raftstorm.harness.trials.reach import faults_by_episode
 from raftstorm.harness.trials.trial import findings_in, shortfalls, unknown_reasons
 from raftstorm.results.analysis import triggers
 from raftstorm.results.analysis.failure_signature import DELETED_VALUE, Failure, Harm, ObservedFailure, harm_of
@@ -61,8 +60,8 @@ def _for_each_set_of_forms(symptom: ObservedFailure, alike: Sequence[ObservedFai
 
 def _first_suspect_episode(anomalies: Sequence[StoredAnomaly], script: Script) -> int | None:
     suspect_faults = {scripted_id(str(anomaly.details.get(triggers.SUSPECT))) for anomaly in anomalies}
-    for position, episode in enumerate(faults_by_episode(script)):
-        if suspect_faults.intersection(episode.fault_ids):
+    for position, episode in enumerate(script.numbered().episodes):
+        if suspect_faults.intersection(fault.id for fault in episode.faults):
             return position
     return None
 
@@ -71,7 +70,7 @@ def _with_suspect(symptom: ObservedFailure, anomalies: Sequence[StoredAnomaly], 
     episode = _first_suspect_episode(anomalies, script)
     if episode is None:
         return symptom
-    own_faults = set(faults_by_episode(script)[episode].fault_ids)
+    own_faults = {fault.id for fault in script.numbered().episodes[episode].faults}
     candidates = filter(None, (anomaly.details.get(triggers.CANDIDATES) for anomaly in anomalies))
     has_one_suspect = any(own_faults.issuperset(map(scripted_id, ids)) for ids in candidates)
     return replace(symptom, episode=episode, has_one_suspect=has_one_suspect)

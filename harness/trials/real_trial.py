@@ -22,7 +22,7 @@ from raftstorm.harness.backends.search_cache import SEARCH_CACHE
 from raftstorm.harness.checking.missing_files import require_intact
 from raftstorm.harness.checking.online_checker_process import run_online_checker
 from raftstorm.harness.nemesis.clock import FAULT as CLOCK
-from raftstorm.harness.nemesis.schedule import Condition
+from raftstorm.harness.nemesis.program import Episode
 from raftstorm.harness.options.experiment import Experiment
 from raftstorm.harness.options.loading import override
 from raftstorm.harness.options.plan import Plan
@@ -33,7 +33,7 @@ from raftstorm.harness.run import execute
 from raftstorm.harness.run.planning import prepare_plan
 from raftstorm.harness.run.resolution import RuledOut
 from raftstorm.harness.schedules import Script, write_script
-from raftstorm.harness.trials.episode_schedule import Episode, compile_episodes
+from raftstorm.harness.schedules.passes import keep_faults
 from raftstorm.harness.trials.reach import Cell, Reach, measure
 from raftstorm.harness.trials.real_findings import real_findings
 from raftstorm.harness.trials.space import read_space
@@ -71,7 +71,6 @@ class RealTrial:
     choices: dict[str, Any]
     """The options that the search chose for this run."""
     script: Script
-    episodes: Sequence[Episode] = ()
     families: Sequence[str] = ()
     """The planner could choose from these families."""
     calibrates: bool = False
@@ -86,6 +85,10 @@ class RealTrial:
     """Where a trial of the shrinker is stored. A run of the search itself has none."""
     ends_at: ObservedFailure | None = None
     """The main phase ends as soon as the history has an anomaly of this kind."""
+
+    @property
+    def episodes(self) -> list[Episode]:
+        return self.script.episodes
 
     @property
     def is_for_shrinker(self) -> bool:
@@ -198,15 +201,12 @@ def _without_faults(trial: RealTrial, unavailable: set[str]) -> RealTrial:
 
 
 def _with_episodes(trial: RealTrial, episodes: Sequence[Episode]) -> RealTrial:
-    ready = next((fault.begin_when for fault in trial.script.faults), None) or Condition()
-    script = compile_episodes(episodes, ready, {**trial.options, **trial.choices}["time-limit"])
-    if trial.has_latency:  # the first fault, which belongs to no episode
-        script = replace(script, faults=(*trial.script.faults[:1], *script.faults))
-    script = script.with_power_semantics(strict=trial.script.has_strict_power)
+    dropped = {fault.id for episode in trial.episodes if episode not in episodes for fault in episode.faults}
+    script = keep_faults(trial.script, {fault.id for fault in trial.script.faults} - dropped).numbered()
     if trial.experiment.schedule:
         make_folder(Path(trial.experiment.schedule).parent)
         write_atomically(Path(trial.experiment.schedule), write_script(script).encode())
-    return replace(trial, script=script, episodes=episodes)
+    return replace(trial, script=script)
 
 
 def is_unremarkable(outcome: TrialOutcome) -> bool:
@@ -277,7 +277,7 @@ def _classify(trial: RealTrial, verdict: Mapping[str, Any], folder: RunFolder) -
 
 
 def _measure(trial: RealTrial, verdict: Mapping[str, Any], folder: RunFolder) -> Reach | None:
-    reach = measure(folder, decode_verdict(verdict).availability.failovers, trial.script, trial.episodes)
+    reach = measure(folder, decode_verdict(verdict).availability.failovers, trial.script)
     if reach is None:
         return None
     if trial.leaderless_cells and not reach.followers:
@@ -299,10 +299,8 @@ def _without_leader(trial: RealTrial) -> RealTrial:
     by_key = {cell.key: cell for cell in trial.leaderless_cells}
     cells = tuple(by_key.get(cell.key, cell) for cell in trial.cells)
     names = {old.episode: new.episode for old, new in zip(trial.cells, cells, strict=True)}
-    episodes = [each._replace(name=names.get(each.name, each.name)) for each in trial.episodes]
-    faults = tuple(replace(each, episode=names.get(each.episode, each.episode)) for each in trial.script.faults)
-    script = replace(trial.script, faults=faults)
-    return replace(trial, cells=cells, leaderless_cells=(), episodes=episodes, script=script)
+    episodes = [replace(each, name=names.get(each.name, each.name)) for each in trial.episodes]
+    return replace(trial, cells=cells, leaderless_cells=(), script=trial.script.with_episodes(episodes))
 
 
 def _why_unknown(verdict: Mapping[str, Any], results: Sequence[Result]) -> tuple[tuple[str, ...], dict[str, int]]:

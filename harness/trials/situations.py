@@ -15,7 +15,7 @@ from raftstorm.checkers.faults.effects import CRASHES, OUTAGES, Effect
 from raftstorm.checkers.liveness.outages import Gap
 from raftstorm.checkers.units import NS
 from raftstorm.harness.run.real.crash_points import read_crash_points
-from raftstorm.harness.trials.episode_schedule import START_S
+from raftstorm.harness.schedules.episodes import START_S
 from raftstorm.harness.trials.log_events import (
     LOG,
     STATUS_EVENTS,

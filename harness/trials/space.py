@@ -21,6 +21,7 @@ from raftstorm.harness.backends.selection import AUTO, load_backend
 from raftstorm.harness.errors import BadInput, RaftstormError
 from raftstorm.harness.nemesis.client_network import FAULT as CLIENT_NETWORK
 from raftstorm.harness.nemesis.commands import Inject, check_command
+from raftstorm.harness.nemesis.program import Episode
 from raftstorm.harness.nemesis.trigger import is_triggered, parse_steps
 from raftstorm.harness.nemesis.variant_subset import without_effects
 from raftstorm.harness.options.plan import Plan
@@ -36,7 +37,6 @@ from raftstorm.harness.plugins.system import Registers, System, traits
 from raftstorm.harness.plugins.topology import AssignsRoles
 from raftstorm.harness.run.planning import prepare_plan
 from raftstorm.harness.scenarios.options import resolve_scenarios, scenarios_of, why_no_scenarios
-from raftstorm.harness.trials.episode_schedule import Episode, Fault
 from raftstorm.results.analysis.expected_patterns import split_pattern
 
 UNSUPPORTED: Final = {
@@ -163,19 +163,19 @@ class SearchSpace:
         """Returns whether the search may inject every fault of an episode into a cluster with these replicas."""
         return all(self._allows(fault, replicas) for fault in episode.faults)
 
-    def _allows(self, fault: Fault, replicas: Sequence[str]) -> bool:
+    def _allows(self, fault: Inject, replicas: Sequence[str]) -> bool:
         if fault.actions:  # it is a trigger
-            needs_disk = any(step.disk_call for step in parse_steps(fault.details or {}))
+            needs_disk = any(step.disk_call for step in parse_steps(fault.exact or {}))
             return self.actions.keys() >= set(fault.actions) and (self.has_faulty_disks or not needs_disk)
         kind = self.kinds.get(fault.kind)
         if kind is None:
             return False
-        if fault.details is None:  # it is given by the name of a variant
+        if fault.exact is None:  # it is given by the name of a variant
             return fault.variant in kind.variants
         if Effect.IMPAIRS_DISK in effects_of_kind(kind) and not self.plan.faulty_disks:
             return False
         nodes = [*replicas, *self.plan.topology.supporting_nodes]
-        return self._may_target(fault.kind, fault.details) and _accepts(kind, fault.details, nodes)
+        return self._may_target(fault.kind, fault.exact) and _accepts(kind, fault.exact, nodes)
 
     def _may_target(self, kind: str, details: Mapping[str, Any]) -> bool:
         """Returns whether the nodes and links in a fault's details keep to the roles that the user has allowed."""

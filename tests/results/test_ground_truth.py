@@ -21,7 +21,7 @@ from raftstorm.checkers.raft.catalog import INVARIANTS
 from raftstorm.harness.checking.verdict_json import verdict_object
 from raftstorm.harness.run.in_memory_check import check_simulated, traces_of
 from raftstorm.harness.run.planning import read_plan
-from raftstorm.harness.schedules import Script, ScriptedFault, write_script
+from raftstorm.harness.schedules import from_timetable, write_script
 from raftstorm.harness.simulation import safety
 from raftstorm.harness.simulation.in_flight import MessageLog
 from raftstorm.harness.simulation.simulate import simulate
@@ -33,6 +33,7 @@ from raftstorm.results.storage.run_info import decode_run
 from raftstorm.results.storage.stored_verdict import decode_verdict
 from raftstorm.results.views.headline import anomaly_title
 from tests.sampling import sizes
+from tests.spans import span
 
 pytestmark = pytest.mark.heavy
 
@@ -295,9 +296,9 @@ def dense_schedule(guilty, position):
         follower = f"follower-{number % 4 + 1}"
         harmless = ("pause", {"nodes": [follower]}) if number % 2 else ("partition", {"groups": [[follower]]})
         (kind, exact), length, rest = (guilty, 2.0, 1.0) if number == position else (harmless, 0.05, 0.05)
-        faults.append(ScriptedFault(now, now + length, kind, exact=exact))
+        faults.append(span(now, now + length, kind, exact=exact))
         now += length + rest
-    return write_script(Script(tuple(faults)))
+    return write_script(from_timetable(tuple(faults)))
 
 
 @pytest.mark.parametrize(

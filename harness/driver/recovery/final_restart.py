@@ -76,7 +76,7 @@ def recorded_loss(nemesis: Iterable[Event]) -> Loss:
 
 def power_loss_option(loss: Loss, script: Script) -> bool | None:
     """Returns the `--final-power-loss` that gives a script's final restart this loss, or None if its faults do."""
-    cuts_power = any(fault.cuts_power for fault in script.faults)
+    cuts_power = script.cuts_power
     if loss is Loss.NOTHING:
         return None if script.faults and not cuts_power else False
     return None if loss is Loss.RANDOM_PART and cuts_power else True

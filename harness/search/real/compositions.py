@@ -22,8 +22,8 @@ from itertools import product
 from typing import Final, NamedTuple
 
 from raftstorm.checkers.faults.crash_points import CrashPoint
-from raftstorm.harness.nemesis.commands import Load
-from raftstorm.harness.nemesis.schedule import Condition
+from raftstorm.harness.nemesis.commands import Heal, Inject, Load
+from raftstorm.harness.nemesis.program import Episode, Sleep, Step, Steps, Until
 from raftstorm.harness.nemesis.targets import ALL, FOLLOWERS, LEADER, log_uniform
 from raftstorm.harness.plugins.node.trigger_steps import ABSENT, APPLIED, CALL_ACTIONS, DISK_CALLS
 from raftstorm.harness.search.real.episodes import CRASH, FAILOVER
@@ -47,7 +47,6 @@ from raftstorm.harness.search.real.states import (
     role_states,
 )
 from raftstorm.harness.trials.avoidance import DISK_ERRORS
-from raftstorm.harness.trials.episode_schedule import Episode, EpisodeStep, Fault, Heal, Steps
 from raftstorm.harness.trials.log_events import LOG, POINT
 from raftstorm.harness.trials.situations import CATCH_UP, OUTAGE, STEADY
 
@@ -123,7 +122,7 @@ def _with_load(steps: Steps, context: RunContext, *, needs_requests: bool) -> St
     background = context.background
     if background.is_idle:
         quiet_rate = TRICKLE_RATE if needs_requests else 0
-        return [Load(quiet_rate), SETTLE_S, *steps, SETTLE_S, Load(background.rate), SETTLE_S]
+        return [Load(quiet_rate), Sleep(SETTLE_S), *steps, Sleep(SETTLE_S), Load(background.rate), Sleep(SETTLE_S)]
     is_light_load = TRICKLE_RATE < background.rate < background.full_rate
     if needs_requests and is_light_load:  # a moment such as a snapshot would seldom come in time
         return [Load(background.full_rate), *steps, Load(background.rate)]
@@ -183,16 +182,16 @@ class ImmediateStrike(NamedTuple):
         if self.victim == LEADER:
             steps.append(context.timing.failed_over)
         elif ACTIONS[self.action].lasts:
-            steps.append(context.timing.outage_s)
-        striking = _with_load([*steps, Heal(fault)], context, needs_requests=False)
-        return Episode(self.family, self.name, [*before, *striking], self.choices)
+            steps.append(Sleep(context.timing.outage_s))
+        striking = _with_load([*steps, Heal(fault.id)], context, needs_requests=False)
+        return Episode(self.name, (*before, *striking), family=self.family, choices=self.choices)
 
-    def _fault(self, context: RunContext) -> Fault:
+    def _fault(self, context: RunContext) -> Inject:
         kind = AT_ONCE_KINDS[self.action]
         if kind == ISOLATE_LEADER.kind:
             return ISOLATE_LEADER if self.victim == LEADER else isolate(*context.followers)
         variant = FOLLOWERS if self.victim == OTHERS else self.victim
-        return Fault(kind, variant)
+        return Inject(kind, variant)
 
 
 class TriggeredStrike(NamedTuple):
@@ -263,10 +262,11 @@ class TriggeredStrike(NamedTuple):
     def episode(self, context: RunContext) -> Episode:
         this_strike = f"{self.action} when a node {_describe(self.moment)}"
         any_strike = f"any strike when a node {_describe(self.moment, with_unsynced=False)}"
-        steps = self._steps(context)
-        return Episode(self.family, self.name, steps, self.choices, strike_labels=(this_strike, any_strike))
+        steps = tuple(self._steps(context))
+        labels = (this_strike, any_strike)
+        return Episode(self.name, steps, family=self.family, choices=self.choices, strike_labels=labels)
 
-    def _steps(self, context: RunContext) -> list[EpisodeStep]:
+    def _steps(self, context: RunContext) -> list[Step]:
         """Strikes once, or several times where the effect is a matter of chance."""
         if self.moment is ANY_WRITE:
             return self._strike_requests(context)
@@ -274,11 +274,11 @@ class TriggeredStrike(NamedTuple):
         if self.moment.replaces_a_file:
             return once * REPLACEMENT_STRIKES
         if self._is_between_service_calls:
-            with_recovery: list[EpisodeStep] = [*once, context.timing.served, SETTLE_S]
+            with_recovery: list[Step] = [*once, context.timing.served, Sleep(SETTLE_S)]
             return with_recovery * (REQUEST_STRIKES - 1) + once
         return once
 
-    def _strike_requests(self, context: RunContext) -> list[EpisodeStep]:
+    def _strike_requests(self, context: RunContext) -> list[Step]:
         """Strikes several requests under a very low load, so that no other request or compaction hides the damage."""
         usual_rate = context.background.rate
         must_lower_load = usual_rate > TRICKLE_RATE
@@ -289,7 +289,7 @@ class TriggeredStrike(NamedTuple):
             steps += [context.timing.ready, *self._strike_once(context)]
         return [Load(TRICKLE_RATE), *steps, Load(usual_rate)] if must_lower_load else steps
 
-    def _strike_once(self, context: RunContext) -> list[EpisodeStep]:
+    def _strike_once(self, context: RunContext) -> list[Step]:
         situations = set(self.state.situations)
         # If the state has no election, start-up or catch-up, it takes requests to bring the moment about.
         needs_requests = situations <= {STEADY, OUTAGE}
@@ -299,13 +299,13 @@ class TriggeredStrike(NamedTuple):
 
         before, after = self.state.setup(context)
         fault = self._trigger(context)
-        steps: list[EpisodeStep] = [fault]
+        steps: list[Step] = [fault]
         if after:
-            steps += [ARMING_S, *after]
-        steps += [Condition(fired=True, timeout_s=timeout_s), Heal(fault)]
+            steps += [Sleep(ARMING_S), *after]
+        steps += [Until(fired=True, timeout_s=timeout_s), Heal(fault.id)]
         return [*before, *_with_load(steps, context, needs_requests=needs_requests)]
 
-    def _trigger(self, context: RunContext) -> Fault:
+    def _trigger(self, context: RunContext) -> Inject:
         awaits_election = _action(self.action).lasts or self.victim == LEADER
         seconds = context.timing.outage_s if awaits_election else BRIEF_S
         step = strike(self.moment.event, self.action, seconds, node=self.state.watched, target=self.victim)

@@ -15,11 +15,10 @@ from functools import partial
 from typing import Final, NamedTuple
 
 from raftstorm.checkers.cluster.roles import Has, Role
-from raftstorm.harness.nemesis.commands import Load
-from raftstorm.harness.nemesis.schedule import Condition
+from raftstorm.harness.nemesis.commands import Heal, Inject, Load
+from raftstorm.harness.nemesis.program import Sleep, Steps, Until
 from raftstorm.harness.search.real.episodes import LAST_STAGE, TIMERS_S, Row
 from raftstorm.harness.search.real.run_context import RunContext, exact
-from raftstorm.harness.trials.episode_schedule import Fault, Heal, Steps
 from raftstorm.harness.trials.reach import Cell
 
 SERVICES, CONNECTIONS, SILENT_CONNECTIONS, PAIRS = range(4)
@@ -33,21 +32,21 @@ AFTERMATH_S: Final = 0.5
 """The requests that are sent in this time after a fault show whether work goes on."""
 
 
-def _under_load(fault: Fault, context: RunContext) -> Steps:
-    return [fault, AWAY_S, Heal(fault), AFTERMATH_S]
+def _under_load(fault: Inject, context: RunContext) -> Steps:
+    return [fault, Sleep(AWAY_S), Heal(fault.id), Sleep(AFTERMATH_S)]
 
 
-def _idle(fault: Fault, context: RunContext) -> Steps:
-    return [Load(0), SETTLE_S, fault, AWAY_S, Heal(fault), Load(context.rate), AFTERMATH_S]
+def _idle(fault: Inject, context: RunContext) -> Steps:
+    return [Load(0), Sleep(SETTLE_S), fault, Sleep(AWAY_S), Heal(fault.id), Load(context.rate), Sleep(AFTERMATH_S)]
 
 
-def _busy(fault: Fault, context: RunContext) -> Steps:
+def _busy(fault: Inject, context: RunContext) -> Steps:
     burst = Load(BURST_FACTOR * max(context.rate, context.background.full_rate))
-    return [burst, SETTLE_S, fault, Load(context.rate), AWAY_S, Heal(fault), AFTERMATH_S]
+    return [burst, Sleep(SETTLE_S), fault, Load(context.rate), Sleep(AWAY_S), Heal(fault.id), Sleep(AFTERMATH_S)]
 
 
-def _for_long(fault: Fault, context: RunContext) -> Steps:
-    return [fault, context.timing.failover_s + TIMERS_S]
+def _for_long(fault: Inject, context: RunContext) -> Steps:
+    return [fault, Sleep(context.timing.failover_s + TIMERS_S)]
 
 
 class FaultTiming(NamedTuple):
@@ -55,7 +54,7 @@ class FaultTiming(NamedTuple):
 
     clause: str
     """The end of the episode's name."""
-    steps: Callable[[Fault, RunContext], Steps]
+    steps: Callable[[Inject, RunContext], Steps]
 
 
 UNDER_LOAD: Final = FaultTiming("under load", _under_load)
@@ -70,7 +69,7 @@ class RoleFault(NamedTuple):
     stage: int
     name: str
     """A format string that takes the role, or the caller and the called role."""
-    fault: Callable[..., Fault]
+    fault: Callable[..., Inject]
     """A function of the same roles."""
     timings: tuple[FaultTiming, ...]
     needs: Has = Has.NOTHING
@@ -79,33 +78,33 @@ class RoleFault(NamedTuple):
     """The column of the survey's table that shows the result of its last timing."""
 
 
-def _kill(*roles: str) -> Fault:
+def _kill(*roles: str) -> Inject:
     return exact("kill", nodes=list(roles))
 
 
-def _shut_down(role: str) -> Fault:
+def _shut_down(role: str) -> Inject:
     return exact("terminate", nodes=[role])
 
 
-def _kill_child(role: str) -> Fault:
+def _kill_child(role: str) -> Inject:
     return exact("kill", nodes=[role], child=True)
 
 
-def _drop_responses(caller: str, called: str) -> Fault:
+def _drop_responses(caller: str, called: str) -> Inject:
     """The dependency acts on a request, but its caller times out."""
     return exact("partition", links=[[called, caller]])
 
 
-def _hold_connection(caller: str, called: str) -> Fault:
+def _hold_connection(caller: str, called: str) -> Inject:
     """The caller gives up on a connection, whose request arrives after it has been repeated on another."""
     return exact("packets", links=[[caller, called]], connection=1)
 
 
-def _reset(caller: str, called: str) -> Fault:
+def _reset(caller: str, called: str) -> Inject:
     return exact("reset", links=[[caller, called]], every_s=TIMERS_S)
 
 
-def _drop_silently(caller: str, called: str) -> Fault:
+def _drop_silently(caller: str, called: str) -> Inject:
     return exact("reset", links=[[caller, called]], silent=True)
 
 
@@ -135,13 +134,21 @@ RESET_FAULTS: Final = (
 
 def _restart_during_recovery(caller: str, called: str, context: RunContext) -> Steps:
     away = _kill(caller)
-    return [away, SETTLE_S, Heal(away), context.timing.served, *_under_load(_kill(called), context)]
+    return [away, Sleep(SETTLE_S), Heal(away.id), context.timing.served, *_under_load(_kill(called), context)]
 
 
 def _shut_down_during_outage(caller: str, called: str, context: RunContext) -> Steps:
     outage = _kill(called)
     stop = _shut_down(caller)
-    return [outage, stop, AWAY_S, Heal(outage), Condition(timeout_s=context.timing.timeout_s), Heal(stop), AFTERMATH_S]
+    return [
+        outage,
+        stop,
+        Sleep(AWAY_S),
+        Heal(outage.id),
+        Until(timeout_s=context.timing.timeout_s),
+        Heal(stop.id),
+        Sleep(AFTERMATH_S),
+    ]
 
 
 def _pair_rows(caller: str, called: str) -> Iterator[Row]:

@@ -1,6 +1,6 @@
 """The table of the episodes that are written out one by one. compositions.py generates the others.
 
-A `Row` is one experiment. Its steps (schedule.py) are a list of faults to inject or `Heal`, seconds to let pass, and
+A `Row` is one experiment. Its steps (nemesis/program.py) are faults to inject or `Heal`, time to let pass, and
 conditions to wait for, such as `timing.failed_over`. Faults that are still active at the end are healed then.
 
 A `trigger` is a fault made of strikes. Each `strike(event, action, seconds)` waits for an event and then acts. The
@@ -18,14 +18,14 @@ failovers, lag and crashes under load have none: they find bugs of the state mac
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
-from dataclasses import replace
 from functools import partial
 from typing import Final, NamedTuple
 
 from raftstorm.checkers.cluster.roles import Has, Role
 from raftstorm.checkers.faults.effects import Effect
-from raftstorm.harness.nemesis.commands import Load
+from raftstorm.harness.nemesis.commands import Heal, Inject, Load
 from raftstorm.harness.nemesis.power import TORN_ON_ONE
+from raftstorm.harness.nemesis.program import Episode, Sleep, Step, Steps
 from raftstorm.harness.nemesis.targets import ALL
 from raftstorm.harness.plugins.fault import stage_of
 from raftstorm.harness.plugins.node.trigger_steps import ABSENT, APPLIED, HEALED
@@ -40,7 +40,6 @@ from raftstorm.harness.search.real.run_context import (
     trigger,
 )
 from raftstorm.harness.search.real.timing import CALIBRATION_S, MAX_WRITING_S
-from raftstorm.harness.trials.episode_schedule import Episode, EpisodeStep, Fault, Heal, Steps
 from raftstorm.harness.trials.reach import SLOW_FAILOVER, Cell
 from raftstorm.harness.trials.space import NO_ROLE, effects_of_kind, role_of_variant
 
@@ -81,31 +80,30 @@ class Row(NamedTuple):
         return [fault.kind for fault in self.episode(context).faults]
 
     def episode(self, context: RunContext) -> Episode:
-        return Episode(
-            self.family, self.name, self.steps(context.in_role(self.role) if self.role else context), self.choices
-        )
+        steps = self.steps(context.in_role(self.role) if self.role else context)
+        return Episode(self.name, tuple(steps), family=self.family, choices=self.choices)
 
 
-def _mute_leader(context: RunContext) -> Fault:
+def _mute_leader(context: RunContext) -> Inject:
     return exact("partition", links=[[context.leader, follower] for follower in context.followers])
 
 
-def _deafen_leader(context: RunContext) -> Fault:
+def _deafen_leader(context: RunContext) -> Inject:
     return exact("partition", links=[[follower, context.leader] for follower in context.followers])
 
 
-def _hold_connection(context: RunContext) -> Fault:
+def _hold_connection(context: RunContext) -> Inject:
     """Delays the packets of one of the leader's connections to each follower, until the fault is healed."""
     links = [[context.leader, follower] for follower in context.followers]
     return exact("packets", links=links, connection=context.rng.choice((1, 1, 2)))
 
 
-def _skew(context: RunContext, target: str) -> Fault:
+def _skew(context: RunContext, target: str) -> Inject:
     variant = context.rng.choice(("jump-back", "jump-forward", "strobe"))
     return context.variant("clock", f"{variant}-{target}")
 
 
-def _failover(context: RunContext, *faults: Fault) -> Steps:
+def _failover(context: RunContext, *faults: Inject) -> Steps:
     return [*faults, *context.failover()]
 
 
@@ -113,7 +111,7 @@ def _late_delivery(context: RunContext) -> Steps:
     """The leader gives up on a held connection and uses another. A failover follows once the held messages arrive."""
     hold = _hold_connection(context)
     failover = _failover(context, context.any_outage(context.leader))
-    return [hold, context.timing.outage_s, context.timing.served, Heal(hold), *failover]
+    return [hold, Sleep(context.timing.outage_s), context.timing.served, Heal(hold.id), *failover]
 
 
 def _stall_and_isolate(context: RunContext) -> Steps:
@@ -126,7 +124,7 @@ def _stall_and_isolate(context: RunContext) -> Steps:
 def _second_failover(context: RunContext) -> Steps:
     first = context.leader_outage()
     election = [context.timing.elected] if context.role.has(POLLED_LEADER) else context.failover()
-    return [first, *election, Heal(first), *_failover(context, context.any_outage(context.leader))]
+    return [first, *election, Heal(first.id), *_failover(context, context.any_outage(context.leader))]
 
 
 def _lag_then_lead(kind: str, context: RunContext) -> Steps:
@@ -136,8 +134,15 @@ def _lag_then_lead(kind: str, context: RunContext) -> Steps:
     victim, *others = context.rng.sample(context.nodes, len(context.nodes))
     away = outage(kind, victim)
     cut_one_half, cut_other_half = isolate(*others[::2]), isolate(*others[1::2])
-    lag: Steps = [away, *context.missed_writes(), Heal(away)]
-    return [*lag, cut_one_half, context.timing.served, cut_other_half, Heal(cut_one_half), context.timing.fell_behind]
+    lag: Steps = [away, *context.missed_writes(), Heal(away.id)]
+    return [
+        *lag,
+        cut_one_half,
+        context.timing.served,
+        cut_other_half,
+        Heal(cut_one_half.id),
+        context.timing.fell_behind,
+    ]
 
 
 def _interrupted_recovery(context: RunContext) -> Steps:
@@ -145,7 +150,7 @@ def _interrupted_recovery(context: RunContext) -> Steps:
     away = context.any_outage(context.any_follower(), ("partition", "kill", "power"))
     power_failures = [strike("disk sync", "power", node=ABSENT)] * RECOVERY_STRIKES
     strikes = trigger(*power_failures)
-    return [away, *context.missed_writes(), strikes, ARMING_S, Heal(away), context.timing.fired]
+    return [away, *context.missed_writes(), strikes, Sleep(ARMING_S), Heal(away.id), context.timing.fired]
 
 
 def _power_off_in_turn(context: RunContext) -> Steps:
@@ -165,7 +170,7 @@ def _failed_sync(context: RunContext) -> Steps:
         strike(HEALED, "kill"),
         strike(HEALED, "power", after=context.timing.outage_s),
     )
-    return [strikes, context.timing.outage_s, context.timing.fired]
+    return [strikes, Sleep(context.timing.outage_s), context.timing.fired]
 
 
 def _crashes_under_load(context: RunContext) -> Steps:
@@ -173,19 +178,19 @@ def _crashes_under_load(context: RunContext) -> Steps:
 
     Which write a crash interrupts is a matter of chance, and under a light load it seldom interrupts any."""
     crash, background = context.variant("kill", ALL), context.background
-    steps: list[EpisodeStep] = [MAX_WRITING_S, crash, Heal(crash)]
+    steps: list[Step] = [Sleep(MAX_WRITING_S), crash, Heal(crash.id)]
     for _ in range(CLUSTER_CRASHES - 1):
-        steps += [context.timing.ready, crash, Heal(crash)]
+        steps += [context.timing.ready, crash, Heal(crash.id)]
     return [Load(background.full_rate), *steps, Load(background.rate)] if background.is_limited else steps
 
 
-def _long_outage(fault: Fault, context: RunContext) -> Steps:
-    return [fault, context.timing.failover_s + TIMERS_S]
+def _long_outage(fault: Inject, context: RunContext) -> Steps:
+    return [fault, Sleep(context.timing.failover_s + TIMERS_S)]
 
 
 def _quiet_period(context: RunContext) -> Steps:
     away = context.any_outage(context.leader)
-    return [*_failover(context, away), Heal(away), TIMERS_S]
+    return [*_failover(context, away), Heal(away.id), Sleep(TIMERS_S)]
 
 
 FAILOVER: Final = "failover"
@@ -202,14 +207,14 @@ TIMERS: Final = "long outage or quiet period"
 def _set_back_while_away(context: RunContext, kind: str) -> Steps:
     """The clock goes back after the last renewal of the leader's lease. A paused leader resumes with that clock."""
     away = outage(kind, context.leader)
-    set_back = replace(exact("clock", nodes=[context.leader], offset_s=SET_BACK_S), is_prompt=True)
-    return [away, CUT_DELAY_S, set_back, *context.failover(), Heal(away), context.timing.served]
+    set_back = exact("clock", nodes=[context.leader], offset_s=SET_BACK_S)
+    return [away, Sleep(CUT_DELAY_S), set_back, *context.failover(), Heal(away.id), context.timing.served]
 
 
 def _skew_successor(context: RunContext) -> Steps:
     """A new leader has just restarted the timers of whatever expires."""
     away = context.leader_outage()
-    return [away, *context.failover(), Heal(away), context.variant("clock", "jump-forward-leader"), SKEWED_S]
+    return [away, *context.failover(), Heal(away.id), context.variant("clock", "jump-forward-leader"), Sleep(SKEWED_S)]
 
 
 # fmt: off
@@ -232,7 +237,7 @@ TABLE: Final = (
     Row(SECOND_FAULT, "slow the followers' disks and isolate the leader",
         lambda run: _failover(run, exact("disk", nodes=run.followers, shape="slow", sync_s=0.03), run.leader_outage())),
     Row(SECOND_FAULT, "lose responses and take the leader away",
-        lambda run: _failover(run, Fault("client-network", "drop-responses-all"), run.any_outage(run.leader))),
+        lambda run: _failover(run, Inject("client-network", "drop-responses-all"), run.any_outage(run.leader))),
 
     Row(DELAY, "stall the leader's disk and isolate it", _stall_and_isolate, POLLED_LEADER,
         covered_by="deposed-during-sync"),

@@ -9,10 +9,11 @@ from collections.abc import Iterator
 from functools import partial
 
 from raftstorm.checkers.faults.effects import Effect
+from raftstorm.harness.nemesis.commands import Heal
+from raftstorm.harness.nemesis.program import Sleep, Steps
 from raftstorm.harness.nemesis.targets import ALL, LEADER
 from raftstorm.harness.search.real.episodes import Row
 from raftstorm.harness.search.real.run_context import RunContext, exact
-from raftstorm.harness.trials.episode_schedule import Heal, Steps
 from raftstorm.harness.trials.space import effects_of_kind
 
 
@@ -25,8 +26,8 @@ def _fail_over_without(kind: str, context: RunContext) -> Steps:
     return [
         exact(kind, nodes=[context.any_follower()]),
         away,
-        context.timing.outage_s,
-        Heal(away),
+        Sleep(context.timing.outage_s),
+        Heal(away.id),
         context.timing.served,
     ]
 
@@ -34,7 +35,7 @@ def _fail_over_without(kind: str, context: RunContext) -> Steps:
 def _restart_without(kind: str, context: RunContext) -> Steps:
     """The members must find the change on their disks. The removed node may have exited, so it is left alone."""
     crash = context.variant("kill", ALL)
-    return [exact(kind, nodes=[context.any_follower()]), crash, Heal(crash), context.timing.served]
+    return [exact(kind, nodes=[context.any_follower()]), crash, Heal(crash.id), context.timing.served]
 
 
 def member_rows(context: RunContext) -> Iterator[Row]:

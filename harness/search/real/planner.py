@@ -16,13 +16,15 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Sequence
+from dataclasses import replace
 from itertools import combinations
 from statistics import median
 from typing import Final, NamedTuple
 
 from raftstorm.checkers.faults.effects import CRASHES
-from raftstorm.harness.nemesis.schedule import Condition
+from raftstorm.harness.nemesis.program import Episode, Sleep, Until, sleeps_s
 from raftstorm.harness.plugins.system import traits
+from raftstorm.harness.schedules.episodes import fits
 from raftstorm.harness.search.real.compositions import COINCIDENCES, Composition, compositions
 from raftstorm.harness.search.real.connections import connection_rows
 from raftstorm.harness.search.real.episodes import LAST_STAGE, Row, applicable_rows
@@ -31,7 +33,6 @@ from raftstorm.harness.search.real.member_changes import member_rows
 from raftstorm.harness.search.real.run_context import RunContext, single_fault
 from raftstorm.harness.search.real.survey import survey_rows
 from raftstorm.harness.search.real.timing import Observed
-from raftstorm.harness.trials.episode_schedule import Episode
 from raftstorm.harness.trials.log_events import LOG
 from raftstorm.harness.trials.space import effects_of_kind
 
@@ -164,7 +165,7 @@ class Planner:
         for position, required in enumerate(self._episodes_for_every_node()):  # they alternate with the other episodes
             episodes.insert(2 * position, required)
         # Each episode but the first begins with the user's interval.
-        return episodes[:1] + [episode._replace(steps=[interval_s, *episode.steps]) for episode in episodes[1:]]
+        return episodes[:1] + [replace(episode, steps=(Sleep(interval_s), *episode.steps)) for episode in episodes[1:]]
 
     def choose_episode(self, limit_s: float) -> Episode | None:
         """Builds the best entry that this run can play, and deletes any better entries that it cannot play.
@@ -176,7 +177,7 @@ class Planner:
             entries = self._entries_by_family[family]
             for entry in sorted(entries.values(), key=self._entry_rank):
                 episode = entry.episode(context)
-                if episode.fits(limit_s) and context.allows(episode):
+                if fits(episode, limit_s) and context.allows(episode):
                     return episode
                 del entries[entry.choices]
         return None
@@ -216,8 +217,8 @@ class Planner:
         time limit, and what it leaves out would always be the restarts."""
         if lengths_s := self._counts.lengths_s_by_name[episode.name]:
             return max(MIN_EPISODE_S, median(lengths_s))
-        pauses_s = sum(step for step in episode.steps if isinstance(step, float))
-        conditions = [step for step in episode.steps if isinstance(step, Condition)]
+        pauses_s = sleeps_s(episode.steps)
+        conditions = [step for step in episode.steps if isinstance(step, Until)]
         guess_s = pauses_s + max(1, len(conditions)) * self._context.timing.outage_s
         return max(MIN_EPISODE_S, self._counts.usual_s, guess_s)
 
@@ -230,5 +231,8 @@ class Planner:
         """Returns the faults that must visit every node in each run, such as upgrades."""
         space = self._context.space
         nodes = len(self._context.replicas) + len(space.plan.topology.supporting_nodes)
-        episodes = [Episode(kind, f"inject {kind}", single_fault(kind, self._context)) for kind in space.staged_kinds]
+        episodes = [
+            Episode(f"inject {kind}", tuple(single_fault(kind, self._context)), family=kind)
+            for kind in space.staged_kinds
+        ]
         return [episode for episode in episodes for _ in range(nodes)]

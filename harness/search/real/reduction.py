@@ -235,7 +235,7 @@ class Reducer:
 
         A server that cannot restart may have had a write torn by chance, so its variant always tears one. Wrong data
         is likelier if all nodes crash. No other kind of fault is tried, since it could change the trigger's class."""
-        has_crash_point = any(fault.pinned_steps for fault in recording.faults)
+        has_crash_point = bool(recording.pinned)
         if occurrence.failure.cannot_restart and not has_crash_point:
             variant = TORN_ON_ONE
         elif harm_of(occurrence.failure) is Harm.WRONG_DATA and triggers.RESTART in occurrence.after:

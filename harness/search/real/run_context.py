@@ -15,13 +15,13 @@ from raftstorm.checkers.cluster.roles import Has, Role, describe_roles
 from raftstorm.checkers.coverage.fault_coverage import Impossible
 from raftstorm.checkers.faults.effects import CRASHES
 from raftstorm.checkers.faults.outcomes import Obstacle
-from raftstorm.harness.nemesis.commands import Load
+from raftstorm.harness.nemesis.commands import Heal, Inject, Load
 from raftstorm.harness.nemesis.fault_arguments import STEPS
+from raftstorm.harness.nemesis.program import Episode, Sleep, Steps
 from raftstorm.harness.nemesis.targets import ALL, FOLLOWERS, LEADER, MAJORITY, MINORITY, majority, without_leader
 from raftstorm.harness.plugins.fault import IN_ROLE
 from raftstorm.harness.search.real.timing import CALIBRATION_S, MAX_WRITING_S, Timing
 from raftstorm.harness.trials.avoidance import labels_of, labels_of_fault
-from raftstorm.harness.trials.episode_schedule import Episode, Fault, Heal, Steps
 from raftstorm.harness.trials.space import SearchSpace, effects_of_kind, role_of_variant
 
 UNLIMITED_RATE: Final = 1000.0
@@ -41,24 +41,24 @@ BRIEF_S: Final = 0.05
 _QUORUM_WORDS: Final = re.compile("majorit|minority")
 
 
-ISOLATE_LEADER: Final = Fault("partition", "isolate-leader")
+ISOLATE_LEADER: Final = Inject("partition", "isolate-leader")
 
 
-def exact(kind: str, **details: Any) -> Fault:
+def exact(kind: str, **details: Any) -> Inject:
     """Returns a fault that is given by the keys of a schedule file, rather than by the name of a variant."""
-    return Fault(kind, details=details)
+    return Inject(kind, exact=details)
 
 
-def isolate(*nodes: str) -> Fault:
+def isolate(*nodes: str) -> Inject:
     return exact("partition", groups=[list(nodes)])
 
 
-def outage(kind: str, node: str) -> Fault:
+def outage(kind: str, node: str) -> Inject:
     return isolate(node) if kind == ISOLATE_LEADER.kind else exact(kind, nodes=[node])
 
 
-def trigger(*steps: dict[str, Any]) -> Fault:
-    return Fault("trigger", details={STEPS: list(steps), "optional": True})
+def trigger(*steps: dict[str, Any]) -> Inject:
+    return Inject("trigger", exact={STEPS: list(steps), "optional": True})
 
 
 def strike(on: str, action: str, seconds: float = BRIEF_S, **keys: Any) -> dict[str, Any]:
@@ -168,13 +168,13 @@ class RunContext:
             count = min(count, self.timing.followers)
         return [self._scoped(f"follower-{number}") for number in range(1, count + 1)]
 
-    def variant(self, kind: str, name: str) -> Fault:
+    def variant(self, kind: str, name: str) -> Inject:
         """Returns a variant of a kind of fault, limited to the role."""
         in_role = f"{name}{IN_ROLE}{self.role.name}"  # the pool has this if `--nemesis` names the role
         is_named = kind in self.space.kinds and in_role in self.space.kinds[kind].variants
-        return Fault(kind, in_role if is_named else self._scoped(name))
+        return Inject(kind, in_role if is_named else self._scoped(name))
 
-    def leader_outage(self, kind: str = ISOLATE_LEADER.kind) -> Fault:
+    def leader_outage(self, kind: str = ISOLATE_LEADER.kind) -> Inject:
         return self.variant(kind, "isolate-leader" if kind == ISOLATE_LEADER.kind else LEADER)
 
     def failover(self, timeout_s: float = CALIBRATION_S[0]) -> Steps:
@@ -184,8 +184,8 @@ class RunContext:
         if self.role.has(Has.CLIENTS):
             return [self.timing.failed_over]
         if self.waited_in_vain_s.get(self.place, 0) >= timeout_s / 2:
-            return [self.timing.outage_s]
-        return [self.timing.outage_s, replace(self.timing.served, timeout_s=timeout_s)]
+            return [Sleep(self.timing.outage_s)]
+        return [Sleep(self.timing.outage_s), replace(self.timing.served, timeout_s=timeout_s)]
 
     @property
     def rate(self) -> float:
@@ -205,7 +205,7 @@ class RunContext:
         """Returns a random follower, or any node of a role that has no leader."""
         return self.rng.choice(self.followers or self.nodes)
 
-    def any_outage(self, node: str, kinds: Sequence[str] = ("partition", "pause", "kill", "power")) -> Fault:
+    def any_outage(self, node: str, kinds: Sequence[str] = ("partition", "pause", "kill", "power")) -> Inject:
         """Returns a fault that takes a node away, of one of the first two `kinds` that the search may use."""
         faults = [outage(kind, node) for kind in kinds if kind in self.space.kinds]
         usable = [fault for fault in faults if self.avoided.isdisjoint(labels_of_fault(fault))]
@@ -217,11 +217,11 @@ class RunContext:
         """Returns steps in which an absent node falls behind. A limited load is raised for that time."""
         background = self.background
         if background.is_limited:
-            return [Load(background.full_rate), MAX_WRITING_S, Load(background.rate)]
-        return [MAX_WRITING_S] if background.is_idle else [self.timing.fell_behind]
+            return [Load(background.full_rate), Sleep(MAX_WRITING_S), Load(background.rate)]
+        return [Sleep(MAX_WRITING_S)] if background.is_idle else [self.timing.fell_behind]
 
     @property
-    def latency(self) -> Fault:
+    def latency(self) -> Inject:
         """The fault that slows the links between the replicas of each role."""
         shortest_s, longest_s = LATENCY_S
         delay_s = min(max(shortest_s, self.timing.failover_s / FAILOVER_IN_LATENCIES), longest_s)
@@ -237,19 +237,19 @@ class RunContext:
         return is_allowed and not any(self._may_crash_all(episode, role) for role in volatile)
 
     def _may_crash_all(self, episode: Episode, role: Role) -> bool:
-        down = 0
+        down: dict[str, int] = {}
         for step in episode.steps:
-            if isinstance(step, Fault):
-                down += self._most_crashes(step, role)
+            if isinstance(step, Inject):
+                down[step.id] = down.get(step.id, 0) + self._most_crashes(step, role)
             elif isinstance(step, Heal):
-                down -= self._most_crashes(step.fault, role)
-            if down >= len(role.nodes):
+                down.pop(step.id, None)
+            if sum(down.values()) >= len(role.nodes):
                 return True
         return False
 
-    def _most_crashes(self, fault: Fault, role: Role) -> int:
+    def _most_crashes(self, fault: Inject, role: Role) -> int:
         """Returns how many nodes of a role a fault may crash."""
-        size, details = len(role.nodes), fault.details or {}
+        size, details = len(role.nodes), fault.exact or {}
 
         def crashes(kind: str) -> bool:
             return bool(effects_of_kind(self.space.kinds[kind]) & CRASHES)
@@ -269,13 +269,13 @@ class RunContext:
             return sum(watched if target == "node" else count(target) for target in targets)
         return sum(map(count, details.get("nodes") or [fault.variant or ALL])) if crashes(fault.kind) else 0
 
-    def _cannot_work(self, fault: Fault) -> bool:
+    def _cannot_work(self, fault: Inject) -> bool:
         """Returns True if earlier runs have found this kind of fault impossible on all its targets."""
 
         def nodes_of(name: str) -> Sequence[str]:
             return self.space.nodes_of(role_of_variant(name) or name) or [name]
 
-        details = fault.details or {}
+        details = fault.exact or {}
         targets = [node for name in details.get("nodes", ()) for node in nodes_of(name)]
         if fault.variant:
             targets += self.space.nodes_of(role_of_variant(fault.variant)) or self.replicas
@@ -298,7 +298,7 @@ def single_fault(kind: str, context: RunContext, role: str | None = None) -> Ste
         seconds *= context.rng.random()
     elif variant.long:
         seconds *= 2
-    return [Fault(kind, name), max(seconds, variant.min_duration_s)]
+    return [Inject(kind, name), Sleep(max(seconds, variant.min_duration_s))]
 
 
 def _choose_variant(kind: str, context: RunContext, role: str | None) -> str:

@@ -16,12 +16,12 @@ from raftstorm.checkers.cold_data import COLD_DATA
 from raftstorm.checkers.faults.effects import CRASHES
 from raftstorm.harness import plugins
 from raftstorm.harness.driver.coordinator import LEADER_AFTER_HEAL_S
+from raftstorm.harness.nemesis.program import Episode
 from raftstorm.harness.options.load_shapes import BURSTS, DELETES, GROUPS, REREADS, supported_load_shapes
 from raftstorm.harness.plugins.system import traits
 from raftstorm.harness.search.real.run_context import LIGHT_RATE, TRICKLE_RATE, Background, RunContext
 from raftstorm.harness.search.real.timing import Timing
 from raftstorm.harness.trials.avoidance import workload_label
-from raftstorm.harness.trials.episode_schedule import Episode
 from raftstorm.harness.trials.space import SearchSpace, effects_of_kind
 from raftstorm.harness.trials.trial import TrialOutcome
 
@@ -165,7 +165,7 @@ def choose_background(context: RunContext, number: int, finished: Sequence[Trial
     background = _in_turn(BACKGROUNDS, number)
     starved = sum(run.reach.has_latency and run.reach.is_mostly_stalled for run in finished if run.reach)
     share = LATENCY_SHARES[min(starved, len(LATENCY_SHARES) - 1)]
-    may_slow_links = share > 0 and context.allows(Episode(family="", name="", steps=[context.latency]))
+    may_slow_links = share > 0 and context.allows(Episode("latency", (context.latency,)))
     return background._replace(has_latency=background.has_latency and may_slow_links, latency_share=share)
 
 

@@ -28,12 +28,13 @@ from typing import Any, Final
 import msgspec
 
 from raftstorm.checkers.cluster.roles import Has
-from raftstorm.harness.nemesis.schedule import Condition
+from raftstorm.harness.nemesis.program import Episode, Until
 from raftstorm.harness.options.plugin_selection import NONE
 from raftstorm.harness.plugins.forms import narrowed, ops_per_key, select_forms
 from raftstorm.harness.plugins.system import traits
 from raftstorm.harness.plugins.topology import numbered_nodes
 from raftstorm.harness.schedules import Script
+from raftstorm.harness.schedules.episodes import fits, in_a_row
 from raftstorm.harness.search.real import run_options
 from raftstorm.harness.search.real.compositions import compositions
 from raftstorm.harness.search.real.connections import connection_rows
@@ -53,7 +54,6 @@ from raftstorm.harness.search.real.timing import (
     setting_names,
 )
 from raftstorm.harness.trials.avoidance import UNRESTRICTED_EVERY, form_label
-from raftstorm.harness.trials.episode_schedule import Episode, compile_episodes
 from raftstorm.harness.trials.reach import Cell
 from raftstorm.harness.trials.real_trial import RealTrial
 from raftstorm.harness.trials.space import SearchSpace
@@ -142,7 +142,6 @@ class NextRun:
             self.number,
             choices,
             script,
-            episodes,
             planner.families,
             calibrates=not self._is_calibrated and _may_have_polled_leader(context),
             is_first=not observed(self.finished) and not self.running,
@@ -187,7 +186,7 @@ class NextRun:
         """Returns None if there is no time, or no kind of maintenance that the servers have and that is not avoided."""
         context, space, rng = replace(context, avoided=self.avoided), self.space, context.rng
         episodes = [
-            Episode(MAINTENANCE, f"inject {kind} beside cold data", single_fault(kind, context)[:1])
+            Episode(f"inject {kind} beside cold data", tuple(single_fault(kind, context)[:1]), family=MAINTENANCE)
             for kind in space.maintenance_kinds
         ]
         episodes = [each for each in episodes if context.allows(each)]
@@ -200,10 +199,10 @@ class NextRun:
         own |= self._forms_beside_cold_data(rng)
         limit_s = {**space.options, **own}["time-limit"]
         episodes = [*islice(cycle(episodes), ceil(limit_s / MIN_EPISODE_S))]
-        script = compile_episodes(episodes, Condition(writes=1, timeout_s=context.timing.timeout_s), limit_s)
+        script = in_a_row(episodes, Until(writes=1, timeout_s=context.timing.timeout_s), limit_s)
         own |= {"workload": [space.hot_key_workloads[turn % len(space.hot_key_workloads)]], "nemesis": [*script.kinds]}
         experiment, avoided = msgspec.structs.replace(space.plan.experiment, seed=seed), tuple(sorted(self.avoided))
-        return RealTrial(experiment, space.options, self.number, own, script, episodes, avoided=avoided)
+        return RealTrial(experiment, space.options, self.number, own, script, avoided=avoided)
 
     def _forms_beside_cold_data(self, rng: Random) -> dict[str, Any]:
         system, entries = self.space.plan.system, self.space.plan.experiment.forms
@@ -242,7 +241,7 @@ class NextRun:
         planned |= {cell.episode for trial in running for cell in trial.leaderless_cells}
         episodes = [row.episode(context) for row in survey_rows(context) if row.cell and results.is_pending(row.cell)]
         limit_s = self.space.options.get("time-limit") or max(LENGTH_S)
-        return [episode for episode in episodes if episode.name not in planned and episode.fits(limit_s)]
+        return [episode for episode in episodes if episode.name not in planned and fits(episode, limit_s)]
 
     def _choose_options(self, services: Sequence[str], rng: Random) -> tuple[RunContext, dict[str, Any]]:
         """Returns the context for a run's episodes, and the choices that do not depend on the episodes."""
@@ -340,7 +339,7 @@ class NextRun:
 
     def _compile(self, episodes: Sequence[Episode], context: RunContext, limit_s: float) -> Script:
         latency = context.latency if context.background.has_latency else None
-        script = compile_episodes(episodes, context.timing.ready, limit_s, throughout=latency)
+        script = in_a_row(episodes, context.timing.ready, limit_s, throughout=latency)
         return script.with_power_semantics(strict=(self.number + 1) % STRICT_POWER_EVERY == 0)
 
     def _workloads_and_shapes(

@@ -25,7 +25,7 @@ from raftstorm.results.nightly.journal_entry import ShortSchedule
 def short_schedule_of(source: Occurrence, shrunk: Shrunk) -> ShortSchedule:
     """Returns the record of a reduced schedule. It has what the trials showed, which may be less than `source` did."""
     example = shrunk.example.reproductions[0]
-    episode_names = list(dict.fromkeys(episode.kind for episode in shrunk.schedule.episodes))
+    episode_names = list(dict.fromkeys(episode.name for episode in shrunk.schedule.script.episodes))
     common = _common_circumstances(shrunk)
     script = shrunk.schedule.script
     return ShortSchedule(

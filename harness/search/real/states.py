@@ -11,11 +11,12 @@ from functools import partial
 from typing import Final, NamedTuple
 
 from raftstorm.checkers.cluster.roles import Has, Role
+from raftstorm.harness.nemesis.commands import Heal, Inject
+from raftstorm.harness.nemesis.program import Sleep, Steps
 from raftstorm.harness.nemesis.targets import ALL, LEADER
 from raftstorm.harness.plugins.node.trigger_steps import ABSENT
 from raftstorm.harness.search.real.items import Moment
 from raftstorm.harness.search.real.run_context import ISOLATE_LEADER, RunContext, single_fault
-from raftstorm.harness.trials.episode_schedule import Fault, Heal, Steps
 from raftstorm.harness.trials.log_events import STATUS_EVENTS
 from raftstorm.harness.trials.situations import CATCH_UP, ELECTION, OUTAGE, START_UP, STEADY
 
@@ -59,25 +60,25 @@ def _healthy(context: RunContext) -> Setup:
 
 def _election(context: RunContext) -> Setup:
     away = context.any_outage(LEADER)
-    return Setup(after=[away, context.timing.failed_over, Heal(away)])
+    return Setup(after=[away, context.timing.failed_over, Heal(away.id)])
 
 
 def _catching_up(context: RunContext) -> Setup:
     away = context.any_outage(context.any_follower(), ("kill", "partition", "power", "pause"))
-    return Setup([away, *context.missed_writes()], [Heal(away)])
+    return Setup([away, *context.missed_writes()], [Heal(away.id)])
 
 
 def _catching_up_after_restart(context: RunContext) -> Setup:
     """The restart makes the peers drop the entries that they keep in memory for a lagging follower. Some servers also
     compact their log only when they stop."""
     away = context.any_outage(context.any_follower(), ("kill", "power", "terminate"))
-    restart = Fault(context.rng.choice(("kill", "kill", "terminate")), ALL)
-    return Setup([away, *context.missed_writes(), restart, Heal(restart), context.timing.served], [Heal(away)])
+    restart = Inject(context.rng.choice(("kill", "kill", "terminate")), ALL)
+    return Setup([away, *context.missed_writes(), restart, Heal(restart.id), context.timing.served], [Heal(away.id)])
 
 
 def _restarting(context: RunContext) -> Setup:
     away = context.any_outage(context.any_follower(), ("kill", "power", "terminate"))
-    return Setup([away, context.timing.served] if context.role.has(Has.REPLICAS) else [away], [Heal(away)])
+    return Setup([away, context.timing.served] if context.role.has(Has.REPLICAS) else [away], [Heal(away.id)])
 
 
 def _in_role(role: Role, setup: Callable[[RunContext], Setup]) -> Callable[[RunContext], Setup]:
@@ -87,17 +88,17 @@ def _in_role(role: Role, setup: Callable[[RunContext], Setup]) -> Callable[[RunC
 def _behind(context: RunContext) -> Setup:
     """The replica returns only after the strike."""
     before, after = _catching_up(context)
-    return Setup(before, [SETTLE_S, *after])
+    return Setup(before, [Sleep(SETTLE_S), *after])
 
 
 def _deposed(context: RunContext) -> Setup:
-    return Setup([ISOLATE_LEADER, context.timing.served], [context.timing.elected, Heal(ISOLATE_LEADER)])
+    return Setup([ISOLATE_LEADER, context.timing.served], [context.timing.elected, Heal(ISOLATE_LEADER.id)])
 
 
 def _during(kind: str, context: RunContext) -> Setup:
-    fault, duration_s = single_fault(kind, context)
-    assert isinstance(fault, Fault)
-    return Setup(after=[fault, duration_s, Heal(fault)])
+    fault, duration = single_fault(kind, context)
+    assert isinstance(fault, Inject)
+    return Setup(after=[fault, duration, Heal(fault.id)])
 
 
 OTHER_TIMES: Final = "at other times"

@@ -12,11 +12,11 @@ from itertools import chain, zip_longest
 from typing import Final, NamedTuple
 
 from raftstorm.checkers.cluster.roles import Has
-from raftstorm.harness.nemesis.schedule import Condition
+from raftstorm.harness.nemesis.commands import Heal, Inject
+from raftstorm.harness.nemesis.program import Sleep, Steps, Until
 from raftstorm.harness.nemesis.targets import ALL
 from raftstorm.harness.search.real.episodes import Row
 from raftstorm.harness.search.real.run_context import RunContext, exact, outage, single_fault
-from raftstorm.harness.trials.episode_schedule import Fault, Heal, Steps
 from raftstorm.harness.trials.reach import Cell
 from raftstorm.harness.trials.space import NO_ROLE, role_of_variant
 from raftstorm.results.views.survey_table import ALL_NODES, ONE_NODE, THE_LEADER
@@ -76,8 +76,8 @@ def _plain_steps(kind: str, target: str, context: RunContext) -> Steps:
     if target == THE_LEADER:
         return [context.leader_outage(kind), *context.failover()]
     if target == ALL_NODES:
-        return [exact(kind, nodes=list(context.nodes)) if context.space.roles else Fault(kind, ALL), FAULT_S]
-    steps: Steps = [outage(kind, context.rng.choice(context.nodes)), FAULT_S]
+        return [exact(kind, nodes=list(context.nodes)) if context.space.roles else Inject(kind, ALL), Sleep(FAULT_S)]
+    steps: Steps = [outage(kind, context.rng.choice(context.nodes)), Sleep(FAULT_S)]
     return [*steps, context.timing.served] if target == ONE_NODE else steps
 
 
@@ -101,7 +101,7 @@ def _caller_rows(context: RunContext) -> Iterator[Row]:
                 yield Row(FAMILY, cell.episode, partial(_stop_during, away, outage(kind, caller)), cell=cell)
 
 
-def _stop_during(away: Fault, stop: Fault, context: RunContext) -> Steps:
+def _stop_during(away: Inject, stop: Inject, context: RunContext) -> Steps:
     """The caller returns last, because it may be unable to start without what it calls."""
-    settled = Condition(timeout_s=context.timing.timeout_s)
-    return [away, FAULT_S, stop, FAULT_S, settled, Heal(away), settled, Heal(stop)]
+    settled = Until(timeout_s=context.timing.timeout_s)
+    return [away, Sleep(FAULT_S), stop, Sleep(FAULT_S), settled, Heal(away.id), settled, Heal(stop.id)]

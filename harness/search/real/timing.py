@@ -13,7 +13,7 @@ from statistics import median, median_high
 from typing import Any, Final, NamedTuple
 
 from raftstorm.checkers.cold_data import COLD_DATA
-from raftstorm.harness.nemesis.schedule import Condition
+from raftstorm.harness.nemesis.program import Until
 from raftstorm.harness.options.plugin_selection import NONE
 from raftstorm.harness.trials.reach import Reach
 from raftstorm.harness.trials.trial import TrialOutcome
@@ -85,33 +85,33 @@ class Timing:
         return round(0.5 + 1.5 * self.failover_s, 3)
 
     @property
-    def ready(self) -> Condition:
+    def ready(self) -> Until:
         """The condition for beginning the next episode."""
-        return Condition(self.served.writes, all_nodes=True, timeout_s=self.timeout_s + MAX_WRITING_S)
+        return Until(self.served.writes, all_nodes=True, timeout_s=self.timeout_s + MAX_WRITING_S)
 
     @property
-    def served(self) -> Condition:
-        return Condition(self._writes(SERVED_WRITES), timeout_s=self.timeout_s)
+    def served(self) -> Until:
+        return Until(self._writes(SERVED_WRITES), timeout_s=self.timeout_s)
 
     @property
-    def fell_behind(self) -> Condition:
-        return Condition(self._writes(MISSED_WRITES), timeout_s=self.timeout_s + MAX_WRITING_S)
+    def fell_behind(self) -> Until:
+        return Until(self._writes(MISSED_WRITES), timeout_s=self.timeout_s + MAX_WRITING_S)
 
     @property
     def _election_timeout_s(self) -> float:
         return DEFAULT_FAILOVER_S if self.has_fixed_leader else self.timeout_s
 
     @property
-    def elected(self) -> Condition:
-        return Condition(new_leader=True, timeout_s=self._election_timeout_s)
+    def elected(self) -> Until:
+        return Until(new_leader=True, timeout_s=self._election_timeout_s)
 
     @property
-    def failed_over(self) -> Condition:
-        return Condition(self.served.writes, new_leader=True, timeout_s=self._election_timeout_s)
+    def failed_over(self) -> Until:
+        return Until(self.served.writes, new_leader=True, timeout_s=self._election_timeout_s)
 
     @property
-    def fired(self) -> Condition:
-        return Condition(fired=True, timeout_s=round(self.outage_s + 0.5, 3))
+    def fired(self) -> Until:
+        return Until(fired=True, timeout_s=round(self.outage_s + 0.5, 3))
 
     def _writes(self, wanted: int) -> int:
         """Returns `wanted`, scaled down if the cluster is too slow to serve MISSED_WRITES within MAX_WRITING_S."""

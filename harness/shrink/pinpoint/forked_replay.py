@@ -28,7 +28,8 @@ from raftstorm.harness.driver.main_phase import FaultSource, MainPhase, Work
 from raftstorm.harness.driver.timed_faults import RandomFaults
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.nemesis.commands import Command
-from raftstorm.harness.nemesis.schedule import ScheduledCommand, play_schedule, splice_schedules
+from raftstorm.harness.nemesis.program import Steps, from_times, play, with_times
+from raftstorm.harness.nemesis.schedule import fork_schedule
 from raftstorm.harness.options.experiment import Experiment
 from raftstorm.harness.options.plan import Plan, create_plan
 from raftstorm.harness.schedules import Script
@@ -74,7 +75,7 @@ class _ForkableFaults(RandomFaults):
     """Random faults whose schedule can be replaced during the run."""
 
     _began_ns = 0
-    _timetable: list[ScheduledCommand] | None = None
+    _program: Steps | None = None
     _issued = 0
     """The number of scheduled commands issued so far."""
     _forked = False
@@ -82,8 +83,8 @@ class _ForkableFaults(RandomFaults):
     def during_load(self) -> Work:
         world = self.main.parts.world
         self._began_ns = world.now()
-        self._timetable = [*self.commands()]
-        return play_schedule(world, self._timetable, self._put)
+        self._program = self.program()
+        return play(world, self._program, self._put)
 
     def _put(self, command: Command) -> None:
         if not self._forked:
@@ -93,24 +94,21 @@ class _ForkableFaults(RandomFaults):
     def apply_fork(self, fork: Fork) -> None:
         """Switches to the remaining schedule of a run configured with this fork. Can be called only once."""
         assert not self._forked
-        if self._timetable is None:  # the main phase has not begun
+        if self._program is None:  # the main phase has not begun
             return
         experiment = self.main.parts.plan.experiment
         others = self.draw(fork.stream(experiment.seed or 0, "nemesis"))
         mark = f"-{len(experiment.forks) + 1}"
-        timetable = splice_schedules(self._timetable, others, fork.at_s - self._began_ns / NS, mark)
+        program = fork_schedule(self._program, others, fork.at_s - self._began_ns / NS, mark)
         self._forked = True
-        self.main.parts.world.spawn(self._feed(timetable[self._issued :]), name="schedule")
+        self.main.parts.world.spawn(self._play_rest(program), name="schedule")
 
-    async def _feed(self, rest: Iterable[ScheduledCommand]) -> None:
-        """Sends the commands to the nemesis with exactly the timing of `play_schedule`, because the order of
-        simultaneous commands affects the run."""
+    async def _play_rest(self, program: Steps) -> None:
+        """Plays what has not been issued, at the times at which it would come if the program had run from the start."""
         world = self.main.parts.world
-        for timed in rest:
-            ahead_s = timed.at_s - (world.now() - self._began_ns) / NS
-            if ahead_s > 0:
-                await world.sleep(ahead_s)
-            self.main.put_scheduled(timed.command)
+        elapsed_s = (world.now() - self._began_ns) / NS
+        rest = list(with_times(program))[self._issued :]
+        await play(world, from_times((at_s - elapsed_s, step) for at_s, step in rest), self.main.put_scheduled)
 
 
 class ForkableSimulation(Simulation):
@@ -199,7 +197,7 @@ def _is_same_event(recorded: bytes, replayed: bytes) -> bool:
     return all(first.get(name) == second.get(name) for name in first.keys() | second.keys() if name not in _DESCRIPTIVE)
 
 
-def play(request: ReplayRequest) -> None:
+def run_request(request: ReplayRequest) -> None:
     """Executes a request in a child process and waits for it."""
     pid = fork()
     if pid == 0:

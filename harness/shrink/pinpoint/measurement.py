@@ -217,6 +217,8 @@ def _count_forks(responses: Sequence[Response]) -> dict[int, tuple[int, int]]:
 
 
 def _replay(request: ReplayRequest) -> None:
-    from raftstorm.harness.shrink.pinpoint.forked_replay import play  # must be imported after the node source is loaded
+    from raftstorm.harness.shrink.pinpoint.forked_replay import (
+        run_request,  # must be imported after the node source is loaded
+    )
 
-    play(request)
+    run_request(request)

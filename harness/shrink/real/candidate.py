@@ -1,24 +1,13 @@
-"""A candidate for shrinking a run on real nodes, and the schedule that a trial of it runs.
+"""A candidate for shrinking a run on real nodes, the ways to derive one from another, and the schedule of its trials.
 
-A candidate is a `FaultSelection`, which says what to keep of a recorded run. `schedule_of` lays it out in one of two
-ways:
-
-- Selected episodes (proposed by episode_search.py) are played back to back, `repeats` times.
-- Selected faults (proposed by timeline_search.py) keep their order and overlaps. The periods with a fault are scaled by
-  `stretch`, and the gaps between them are cut to `gap_s`. For example, with stretch=2 and gap_s=3:
-
-                 gap       fault      gap
-      recorded   0-20 s    20-22 s    22-60 s
-      trial      0-3 s     3-7 s      7-10 s
+A candidate's script is either some of the recorded episodes, or a part of the recorded timeline (recording.py).
 """
 
 from __future__ import annotations
 
-from bisect import bisect_right
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass, field, replace
-from itertools import accumulate, pairwise
+from collections.abc import Collection, Iterator
+from dataclasses import KW_ONLY, dataclass, field, replace
 from math import ceil, inf
 from typing import Any, Final
 
@@ -29,112 +18,129 @@ from raftstorm.checkers.units import NS
 from raftstorm.harness.driver.load.turns import has_turns
 from raftstorm.harness.driver.recovery.final_restart import Loss, power_loss_option
 from raftstorm.harness.nemesis.commands import Load
-from raftstorm.harness.nemesis.fault_arguments import STEPS
+from raftstorm.harness.nemesis.program import Sleep, sleeps_s
 from raftstorm.harness.plugins.forms import narrowed
-from raftstorm.harness.schedules import Script, ScriptedFault
+from raftstorm.harness.schedules import Script
 from raftstorm.harness.schedules.observed_conditions import TIMEOUT_S, scripted_id, time_limit_for
-from raftstorm.harness.schedules.timeline import TimedCommand
-from raftstorm.harness.shrink.real.episodes import (
-    RESUMED_S,
-    ScriptedEpisode,
-    lasting,
-    play,
-    shifted,
-    split_episodes,
-    without,
-)
-from raftstorm.harness.shrink.real.recording import Recording
+from raftstorm.harness.schedules.passes import keep_faults, repeat, rescale, truncate, with_details
+from raftstorm.harness.shrink.real.episodes import RESUMED_S, backgrounds_of, into_episodes, stretched, with_only
+from raftstorm.harness.shrink.real.naming import describe_fault
+from raftstorm.harness.shrink.real.recording import Recording, ids_of
 from raftstorm.harness.shrink.real.settings import Setting
-from raftstorm.harness.trials.episode_schedule import TICK_S
 from raftstorm.results.storage.untrusted_values import plain
 
 GAP_S: Final = 3.0
 """The time without faults before, between and after those of a guess."""
-MIN_FAULT_S: Final = 0.5
 GAPS_WITHOUT_FAULTS: Final = 3
 """The length of a run without faults, in gaps."""
 MIN_LENGTH_S: Final = 1.0
-REPEATS: Final = 3
-"""The usual number of repetitions for a failure that depends on chance."""
 PATIENT_TIMEOUT_S: Final = 5.0
 """A request that a short fault has caught gets its response within this time, and so has a definite outcome."""
-GUESS_ROUNDS: Final = 3
-"""How often the guesses are tried before the shrinker gives up."""
 
 
 @dataclass(frozen=True)
-class FaultSelection:
-    """A candidate: what to keep of a recorded run, and how to change it."""
-
-    # These fields apply only if `episodes` is empty.
-    faults: frozenset[int]
-    """Positions in `Recording.faults`."""
-    gap_s: float = inf
-    """Longer periods without a fault are cut to this length."""
-    end_s: float = inf
-    """The recorded time at which the main phase ends."""
-    by_name: bool = False
-    """True if faults hit the same nodes as in the recording, rather than the nodes with the same roles."""
-    pinned: bool = False
-    """True if triggers fire only at the crash point that caused the failure (pinning.py)."""
-
-    episodes: tuple[int, ...] = ()
-    """Positions in `Recording.episodes`."""
-    substitute: int | None = None
-    """A position in `Recording.substitute_episodes()`. If it is set, that episode replaces each selected one.
-    Backgrounds, which are the faults that last throughout the run, stay as they are."""
-    dropped: frozenset[str] = frozenset()
-    """The schedule ids of the faults that its episodes do without."""
-
-    # These fields apply to faults and to episodes alike.
-    stretch: float = 1.0
-    """The factor by which periods with a fault are scaled. Of episodes, it affects those with a single fault."""
+class Candidate:
+    script: Script
+    """It is played `repeats` times. Its faults have the ids that they had in the recorded run."""
+    length_s: float = 0.0
+    """How long a script without episodes lasts."""
+    _: KW_ONLY
+    gap_s: float = field(default=inf, compare=False)
+    """The periods without a fault have been cut to this length."""
+    repeats: int = 1
     varied: tuple[tuple[str, float], ...] = ()
     """The options that have another value than in the recording."""
-    repeats: int = 1
     final_restart: bool = False
     only_kills_at_end: bool = False
     """True if its final restart is a kill, although the recorded one was a power loss."""
     removed: frozenset[Setting] = frozenset()
     """The recorded settings that it does without."""
-    relaxed: bool = False
-    """True if power failures that were strict lose only what ext4 or XFS can."""
     forms: tuple[str, ...] | None = None
     """The client's forms that it uses beside the plain ones. None stands for `Recording.suspect_forms`."""
-    script: Script | None = field(default=None, hash=False)
-    """A script of requests that replaces the recorded faults and load."""
     scenarios: tuple[str, ...] = ()
+    """What it plays instead of a script."""
+
+    @property
+    def fault_ids(self) -> frozenset[str]:
+        return frozenset(fault.id for fault in self.script.faults)
 
     def used_forms(self, recording: Recording) -> tuple[str, ...]:
         return recording.suspect_forms if self.forms is None else self.forms
 
 
-def whole_run(recording: Recording) -> FaultSelection:
-    faults = frozenset(range(len(recording.faults)))
-    episodes = tuple(range(len(recording.episodes)))
-    return FaultSelection(faults, final_restart=recording.final_restart, episodes=episodes)
+def whole_timeline(recording: Recording, *, by_name: bool = False) -> Candidate:
+    script = recording.timeline.by_name if by_name else _with_roles_where_alone(recording.timeline.by_role, recording)
+    return Candidate(truncate(script, recording.length_s), recording.length_s, final_restart=recording.final_restart)
 
 
-def up_to_failure(recording: Recording) -> FaultSelection:
+def whole_run(recording: Recording) -> Candidate:
+    if recording.episodes.steps:
+        return Candidate(recording.episodes, final_restart=recording.final_restart)
+    return whole_timeline(recording)
+
+
+def with_faults(candidate: Candidate, ids: Collection[str], recording: Recording) -> Candidate:
+    """Keeps only some of a candidate's faults."""
+    if candidate.script.episodes:
+        return replace(candidate, script=with_only(candidate.script, ids))
+    return replace(candidate, script=_with_roles_where_alone(keep_faults(candidate.script, ids), recording))
+
+
+def _with_roles_where_alone(script: Script, recording: Recording) -> Script:
+    """During another fault there may be no leader, and a target that is given by role would wait for one."""
+    roles = dict(recording.timeline.roles_without_leader)
+    for span in script.spans:
+        if any(earlier.at_s < span.at_s < earlier.until_s for earlier in script.spans):
+            roles.pop(span.fault.id, None)
+    return with_details(script, roles)
+
+
+def ending_at(candidate: Candidate, end_s: float) -> Candidate:
+    length_s = min(candidate.length_s, round(end_s, 2))
+    return replace(candidate, script=truncate(candidate.script, length_s), length_s=length_s)
+
+
+def rescaled(candidate: Candidate, *, stretch: float = 1.0, gap_s: float = inf) -> Candidate:
+    """Scales the faults of a timeline, and cuts the time between them. Scripted operations rule that out."""
+    if candidate.script.operations:
+        return candidate
+    longest_s = gap_s if candidate.script.faults else gap_s * GAPS_WITHOUT_FAULTS
+    script, length_s = rescale(candidate.script, candidate.length_s, stretch=stretch, gap_s=longest_s)
+    return replace(candidate, script=script, length_s=length_s, gap_s=min(gap_s, candidate.gap_s))
+
+
+def some_faults(recording: Recording, ids: Collection[str]) -> Candidate:
+    """Returns some faults of the timeline and those that they need, with short gaps and without a final restart."""
+    some = with_faults(whole_timeline(recording), recording.with_prerequisites(ids), recording)
+    return replace(rescaled(some, gap_s=GAP_S), final_restart=False)
+
+
+def without_faults(recording: Recording) -> Candidate:
+    return replace(some_faults(recording, ()), final_restart=recording.final_restart)
+
+
+def up_to_failure(recording: Recording) -> Candidate:
     """Returns the run's own schedule, with all its forms, until just after its failure first showed."""
     if plays := recording.scenarios:
         restarts = recording.final_restart and plays[-1].outcome is not Ending.VIOLATED
-        return FaultSelection(frozenset(), final_restart=restarts, scenarios=tuple(play.name for play in plays))
-    whole = replace(whole_run(recording), forms=recording.forms or None)
-    faults = frozenset(each for each in whole.faults if recording.faults[each].at_s <= recording.failed_s)
-    begun = {scripted_id(recording.faults[each].id) for each in faults}
-    episodes = tuple(at for at in whole.episodes if any(each.note in begun for each in recording.episodes[at].faults))
-    if recording.has_failed_since_restart or recording.failed_s >= recording.length_s:
-        # Another failure may have ended the run before its last episodes.
-        return replace(whole, episodes=episodes)
-    return replace(whole, faults=faults, episodes=episodes, end_s=recording.failed_s + GAP_S, final_restart=False)
+        return Candidate(Script(), final_restart=restarts, scenarios=tuple(play.name for play in plays))
+    begun = {span.fault.id for span in recording.spans if span.at_s <= recording.failed_s}
+    has_failed_later = recording.has_failed_since_restart or recording.failed_s >= recording.length_s
+    # Another failure may have ended the run before its last episodes.
+    if episodes := [episode for episode, _ in recording.in_episodes(begun)]:
+        own = with_faults(whole_run(recording), {*map(scripted_id, begun)}.union(*map(ids_of, episodes)), recording)
+    elif has_failed_later:
+        own = whole_timeline(recording)
+    else:
+        own = ending_at(with_faults(whole_timeline(recording), begun, recording), recording.failed_s + GAP_S)
+    return replace(own, forms=recording.forms or None, final_restart=recording.final_restart and has_failed_later)
 
 
-def last_scenario(recording: Recording) -> FaultSelection:
+def last_scenario(recording: Recording) -> Candidate:
     return replace(up_to_failure(recording), scenarios=(reached_in(recording.scenarios)[-1].name,))
 
 
-def variations(candidate: FaultSelection, recording: Recording) -> Iterator[FaultSelection]:
+def variations(candidate: Candidate, recording: Recording) -> Iterator[Candidate]:
     """Yields a candidate with a longer client timeout, shorter or longer faults, and more load, but no more faults."""
     timeout_s, rate = recording.variable.get("call-timeout"), recording.variable.get("rate")
     patient = (("call-timeout", max(2 * timeout_s, PATIENT_TIMEOUT_S)),) if timeout_s else ()
@@ -142,13 +148,21 @@ def variations(candidate: FaultSelection, recording: Recording) -> Iterator[Faul
     if patient:
         yield replace(candidate, varied=patient)
     if busy:
-        yield replace(candidate, varied=busy, stretch=candidate.stretch * 2)
+        yield replace(_with_faults_scaled(candidate, 2, recording), varied=busy)
     if patient or busy:
-        yield replace(candidate, varied=(*patient, *busy), stretch=candidate.stretch / 2)
+        yield replace(_with_faults_scaled(candidate, 0.5, recording), varied=(*patient, *busy))
 
 
-def without_faults(recording: Recording) -> FaultSelection:
-    return FaultSelection(frozenset(), GAP_S, final_restart=recording.final_restart)
+def _with_faults_scaled(candidate: Candidate, factor: float, recording: Recording) -> Candidate:
+    """Of episodes, this affects those with a single fault."""
+    if not candidate.script.episodes:
+        return rescaled(candidate, stretch=factor)
+    episodes = []
+    for episode in candidate.script.episodes:
+        fault, *others = episode.faults
+        is_simple = not others and not fault.trigger_steps
+        episodes.append(stretched(episode, factor, recording.lasted_s(fault)) if is_simple else episode)
+    return replace(candidate, script=candidate.script.with_episodes(episodes))
 
 
 @dataclass(frozen=True)
@@ -157,11 +171,10 @@ class Schedule:
 
     script: Script
     time_limit_s: float
+    """For a script of episodes, this is an estimate that includes their waits."""
     final_restart: bool
     removed: frozenset[Setting] = frozenset()
     """The recorded settings that the trial does without."""
-    episodes: Sequence[ScriptedEpisode] = ()
-    """What it plays, if it is made of episodes. `time_limit_s` is then an estimate that includes their waits."""
     varied: tuple[tuple[str, float], ...] = ()
     forms: tuple[str, ...] = ()
     """The entries of `--forms`, if the client has forms."""
@@ -177,7 +190,9 @@ class Schedule:
         if self.scenarios:
             return {"scenario": list(self.scenarios), **restart}
         # In a failed cluster, every wait of every episode may time out, and a trial should not sit through them all.
-        limit_s = 2 * self.time_limit_s + TIMEOUT_S if self.episodes else time_limit_for(self.script, self.time_limit_s)
+        limit_s = time_limit_for(self.script, self.time_limit_s)
+        if self.script.episodes:
+            limit_s = 2 * self.time_limit_s + TIMEOUT_S
         varied = {key: str(value) if key == "concurrency" else value for key, value in self.varied}
         options = {"nemesis": list(self.script.kinds), "time-limit": limit_s, **restart}
         return options | varied | ({"forms": list(self.forms)} if self.forms else {})
@@ -185,7 +200,7 @@ class Schedule:
     @property
     def description(self) -> str:
         """Words such as "2 faults, 12 s: kill, partition; without --workload set"."""
-        faults = plain(self.recipe, 120) if self.episodes or self.scenarios else ", ".join(self.script.kinds)
+        faults = plain(self.recipe, 120) if self.script.episodes or self.scenarios else ", ".join(self.script.kinds)
         removed = ", ".join(sorted(setting.flags for setting in self.removed))
         text = f"{self}: {faults}" if faults else str(self)
         text += "".join(f"; --{key} {value:g}" for key, value in self.varied)
@@ -195,10 +210,10 @@ class Schedule:
     @property
     def recipe(self) -> str:
         """Says what the schedule does, as in "isolate the leader, 40 times"."""
-        episodes = self.episodes or split_episodes(self.script)
-        counts = Counter(episode.kind for episode in episodes if not episode.is_background)
-        parts = [f"{kind}, once" if count == 1 else f"{kind}, {count} times" for kind, count in counts.items()]
-        parts += [episode.kind for episode in episodes if episode.is_background]
+        grouped = into_episodes(self.script)
+        counts = Counter(episode.name for episode in grouped.episodes)
+        parts = [f"{name}, once" if count == 1 else f"{name}, {count} times" for name, count in counts.items()]
+        parts += [f"{describe_fault(fault)} throughout" for fault in backgrounds_of(grouped)]
         if has_turns(self.script.operations):
             parts = [f"a script of {plural(len(self.script.operations), 'operation')}"]
             parts += [f"then a {fault.kind} fault" for fault in self.script.faults]
@@ -219,126 +234,32 @@ class Schedule:
         return f"{size}, {self.time_limit_s:g} s{restart}"
 
 
-def schedule_of(candidate: FaultSelection, recording: Recording) -> Schedule:
+def schedule_of(candidate: Candidate, recording: Recording) -> Schedule:
     if names := candidate.scenarios:
         took_ns = sum(play.end - play.begin for play in recording.scenarios if play.name in names)
         option = recording.plan.experiment.final_power_loss if recording.plan and candidate.final_restart else None
         return Schedule(Script(), ceil(took_ns / NS), candidate.final_restart, scenarios=names, final_power_loss=option)
-    lay_out = _schedule_of_episodes if candidate.episodes else _schedule_of_faults
-    schedule = replace(lay_out(candidate, recording), varied=candidate.varied)
-    if candidate.script:
-        length_s = max((fault.until_s for fault in candidate.script.faults), default=0) + MIN_LENGTH_S
-        schedule = replace(schedule, script=candidate.script, time_limit_s=length_s)
+    once, length_s = _with_resumed_load(candidate, recording.rate)
+    script = repeat(once, candidate.repeats, length_s)
+    if script.episodes:
+        took_s = sum(episode.took_s for episode in script.episodes)
+        limit_s: float = ceil(max(script.timetable.end_s, sleeps_s(script.steps), took_s))
+    else:
+        limit_s = round(candidate.repeats * length_s, 2)
+    schedule = Schedule(script, limit_s, candidate.final_restart, candidate.removed, candidate.varied)
     if candidate.final_restart:
         loss = Loss.NOTHING if candidate.only_kills_at_end else recording.final_loss
-        schedule = replace(schedule, final_power_loss=power_loss_option(loss, schedule.script))
+        schedule = replace(schedule, final_power_loss=power_loss_option(loss, script))
     if recording.forms:
         schedule = replace(schedule, forms=tuple(narrowed(recording.forms_option, candidate.used_forms(recording))))
-    if candidate.relaxed:
-        return replace(schedule, script=schedule.script.with_power_semantics(strict=False))
     return schedule
 
 
-def episodes_of(candidate: FaultSelection, recording: Recording) -> list[ScriptedEpisode]:
-    """Returns what a candidate repeats, and its background."""
-    chosen = [recording.episodes[position] for position in candidate.episodes]
-    if candidate.substitute is not None:
-        substitute = recording.substitute_episodes()[candidate.substitute]
-        chosen = [episode if episode.is_background else substitute for episode in chosen]
-    episodes = []
-    for episode in chosen:
-        if any(fault.note not in candidate.dropped for fault in episode.faults):
-            episode = without(episode, candidate.dropped)
-            fault, *others = episode.faults
-            if candidate.stretch != 1 and not (others or episode.is_background or STEPS in (fault.exact or {})):
-                episode = lasting(episode, candidate.stretch * recording.lasted_s(fault.note))
-            episodes.append(episode)
-    return episodes
-
-
-def _schedule_of_episodes(candidate: FaultSelection, recording: Recording) -> Schedule:
-    chosen = episodes_of(candidate, recording)
-    played = [episode for episode in chosen if not episode.is_background] * candidate.repeats
-    episodes = played + [episode for episode in chosen if episode.is_background]
-    script, clock_s = play(episodes)
-    length_s = ceil(max(clock_s, sum(episode.took_s for episode in played)))
-    return Schedule(script, length_s, candidate.final_restart, candidate.removed, episodes)
-
-
-def _schedule_of_faults(candidate: FaultSelection, recording: Recording) -> Schedule:
-    """Lays out a candidate's faults. Their order and overlaps are those of the recording."""
-    if recording.operations:  # they were written for particular times
-        candidate = replace(candidate, gap_s=inf, stretch=1.0)
-    end_s = min(candidate.end_s, recording.length_s)
-    faults = _selected_faults(candidate, recording, end_s)
-    new_time = _time_map(faults, end_s, candidate)
-    length_s = max(MIN_LENGTH_S, new_time(end_s))
-
-    moved_faults = [replace(fault, at_s=new_time(fault.at_s), until_s=new_time(fault.until_s)) for fault in faults]
-    moved_loads = [replace(load, at_s=new_time(load.at_s)) for load in recording.loads if load.at_s < end_s]
-    moved_loads = [load for load in moved_loads if load.at_s < length_s]
-    if moved_loads and moved_loads[-1].command == Load(0):  # the run ended early, and a pass needs requests
-        moved_loads.append(TimedCommand(length_s, Load(recording.rate)))
-        length_s += RESUMED_S
-    script = Script(
-        tuple(shifted(fault, repeat * length_s) for repeat in range(candidate.repeats) for fault in moved_faults),
-        tuple(operation for operation in recording.operations if operation.time < length_s * NS),
-        tuple(
-            replace(load, at_s=round(load.at_s + repeat * length_s, 3))
-            for repeat in range(candidate.repeats)
-            for load in moved_loads
-        ),
-    )
-    return Schedule(script, round(candidate.repeats * length_s, 2), candidate.final_restart, candidate.removed)
-
-
-def _selected_faults(candidate: FaultSelection, recording: Recording, end_s: float) -> list[ScriptedFault]:
-    """Returns a candidate's faults with their targets, at their recorded times and cut off at `end_s`."""
-    recorded = [recording.faults[position] for position in sorted(candidate.faults)]
-    scripted = []
-    for fault in recorded:
-        if fault.at_s >= end_s:
-            continue
-        if candidate.pinned and fault.pinned_steps:
-            targeted = replace(fault.by_name, exact={STEPS: fault.pinned_steps})
-        elif candidate.by_name:
-            targeted = fault.by_name
-        elif any(earlier.at_s < fault.at_s < earlier.until_s for earlier in recorded):
-            # During another fault there may be no leader, and a target that is given by role would wait for one.
-            targeted = fault.as_seen  # by role only if the recorded run had a leader at that time
-        else:
-            targeted = fault.by_role
-        scripted.append(replace(targeted, until_s=min(fault.until_s, end_s)))
-    return scripted
-
-
-def _time_map(faults: Sequence[ScriptedFault], end_s: float, candidate: FaultSelection) -> Callable[[float], float]:
-    """Returns the function from recorded times to the trial's times, which is linear within each period.
-
-    If the periods' boundaries move from [0, 20, 22, 60] to [0, 3, 7, 10], it maps 21 to 5."""
-    recorded_s = sorted({0.0, end_s, *(fault.at_s for fault in faults), *(fault.until_s for fault in faults)})
-    longest_gap_s = candidate.gap_s if faults else candidate.gap_s * GAPS_WITHOUT_FAULTS
-    lengths_s = []
-    for begin_s, until_s in pairwise(recorded_s):
-        if any(fault.at_s <= begin_s < fault.until_s for fault in faults):
-            lengths_s.append((until_s - begin_s) * candidate.stretch)
-        else:
-            lengths_s.append(min(until_s - begin_s, longest_gap_s))
-    trial_s = _boundaries_s(lengths_s)
-
-    def interpolate(time_s: float) -> float:
-        after = min(bisect_right(recorded_s, time_s), len(recorded_s) - 1)
-        before = after - 1
-        share = (time_s - recorded_s[before]) / (recorded_s[after] - recorded_s[before])
-        return round(trial_s[before] + share * (trial_s[after] - trial_s[before]), 2)
-
-    return interpolate
-
-
-def _boundaries_s(lengths_s: Sequence[float]) -> list[float]:
-    """Returns when consecutive periods of these lengths begin and end: rounded, but at least a tick apart."""
-    digits = 1 if min(lengths_s) >= MIN_FAULT_S else 2  # people will read and edit these times
-    times_s = [0.0]
-    for time_s in accumulate(lengths_s):
-        times_s.append(max(round(time_s, digits), times_s[-1] + TICK_S))
-    return times_s
+def _with_resumed_load(candidate: Candidate, rate: float | None) -> tuple[Script, float]:
+    """Returns the script and its length. It may have been cut off in a pause, but a pass needs requests."""
+    script = candidate.script
+    loads = [step for step in script.steps if isinstance(step, Load)]
+    if loads[-1:] != [Load(0)]:
+        return script, candidate.length_s
+    rest = Sleep(round(candidate.length_s - sleeps_s(script.steps), 9))
+    return replace(script, steps=(*script.steps, rest, Load(rate))), candidate.length_s + RESUMED_S

@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 
 from raftstorm.harness.batch.progress import BatchProgress
 from raftstorm.harness.shrink.real.candidate import (
-    FaultSelection,
+    Candidate,
     Schedule,
     schedule_of,
 )
@@ -27,7 +27,7 @@ MAX_CONSECUTIVE_ERRORS: Final = 2
 
 
 class CandidateTrial(NamedTuple):
-    candidate: FaultSelection
+    candidate: Candidate
     trial: FinishedTrial
 
 
@@ -48,15 +48,15 @@ class CandidateRunner:
         """All trials, including any that could not run."""
         self.errors: list[str] = []
         """The errors of the latest trials, if they could not run. One that does run clears them."""
-        self.trials_of: dict[FaultSelection, list[FinishedTrial]] = defaultdict(list)
+        self.trials_of: dict[Candidate, list[FinishedTrial]] = defaultdict(list)
         """The trials that did run, by candidate."""
         self.was_interrupted = False
         self.has_refused_time = False
 
-    def trial_s(self, candidate: FaultSelection) -> float:
+    def trial_s(self, candidate: Candidate) -> float:
         return schedule_of(candidate, self.recording).time_limit_s + fmean(self.overheads_s or [0.0])
 
-    def measurement_s(self, candidate: FaultSelection) -> float:
+    def measurement_s(self, candidate: Candidate) -> float:
         """Estimates how long it takes to measure a candidate's failure rate."""
         return ceil(self.runs_per_measurement / self.workers.jobs) * self.trial_s(candidate)
 
@@ -68,7 +68,7 @@ class CandidateRunner:
         return fits
 
     def run_in_batches(
-        self, candidates: Sequence[FaultSelection], leave_time_to_measure: Sequence[FaultSelection] = ()
+        self, candidates: Sequence[Candidate], leave_time_to_measure: Sequence[Candidate] = ()
     ) -> Iterator[list[CandidateTrial]]:
         """Runs one trial of each candidate, as many at once as there are jobs, for as long as the caller iterates."""
         while candidates:
@@ -82,7 +82,7 @@ class CandidateRunner:
             batch, candidates = fitting[:jobs], fitting[jobs:]
             yield self._run_batch(batch)
 
-    def _run_batch(self, candidates: Sequence[FaultSelection]) -> list[CandidateTrial]:
+    def _run_batch(self, candidates: Sequence[Candidate]) -> list[CandidateTrial]:
         """Returns the trials that could run, in the order of their candidates."""
         began_s = self.progress.now_s()
         pending = dict(enumerate(candidates, start=len(self.trials) + 1))  # by the number of the trial

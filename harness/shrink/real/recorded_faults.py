@@ -8,84 +8,59 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import partial
-from typing import Any
+from typing import Any, NamedTuple
 
 from raftstorm.checkers.cluster.leadership import polled_groups
 from raftstorm.checkers.history import History
 from raftstorm.harness.checking.missing_files import require_intact
-from raftstorm.harness.nemesis.commands import Load
-from raftstorm.harness.nemesis.fault_arguments import STEPS
-from raftstorm.harness.plugins.node.trigger_steps import ABSENT
-from raftstorm.harness.schedules import Script, ScriptedFault, script_from_history
+from raftstorm.harness.nemesis.commands import Inject, Load
+from raftstorm.harness.schedules import Script, from_timetable, script_from_history
 from raftstorm.harness.schedules.from_history import Roles
 from raftstorm.harness.schedules.observed_conditions import with_observed_conditions
-from raftstorm.harness.schedules.timeline import TimedCommand
 from raftstorm.harness.shrink.replay.recorded_timing import roles_in
 from raftstorm.results.storage.run_info import RunInfo
 from raftstorm.results.storage.store import RunFolder
-from raftstorm.results.storage.untrusted_values import mappings
 
 Tiers = Mapping[str, Sequence[str]]
 
 
-@dataclass(frozen=True)
-class RecordedFault:
-    """A fault that took effect, in three versions that differ in how they give its targets."""
+class Timeline(NamedTuple):
+    """The faults that took effect, under their ids in the history, and the changes of the request rate."""
 
-    by_role: ScriptedFault
-    """By role. If no node led at the time, the roles are those under the last leader."""
-    as_seen: ScriptedFault
-    """By role if a node led at the time, and otherwise by name."""
-    by_name: ScriptedFault
-    pinned_steps: Sequence[Mapping[str, Any]] = ()
-    """For a trigger that the cause blames: steps that fire at the same crash point repeatedly (pinning.py)."""
-
-    @property
-    def steps(self) -> Sequence[Mapping[str, Any]]:
-        return mappings((self.by_name.exact or {}).get(STEPS))
-
-    @property
-    def waits_for_absent_node(self) -> bool:
-        return any(step.get("node") == ABSENT for step in self.steps)
-
-    @property
-    def at_s(self) -> float:
-        return self.by_name.at_s
-
-    @property
-    def until_s(self) -> float:
-        return self.by_name.until_s
-
-    @property
-    def id(self) -> str:
-        """The fault's id in the history, such as "f3", with which its note begins."""
-        return self.by_name.note.partition(" ")[0]
+    by_role: Script
+    """It has conditions, and targets nodes by role. A fault that came while no node led has their names."""
+    by_name: Script
+    """It keeps the names and the fixed times, for a failure that depends on them."""
+    roles_without_leader: Mapping[str, Mapping[str, Any]] = {}
+    """For the faults that came while no node led, the details with the roles under the last leader."""
 
 
-def read_timeline(
-    folder: RunFolder, history: History, script: Script | None, begins_ns: int, ends_ns: int
-) -> tuple[list[RecordedFault], list[TimedCommand]]:
-    """Returns the faults and the changes of the request rate in a part of a run. `script` is its schedule, if any."""
+def read_timeline(folder: RunFolder, history: History, script: Script | None, begins_ns: int, ends_ns: int) -> Timeline:
+    """Reads a part of a run. `script` is its schedule, if any."""
     metadata = require_intact(folder.info())
     statuses = folder.statuses()
     roles = roles_in(statuses, [node.name for node in metadata.nodes], history.nemesis)
     tiers = _tiers(metadata)
     read_script = partial(script_from_history, history, begins_ns=begins_ns, ends_ns=ends_ns, start_at_request=True)
 
-    def faults_with(roles_at: Roles) -> list[ScriptedFault]:
-        with_roles = read_script(roles=roles_at)
-        if script is None or not script.operations:
-            with_roles = with_observed_conditions(with_roles, history, begins_ns, script)
-        return [_with_tiers(fault, tiers) for fault in with_roles.faults]
+    operations = script.operations if script else ()
 
-    by_role = faults_with(_last_known(roles, statuses))
-    as_seen = faults_with(roles)
-    by_name = read_script(roles=lambda time_ns: {})  # it keeps the fixed times, for a failure that depends on them
-    faults = [RecordedFault(*versions) for versions in zip(by_role, as_seen, by_name.faults, strict=True)]
-    loads = [entry for entry in by_name.timed_commands if isinstance(entry.command, Load)]
-    return faults, loads
+    def faults_with(roles_at: Roles) -> Script:
+        recorded = read_script(roles=roles_at)
+        loads = [(at_s, change) for at_s, change in recorded.timetable.changes if isinstance(change, Load)]
+        return from_timetable(recorded.spans, loads, operations)
+
+    as_seen = faults_with(roles).map_faults(partial(_with_tiers, tiers=tiers))
+    last_known = faults_with(_last_known(roles, statuses)).map_faults(partial(_with_tiers, tiers=tiers))
+    return Timeline(
+        by_role=with_observed_conditions(as_seen, history, begins_ns, script),
+        by_name=faults_with(lambda time_ns: {}),
+        roles_without_leader={
+            fault.id: fault.exact or {} for fault in last_known.faults if fault not in as_seen.faults
+        },
+    )
 
 
 def _last_known(roles: Roles, statuses: Sequence[Mapping[str, Any]]) -> Roles:
@@ -110,7 +85,7 @@ def _tiers(metadata: RunInfo) -> dict[str, list[str]]:
     return tiers if len(tiers) > 1 else {}
 
 
-def _with_tiers(fault: ScriptedFault, tiers: Tiers) -> ScriptedFault:
+def _with_tiers(fault: Inject, tiers: Tiers) -> Inject:
     """Returns the fault with the name of a tier wherever it lists all nodes of that tier."""
     exact = dict(fault.exact or {})
     groups, links = lists_of_names(exact.get("groups")), lists_of_names(exact.get("links"))

@@ -1,12 +1,12 @@
 """Reads a failing run for the shrinker, and orders its faults, beginning with the candidates of its anomalies.
 
-A `Recording` has up to two views of a run's faults, and the shrinker works on one of them:
+A `Recording` has up to two scripts, and the shrinker works on one of them:
 
-    faults     each fault that took effect, as the history has it; ranked by `suspects`
-    episodes   the groups of faults in the run's schedule, if they can be repeated; ranked by `suspect_episodes`
+    timeline   each fault that took effect, as the history has it; ranked by `suspects`
+    episodes   the run's own program, if its episodes can be repeated; ranked by `suspect_parts`
 
-A *position* is an index into one of these lists. Ids connect the two views: the fault with the *schedule id* "f3" has
-the *history ids* "f3", "f3.2" for a retry, and "f3-1" for the first step of a trigger.
+The fault with the id "f3" in the program has the ids "f3", "f3.2" for a retry, and "f3-1" for the first step of a
+trigger in the history.
 
 The ranking comes first below, then the choice of the failure to shrink, and then `read_recording` with its steps.
 """
@@ -17,7 +17,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from math import ceil, inf
 from statistics import median
-from typing import Final, NamedTuple
+from typing import Any, Final
 
 import msgspec
 
@@ -31,21 +31,24 @@ from raftstorm.harness.checking.stored_run import parse_options
 from raftstorm.harness.driver.recovery.final_restart import PHASE as RESTART_PHASE
 from raftstorm.harness.driver.recovery.final_restart import Loss, recorded_loss
 from raftstorm.harness.errors import BadInput
+from raftstorm.harness.nemesis.commands import Inject, Load
+from raftstorm.harness.nemesis.fault_arguments import STEPS
+from raftstorm.harness.nemesis.program import Episode, Span, sleeps_s
 from raftstorm.harness.options.plan import Plan
-from raftstorm.harness.plugins.client import Invocation
+from raftstorm.harness.plugins.node.trigger_steps import ABSENT
 from raftstorm.harness.run.real.crash_points import read_crash_points
-from raftstorm.harness.schedules import Script, ScriptedFault
+from raftstorm.harness.schedules import Script
 from raftstorm.harness.schedules.observed_conditions import scripted_id
-from raftstorm.harness.schedules.timeline import TimedCommand
+from raftstorm.harness.schedules.passes import with_details
 from raftstorm.harness.shrink.real.episodes import (
-    ScriptedEpisode,
+    backgrounds_of,
     crash_as,
-    loads_of,
+    into_episodes,
+    is_self_contained,
     outage_alone,
-    split_episodes,
 )
 from raftstorm.harness.shrink.real.pinning import pinned_steps
-from raftstorm.harness.shrink.real.recorded_faults import RecordedFault, read_timeline
+from raftstorm.harness.shrink.real.recorded_faults import Timeline, read_timeline
 from raftstorm.harness.shrink.real.request_guesses import Surroundings
 from raftstorm.harness.shrink.real.settings import Setting, settings_of
 from raftstorm.harness.shrink.replay.confirmation import stored_baseline
@@ -74,31 +77,29 @@ VARIABLE: Final = {Harm.WRONG_DATA: ("call-timeout", "rate"), Harm.CRASH: ("rate
 """The options that may make a harm likelier. More load or a longer timeout could cause an outage of its own."""
 
 
-class _EpisodeFault(NamedTuple):
-    episode_position: int
-    schedule_id: str
+Part = frozenset[str]
+"""The ids of the faults that delta debugging removes together: those of an episode, or a single one."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class Recording:
     """A failing run. Times are in seconds since its main phase began."""
 
-    faults: Sequence[RecordedFault]
+    timeline: Timeline
     length_s: float
     final_restart: bool = False
     final_loss: Loss = Loss.NOTHING
     has_failed_since_restart: bool = False
     """True if the failure first showed in the final restart, or after it."""
-    loads: Sequence[TimedCommand] = ()
     rate: float | None = None
-    """The request rate before those changes, or None if it was unlimited."""
-    operations: Sequence[Invocation] = ()
-    """The operations of the run's schedule, if it had any."""
+    """The request rate before any change, or None if it was unlimited."""
+    pinned: Mapping[str, Mapping[str, Any]] = field(default_factory=dict)
+    """For a trigger that the cause blames, details with which it fires at the same crash point (pinning.py)."""
     settings: Sequence[Setting] = ()
     variable: Mapping[str, float] = field(default_factory=dict)
     """The recorded client timeout and request rate, as far as trials may change them."""
-    episodes: Sequence[ScriptedEpisode] = ()
-    """The episodes of its schedule, if it is to be shrunk by episodes rather than by faults."""
+    episodes: Script = field(default_factory=Script)
+    """Its program, if it is to be shrunk by episodes rather than by faults."""
     effects: Mapping[str, Effects] = field(default_factory=dict)
     """The effects of each kind of fault in the run."""
     harsher_crashes: Mapping[str, str] = field(default_factory=dict)
@@ -129,75 +130,92 @@ class Recording:
         """They take requests from the workload that shows the failure."""
         return frozenset(setting for setting in self.settings if setting.key == "workload")
 
-    def lasted_s(self, schedule_id: str) -> float:
-        return next(
-            (each.until_s - each.at_s for each in self.faults[::-1] if scripted_id(each.id) == schedule_id), 0.0
-        )
+    @property
+    def spans(self) -> Sequence[Span]:
+        return self.timeline.by_role.spans
 
-    def suspects(self) -> list[int]:
-        """Returns the positions of all faults: the related ones, the latest before the failure, and then the rest."""
+    def lasted_s(self, fault: Inject) -> float:
+        """Returns how long a fault of the program has lasted, with its waits."""
+        attempts = [span for span in self.spans if scripted_id(span.fault.id) == fault.id]
+        return attempts[-1].until_s - attempts[-1].at_s if attempts else 0.0
+
+    def suspects(self) -> list[Inject]:
+        """Returns the faults of the timeline: the related ones, the latest before the failure, and then the rest."""
         related = [*map(scripted_id, self.related_ids)]
 
-        def rank(position: int) -> tuple[int, bool, float]:
-            fault = self.faults[position]
-            name = scripted_id(fault.id)
-            return related.index(name) if name in related else len(related), fault.at_s > self.failed_s, -fault.at_s
+        def rank(span: Span) -> tuple[int, bool, float]:
+            name = scripted_id(span.fault.id)
+            return related.index(name) if name in related else len(related), span.at_s > self.failed_s, -span.at_s
 
-        return sorted(range(len(self.faults)), key=rank)
+        return [span.fault for span in sorted(self.spans, key=rank)]
 
-    def with_prerequisites(self, positions: Iterable[int]) -> frozenset[int]:
-        """Returns the positions of these faults, and of the other faults that they need.
+    def with_prerequisites(self, ids: Iterable[str]) -> Part:
+        """Returns the ids of these faults of the timeline, and of the other faults that they need.
 
         A trigger that waits for an absent node needs the faults that were active when it was armed."""
-        needed = set(positions)
-        armed_s = [self.faults[position].at_s for position in needed if self.faults[position].waits_for_absent_node]
-        for position, fault in enumerate(self.faults):
-            is_trigger = bool(fault.steps)
-            if not is_trigger and any(fault.at_s <= time_s <= fault.until_s for time_s in armed_s):
-                needed.add(position)
+        needed = set(ids)
+        armed_s = [span.at_s for span in self.spans if span.fault.id in needed and _awaits_absent_node(span.fault)]
+        for span in self.spans:
+            if not span.fault.trigger_steps and any(span.at_s <= time_s <= span.until_s for time_s in armed_s):
+                needed.add(span.fault.id)
         return frozenset(needed)
 
-    def suspect_episodes(self) -> list[int]:
-        """Returns the positions of all episodes. Each ranks as high as its most suspect fault."""
-        ranking = self._find_in_episodes([*self.related_ids, *(self.faults[each].id for each in self.suspects())])
-        ranking += self._faults_of_episodes(range(len(self.episodes)))  # adds the faults that never took effect
-        return list(dict.fromkeys(fault.episode_position for fault in ranking))
+    def suspect_parts(self, script: Script) -> list[Part]:
+        """Returns the parts of a script that was derived from this run, the likeliest cause first.
 
-    def deciding_episodes(self) -> list[int]:
+        A part ranks as high as its most suspect fault. Of several episodes with one name, only the likeliest counts."""
+        suspects = [fault.id for fault in self.suspects()]
+        if not script.episodes:
+            ids = {fault.id for fault in script.faults}
+            return [frozenset([each]) for each in suspects if each in ids]
+        named = {fault.id: (fault.id, frozenset([fault.id])) for fault in backgrounds_of(script)}
+        for episode in script.episodes:
+            named |= dict.fromkeys(ids_of(episode), (episode.name, ids_of(episode)))
+        ranking = [*map(scripted_id, (*self.related_ids, *suspects)), *(fault.id for fault in script.faults)]
+        likeliest: dict[str, Part] = {}
+        for name, part in (named[each] for each in ranking if each in named):
+            likeliest.setdefault(name, part)
+        return list(likeliest.values())
+
+    def deciding_episodes(self) -> list[Episode]:
         """If a power or disk fault may be to blame, returns the related episodes without any. They decide the class."""
         if self.disk_ids.isdisjoint(self.related_ids):
             return []
-        on_disk = {fault.episode_position for fault in self._find_in_episodes(self.disk_ids)}
-        related = dict.fromkeys(fault.episode_position for fault in self._find_in_episodes(self.related_ids))
-        return [each for each in related if each not in on_disk and not self.episodes[each].is_background]
+        on_disk = [episode for episode, _ in self.in_episodes(self.disk_ids)]
+        related = dict.fromkeys(episode for episode, _ in self.in_episodes(self.related_ids))
+        return [episode for episode in related if episode not in on_disk]
 
-    def substitute_episodes(self) -> list[ScriptedEpisode]:
+    def substitute_episodes(self) -> list[Episode]:
         """Returns up to two new episodes of one fault each, which may fail more often than the recorded episodes."""
         substitutes = []
-        reported = self._find_in_episodes(self.related_ids)
+        related = self.in_episodes(self.related_ids)
 
-        # The first reported fault without the rest of its episode, if that fault takes a node away.
-        if reported:
-            position, schedule_id = reported[0]
-            if alone := outage_alone(self.episodes[position], schedule_id, self.lasted_s(schedule_id), self.effects):
+        # The first related fault without the rest of its episode, if that fault takes a node away.
+        if related:
+            episode, fault = related[0]
+            if alone := outage_alone(episode, fault, self.lasted_s(fault), self.effects):
                 substitutes.append(alone)
 
         # The most suspect crash that has a harsher variant, in that variant.
-        for position, schedule_id in (*reported, *self._faults_of_episodes(self.suspect_episodes())):
-            if crash := crash_as(self.episodes[position], schedule_id, self.harsher_crashes, self.effects):
+        others = self.in_episodes(fault.id for fault in (*self.suspects(), *self.episodes.faults))
+        for episode, fault in (*related, *others):
+            if crash := crash_as(episode, fault, self.harsher_crashes, self.effects):
                 substitutes.append(crash)
                 break
         return substitutes
 
-    def _find_in_episodes(self, history_ids: Iterable[str]) -> list[_EpisodeFault]:
-        """For example, "f3.2" gives (1, "f3") if `episodes[1]` has the fault f3, and nothing if no episode has it."""
-        faults = {fault.schedule_id: fault for fault in self._faults_of_episodes(range(len(self.episodes)))}
-        return [faults[schedule_id] for schedule_id in map(scripted_id, history_ids) if schedule_id in faults]
+    def in_episodes(self, history_ids: Iterable[str]) -> list[tuple[Episode, Inject]]:
+        """For example, "f3.2" gives the fault f3 with its episode, and nothing if no episode has it."""
+        faults = {fault.id: (episode, fault) for episode in self.episodes.episodes for fault in episode.faults}
+        return [faults[each] for each in map(scripted_id, history_ids) if each in faults]
 
-    def _faults_of_episodes(self, positions: Iterable[int]) -> Iterator[_EpisodeFault]:
-        for position in positions:
-            for fault in self.episodes[position].faults:
-                yield _EpisodeFault(position, schedule_id=fault.note)
+
+def ids_of(episode: Episode) -> Part:
+    return frozenset(fault.id for fault in episode.faults)
+
+
+def _awaits_absent_node(fault: Inject) -> bool:
+    return any(step.get("node") == ABSENT for step in fault.trigger_steps)
 
 
 def main_failure(folder: RunFolder, forms: Sequence[str] = ()) -> ObservedFailure:
@@ -228,8 +246,7 @@ def read_recording(folder: RunFolder, replay: Plan, target: ObservedFailure) -> 
     begins_ns, ends_ns = fault_period(run, history, parse_options(run))
 
     restart = run.phase(RESTART_PHASE)
-    faults, loads = read_timeline(folder, history, replay.script, begins_ns, ends_ns)
-    points = read_crash_points(folder.path)
+    timeline = read_timeline(folder, history, replay.script, begins_ns, ends_ns)
     operations = replay.script.operations if replay.script else ()
     options = replay.experiment.stored_options()
     forms = _possible_forms(folder, target)
@@ -237,24 +254,18 @@ def read_recording(folder: RunFolder, replay: Plan, target: ObservedFailure) -> 
     return Recording(
         plan=replay,
         scenarios=plays if reached_in(plays) else (),
-        anomalies=_with_requests(folder, history, target, faults),
+        anomalies=_with_requests(folder, history, target, timeline),
         forms=forms,
         suspect_forms=target.forms if harm_of(target.failure) is Harm.WRONG_DATA else forms,
         forms_option=replay.experiment.forms,
-        faults=[
-            replace(
-                fault, pinned_steps=pinned_steps(fault.id, fault.steps, frozenset(related_ids[:1]), history, points)
-            )
-            for fault in faults
-        ],
+        timeline=timeline,
+        pinned=_pinned_triggers(folder, history, timeline, frozenset(related_ids[:1])),
         # A schedule with conditions has a generous time limit, and ends before it.
         length_s=min(replay.experiment.time_limit, ceil(10 * (ends_ns - begins_ns) / NS) / 10),
         final_restart=bool(restart or replay.experiment.final_restart),  # scenarios have one by default
         final_loss=recorded_loss(history.nemesis),
         has_failed_since_restart=restart is not None and failed_ns >= restart.begin,
-        loads=loads,
         rate=replay.experiment.rate or None,
-        operations=operations,
         # Scripted operations belong to particular workloads and clients, so those settings must stay.
         settings=[] if operations else settings_of(replay.experiment, replay.system, target.failure.workload),
         variable={} if operations else {key: options[key] for key in VARIABLE.get(harm_of(target.failure), ())},
@@ -264,13 +275,25 @@ def read_recording(folder: RunFolder, replay: Plan, target: ObservedFailure) -> 
         disk_ids=frozenset(fault.id for fault in evidence.disruptions if fault.in_force and fault.effects & ON_DISK),
         failed_s=(failed_ns - begins_ns) / NS,
         effects={event.f: effects_of(event) for event in history.nemesis if event.effects},
-        episodes=_played_episodes(replay.script, history, ends_ns) if replay.script else (),
+        episodes=_played_episodes(replay.script, history, ends_ns) if replay.script else Script(),
     )
 
 
+def _pinned_triggers(
+    folder: RunFolder, history: History, timeline: Timeline, blamed: frozenset[str]
+) -> dict[str, Mapping[str, Any]]:
+    points = read_crash_points(folder.path)
+    pinned: dict[str, Mapping[str, Any]] = {}
+    for fault in timeline.by_name.faults:
+        if steps := pinned_steps(fault.id, fault.trigger_steps, blamed, history, points):
+            pinned[fault.id] = {STEPS: steps}
+    return pinned
+
+
 def _with_requests(
-    folder: RunFolder, history: History, target: ObservedFailure, faults: Sequence[RecordedFault]
+    folder: RunFolder, history: History, target: ObservedFailure, timeline: Timeline
 ) -> list[Surroundings]:
+    faults = with_details(timeline.by_role, timeline.roles_without_leader).faults
     verdict, found = folder.stored_verdict(), list[Surroundings]()
     shown = sightings_in(verdict)
     alike = [
@@ -280,9 +303,9 @@ def _with_requests(
         anomaly = verdict.anomalies[position]
         if REQUESTS in anomaly.details and harm_of(target.failure) is Harm.WRONG_DATA and len(found) < MAX_SCRIPTED:
             ids = [scripted_id(str(each)) for each in listing(anomaly.details.get(CANDIDATES))][:MAX_SCRIPTED]
-            suspects = [each.by_role for each in faults if scripted_id(each.id) in ids and not each.steps]
+            suspects = [each for each in faults if scripted_id(each.id) in ids and not each.trigger_steps]
             crash = "kill" if recorded_loss(history.nemesis) is Loss.NOTHING else "power"
-            restart = [ScriptedFault(0, 0, crash, "all")] if "" in ids else []
+            restart = [Inject(crash, "all")] if "" in ids else []
             found.append(Surroundings.read(folder, history, anomaly, [*suspects, *restart]))
     return [each for each in found if each.own and target.failure.workload]
 
@@ -327,38 +350,39 @@ def _read_failure(folder: RunFolder, target: ObservedFailure, evidence: Evidence
     return list(dict.fromkeys(str(name) for names in candidates for name in names)), failed_ns
 
 
-def _played_episodes(script: Script, history: History, ends_ns: int) -> list[ScriptedEpisode]:
-    """Returns a schedule's episodes with the time that each took, or none if it cannot be shrunk by episodes."""
-    episodes = split_episodes(script)
-    if not _can_repeat(episodes, script, history):
-        return []
-    durations_s = list(_durations_s(episodes, history, ends_ns))
+def _played_episodes(script: Script, history: History, ends_ns: int) -> Script:
+    """Returns a script with the time that each episode took, or an empty one if it cannot be shrunk by episodes."""
+    grouped = into_episodes(script)
+    if not _can_repeat(grouped, script, history):
+        return Script()
+    durations_s = list(_durations_s(grouped.episodes, history, ends_ns))
     longest_s = 2 * median(durations_s)  # the episode that broke the cluster may have waited for the rest of the run
     played = []
-    for episode, duration_s in zip(episodes, durations_s, strict=True):
+    for episode, duration_s in zip(grouped.episodes, durations_s, strict=True):
         steps = 2 * len(episode.faults)  # each fault is injected and healed
-        shortest_s = max(episode.length_s, MIN_STEP_S * (steps - 1))
-        played.append(episode._replace(took_s=max(shortest_s, min(duration_s, longest_s))))
-    return played
+        shortest_s = max(sleeps_s(episode.steps), MIN_STEP_S * (steps - 1))
+        played.append(replace(episode, took_s=max(shortest_s, min(duration_s, longest_s))))
+    return grouped.with_episodes(played)
 
 
-def _can_repeat(episodes: Sequence[ScriptedEpisode], script: Script, history: History) -> bool:
-    """Returns whether a schedule consists of episodes that can be played in any number and order."""
+def _can_repeat(grouped: Script, script: Script, history: History) -> bool:
+    """Returns whether a script consists of episodes that can be played in any number and order."""
     if script.operations or not script.has_conditions:
         return False
     if any(Effect.CHANGES_VERSION in effects_of(event) for event in history.nemesis):
         return False
-    if len(loads_of(script)) != sum(len(episode.loads) for episode in episodes):  # some belong to no episode
+    if any(isinstance(step, Load) for step in script.steps):  # it belongs to no episode
         return False
-    return len(episodes) >= MIN_EPISODES or any(fault.episode for fault in script.faults)
+    has_episodes = bool(script.episodes) or len(grouped.episodes) >= MIN_EPISODES
+    return has_episodes and all(map(is_self_contained, grouped.episodes))
 
 
-def _durations_s(episodes: Sequence[ScriptedEpisode], history: History, ends_ns: int) -> Iterator[float]:
+def _durations_s(episodes: Sequence[Episode], history: History, ends_ns: int) -> Iterator[float]:
     """Yields the time from the start of each episode to the start of the next."""
     requested_ns: dict[str | None, int] = {}  # the time of each fault's first event
     for event in history.nemesis:
         requested_ns.setdefault(event.fault, event.time)
-    starts_ns = [requested_ns.get(episode.faults[0].note, ends_ns) for episode in episodes]
+    starts_ns = [requested_ns.get(episode.faults[0].id, ends_ns) for episode in episodes]
     for start_ns in starts_ns:
         next_ns = min((time_ns for time_ns in starts_ns if time_ns > start_ns), default=ends_ns)
         yield (next_ns - start_ns) / NS

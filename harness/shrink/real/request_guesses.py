@@ -7,7 +7,7 @@ turns are recorded times.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from dataclasses import replace as replace_field
 from itertools import count
@@ -22,8 +22,10 @@ from raftstorm.checkers.events import EventType, EventWithRequests, Request
 from raftstorm.checkers.history import History, Operation
 from raftstorm.checkers.operations.key_access import READ_STEPS, written_keys
 from raftstorm.harness.driver.load.turns import turns_of
+from raftstorm.harness.nemesis.commands import Inject
+from raftstorm.harness.nemesis.program import Span
 from raftstorm.harness.plugins.client import Invocation, Part, keys_of
-from raftstorm.harness.schedules import Script, ScriptedFault
+from raftstorm.harness.schedules import Script, from_timetable
 from raftstorm.results.analysis.sent_requests import read_completions
 from raftstorm.results.analysis.transcript import wrong_reads
 from raftstorm.results.storage.store import RunFolder
@@ -42,7 +44,7 @@ class Surroundings:
     """An anomaly, and the recorded operations that may have contributed to it."""
 
     anomaly: StoredAnomaly
-    faults: Sequence[ScriptedFault]
+    faults: Sequence[Inject]
     """Those that may have caused it, in their recorded order."""
     own: Sequence[Operation]
     keys: Collection[str]
@@ -53,7 +55,7 @@ class Surroundings:
 
     @classmethod
     def read(
-        cls, folder: RunFolder, history: History, anomaly: StoredAnomaly, faults: Sequence[ScriptedFault]
+        cls, folder: RunFolder, history: History, anomaly: StoredAnomaly, faults: Sequence[Inject]
     ) -> Surroundings:
         own = [op for op in history.operations if op.invoked in anomaly.operations]
         keys = {key for op in own for key in _keys(op)}
@@ -71,7 +73,7 @@ class Surroundings:
         if self.faults:  # the reads that follow every script then show the damage
             updates = [self._invocation(op, None, self.keys, updates_only=True) for op in self._updates()]
             early = [each for each in updates if turns_of(each)[0] <= min(op.done_ns for op in self.own)]
-            yield from (Script(tuple(self.faults), tuple(some)) for some in (early, updates))
+            yield from (after_operations(self.faults, some) for some in (early, updates))
         readers = [op for op in self.own if op.invoked in [read[0] for read in wrong_reads(self.anomaly)]]
         groups = [self._overlapping([op]) for op in readers] + [self._overlapping(self.own)]
         groups = [[*self.own], *([op for op in each if op.outcome is not EventType.FAIL] for each in groups), *groups]
@@ -145,9 +147,13 @@ def lay_out(script: Script, first_key: int) -> Script:
         process = next(number for number in count() if busy_until.get(number, 0) < numbers[at, 0])
         operations.append(replace(each, key=names.get(each.key or ""), value=value, parts=parts, process=process))
         busy_until[process] = turns_of(operations[-1])[-1]
-    times_s = zip(script.faults, count(FAULT_INTERVAL_S, FAULT_INTERVAL_S), strict=False)
-    faults = (
-        replace_field(each, at_s=at_s, until_s=at_s + FAULT_S, begin_when=None, end_when=None, episode="", note="")
-        for each, at_s in times_s
-    )
-    return Script(tuple(faults), tuple(operations))
+    return after_operations(script.faults, operations)
+
+
+def after_operations(faults: Iterable[Inject], operations: Iterable[Invocation]) -> Script:
+    """Returns a script in which the faults follow the operations, one at a time."""
+    times_s = count(FAULT_INTERVAL_S, FAULT_INTERVAL_S)
+    spans = [
+        Span(at_s, at_s + FAULT_S, replace_field(fault, note="")) for fault, at_s in zip(faults, times_s, strict=False)
+    ]
+    return from_timetable(spans, operations=operations)

@@ -6,7 +6,6 @@ without interruption, for as long as any of that helps.
 
 from __future__ import annotations
 
-import dataclasses
 from collections.abc import Callable, Iterable, Sequence
 from itertools import chain, zip_longest
 from typing import Final, TypeVar
@@ -17,7 +16,7 @@ from raftstorm.checkers.shrinking import minimize
 from raftstorm.harness.driver.load.turns import forms_in, turns_of
 from raftstorm.harness.plugins.client import Invocation, Part
 from raftstorm.harness.schedules import Script
-from raftstorm.harness.shrink.real.request_guesses import lay_out, with_steps
+from raftstorm.harness.shrink.real.request_guesses import after_operations, lay_out, with_steps
 from raftstorm.harness.shrink.replay.confirmation import MAX_RUNS, MEASURED_RUNS
 from raftstorm.results.analysis.rates import Rate
 
@@ -55,7 +54,7 @@ class RequestReducer:
         before = None
         while before != self.smallest:
             before = self.smallest
-            self._minimize(before.faults, lambda kept: dataclasses.replace(self.smallest, faults=tuple(kept)))
+            self._minimize(before.faults, lambda kept: after_operations(kept, self.smallest.operations))
             self._minimize(before.operations, self._with)
             self._remove_steps()
             self._remove_forms(lambda at, part, name: name)
@@ -91,7 +90,7 @@ class RequestReducer:
         return False
 
     def _with(self, operations: Iterable[Invocation]) -> Script:
-        return Script(self.smallest.faults, tuple(each for each in operations if each.f != "txn" or each.value))
+        return Script(self.smallest.steps, tuple(each for each in operations if each.f != "txn" or each.value))
 
     def _minimize(self, items: Sequence[T], build: Callable[[list[T]], Script]) -> None:
         minimize(items, lambda _, lists: next((at for at, kept in enumerate(lists) if self._accept(build(kept))), None))

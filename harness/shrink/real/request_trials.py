@@ -27,7 +27,7 @@ from raftstorm.harness.driver.status_monitor import Monitor
 from raftstorm.harness.errors import CannotRun, RaftstormError
 from raftstorm.harness.nemesis.commands import Stop, load_kinds
 from raftstorm.harness.nemesis.nemesis import Nemesis
-from raftstorm.harness.nemesis.schedule import play_schedule
+from raftstorm.harness.nemesis.program import play
 from raftstorm.harness.options.plan import Plan
 from raftstorm.harness.options.stated_promises import unawaited_nodes
 from raftstorm.harness.plugins import generator as gen
@@ -176,7 +176,7 @@ class _Cluster:
         sink = MemoryRecorder(world.now)
         nemesis = Nemesis(world, kinds, self._capabilities, sink, monitor.view, plan.topology, monitor.leadership)
         task = world.spawn(nemesis.run(commands), name="nemesis")
-        await play_schedule(world, script.commands(), commands.put)
+        await play(world, script.program(), commands.put)
         commands.put(Stop())
         await task
         await nemesis.heal_all()

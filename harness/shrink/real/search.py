@@ -38,15 +38,18 @@ from raftstorm.checkers.shrinking import minimize
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.batch.progress import BatchProgress
 from raftstorm.harness.driver.load.turns import forms_in
+from raftstorm.harness.schedules.passes import relax_power
 from raftstorm.harness.shrink.real.candidate import (
-    GAP_S,
-    FaultSelection,
+    MIN_LENGTH_S,
+    Candidate,
     Schedule,
-    episodes_of,
     last_scenario,
     schedule_of,
+    some_faults,
     up_to_failure,
     whole_run,
+    whole_timeline,
+    with_faults,
     without_faults,
 )
 from raftstorm.harness.shrink.real.candidate_runner import (
@@ -54,11 +57,11 @@ from raftstorm.harness.shrink.real.candidate_runner import (
     CandidateRunner,
     CandidateTrial,
 )
-from raftstorm.harness.shrink.real.episode_search import EpisodeCandidates
-from raftstorm.harness.shrink.real.recording import Recording
+from raftstorm.harness.shrink.real.guesses import is_pinned, list_guesses
+from raftstorm.harness.shrink.real.lengths import more_reliable, shorter, with_parts
+from raftstorm.harness.shrink.real.recording import Part, Recording
 from raftstorm.harness.shrink.real.request_trials import CALL_TIMEOUT_S, Reduced, reduce_requests
 from raftstorm.harness.shrink.real.settings import Setting, options_without
-from raftstorm.harness.shrink.real.timeline_search import TimelineCandidates
 from raftstorm.harness.shrink.real.trials import PATIENT_TRIALS, FinishedTrial, Target, keep_as_test
 from raftstorm.harness.shrink.replay.confirmation import MAX_CONTROL_RUNS
 from raftstorm.harness.trials.real_trial import RealTrial
@@ -122,15 +125,14 @@ class Shrunk(NamedTuple):
 
 def _complexity(result: CandidateTrial) -> tuple[int, bool]:
     """Fewer episodes are simpler, and then a trial without other failures, which would blur the result."""
-    return len(result.candidate.episodes), bool(result.trial.other_failures)
+    return len(result.candidate.script.episodes), bool(result.trial.other_failures)
 
 
-def _extends(larger: FaultSelection, candidate: FaultSelection) -> bool:
+def _extends(larger: Candidate, candidate: Candidate) -> bool:
     """Returns True if `larger` has the faults of a candidate, and some that it lacks."""
-    if not candidate.episodes:
-        return larger.faults > candidate.faults
-    has_more = larger.dropped < candidate.dropped or (larger.substitute is None and candidate.substitute is not None)
-    return set(larger.episodes) >= set(candidate.episodes) and (has_more or larger.episodes != candidate.episodes)
+    own = {(fault.kind, fault.variant) for fault in candidate.script.faults}
+    has_other_variants = not own.issuperset((fault.kind, fault.variant) for fault in larger.script.faults)
+    return larger.fault_ids > candidate.fault_ids or (larger.fault_ids == candidate.fault_ids and has_other_variants)
 
 
 def _passes_needed(rate: Rate) -> int:
@@ -175,9 +177,7 @@ class RealShrinker:
 
     def __post_init__(self) -> None:
         recording = self.recording
-        self._proposer = (
-            EpisodeCandidates(recording, self.trial_s) if recording.episodes else TimelineCandidates(recording)
-        )
+        self._guesses = [] if recording.scenarios else list_guesses(recording, self.trial_s)
         self._candidate_runner = CandidateRunner(
             self.runner, self._plan_trial, recording, self.target, self.progress, self.measured_runs, self.overheads_s
         )
@@ -186,9 +186,9 @@ class RealShrinker:
         self.errors = self._candidate_runner.errors
         self._trials_of = self._candidate_runner.trials_of
 
-        self._measurement_trials: dict[FaultSelection, list[FinishedTrial]] = defaultdict(list)
+        self._measurement_trials: dict[Candidate, list[FinishedTrial]] = defaultdict(list)
         """The subset of `_trials_of` that was run in order to measure a candidate's failure rate."""
-        self._accepted: list[FaultSelection] = []
+        self._accepted: list[Candidate] = []
         """Candidates that have failed. Shrinking goes on from the last, which is `_smallest`."""
         self._passes_without: dict[str, int] = {}
         """For each remaining form, how many trials have passed with just the others."""
@@ -209,7 +209,7 @@ class RealShrinker:
             run = replace(run, experiment=msgspec.structs.replace(run.experiment, seed=seed))
         return replace(run, number=number, path=self.folder / f"trial-{number}", ends_at=ends_at)
 
-    def _schedule(self, candidate: FaultSelection) -> Schedule:
+    def _schedule(self, candidate: Candidate) -> Schedule:
         return schedule_of(candidate, self.recording)
 
     def shrink(self) -> Shrunk | None:
@@ -263,16 +263,16 @@ class RealShrinker:
     # Accepting a candidate. Trials are skipped unless they leave time for a number of `reserved_measurements`.
 
     @property
-    def _smallest(self) -> FaultSelection:
+    def _smallest(self) -> Candidate:
         return self._accepted[-1]
 
-    def _accept(self, candidate: FaultSelection) -> None:
+    def _accept(self, candidate: Candidate) -> None:
         self._accepted.append(candidate)
         self.progress.status = lambda: [*self.runner.status(), f"smallest so far: {self._schedule(candidate)}"]
 
     def _accept_first_failure(
-        self, candidates: Sequence[FaultSelection], *, reserved_measurements: int = 0
-    ) -> FaultSelection | None:
+        self, candidates: Sequence[Candidate], *, reserved_measurements: int = 0
+    ) -> Candidate | None:
         """Accepts and returns the simplest failing candidate of the first batch that has one."""
         reserved = [self._smallest for _ in range(reserved_measurements)]
         for batch in self._candidate_runner.run_in_batches(candidates, reserved):
@@ -281,7 +281,7 @@ class RealShrinker:
                 return self._smallest
         return None
 
-    def _accept_if_it_always_fails(self, candidate: FaultSelection, *, reserved_measurements: int) -> bool:
+    def _accept_if_it_always_fails(self, candidate: Candidate, *, reserved_measurements: int) -> bool:
         failures = 0
         reserved = [self._smallest for _ in range(reserved_measurements)]
         for batch in self._candidate_runner.run_in_batches([candidate] * CONFIRMATIONS, reserved):
@@ -320,9 +320,9 @@ class RealShrinker:
             self.why_no_script = reduced
         else:
             script = reduced.script
-            candidate = FaultSelection(
-                frozenset(),
-                script=script,
+            candidate = Candidate(
+                script,
+                script.timetable.end_s + MIN_LENGTH_S,
                 forms=tuple(forms_in(script)),
                 removed=recording.other_workloads,
                 varied=(("call-timeout", CALL_TIMEOUT_S),),
@@ -357,7 +357,8 @@ class RealShrinker:
     def _reproduce(self) -> bool:
         """Tries the guesses until one fails, and returns whether one did."""
         self.progress.begin("reproducing")
-        guesses, own = [*self._proposer.guesses()], up_to_failure(self.recording)
+        guesses = self._guesses
+        own = up_to_failure(self.recording)
         first = [*takewhile(lambda guess: guess != own, guesses)]
         control = replace(without_faults(self.recording), final_restart=False, removed=self.recording.other_workloads)
         if not (
@@ -375,10 +376,11 @@ class RealShrinker:
         ):  # a good guess saves most of the trials of delta debugging
             untried = [guess for guess in dict.fromkeys(guesses) if not self._trials_of[guess]]
             # A pinned guess aims a trigger at the crash point that caused the failure, and so fails more often.
-            self._accept_first_failure([guess for guess in untried if guess.pinned or self._has_fewer_faults(guess)])
+            promising = [each for each in untried if is_pinned(each, self.recording) or self._has_fewer_faults(each)]
+            self._accept_first_failure(promising)
         return True
 
-    def _accept_if_it_fails_in_any_class(self, candidate: FaultSelection, *, is_required: bool) -> bool:
+    def _accept_if_it_fails_in_any_class(self, candidate: Candidate, *, is_required: bool) -> bool:
         """The failure's class of trigger is only a guess. If this trial refutes it, the target goes without it."""
         runner, guessed = self._candidate_runner, self.target
         if is_required:
@@ -393,7 +395,7 @@ class RealShrinker:
         runner.target = self.target
         return has_failed
 
-    def _with_more_forms(self, guesses: Sequence[FaultSelection]) -> Iterator[FaultSelection]:
+    def _with_more_forms(self, guesses: Sequence[Candidate]) -> Iterator[Candidate]:
         """The operation that is to blame need not be among those that show the failure."""
         has_others = not {*self.recording.forms} <= {*self.recording.suspect_forms}
         for number, guess in enumerate(guesses, start=1):
@@ -407,7 +409,7 @@ class RealShrinker:
         plain = replace(start, forms=())
         attempts = min(MAX_ATTEMPTS, len(self.trials) + 1)  # a failure that took many trials may be a rare one
 
-        def accept_any(candidates: Sequence[FaultSelection], attempts: int) -> FaultSelection | None:
+        def accept_any(candidates: Sequence[Candidate], attempts: int) -> Candidate | None:
             due = [each for turn in range(attempts) for each in candidates if len(self._trials_of[each]) <= turn]
             return self._accept_first_failure(due)
 
@@ -429,7 +431,7 @@ class RealShrinker:
         if self._passes_without and (best != self._smallest or best.varied):
             self._count_passes_without_forms(best, new_trials=MAX_ATTEMPTS)
 
-    def _count_passes_without_forms(self, candidate: FaultSelection, *, new_trials: int) -> None:
+    def _count_passes_without_forms(self, candidate: Candidate, *, new_trials: int) -> None:
         self._passes_without.clear()
         for name in (kept := candidate.used_forms(self.recording)):
             without = replace(candidate, forms=tuple(each for each in kept if each != name))
@@ -441,22 +443,22 @@ class RealShrinker:
     def _needed_forms(self, rate: Rate) -> tuple[str, ...]:
         return tuple(name for name, passes in self._passes_without.items() if passes >= _passes_needed(rate))
 
-    def _has_fewer_faults(self, candidate: FaultSelection) -> bool:
+    def _has_fewer_faults(self, candidate: Candidate) -> bool:
         return len(self._schedule(candidate).script.faults) < len(self._schedule(self._smallest).script.faults)
 
     def _remove_faults(self) -> None:
         """Removes *parts*, which are faults or episodes, by delta debugging."""
-        parts = self._proposer.parts(self._smallest)
+        parts = self.recording.suspect_parts(self._smallest.script)
         parts.reverse()  # `minimize` removes from the front first, so the likeliest causes go to the back
         minimize(parts, lambda _, subsets: self._accept_fewer_parts(list(subsets)))
 
-    def _accept_fewer_parts(self, subsets: Sequence[Sequence[int]]) -> int | None:
+    def _accept_fewer_parts(self, subsets: Sequence[Sequence[Part]]) -> int | None:
         """Accepts the first of these subsets that fails, and returns its index. The subsets take turns."""
         current = self._smallest
         # The more trials the current candidate needed in order to fail, the more each subset gets.
         attempts = min(MAX_ATTEMPTS, len(self._trials_of[current]) + 1)
         for attempt in range(attempts):
-            candidates = [self._proposer.with_only(current, subset, attempt) for subset in subsets]
+            candidates = [with_parts(current, subset, attempt, self.recording) for subset in subsets]
             playable = [candidate for candidate in candidates if candidate is not None]
             # `minimize` may propose a subset again, and its earlier trials count as attempts.
             due = [candidate for candidate in playable if len(self._trials_of[candidate]) <= attempt]
@@ -467,11 +469,10 @@ class RealShrinker:
     def _remove_kinds(self) -> None:
         """Removes each kind of fault that the remaining episodes do not need."""
         for kind in self._schedule(self._smallest).script.kinds:
-            episodes = [each for each in episodes_of(self._smallest, self.recording) if not each.is_background]
-            faults = [fault for episode in episodes for fault in episode.faults]
-            ids = [fault.note for fault in faults if fault.kind == kind]
+            faults = [fault for episode in self._smallest.script.episodes for fault in episode.faults]
+            ids = {fault.id for fault in faults if fault.kind == kind}
             if 0 < len(ids) < len(faults):
-                fewer = replace(self._smallest, dropped=self._smallest.dropped.union(ids))
+                fewer = with_faults(self._smallest, self._smallest.fault_ids - ids, self.recording)
                 self._accept_first_failure([fewer] * CONFIRMATIONS, reserved_measurements=1)
 
     def _relax_power(self) -> bool:
@@ -480,7 +481,7 @@ class RealShrinker:
             self._accept_first_failure([replace(self._smallest, only_kills_at_end=True)], reserved_measurements=1)
         if not self._schedule(self._smallest).script.has_strict_power:
             return False
-        relaxed = replace(self._smallest, relaxed=True)
+        relaxed = replace(self._smallest, script=relax_power(self._smallest.script))
         if self._accept_first_failure([relaxed] * MAX_ATTEMPTS, reserved_measurements=1):
             return False
         return len(_conclusive(self._trials_of[relaxed])) >= CONFIRMATIONS
@@ -490,7 +491,7 @@ class RealShrinker:
         if (needed := self._needed_repeats(self._smallest)) and needed < self._smallest.repeats:
             self._accept(replace(self._smallest, repeats=needed))  # it needs no trial: a longer one has failed by then
         while self._schedule(self._smallest).time_limit_s > self.short_enough_s:
-            for candidate in self._proposer.shorter(self._smallest):
+            for candidate in shorter(self._smallest, self.recording):
                 is_untried = not self._trials_of[candidate]
                 # If the shortest candidate proves unreliable, a second candidate must be measured.
                 if is_untried and self._accept_if_it_always_fails(candidate, reserved_measurements=2):
@@ -498,15 +499,15 @@ class RealShrinker:
             else:  # no shorter candidate was accepted
                 return
 
-    def _trials_with_any_repeats(self, candidate: FaultSelection) -> list[CandidateTrial]:
+    def _trials_with_any_repeats(self, candidate: Candidate) -> list[CandidateTrial]:
         alike = [other for other in self._trials_of if replace(other, repeats=candidate.repeats) == candidate]
         return [CandidateTrial(other, trial) for other in alike for trial in _conclusive(self._trials_of[other])]
 
-    def _needed_repeats(self, candidate: FaultSelection) -> int:
+    def _needed_repeats(self, candidate: Candidate) -> int:
         """Returns how many repetitions fail at WANTED_RATE, or 0 if no trial shows in which of them it failed."""
         played = failed = 0
         for other, trial in self._trials_with_any_repeats(candidate):
-            episodes = sum(not episode.is_background for episode in trial.schedule.episodes)
+            episodes = len(trial.schedule.script.episodes)
             positions = [at for each in trial.reproductions if (at := each.primary.episode) is not None]
             if not trial.reproductions:
                 played += other.repeats
@@ -519,27 +520,27 @@ class RealShrinker:
 
     # Step 5: measuring failure rates
 
-    def _rate(self, candidate: FaultSelection) -> Rate:
+    def _rate(self, candidate: Candidate) -> Rate:
         trials = self._measurement_trials.get(candidate, [])
         not_reproduced = [trial for trial in trials if not trial.reproductions]
         inconclusive = len(not_reproduced) - len(_conclusive(not_reproduced))
         return Rate(failed=len(trials) - len(not_reproduced), runs=len(trials), inconclusive=inconclusive)
 
-    def _is_reliable(self, candidate: FaultSelection) -> bool:
+    def _is_reliable(self, candidate: Candidate) -> bool:
         return self._rate(candidate).failed >= RELIABLE_SHARE * self.measured_runs
 
-    def _fails_often(self, candidate: FaultSelection) -> bool:
+    def _fails_often(self, candidate: Candidate) -> bool:
         rate = self._rate(candidate)
         return 2 * rate.failed >= max(rate.runs, 1)
 
-    def _best_candidate(self) -> FaultSelection:
+    def _best_candidate(self) -> Candidate:
         """Returns the smallest reliable candidate, or else the one that failed most often in its measurement."""
         finalists = [self._smallest, *self._measurement_trials]
         for candidate in finalists:
             if self._is_reliable(candidate):
                 return candidate
         # More faults than the recorded run had are only worth it if the test would otherwise seldom fail.
-        limit = len(self.recording.faults)
+        limit = len(self.recording.spans)
         small = [each for each in finalists if len(self._schedule(each).script.faults) <= limit]
         if any(map(self._fails_often, finalists)):
             small = [*filter(self._fails_often, small)] or finalists
@@ -558,11 +559,11 @@ class RealShrinker:
     def _measure_until_reliable(self) -> None:
         """Measures the smallest candidate, and then ever larger ones until one is reliable or the time is up."""
         smallest = self._smallest
-        larger = [each for each in self._proposer.more_reliable(self._accepted) if each != smallest]
+        larger = [each for each in more_reliable(self._accepted, self.recording) if each != smallest]
         self._measure(smallest, next(iter(larger), None))
         if self._is_reliable(smallest):
             return
-        restored = [each for each in (*self._accepted[::-1], *self._proposer.guesses()) if _extends(each, smallest)]
+        restored = [each for each in (*self._accepted[::-1], *self._guesses) if _extends(each, smallest)]
         if not self._fails_often(smallest):
             larger = self._remedies_first(larger, restored)
         finalists = list(dict.fromkeys(replace(each, forms=smallest.forms) for each in larger))[:MAX_MEASUREMENTS]
@@ -575,15 +576,15 @@ class RealShrinker:
                     return
         self._measure(self._best_candidate())  # its measurement may have been cut short
 
-    def _remedies_first(self, larger: list[FaultSelection], restored: list[FaultSelection]) -> list[FaultSelection]:
+    def _remedies_first(self, larger: list[Candidate], restored: list[Candidate]) -> list[Candidate]:
         """A candidate that seldom fails gets back its length, is repeated, and gets back faults before it is varied."""
         repeats = max(self._smallest.repeats + 1, self._needed_repeats(self._smallest))
         longer = [each for each in larger[:1] if each in self._accepted]
         repeated = [each for each in larger if each.repeats >= repeats]
-        few_more = [each for each in restored if len(self._proposer.parts(each)) <= MAX_RESTORED_PARTS]
+        few_more = [each for each in restored if len(self.recording.suspect_parts(each.script)) <= MAX_RESTORED_PARTS]
         return [*longer, *repeated[:1], *few_more[:1], *larger, *restored[:1]]
 
-    def _measure(self, candidate: FaultSelection, fallback: FaultSelection | None = None) -> None:
+    def _measure(self, candidate: Candidate, fallback: Candidate | None = None) -> None:
         """Completes a measurement, unless the candidate proves unreliable while there is time for the fallback."""
         self.progress.begin("measuring")
         missing_runs = self.measured_runs - self._rate(candidate).runs
@@ -595,12 +596,12 @@ class RealShrinker:
             if is_unreliable and fallback and self._request_measurement(fallback):
                 return
 
-    def _request_measurement(self, candidate: FaultSelection) -> bool:
+    def _request_measurement(self, candidate: Candidate) -> bool:
         return self._candidate_runner.request_time(self._candidate_runner.measurement_s(candidate))
 
     # Step 6: showing that the faults are needed
 
-    def _missing_control_s(self, candidate: FaultSelection) -> float:
+    def _missing_control_s(self, candidate: Candidate) -> float:
         """Returns how much longer runs without faults must pass. A race depends on time, however it is divided."""
         schedule = self._schedule(candidate)
         if not (schedule.script.faults or schedule.final_restart):
@@ -618,7 +619,7 @@ class RealShrinker:
         if not 0 < (missing_s := self._missing_control_s(best)) < inf:
             return
         self.progress.begin("running without faults")
-        control = FaultSelection(frozenset(), GAP_S, removed=best.removed, forms=best.forms, varied=best.varied)
+        control = replace(some_faults(self.recording, ()), removed=best.removed, forms=best.forms, varied=best.varied)
         control = replace(control, repeats=ceil(missing_s / self._schedule(control).time_limit_s))
         if self._accept_if_it_fails_in_any_class(control, is_required=True):
             self._measure(control)
@@ -660,8 +661,8 @@ class RealShrinker:
         """Says what was tried, if no trial showed the failure."""
         if self.recording.scenarios and self.trials:
             return f"its failure did not recur in {plural(len(self.trials), 'run')} of its last scenario alone"
-        whole = whole_run(self.recording)
-        own = dict.fromkeys([up_to_failure(self.recording), whole, replace(whole, by_name=True)])
+        by_name = whole_timeline(self.recording, by_name=True)
+        own = dict.fromkeys([up_to_failure(self.recording), whole_run(self.recording), by_name])
         whole_trials = [trial for each in own for trial in self._trials_of[each]]
         part_runs = sum(map(len, self._trials_of.values())) - len(whole_trials)
         if conclusive := _conclusive(whole_trials):

@@ -5,7 +5,7 @@ from __future__ import annotations
 import shutil
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import chain, count
 from pathlib import Path
 from typing import Any, Final
@@ -110,8 +110,9 @@ def shrink_real_run(
 def _schedule_before(recording: Recording) -> Schedule:
     if recording.scenarios:
         return schedule_of(up_to_failure(recording), recording)
-    script = Script(tuple(fault.by_name for fault in recording.faults))
-    return Schedule(script, round(recording.length_s, 1), recording.final_restart)
+    return Schedule(
+        replace(recording.timeline.by_name, operations=()), round(recording.length_s, 1), recording.final_restart
+    )
 
 
 def _keep_other_failures(shrinker: RealShrinker, folder: RunFolder) -> dict[ObservedFailure, Path]:

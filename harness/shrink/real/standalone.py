@@ -108,7 +108,7 @@ def write_program(given: Standalone, lines: Sequence[Line], script: Script, vari
         blocked_s=BLOCKED_S,
         fault=faults
         and _FAULT.format(
-            position=sum(not line.is_final for line in lines), prompt=prompt, wait_s=script.faults[0].at_s
+            position=sum(not line.is_final for line in lines), prompt=prompt, wait_s=script.spans[0].at_s
         ),
     )
 

@@ -19,6 +19,7 @@ from raftstorm.harness.options.loading import REPRODUCES
 from raftstorm.harness.options.plugin_selection import NONE
 from raftstorm.harness.plugins.fault import kind_names
 from raftstorm.harness.schedules import Script
+from raftstorm.harness.schedules.passes import keep_faults
 from raftstorm.harness.schedules.writing import toml, write_with_repeats
 from raftstorm.harness.shrink.real.candidate import Schedule, schedule_of, up_to_failure
 from raftstorm.harness.shrink.real.recording import Recording
@@ -160,11 +161,13 @@ def write_unreduced(folder: RunFolder, recording: Recording, sighting: ObservedF
     path, baseline = folder.path / unreduced_name(sighting), baseline_of(sighting, folder)
     # A kind of fault that never took effect would leave each run of this test inconclusive.
     effective = set(kind_names([*baseline.faults]))
-    recording = replace(recording, faults=[each for each in recording.faults if each.by_name.kind in effective])
+    ids = {span.fault.id for span in recording.spans if span.fault.kind in effective}
+    timeline = recording.timeline._replace(by_role=keep_faults(recording.timeline.by_role, ids))
+    recording = replace(recording, timeline=timeline)
     schedule = schedule_of(up_to_failure(recording), recording)
     options = msgspec.to_builtins(parse_options(folder.info())) | {"scenario": []} | schedule.options
     experiment = msgspec.convert(options, Experiment)
-    counts = Counter(fault.by_name.kind for fault in recording.faults if fault.at_s <= recording.failed_s)
+    counts = Counter(span.fault.kind for span in recording.spans if span.at_s <= recording.failed_s)
     faults = {kind: min(count, baseline.faults.get(kind, count)) for kind, count in counts.items()}
     head = [f"Reproduces: {sighting.description}. It was not shrunk, and its rate was not measured."]
     baseline = msgspec.structs.replace(baseline, faults=faults, journal=journal_of(folder))

@@ -25,7 +25,6 @@ from raftstorm.harness.checking.missing_files import require_intact
 from raftstorm.harness.checking.stored_run import parse_options
 from raftstorm.harness.driver.recovery import final_restart
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.nemesis.commands import Inject
 from raftstorm.harness.options.experiment import Experiment
 from raftstorm.harness.options.loading import REPRODUCES, normalize, override, select_plugins
 from raftstorm.harness.options.option import MAX_SECONDS
@@ -36,7 +35,8 @@ from raftstorm.harness.plugins.system_loader import split
 from raftstorm.harness.plugins.topology import Topology, TopologyNode
 from raftstorm.harness.provenance.stored_code import Origin, require_trusted
 from raftstorm.harness.run.planning import prepare_plan
-from raftstorm.harness.schedules import Bounds, Script, read_script, script_from_history, write_script
+from raftstorm.harness.schedules import Bounds, Script, from_timetable, read_script, script_from_history, write_script
+from raftstorm.harness.schedules.passes import keep_faults, truncate
 from raftstorm.harness.shrink.replay.recorded_timing import fault_period, roles_in
 from raftstorm.results.nightly.versions import checkout_command, is_commit_id
 from raftstorm.results.storage.replay_command import NOT_REPLAYED, explicit_options
@@ -201,7 +201,7 @@ def _read_faults(source: _StoredRun, inherited: Mapping[str, Any]) -> _Recording
     options["time-limit"] = length_s
     if not source.experiment.simulated:
         if _tore_at_any_byte(source.folder):
-            script = replace(script, faults=tuple(replace(fault, any_byte=True) for fault in script.faults))
+            script = script.map_faults(lambda fault: replace(fault, any_byte=True))
         if source.metadata.phase(final_restart.PHASE) is not None:
             options["final-restart"] = True  # a schedule turns it off by default
             loss = final_restart.recorded_loss(source.folder.history().nemesis)
@@ -225,13 +225,12 @@ def _recorded_timeline(source: _StoredRun) -> tuple[Script, float]:
         if stored.has_conditions:
             return _as_far_as_played(stored, history, length_s)
         return stored, length_s
-    scripted = [timed.command for timed in stored.commands() if isinstance(timed.command, Inject)]
     script = script_from_history(
         history,
         begins_ns=begins_ns,
         ends_ns=ends_ns,
         roles=roles_in(folder.statuses(), [node.name for node in metadata.nodes], history.nemesis),
-        requests={**{begin.id: begin.exact for begin in scripted}, **metadata.manual_faults},
+        requests={**{fault.id: fault.exact for fault in stored.faults}, **metadata.manual_faults},
         start_at_request=True,
     )
     return replace(script, operations=stored.operations), length_s
@@ -240,14 +239,12 @@ def _recorded_timeline(source: _StoredRun) -> tuple[Script, float]:
 def _as_far_as_played(script: Script, history: History, length_s: float) -> tuple[Script, float]:
     """Returns the faults that a schedule with conditions got to, and a time limit that lets a slower machine finish."""
     requested = {event.fault for event in history.nemesis}
-    ordered = sorted(script.faults, key=lambda fault: fault.at_s)
-    # The history calls a schedule's faults f1, f2 and so on, in the order in which they begin.
-    faults = tuple(fault for number, fault in enumerate(ordered, start=1) if f"f{number}" in requested)
-    if not any(fault.has_conditions for fault in faults):
-        return replace(script, faults=faults), length_s
-    end_s = max(fault.until_s for fault in faults)
-    timed = tuple(each for each in script.timed_commands if each.at_s <= end_s)
-    return replace(script, faults=faults, timed_commands=timed), max(end_s, SLOWER_MACHINE_FACTOR * length_s)
+    played = keep_faults(script, {fault.id for fault in script.faults if fault.id in requested})
+    if not played.has_conditions:
+        return played, length_s
+    end_s = max(span.until_s for span in played.spans)
+    changes = [change for change in played.timetable.changes if change[0] <= end_s]
+    return from_timetable(played.spans, changes, script.operations), max(end_s, SLOWER_MACHINE_FACTOR * length_s)
 
 
 def _tore_at_any_byte(folder: RunFolder) -> bool:
@@ -263,7 +260,7 @@ def _final_options(recording: _Recording, overrides: Mapping[str, Any], scratch:
         return options
     if unused := sorted(overrides.keys() & _RANDOM_FAULT_OPTIONS):
         raise BadInput(f"--{unused[0]} does not apply to recorded faults: add --nemesis to replay with random faults.")
-    script = _truncate(recording.script, options["time-limit"])
+    script = truncate(recording.script, options["time-limit"])
     if script == Script():
         return options | {"nemesis": NONE}
     write_atomically(scratch / SCHEDULE, write_script(script).encode())  # so that it is validated like any schedule
@@ -275,14 +272,6 @@ def _without_removed(options: Mapping[str, Any], recorded: Experiment) -> dict[s
     removable = {"bug", *explicit_options(msgspec.to_builtins(recorded))}
     removed = {name for name in removable if options.get(name) == NONE}
     return {name: value for name, value in options.items() if name not in removed}
-
-
-def _truncate(script: Script, length_s: float) -> Script:
-    return Script(
-        tuple(replace(each, until_s=min(each.until_s, length_s)) for each in script.faults if each.at_s < length_s),
-        tuple(each for each in script.operations if each.time < length_s * NS),
-        tuple(each for each in script.timed_commands if each.at_s < length_s),
-    )
 
 
 def _create_plan(

@@ -9,6 +9,7 @@ from math import inf
 from typing import Final, NamedTuple
 
 from raftstorm.checkers.units import NS
+from raftstorm.harness.nemesis.program import sleeps_s
 from raftstorm.harness.schedules import Script
 from raftstorm.harness.trials.trial import Trial, TrialOutcome
 from raftstorm.results.analysis.failure_signature import Failure
@@ -27,17 +28,17 @@ class Goal(NamedTuple):
 
 
 class Prefix(NamedTuple):
-    """The start of a script: the operations that are due before `until_ns`, and the first fault `commands`."""
+    """The start of a script: the operations that are due before `until_ns`, and the first `steps` of its program."""
 
     until_ns: float = inf
-    commands: float = inf
+    steps: float = inf
 
     def includes(self, other: Prefix) -> bool:
-        return self.until_ns >= other.until_ns and self.commands >= other.commands
+        return self.until_ns >= other.until_ns and self.steps >= other.steps
 
     def duration_s(self, script: Script) -> float:
-        commands = [0.0, *(command.at_s for command in script.commands())]
-        return min(self.until_ns / NS, inf if self.commands == inf else commands[int(self.commands)])
+        slept_s = inf if self.steps == inf else sleeps_s(script.program()[: int(self.steps)])
+        return min(self.until_ns / NS, slept_s)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -58,7 +59,7 @@ def common_prefix(one: Script, other: Script) -> Prefix:
     operations = (sorted(script.operations, key=lambda operation: operation.time) for script in (one, other))
     different = next((pair for pair in zip_longest(*operations) if pair[0] != pair[1]), ())
     until_ns = min((operation.time for operation in different if operation is not None), default=inf)
-    return Prefix(until_ns, _first_difference(one.commands(), other.commands()))
+    return Prefix(until_ns, _first_difference(one.program(), other.program()))
 
 
 def _first_difference(one: Sequence[object], other: Sequence[object]) -> float:

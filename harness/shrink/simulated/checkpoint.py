@@ -30,7 +30,7 @@ from raftstorm.harness.batch.executors import WorkerDied
 from raftstorm.harness.driver.main_phase import FaultSource, MainPhase
 from raftstorm.harness.driver.timed_faults import ScheduledFaults
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.nemesis.schedule import ScheduledCommand
+from raftstorm.harness.nemesis.program import Step as ProgramStep
 from raftstorm.harness.plugins.generator import Context, Generator
 from raftstorm.harness.plugins.generator.base import Step
 from raftstorm.harness.plugins.generator.scripted import Play, play
@@ -52,17 +52,17 @@ class _ScriptReader:
         assert candidate.script is not None
         self.limit = candidate.shared or Prefix()
         self._script = candidate.script
-        self._commands = candidate.script.commands()
+        self._steps = candidate.script.program()
         self._by_thread: Play | None = None
 
-    def commands(self) -> Iterator[ScheduledCommand]:
+    def steps(self) -> Iterator[ProgramStep]:
         position = 0
         while True:
-            while position >= self.limit.commands:
+            while position >= self.limit.steps:
                 self.pause()
-            if position == len(self._commands):
+            if position == len(self._steps):
                 return
-            yield self._commands[position]
+            yield self._steps[position]
             position += 1
 
     def next_operation(self, progress: Play, context: Context) -> Step:
@@ -99,8 +99,8 @@ class _ResumableFaults(ScheduledFaults):
         super().__init__(main, script)
         self._reader = reader
 
-    def commands(self) -> Iterable[ScheduledCommand]:
-        return self._reader.commands()
+    def program(self) -> Iterable[ProgramStep]:
+        return self._reader.steps()
 
     def adapt_load(self, operations: Generator) -> Generator:
         assert isinstance(operations, Play)

@@ -9,13 +9,13 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from raftstorm.checkers.formatting.plural import plural
-from raftstorm.checkers.units import NS
+from raftstorm.harness.nemesis.commands import Inject
 from raftstorm.harness.nemesis.fault_arguments import STEPS
 from raftstorm.harness.nemesis.trigger import restrict_steps
 from raftstorm.harness.options.experiment import Experiment
 from raftstorm.harness.options.plan import node_names
 from raftstorm.harness.plugins.client import Invocation
-from raftstorm.harness.schedules import Script, ScriptedFault
+from raftstorm.harness.schedules import Script, passes
 
 MIN_DURATION_S: Final = 1.0
 
@@ -43,8 +43,9 @@ class ScriptedRun:
         script, experiment = self.script, self.experiment
         return RunSize(len(script.faults), len(script.operations), experiment.nodes, experiment.time_limit)
 
-    def with_faults(self, faults: Iterable[ScriptedFault]) -> ScriptedRun:
-        return replace(self, script=replace(self.script, faults=tuple(faults)))
+    def with_faults(self, faults: Iterable[Inject]) -> ScriptedRun:
+        """Keeps only these of its faults."""
+        return replace(self, script=passes.keep_faults(self.script, {fault.id for fault in faults}))
 
     def with_operations(self, operations: Iterable[Invocation]) -> ScriptedRun:
         return replace(self, script=replace(self.script, operations=tuple(operations)))
@@ -63,29 +64,16 @@ class ScriptedRun:
 def truncate(scripted: ScriptedRun, limit_s: float) -> ScriptedRun:
     """Cuts a scripted run off at `limit_s`. It is returned unchanged if no operation would remain."""
     limit_s = max(MIN_DURATION_S, round(limit_s, 3))
-    faults = tuple(
-        replace(fault, until_s=min(fault.until_s, limit_s)) for fault in scripted.script.faults if fault.at_s < limit_s
-    )
-    operations = tuple(operation for operation in scripted.script.operations if operation.time < limit_s * NS)
-    if limit_s >= scripted.experiment.time_limit or not operations:
+    script = passes.truncate(scripted.script, limit_s)
+    if limit_s >= scripted.experiment.time_limit or not script.operations:
         return scripted
-    return ScriptedRun(msgspec.structs.replace(scripted.experiment, time_limit=limit_s), Script(faults, operations))
+    return ScriptedRun(msgspec.structs.replace(scripted.experiment, time_limit=limit_s), script)
 
 
 def skip_start(scripted: ScriptedRun, seconds: float) -> ScriptedRun:
-    """Removes the first `seconds` and moves the rest forward. Faults that are active by then begin at once."""
-    faults = tuple(
-        replace(fault, at_s=round(max(fault.at_s - seconds, 0.0), 9), until_s=round(fault.until_s - seconds, 9))
-        for fault in scripted.script.faults
-        if fault.until_s > seconds + 1e-6
-    )
-    operations = tuple(
-        msgspec.structs.replace(operation, time=time)
-        for operation in scripted.script.operations
-        if (time := operation.time - round(seconds * NS)) >= 0
-    )
     limit_s = round(scripted.experiment.time_limit - seconds, 9)
-    return ScriptedRun(msgspec.structs.replace(scripted.experiment, time_limit=limit_s), Script(faults, operations))
+    experiment = msgspec.structs.replace(scripted.experiment, time_limit=limit_s)
+    return ScriptedRun(experiment, passes.skip_start(scripted.script, seconds))
 
 
 def restrict_to_nodes(scripted: ScriptedRun, kept: Sequence[str]) -> ScriptedRun:
@@ -95,18 +83,19 @@ def restrict_to_nodes(scripted: ScriptedRun, kept: Sequence[str]) -> ScriptedRun
     """
     experiment = scripted.experiment
     new_names = {name: f"n{number}" for number, name in enumerate(kept, start=1)}
-    faults = [
-        replace(fault, exact=exact)
+    targets = {
+        fault.id: exact
         for fault in scripted.script.faults
         if (exact := _restrict_targets(fault.exact or {}, new_names)) is not None
-    ]
+    }
+    script = passes.with_details(passes.keep_faults(scripted.script, targets), targets)
     fewer = msgspec.structs.replace(experiment, nodes=len(kept))
     processes = _ProcessMap(experiment, fewer, [node_names(experiment).index(name) for name in kept])
     operations = [
         msgspec.structs.replace(operation, process=processes.renumber(int(operation.process)))
         for operation in scripted.script.operations
     ]
-    return ScriptedRun(fewer, Script(tuple(faults), tuple(operations)))
+    return ScriptedRun(fewer, replace(script, operations=tuple(operations)))
 
 
 @dataclass(frozen=True)

@@ -36,6 +36,7 @@ from raftstorm.harness.plugins.workload import owner
 from raftstorm.harness.run.in_memory_check import check_simulated
 from raftstorm.harness.schedules import Script
 from raftstorm.harness.schedules.from_history import exact_script
+from raftstorm.harness.schedules.passes import with_details
 from raftstorm.harness.shrink.first_failure import SIMULATION
 from raftstorm.harness.shrink.simulated.candidate import Candidate, CandidateOutcome, Goal, worthwhile_prefix
 from raftstorm.harness.shrink.simulated.scripted_run import ScriptedRun, restrict_to_nodes, skip_start, truncate
@@ -332,12 +333,10 @@ def _timing_variants(scripted: ScriptedRun, count: int, at_s: Sequence[float]) -
 
 
 def _simpler_triggers(scripted: ScriptedRun, position: int) -> Iterator[ScriptedRun]:
-    faults = scripted.script.faults
-    fault = faults[position]
+    fault = scripted.script.faults[position]
     if fault.exact is not None and is_triggered(plugins.load("fault", fault.kind)):
         for steps in simpler_steps(fault.exact[STEPS]):
-            simpler = replace(fault, exact={STEPS: steps})
-            yield scripted.with_faults((*faults[:position], simpler, *faults[position + 1 :]))
+            yield replace(scripted, script=with_details(scripted.script, {fault.id: {STEPS: steps}}))
 
 
 def _endings(scripted: ScriptedRun) -> Iterator[ScriptedRun]:
@@ -369,7 +368,7 @@ def _thinned(scripted: ScriptedRun) -> Iterator[ScriptedRun]:
 def _truncations(scripted: ScriptedRun, failed_after_s: float | None) -> Iterator[ScriptedRun]:
     """Yields the scripted run with earlier ends, the shortest first. Each saves at least 5 % of its length."""
     limit_s = scripted.experiment.time_limit
-    ends_s = [fault.until_s for fault in scripted.script.faults]
+    ends_s = [span.until_s for span in scripted.script.spans]
     ends_s += [operation.time / NS for operation in scripted.script.operations]
     limits_s = [share * limit_s for share in TRUNCATION_FRACTIONS] + [max(ends_s, default=0.0) + MARGIN_S]
     if failed_after_s is not None:

@@ -15,11 +15,11 @@ import pytest
 from raftstorm.checkers.coverage.fault_coverage import coverage, idle_faults
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.faults.outcomes import was_unseen
-from raftstorm.harness.nemesis import Command, Nemesis, Stop, generate_schedule, load_kinds, partition_shapes
+from raftstorm.harness.nemesis import Command, Nemesis, Stop, load_kinds, partition_shapes, program
 from raftstorm.harness.nemesis.commands import Inject
 from raftstorm.harness.nemesis.membership import LeadershipTransfer
 from raftstorm.harness.nemesis.restart import Rolling, Storm
-from raftstorm.harness.nemesis.schedule import play_schedule
+from raftstorm.harness.nemesis.schedule import generate_schedule
 from raftstorm.harness.on_nodes.link_impairment import Impairment
 from raftstorm.harness.plugins.fault import FaultKind
 from raftstorm.harness.plugins.system import Definite, Indefinite
@@ -281,7 +281,7 @@ async def many_faults_at_once(site: Site) -> None:
     commands: Queue[Command] = Queue(site.world)
     running = site.world.spawn(nemesis.run(commands), name="nemesis")
     schedule = generate_schedule(site.world.random("nemesis"), kinds, time_limit_s=12, interval_s=3)
-    await play_schedule(site.world, schedule, commands.put)
+    await program.play(site.world, schedule, commands.put)
     # On a busy machine, faults fall behind the schedule, or find no leader during their time.
     async with site.world.timeout(EFFECT_TIMEOUT_S):
         while True:

@@ -77,7 +77,7 @@ def timeline(folder: Path, name: str) -> tuple[list[Any], list[Any]]:
     history = decode((folder / "results" / "runs" / name / "history.jsonl").read_bytes())
     healing = [event.time for event in history.nemesis if event.f == "heal"][-1]  # the final checks add their own notes
     script = script_from_history(history, begins_ns=0, ends_ns=healing)
-    return [(fault.kind, fault.exact) for fault in script.faults], [timed.command for timed in script.timed_commands]
+    return [(fault.kind, fault.exact) for fault in script.faults], [change for _, change in script.timetable.changes]
 
 
 @pytest.mark.smoke

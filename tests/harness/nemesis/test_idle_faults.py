@@ -4,7 +4,9 @@ from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.coverage.fault_coverage import FaultCoverage
 from raftstorm.checkers.history import History
 from raftstorm.checkers.verdict import Verdict
-from raftstorm.harness.nemesis import Heal, Inject, ScheduledCommand, generate_schedule, load_kinds
+from raftstorm.harness.nemesis import Heal, Inject, load_kinds
+from raftstorm.harness.nemesis.program import with_times
+from raftstorm.harness.nemesis.schedule import generate_schedule
 from raftstorm.results.model.fault_intervals import pair
 from tests.harness.nemesis.test_nemesis import after, stage
 
@@ -48,8 +50,7 @@ def test_a_short_run_is_valid_for_any_seed_although_only_the_leader_talks():
     extra = 0
     for seed in range(150):
         schedule = generate_schedule(stage(seed).world.random("s"), load_kinds(["partition"]), time_limit_s=4)
-        schedule.append(ScheduledCommand(4, Heal("f1")))
-        recorder, result = play([(each.at_s, each.command) for each in schedule], {"n1"}, seed)
+        recorder, result = play([*with_times(schedule), (4, Heal("f1"))], {"n1"}, seed)
         assert result.verdict is Verdict.VALID, seed
         extra += "f1a begin ok" in recorder.lines
     assert 0 < extra < 10, "only a bridge through the leader needs an extra partition"

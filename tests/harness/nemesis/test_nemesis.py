@@ -18,12 +18,12 @@ from raftstorm.harness.nemesis import (
     HealAll,
     Inject,
     Nemesis,
-    ScheduledCommand,
     Stop,
-    generate_schedule,
     load_kinds,
+    program,
 )
-from raftstorm.harness.nemesis.schedule import play_schedule
+from raftstorm.harness.nemesis.program import Step, from_times, with_times
+from raftstorm.harness.nemesis.schedule import generate_schedule
 from raftstorm.harness.plugins.node.capabilities import Capabilities, Evidence
 from raftstorm.harness.world.sync import Queue
 from raftstorm.harness.world.virtual import VirtualWorld
@@ -44,14 +44,14 @@ class Stage:
 
     def play(self, *script: tuple[float, Command], heal_deadline_s: float = 5.0) -> list[str]:
         """Run the script, heal, and return the recorded events."""
-        schedule = [ScheduledCommand(at_s, command) for at_s, command in script]
+        schedule = list(from_times(script))
         self.world.run(self._play(schedule, heal_deadline_s))
         return self.recorder.lines
 
-    async def _play(self, schedule: Sequence[ScheduledCommand], heal_deadline_s: float) -> None:
+    async def _play(self, schedule: Sequence[Step], heal_deadline_s: float) -> None:
         queue: Queue[Command] = Queue(self.world)
         running = self.world.spawn(self.nemesis.run(queue), name="nemesis")
-        await play_schedule(self.world, schedule, queue.put)
+        await program.play(self.world, schedule, queue.put)
         queue.put(Stop())
         await running
         await self.nemesis.heal_all(deadline_s=heal_deadline_s)
@@ -348,7 +348,7 @@ def test_the_leader_is_the_one_in_the_highest_term() -> None:
 def test_any_schedule_is_executed_and_healed(seed: int, interval_s: float) -> None:
     played = stage(seed)
     schedule = generate_schedule(played.world.random("nemesis"), KINDS, time_limit_s=40, interval_s=interval_s)
-    played.play(*((timed.at_s, timed.command) for timed in schedule))
+    played.play(*with_times(schedule))
     assert played.cluster.healthy
     for row in coverage(played.recorder.events, tuple(KINDS)):
         assert row["effective"] == row["lifted"] <= row["asked"]
@@ -358,7 +358,7 @@ def test_one_seed_gives_one_history() -> None:
     def events(seed: int) -> list[object]:
         played = stage(seed)
         schedule = generate_schedule(played.world.random("nemesis"), KINDS, time_limit_s=30)
-        played.play(*((timed.at_s, timed.command) for timed in schedule))
+        played.play(*with_times(schedule))
         return list(played.recorder.events)
 
     assert events(3) == events(3)

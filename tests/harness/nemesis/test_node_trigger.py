@@ -170,9 +170,9 @@ def test_a_trigger_that_never_fires_is_reported(optional, verdict):
 def test_a_replay_repeats_the_trigger_and_not_its_action():
     begin, end = trigger("f1", optional=True)
     history = History(play([(4, "n2", "vote")], begin, end).recorder.events)
-    [fault] = script_from_history(history, begins_ns=0, ends_ns=20 * 10**9).faults
-    assert (fault.kind, fault.at_s, fault.until_s) == ("trigger", 0, 10)
-    assert fault.exact == {"steps": begin[1].exact["steps"]}
+    [span] = script_from_history(history, begins_ns=0, ends_ns=20 * 10**9).spans
+    assert (span.fault.kind, span.at_s, span.until_s) == ("trigger", 0, 10)
+    assert span.fault.exact == {"steps": begin[1].exact["steps"]}
 
 
 def plan_for(tmp_path, cluster, on, do, copies=1):

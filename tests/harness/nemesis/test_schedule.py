@@ -19,14 +19,14 @@ from raftstorm.harness.nemesis.clock import FAULT as CLOCK
 from raftstorm.harness.nemesis.commands import Heal, Inject, Load, check_command, load_kinds
 from raftstorm.harness.nemesis.partition import FAULT as PARTITION
 from raftstorm.harness.nemesis.process import KILL, PAUSE
+from raftstorm.harness.nemesis.program import Step, faults_in, with_times
 from raftstorm.harness.nemesis.schedule import (
     SHAPES,
     SWIZZLED,
-    ScheduledCommand,
     fault_window,
+    fork_schedule,
     generate_schedule,
     rarity_of,
-    splice_schedules,
 )
 from raftstorm.harness.nemesis.variant_subset import restrict_variants
 from raftstorm.harness.plugins.fault import FaultKind, has_single_target
@@ -38,13 +38,13 @@ SEEDS = range(40)
 requested_kinds = st.sets(st.sampled_from(sorted(ALL))).map(lambda names: {name: ALL[name] for name in names})
 
 
-def begins(schedule: list[ScheduledCommand]) -> dict[str, tuple[float, Inject]]:
-    commands = ((timed.at_s, timed.command) for timed in schedule)
+def begins(schedule: list[Step]) -> dict[str, tuple[float, Inject]]:
+    commands = with_times(schedule)
     return {command.id: (at_s, command) for at_s, command in commands if isinstance(command, Inject)}
 
 
-def ends(schedule: list[ScheduledCommand]) -> dict[str, float]:
-    return {timed.command.id: timed.at_s for timed in schedule if isinstance(timed.command, Heal)}
+def ends(schedule: list[Step]) -> dict[str, float]:
+    return {step.id: at_s for at_s, step in with_times(schedule) if isinstance(step, Heal)}
 
 
 @pytest.mark.heavy
@@ -53,10 +53,9 @@ def test_every_schedule(seed: int, kinds: dict[str, FaultKind], limit_s: float, 
     schedule = generate_schedule(Random(seed), kinds, time_limit_s=limit_s, interval_s=interval_s)
     begun, ended, open_s = begins(schedule), ends(schedule), fault_window(limit_s)
 
-    assert [timed.at_s for timed in schedule] == sorted(timed.at_s for timed in schedule)
     assert begun.keys() == ended.keys()
     assert all(begun[fault][0] <= ended[fault] for fault in begun)
-    assert all(open_s.begin_s <= timed.at_s <= open_s.end_s for timed in schedule)
+    assert all(open_s.begin_s - 1e-9 <= at_s <= open_s.end_s + 1e-9 for at_s, _ in with_times(schedule))
     assert {command.kind for _, command in begun.values()} == set(kinds)
     for _, command in begun.values():
         check_command(command, kinds)
@@ -91,7 +90,7 @@ def test_most_isolated_leaders_get_a_backward_clock_jump(seed: int) -> None:
     assert accompanied(schedule, "jump-back-leader", "strobe-leader") >= 6
 
 
-def accompanied(schedule: list[ScheduledCommand], *variants: str) -> int:
+def accompanied(schedule: list[Step], *variants: str) -> int:
     """Count the leader isolations that start close to one of these faults."""
     begun = begins(schedule).values()
     cuts = [at_s for at_s, command in begun if command.variant == "isolate-leader"]
@@ -118,8 +117,8 @@ def test_companions_use_only_available_variants(seed: int) -> None:
     """A swarm run omits many variants, and the nemesis would reject those."""
     kinds = load_kinds(["partition", "clock", "kill", "membership", "packets", "pause", "restart"])
     some = choose_kinds(Random(seed), kinds)
-    for timed in generate_schedule(Random(seed), some, time_limit_s=60, interval_s=1):
-        check_command(timed.command, some)
+    for fault in faults_in(generate_schedule(Random(seed), some, time_limit_s=60, interval_s=1)):
+        check_command(fault, some)
 
 
 def test_nodes_are_killed_just_after_partitions() -> None:
@@ -177,21 +176,23 @@ def test_without_clock_faults_nothing_is_aimed():
 def test_load_returns_to_normal_after_each_lull() -> None:
     for seed in SEEDS:
         schedule = generate_schedule(Random(seed), ALL, time_limit_s=60, load=60.0)
-        loads = [(timed.at_s, timed.command.per_second) for timed in schedule if isinstance(timed.command, Load)]
+        loads = [(at_s, step.per_second) for at_s, step in with_times(schedule) if isinstance(step, Load)]
         assert loads[-1][1] == 60.0
         calm_s = sum(after - at_s for (at_s, load), (after, _) in pairwise(loads) if load is not None and load < 60)
         assert 1 < calm_s < 40
-    assert not any(isinstance(timed.command, Load) for timed in generate_schedule(Random(1), ALL, time_limit_s=60))
+    assert not any(isinstance(step, Load) for step in generate_schedule(Random(1), ALL, time_limit_s=60))
 
 
 def test_splicing_keeps_lulls_whole() -> None:
     first, second = (generate_schedule(Random(seed), ALL, time_limit_s=60, load=60.0) for seed in (1, 2))
     for at_s in range(60):
-        loads = [timed for timed in splice_schedules(first, second, at_s, "-1") if isinstance(timed.command, Load)]
-        assert loads[-1].command == Load(60.0)
-        assert [timed for timed in loads if timed.at_s < at_s] == [
-            timed for timed in first if isinstance(timed.command, Load) and timed.at_s < at_s
-        ]
+        loads = load_changes(fork_schedule(first, second, at_s, "-1"))
+        assert loads[-1][1] == Load(60.0)
+        assert [each for each in loads if each[0] < at_s] == [each for each in load_changes(first) if each[0] < at_s]
+
+
+def load_changes(schedule):
+    return [(at_s, step) for at_s, step in with_times(schedule) if isinstance(step, Load)]
 
 
 def test_faults_of_different_kinds_overlap() -> None:
@@ -239,7 +240,7 @@ def test_every_swizzled_schedule(seed: int, kinds: dict[str, FaultKind], limit_s
     schedule = generate_schedule(Random(seed), kinds, time_limit_s=limit_s, interval_s=interval_s, shape=SWIZZLED)
     begun, ended, open_s = begins(schedule), ends(schedule), fault_window(limit_s)
     assert begun.keys() == ended.keys()
-    assert all(open_s.begin_s <= timed.at_s <= open_s.end_s for timed in schedule)
+    assert all(open_s.begin_s - 1e-9 <= at_s <= open_s.end_s + 1e-9 for at_s, _ in with_times(schedule))
     assert {command.kind for _, command in begun.values()} == set(kinds)
     for fault, (at_s, command) in begun.items():
         assert at_s <= ended[fault]
@@ -252,7 +253,7 @@ def test_swizzled_groups_end_in_a_different_order(seed: int) -> None:
     schedule = generate_schedule(Random(seed), {"partition": PARTITION}, time_limit_s=60, shape=SWIZZLED)
     groups: list[tuple[list[str], list[str]]] = []
     active_counts: set[str] = set()
-    for command in (timed.command for timed in schedule):
+    for command in schedule:
         if isinstance(command, Inject):
             if not active_counts:
                 groups.append(([], []))
@@ -307,7 +308,7 @@ def test_more_kinds_do_not_add_concurrent_faults(shape: str) -> None:
     assert mean(at_a_time[10:]) < 1.3 * mean(at_a_time[:10])
 
 
-def active_counts(schedule: list[ScheduledCommand]) -> list[int]:
+def active_counts(schedule: list[Step]) -> list[int]:
     """Return the number of active faults at every half second."""
     begun, ended = begins(schedule), ends(schedule)
     starts, stops = sorted(at_s for at_s, _ in begun.values()), sorted(ended[fault] for fault in begun)

@@ -7,7 +7,9 @@ from random import Random
 import pytest
 
 from raftstorm.checkers.history import decode
-from raftstorm.harness.nemesis import Nemesis, generate_schedule, load_kinds
+from raftstorm.harness.nemesis import Nemesis, load_kinds
+from raftstorm.harness.nemesis.program import with_times
+from raftstorm.harness.nemesis.schedule import generate_schedule
 from raftstorm.harness.plugins.node.capabilities import Evidence, Version
 from raftstorm.harness.schedules import script_from_history
 from raftstorm.harness.shrink.replay.recorded_timing import last_fault_start
@@ -48,7 +50,7 @@ def test_every_node_is_upgraded_once_and_then_downgraded_once(seed):
     nemesis = Nemesis(world, kinds, replace(cluster.capabilities, upgrades=upgrades), recorder, cluster.statuses)
     # As in a cluster with a second role, there are more faults than nodes to upgrade.
     schedule = generate_schedule(Random(seed), kinds, time_limit_s=TIME_LIMIT_S, nodes=len(nodes) + 2)
-    lines = Stage(world, cluster, recorder, nemesis).play(*((each.at_s, each.command) for each in schedule))
+    lines = Stage(world, cluster, recorder, nemesis).play(*with_times(schedule))
     up, down = upgrades.steps[: len(nodes)], upgrades.steps[len(nodes) :]
     assert sorted(step[:2] for step in up) == [(Version.NEW, name) for name in nodes]
     assert sorted(step[:2] for step in down) == [(Version.OLD, name) for name in nodes]
@@ -66,4 +68,4 @@ def test_an_upgrade_that_is_under_way_when_the_main_phase_ends_is_replayed(start
     history = decode("".join(f"{json.dumps(event)}\n" for event in events).encode())
     assert (last_fault_start(history, 10**9), last_fault_start(history, 10**8)) == (1_100_000_000, 0)
     script = script_from_history(history, begins_ns=0, ends_ns=10**9, start_at_request=start_at_request)
-    assert [(fault.at_s, fault.until_s, fault.exact) for fault in script.faults] == [(0.9, 1.0, {"nodes": ["n1"]})]
+    assert [(each.at_s, each.until_s, each.fault.exact) for each in script.spans] == [(0.9, 1.0, {"nodes": ["n1"]})]

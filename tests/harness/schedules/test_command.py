@@ -9,9 +9,9 @@ from typing import Any
 import pytest
 
 from raftstorm.harness.run.planning import build_experiment, read_plan
-from raftstorm.harness.schedules import ScriptedFault
 from tests.command import command
 from tests.paths import manual_page
+from tests.spans import span
 
 SECOND = 1_000_000_000
 RUN = {
@@ -103,7 +103,7 @@ def test_an_exported_schedule_is_valid() -> None:
     assert text[:2] == ["# The run made. This command replays it:", f"# raftstorm run --schedule s.toml {options}"]
     script = read_plan({"schedule": "s.toml", "workload": "register", "nodes": 3, "time-limit": 20.0}).script
     assert script is not None
-    assert script.faults == (ScriptedFault(1.25, 3.0, "pause", exact={"nodes": ["n2"]}),)
+    assert script.spans == [span(1.25, 3.0, "pause", exact={"nodes": ["n2"]}, id="f1")]
     operations = [(operation.process, operation.f, operation.value, operation.read) for operation in script.operations]
     assert operations == [(0, "cas", [None, 1], None), (13, "read", None, "lease")]
     assert [operation.time for operation in script.operations] == [SECOND // 2, 4 * SECOND]
@@ -146,4 +146,4 @@ def test_the_export_includes_a_fault_after_the_time_limit_and_the_final_restart(
     assert command("schedule", "made", "--out", "s.toml") == 0
     assert {"--final-restart", "21.25"} <= {*Path("s.toml").read_text().split()}
     script = read_plan({"schedule": "s.toml", "time-limit": 21.25, "cluster": "sim"}).script
-    assert [(fault.kind, fault.at_s, fault.until_s) for fault in script.faults] == [("pause", 21, 21.25)]
+    assert [(fault.fault.kind, fault.at_s, fault.until_s) for fault in script.spans] == [("pause", 21, 21.25)]

@@ -5,15 +5,16 @@ from types import SimpleNamespace
 import pytest
 
 from raftstorm.checkers.events import NEMESIS, Event, EventType
-from raftstorm.harness.driver.conditions import ConditionalSchedule
+from raftstorm.harness.driver.conditions import ClusterConditions
 from raftstorm.harness.driver.load.workload_mix import WorkloadMix
-from raftstorm.harness.nemesis.commands import Heal
-from raftstorm.harness.nemesis.schedule import Condition
+from raftstorm.harness.nemesis.commands import Heal, Inject
+from raftstorm.harness.nemesis.program import Episode, Until
 from raftstorm.harness.plugins.workload import WorkloadOptions
 from raftstorm.harness.run.planning import prepare_plan
-from raftstorm.harness.schedules import Script, ScriptedFault
-from raftstorm.harness.trials.episode_schedule import Episode, Fault, compile_episodes
+from raftstorm.harness.schedules import from_timetable
+from raftstorm.harness.schedules.episodes import in_a_row
 from raftstorm.harness.world.virtual import VirtualWorld
+from tests.spans import span
 
 NODES = ["n1", "n2", "n3"]
 
@@ -22,20 +23,19 @@ def seconds_until_healed(fault, faults, leaders_at=lambda second: {}):
     """n2 serves a write each second. `faults` has the id and the value of what the nemesis records at some seconds."""
     world, sent_s = VirtualWorld(0), {}
 
-    def group_statuses():
+    def claims():
         leaders = leaders_at(world.now() / 1e9).items()
-        return {group: dict.fromkeys(nodes.split(), SimpleNamespace(role="leader")) for group, nodes in leaders}
+        return {(group, node) for group, nodes in leaders for node in nodes.split()}
 
-    leadership = SimpleNamespace(group_statuses=group_statuses)
-    monitor = SimpleNamespace(view=dict, leadership=leadership, poll_faster=lambda seconds: None)
-    player = ConditionalSchedule(world, monitor, lambda command: sent_s.setdefault(type(command), world.now() / 1e9))
+    monitor = SimpleNamespace(view=dict, claims=claims, poll_faster=lambda seconds: None)
+    player = ClusterConditions(world, monitor, lambda command: sent_s.setdefault(type(command), world.now() / 1e9))
 
     def record(**fields):
         for type in (EventType.INVOKE, EventType.OK):
             player.observe(Event(index=0, time=world.now(), type=type, **fields))
 
     async def main():
-        playing = world.spawn(player.play(Script((fault,)).commands()), name="schedule")
+        playing = world.spawn(player.play(from_timetable((fault,)).program()), name="schedule")
         for second in range(1, 90):
             await world.sleep(1)
             record(process=0, f="write", value=1, node="n2")
@@ -52,20 +52,20 @@ def test_an_isolated_leader_returns_once_its_group_has_failed_over_although_ever
     def leaders_at(second):
         return {"a": "n1" if second < 10 else "n2", "b": "n2", "c": "n3", "d": "n1" if second < 5 else "n3"}
 
-    fault = ScriptedFault(0, 0.1, "partition", "isolate-leader", end_when=Condition(2, new_leader=True, timeout_s=70))
+    fault = span(0, 0.1, "partition", "isolate-leader", end_when=Until(2, new_leader=True, timeout_s=70))
     begun = {"action": "begin", "targets": NODES, "groups": [NODES[:1], NODES[1:]], **group}
     assert seconds_until_healed(fault, {1: ("f1", begun)}, leaders_at) == expected_s
 
 
 def test_a_leader_that_was_already_replaced_needs_no_second_successor():
-    fault = ScriptedFault(0, 0.1, "kill", "leader", end_when=Condition(2, new_leader=True, timeout_s=70))
+    fault = span(0, 0.1, "kill", "leader", end_when=Until(2, new_leader=True, timeout_s=70))
     faults = {1: ("f1", {"action": "begin", "targets": ["n1"]})}
     assert seconds_until_healed(fault, faults, lambda second: {"a": "n1 n2" if second < 1 else "n2"}) == 3
 
 
 @pytest.mark.parametrize(("actions", "expected_s"), [([], 3), ([(2, 9)], 12), ([(2, 9), (11, 20)], 20)])
 def test_a_trigger_stays_armed_for_each_step_and_lets_its_actions_finish(actions, expected_s):
-    fault = ScriptedFault(0, 0.1, "trigger", exact={"steps": [{}, {}]}, end_when=Condition(fired=True, timeout_s=3))
+    fault = span(0, 0.1, "trigger", exact={"steps": [{}, {}]}, end_when=Until(fired=True, timeout_s=3))
     faults = {
         second: (f"f1-{number}", {"action": action, "triggered_by": "f1"})
         for number, seconds in enumerate(actions, start=1)
@@ -82,8 +82,8 @@ def test_a_short_schedule_goes_on_for_a_while_until_the_run_has_enough_operation
     plan, _ = prepare_plan({"cluster": "sim", "workload": ["register"]})
     shortfall = WorkloadMix(plan.workloads, plan.experiment, WorkloadOptions()).shortfall()
     world = VirtualWorld(0)
-    monitor = SimpleNamespace(view=dict, leadership=SimpleNamespace(group_statuses=dict))
-    player = ConditionalSchedule(world, monitor, lambda command: None)
+    monitor = SimpleNamespace(view=dict, claims=set, leadership=SimpleNamespace(group_statuses=dict))
+    player = ClusterConditions(world, monitor, lambda command: None)
 
     async def serve():
         for second in range(1, 90):
@@ -117,12 +117,12 @@ def test_a_short_schedule_does_not_wait_for_what_only_the_final_reads_do():
 @pytest.mark.parametrize(("effect", "expected_s"), [("stops-process", 20), ("restarts-process", 7)])
 def test_an_outage_lasts_until_a_slow_stop_is_over_but_not_for_a_fault_that_may_need_its_end(effect, expected_s):
     world, sent_s = VirtualWorld(0), {}
-    monitor = SimpleNamespace(view=dict, leadership=SimpleNamespace(group_statuses=dict))
-    player = ConditionalSchedule(world, monitor, lambda command: sent_s.setdefault(type(command), world.now() / 1e9))
-    script = Script((ScriptedFault(0, 3, "partition", end_when=Condition()),))
+    monitor = SimpleNamespace(view=dict, claims=set, leadership=SimpleNamespace(group_statuses=dict))
+    player = ClusterConditions(world, monitor, lambda command: sent_s.setdefault(type(command), world.now() / 1e9))
+    script = from_timetable((span(0, 3, "partition", end_when=Until()),))
 
     async def main():
-        playing = world.spawn(player.play(script.commands()), name="schedule")
+        playing = world.spawn(player.play(script.program()), name="schedule")
         for pause_s, fault, result in ((1, "f1", "ok"), (1, "f2", "invoke"), (18, "f2", "ok")):
             await world.sleep(pause_s)
             fields = {"f": "any", "fault": fault, "value": {"action": "begin"}, "effects": [effect]}
@@ -154,13 +154,13 @@ def test_a_search_lowers_latency_that_stops_writes_before_its_next_episode(beara
         record(process=NEMESIS, f="any", fault=command.id, value={"action": action}, effects=["any"])
 
     leadership = SimpleNamespace(group_statuses=dict, several_leaders=False)
-    monitor = SimpleNamespace(view=dict, leadership=leadership, is_ready=lambda: True)
-    player = ConditionalSchedule(world, monitor, put, tolerates=object())
-    episodes, latency = [Episode("", "kill", [Fault("kill", "one")])], Fault("packets", details={"delay_s": 0.04})
-    script = compile_episodes(episodes, Condition(2, all_nodes=True, timeout_s=3), 60, throughout=latency)
+    monitor = SimpleNamespace(view=dict, claims=set, leadership=leadership, is_ready=lambda: True)
+    player = ClusterConditions(world, monitor, put, tolerates=object())
+    episodes, latency = [Episode("kill", (Inject("kill", "one"),))], Inject("packets", exact={"delay_s": 0.04})
+    script = in_a_row(episodes, Until(2, all_nodes=True, timeout_s=3), 60, throughout=latency)
 
     async def main():
-        playing = world.spawn(player.play(script.commands()), name="schedule")
+        playing = world.spawn(player.play(script.program()), name="schedule")
         while not playing.done():
             await world.sleep(0.5)
             if sum(active.values()) <= bearable_s:

@@ -36,7 +36,7 @@ text = "the second \\"election\\" is faster"
 def test_commands_are_sorted_and_round_trip(tmp_path: Path) -> None:
     (tmp_path / "story.toml").write_text(TEXT)
     script = read_script(str(tmp_path / "story.toml"), BOUNDS)
-    assert [timed.command for timed in script.timed_commands] == [
+    assert [change for _, change in script.timetable.changes] == [
         Load(500),
         Note('the second "election" is faster'),
         Load(None),

@@ -2,8 +2,9 @@
 
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.history import History
-from raftstorm.harness.schedules import Script, ScriptedFault
+from raftstorm.harness.schedules import from_timetable
 from raftstorm.harness.schedules.observed_conditions import time_limit_for, with_observed_conditions
+from tests.spans import span
 
 
 def test_a_fault_waits_for_the_writes_that_were_served_since_the_last_change():
@@ -21,7 +22,7 @@ def test_a_fault_waits_for_the_writes_that_were_served_since_the_last_change():
         rows.append((done_s, {"process": 0, "type": EventType.OK, "f": f, "key": "r0"}))
     rows.sort(key=lambda row: row[0])
     history = History([Event(index=i, time=round(s * 1e9), value=1, **fields) for i, (s, fields) in enumerate(rows)])
-    script = with_observed_conditions(Script((ScriptedFault(2, 3, "kill"), ScriptedFault(4, 9, "kill"))), history, 0)
-    waits = [each and each.writes for fault in script.faults for each in (fault.begin_when, fault.end_when)]
+    script = with_observed_conditions(from_timetable((span(2, 3, "kill"), span(4, 9, "kill"))), history, 0)
+    waits = [each and each.writes for fault in script.spans for each in (fault.begin_when, fault.end_when)]
     assert waits == [1, None, None, 2]
     assert time_limit_for(script, 10) == 40

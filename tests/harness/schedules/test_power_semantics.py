@@ -28,7 +28,7 @@ def read(tmp_path):
 )
 def test_a_file_is_strict_unless_it_names_linux(read, fault, line, strict):
     script = read(f"[[fault]]\nat = 1\nfor = 1\n{fault}\n{line}\n")
-    assert script.has_strict_power == script.commands()[0].command.strict == strict
+    assert script.has_strict_power == script.faults[0].strict == strict
     assert f'semantics = "{"posix" if strict else "linux"}"' in write_script(script)
     assert read(write_script(script.with_power_semantics(strict=not strict))).has_strict_power != strict
 
@@ -59,5 +59,5 @@ def test_a_replay_keeps_the_recorded_semantics(kind, details, recorded, strict):
 
 def test_the_torn_writes_of_an_earlier_release_can_be_named(read):
     script = read(write_script(read(f'[[fault]]\nat = 1\nfor = 1\n{DETAILS}\nsemantics = "linux-any-byte"')))
-    begin = script.commands()[0].command
+    begin = script.faults[0]
     assert (begin.strict, begin.any_byte) == (False, True)

@@ -9,11 +9,13 @@ import pytest
 
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.nemesis import Heal, Inject, ScheduledCommand
+from raftstorm.harness.nemesis import Heal, Inject
+from raftstorm.harness.nemesis.program import with_times
 from raftstorm.harness.plugins.client import Invocation
-from raftstorm.harness.schedules import Bounds, Script, ScriptedFault, read_script, write_script
+from raftstorm.harness.schedules import Bounds, Script, from_timetable, read_script, write_script
 from raftstorm.harness.schedules.writing import toml
 from tests.paths import ROOT
+from tests.spans import span
 
 EXAMPLES = sorted(path for path in (ROOT / "docs/internals/findings").glob("*.toml") if path.stem != "matrix")
 assert EXAMPLES
@@ -63,33 +65,36 @@ def read(folder: Path, text: str) -> Script:
 
 def test_faults_and_operations(tmp_path: Path) -> None:
     script = read(tmp_path, WHOLE)
-    assert script == Script(
-        (
-            ScriptedFault(4.0, 6.5, "partition", "isolate-leader"),
-            ScriptedFault(1.5, 4.0, "kill", exact={"nodes": ["n3", "n1"]}),
-        ),
-        (
-            Invocation(f="cas", key="r0", value=[None, 5], time=250_000_000, process=2),
-            Invocation(f="read", key="r0", read="linearizable", time=2_000_000_000, process=12),
-            Invocation(f="read", key="r0", read="stale", time=3_000_000_000, process=0),
-        ),
+    assert (
+        script
+        == from_timetable(
+            (
+                span(4.0, 6.5, "partition", "isolate-leader"),
+                span(1.5, 4.0, "kill", exact={"nodes": ["n3", "n1"]}),
+            ),
+            operations=(
+                Invocation(f="cas", key="r0", value=[None, 5], time=250_000_000, process=2),
+                Invocation(f="read", key="r0", read="linearizable", time=2_000_000_000, process=12),
+                Invocation(f="read", key="r0", read="stale", time=3_000_000_000, process=0),
+            ),
+        ).numbered()
     )
     assert script.kinds == ("kill", "partition")
 
 
 def test_commands_come_in_the_order_of_times_and_ends_before_begins(tmp_path: Path) -> None:
-    assert read(tmp_path, WHOLE).commands() == [
-        ScheduledCommand(1.5, Inject("kill", id="f1", insist=True, exact={"nodes": ["n3", "n1"]})),
-        ScheduledCommand(4.0, Heal("f1")),
-        ScheduledCommand(4.0, Inject("partition", "isolate-leader", id="f2", insist=True)),
-        ScheduledCommand(6.5, Heal("f2")),
+    assert list(with_times(read(tmp_path, WHOLE).program())) == [
+        (1.5, Inject("kill", id="f1", insist=True, exact={"nodes": ["n3", "n1"]})),
+        (4.0, Heal("f1")),
+        (4.0, Inject("partition", "isolate-leader", id="f2", insist=True)),
+        (6.5, Heal("f2")),
     ]
 
 
 def test_target_limits_depend_on_the_cluster_size(tmp_path: Path) -> None:
     """A minority may be lost."""
     lost = fault('kind = "replace"\nnodes = ["n3"]')
-    assert read(tmp_path, lost).faults == (ScriptedFault(1.0, 3.0, "replace", exact={"nodes": ["n3"]}),)
+    assert read(tmp_path, lost).spans == [span(1.0, 3.0, "replace", exact={"nodes": ["n3"]}, id="f1")]
     with pytest.raises(BadInput, match="fewer than half of all"):
         read(tmp_path, fault('kind = "replace"\nnodes = ["n3", "n1"]'))
 
@@ -218,12 +223,12 @@ def test_values_are_read_back_as_they_were(value: object, tmp_path: Path) -> Non
 
 def test_faults_are_read_back_as_they_were(tmp_path: Path) -> None:
     faults = (
-        ScriptedFault(0.000000001, 29.999999999, "partition", exact={"groups": [["n1"], ["n2", "n3"]]}),
-        ScriptedFault(1.0, 2.0, "partition", exact={"links": [["n1", "n2"]]}),
-        ScriptedFault(1.1, 2.0, "clock", exact={"nodes": ["n1"], "offset_s": -0.005, "period_s": 0.15}),
-        ScriptedFault(1.2, 2.0, "kill", "minority"),
+        span(0.000000001, 29.999999999, "partition", exact={"groups": [["n1"], ["n2", "n3"]]}),
+        span(1.0, 2.0, "partition", exact={"links": [["n1", "n2"]]}),
+        span(1.1, 2.0, "clock", exact={"nodes": ["n1"], "offset_s": -0.005, "period_s": 0.15}),
+        span(1.2, 2.0, "kill", "minority"),
     )
-    assert read(tmp_path, write_script(Script(faults))) == Script(faults)
+    assert read(tmp_path, write_script(from_timetable(faults))) == from_timetable(faults).numbered()
 
 
 @pytest.mark.parametrize("example", EXAMPLES, ids=lambda example: example.stem)

@@ -14,12 +14,13 @@ from raftstorm.harness.driver.load.interpreter import Interpreter
 from raftstorm.harness.driver.load.workload_mix import WorkloadMix
 from raftstorm.harness.driver.recorder import Recorder
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.nemesis import Command, Nemesis, ScheduledCommand, Stop, generate_schedule, load_kinds
-from raftstorm.harness.nemesis.schedule import play_schedule
+from raftstorm.harness.nemesis import Command, Nemesis, Stop, load_kinds, program
+from raftstorm.harness.nemesis.program import Span
+from raftstorm.harness.nemesis.schedule import generate_schedule
 from raftstorm.harness.options.experiment import Experiment
 from raftstorm.harness.plugins.client import Invocation
 from raftstorm.harness.plugins.system import Traits
-from raftstorm.harness.schedules import Bounds, Script, ScriptedFault, read_script, script_from_history, write_script
+from raftstorm.harness.schedules import Bounds, Script, read_script, script_from_history, write_script
 from raftstorm.harness.world.sync import Queue
 from raftstorm.harness.world.virtual import VirtualWorld
 from raftstorm.workloads.follower_reads import WORKLOAD as FOLLOWER_READS
@@ -65,8 +66,8 @@ def play(folder: Path, seed: int, script: Script | None = None) -> Played:
             )
             queue: Queue[Command] = Queue(world)
             hunting = world.spawn(nemesis.run(queue), name="nemesis")
-            commands: list[ScheduledCommand] = drawn if script is None else script.commands()
-            feeding = world.spawn(play_schedule(world, commands, queue.put), name="feed")
+            commands = drawn if script is None else script.program()
+            feeding = world.spawn(program.play(world, commands, queue.put), name="feed")
             await interpreter.run(workload_mix.main(begins_ns))
             ends_ns = world.now()
             feeding.cancel()
@@ -91,22 +92,22 @@ def test_a_random_run_is_replayed_exactly(seed: int, tmp_path: Path) -> None:
     file.write_text(write_script(first), "utf-8")
     bounds = Bounds(tuple(node.name for node in NODES), EXPERIMENT.time_limit)
     again = read_script(str(file), bounds)
-    assert [unnoted(fault) for fault in again.faults] == [unnoted(fault) for fault in first.faults]
+    assert [unnoted(each) for each in again.spans] == [unnoted(each) for each in first.spans]
     assert again.operations == first.operations
     second = play(tmp_path, seed, again).script()
     # Beginning took as long again, which is a few hundredths of a second.
     assert len(second.faults) == len(first.faults)
-    for one, other in zip(first.faults, second.faults, strict=True):
-        assert (one.kind, one.exact) == (other.kind, other.exact)
+    for one, other in zip(first.spans, second.spans, strict=True):
+        assert (one.fault.kind, one.fault.exact) == (other.fault.kind, other.fault.exact)
         assert 0 <= other.at_s - one.at_s < 0.05
         # What is kept going ends between two of its steps.
-        assert abs(other.until_s - one.until_s) <= other.exact.get("period_s", 0.001)
+        assert abs(other.until_s - one.until_s) <= other.fault.exact.get("period_s", 0.001)
     # No outcome was unknown, so no process was ever replaced or late.
     assert second.operations == first.operations
 
 
-def unnoted(fault: ScriptedFault) -> tuple[object, ...]:
-    return fault.at_s, fault.until_s, fault.kind, fault.exact
+def unnoted(span: Span) -> tuple[object, ...]:
+    return span.at_s, span.until_s, span.fault.kind, span.fault.exact
 
 
 def test_operations_go_to_the_workload_that_owns_their_key(tmp_path: Path) -> None:
@@ -145,7 +146,7 @@ def nemesis(index: int, type: EventType, action: str, time_s: float, f: str = "k
 
 def replay(*events: Event) -> list[tuple[object, ...]]:
     script = script_from_history(History(events), begins_ns=1 * NS, ends_ns=10 * NS)
-    return [unnoted(fault) for fault in script.faults]
+    return [unnoted(each) for each in script.spans]
 
 
 BEGUN = nemesis(0, EventType.OK, "begin", 2.5)

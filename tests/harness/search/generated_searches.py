@@ -22,7 +22,7 @@ from raftstorm.harness.nightly.plan import PlannedRun
 from raftstorm.harness.nightly.search_entries import kept_runs
 from raftstorm.harness.nightly.search_run import _store_kept_runs
 from raftstorm.harness.options.experiment import Experiment
-from raftstorm.harness.schedules import Script, ScriptedFault
+from raftstorm.harness.schedules import Script, from_timetable
 from raftstorm.harness.search.bugs import Reduction
 from raftstorm.harness.search.explorer import Explorer
 from raftstorm.harness.search.real.short_schedule import short_schedule_of
@@ -45,6 +45,7 @@ from raftstorm.results.storage.store import create
 from raftstorm.results.storage.stored_verdict import decode_verdict
 from tests.harness.search.test_bugs import AFTER, SYMPTOMS
 from tests.harness.serve.serving import Response
+from tests.spans import span
 
 PAGES = ("/", "/failures/", "/searches/", "/searches/it/", "/nights/", "/nights/one/", "/nights/one/?cell=c")
 FORMS = ("scan", "merge", "xadd")
@@ -107,7 +108,7 @@ def _reduction(rng, source, verdicts, store, number):
     reduction = Reduction(
         source=source.outcome.number, failure=source.failure, trigger=source.key.trigger, used_forms=source.forms
     )
-    schedule = Schedule(Script((ScriptedFault(1, 2, "kill", "all"),) * rng.randint(0, 1)), 5.0, False)
+    schedule = Schedule(from_timetable((span(1, 2, "kill", "all"),) * rng.randint(0, 1)), 5.0, False)
     path, outcomes = store.folder / f"reduced/{number}/trial-1", [*map(_outcome, range(9), verdicts)]
     trials = [
         FinishedTrial(each.number, schedule, path, each, Target(source.sighting).reproductions(each))

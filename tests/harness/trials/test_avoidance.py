@@ -2,20 +2,19 @@
 
 import pytest
 
+from raftstorm.harness.nemesis.commands import Inject
+from raftstorm.harness.nemesis.program import Episode
 from raftstorm.harness.search.real.run_context import ISOLATE_LEADER, exact, isolate, strike, trigger
 from raftstorm.harness.trials.avoidance import blamed_labels_of, labels_of, what_to_avoid
-from raftstorm.harness.trials.episode_schedule import Episode, Fault
 
 
 def at(point, action, **keys):
     strike_labels = (f"{action} at {point}", f"anything at {point}")
-    return Episode(
-        "", f"{action} {point} {keys}", [trigger(strike("disk", action, **keys))], strike_labels=strike_labels
-    )
+    return Episode(f"{action} {point} {keys}", (trigger(strike("disk", action, **keys)),), strike_labels=strike_labels)
 
 
 def row(name, *faults):
-    return Episode("", name, faults)
+    return Episode(name, faults)
 
 
 @pytest.mark.parametrize(
@@ -31,7 +30,7 @@ def row(name, *faults):
         ([row("one", ISOLATE_LEADER), at("wal", "isolate", target="leader")], ["partition faults on the leader"]),
         ([row("one", ISOLATE_LEADER), row("two", isolate("n2"))], ["one", "two"]),
         (
-            [row("one", ISOLATE_LEADER), row("two", Fault("pause", "leader"))],
+            [row("one", ISOLATE_LEADER), row("two", Inject("pause", "leader"))],
             ["partition and pause faults on the leader"],
         ),
         ([row("one", exact("kill", nodes=["leader"])), row("two", isolate("leader"))], ["one", "two"]),
@@ -58,7 +57,7 @@ def test_a_workload_is_avoided_if_it_alone_shows_a_failure_with_several_triggers
 def test_a_disk_error_is_not_blamed_on_the_kill_that_shows_its_damage():
     def error_at(point, action):
         steps = trigger(strike("disk", action), strike("applied", "kill"))
-        return Episode("", point, [steps], strike_labels=(f"{action} at {point}", f"anything at {point}"))
+        return Episode(point, (steps,), strike_labels=(f"{action} at {point}", f"anything at {point}"))
 
     episodes = [error_at("vote", "eio"), error_at("wal", "enospc"), error_at("snap", "eio")]
     assert what_to_avoid([blamed_labels_of(each) for each in episodes], [""], ["set"]) == ["I/O faults"]

@@ -1,6 +1,7 @@
 """The figures of a run, from a history and logs whose every moment is known."""
 
 import json
+from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
@@ -8,13 +9,13 @@ import pytest
 from raftstorm.checkers.faults.crash_points import REMOVED, read_crash_point
 from raftstorm.checkers.liveness.outages import Gap
 from raftstorm.harness.run.real.crash_points import Occurrences
-from raftstorm.harness.schedules import Script, ScriptedFault
+from raftstorm.harness.schedules import Script, from_timetable
 from raftstorm.harness.trials import situations
-from raftstorm.harness.trials.episode_schedule import Episode
 from raftstorm.harness.trials.reach import measure
 from raftstorm.harness.trials.situations import CATCH_UP, ELECTION, OUTAGE, START_UP, STEADY
 from raftstorm.results.storage.store import create
 from raftstorm.results.storage.stored_verdict import Failover
+from tests.spans import span
 
 
 def occurrences(node, point, count, times_ns):
@@ -79,10 +80,9 @@ def test_an_isolated_leader_is_replaced_and_then_gets_a_snapshot(tmp_path):
     )
 
     names = ("isolate", "strike", "", "never begun")
-    script = Script(tuple(ScriptedFault(at_s, at_s + 1, "any", episode=name) for at_s, name in enumerate(names)))
-    reach = measure(
-        folder, [Failover(fault="f1", failover_ms=1000)], script, [Episode("family", name, []) for name in names]
-    )
+    script = from_timetable(tuple(span(at_s, at_s + 1, "any", episode=name) for at_s, name in enumerate(names)))
+    script = script.with_episodes(replace(each, family="family") for each in script.episodes)
+    reach = measure(folder, [Failover(fault="f1", failover_ms=1000)], script)
 
     assert (reach.seconds, reach.stalled_s, reach.elections, reach.failovers_s) == (10, 1, 1, (1,))
     assert (reach.writes, reach.writes_during_faults, reach.latency_s) == (901, 301, 0.002)
@@ -131,7 +131,7 @@ def measured(folder, faults=(), *, logs=None, pause=(0, 0), polls=(), failovers=
         (folder.path / "nodes" / node).mkdir()
         text = "".join(f"2026-01-01T00:00:{time_s:07.4f}Z {message}\n" for time_s, message in entries)
         (folder.path / "nodes" / node / "node.log").write_text(text)
-    return measure(folder, failovers, Script(), [])
+    return measure(folder, failovers, Script())
 
 
 def fault(kind, *effects, evidence=None, **value):
@@ -249,8 +249,8 @@ def with_history(tmp_path, events):
     folder.history_path.write_text(
         lines({"index": index, "time": index * NS, **event} for index, event in enumerate(events))
     )
-    script = Script((ScriptedFault(0, 1, "partition", episode="cut"),))
-    return measure(folder, [], script, [Episode("family", "cut", [])])
+    script = from_timetable((span(0, 1, "partition", episode="cut"),))
+    return measure(folder, [], script)
 
 
 @pytest.mark.parametrize(("f", "outcome"), [("read", "ok"), ("write", "info")])

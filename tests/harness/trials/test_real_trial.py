@@ -9,7 +9,7 @@ from raftstorm.checkers.coverage.fault_coverage import FaultCoverage
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.progress import Progress, quiet_display
 from raftstorm.harness.run.record import RunRecord
-from raftstorm.harness.schedules import Script, ScriptedFault
+from raftstorm.harness.schedules import from_timetable
 from raftstorm.harness.trials import real_trial as worker
 from raftstorm.harness.trials.reach import Cell, Reach
 from raftstorm.harness.trials.real_findings import real_findings
@@ -18,9 +18,10 @@ from raftstorm.results.analysis import triggers
 from raftstorm.results.analysis.same_failure import SETTINGS_LIMIT
 from raftstorm.results.storage import masking
 from tests.harness.search.real.test_strategy import space_of
+from tests.spans import span
 
-SCRIPT = Script(
-    tuple(ScriptedFault(at_s, at_s + 1, "kill", episode=name) for at_s, name in enumerate(("", "a", "", "b")))
+SCRIPT = from_timetable(
+    tuple(span(at_s, at_s + 1, "kill", episode=name) for at_s, name in enumerate(("", "a", "", "b")))
 )
 FEW_WRITES = {
     "checker": "set: stats",

@@ -7,7 +7,8 @@ from random import Random
 import pytest
 
 from raftstorm.harness.nemesis.commands import Heal, Inject
-from raftstorm.harness.nemesis.schedule import ScheduledCommand, splice_schedules
+from raftstorm.harness.nemesis.program import Step, from_times
+from raftstorm.harness.nemesis.schedule import fork_schedule
 from raftstorm.harness.world.random_streams import Fork, parse_fork
 from raftstorm.harness.world.virtual import VirtualWorld
 
@@ -82,18 +83,14 @@ def test_adopted_stream_is_forked() -> None:
     assert child.random() != other.random()
 
 
-def spans(*faults: tuple[str, float, float]) -> list[ScheduledCommand]:
-    return [
-        timed
-        for name, begin_s, end_s in faults
-        for timed in (ScheduledCommand(begin_s, Inject("kill", "one", id=name)), ScheduledCommand(end_s, Heal(name)))
-    ]
+def spans(*faults: tuple[str, float, float]) -> list[Step]:
+    timed = [(begin_s, Inject("kill", "one", id=name)) for name, begin_s, _ in faults]
+    timed += [(end_s, Heal(name)) for name, _, end_s in faults]
+    return list(from_times(sorted(timed, key=lambda each: each[0])))
 
 
 def test_splicing_schedules() -> None:
     """Faults that have started end as planned, and later ones come from the other schedule."""
     first = spans(("f1", 1, 2), ("f2", 4, 8), ("f3", 6, 7))
     second = spans(("f1", 2, 9), ("f2", 5, 6))
-    assert splice_schedules(first, second, 5.0, "-1") == sorted(
-        spans(("f1", 1, 2), ("f2", 4, 8), ("f2-1", 5, 6)), key=lambda timed: timed.at_s
-    )
+    assert fork_schedule(first, second, 5.0, "-1") == spans(("f1", 1, 2), ("f2", 4, 8), ("f2-1", 5, 6))

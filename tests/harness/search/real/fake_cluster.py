@@ -5,6 +5,7 @@ from collections import Counter, defaultdict
 from raftstorm.checkers.faults.crash_points import read_crash_point
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.nemesis.commands import Inject, Load
+from raftstorm.harness.nemesis.program import Sleep, Until
 from raftstorm.harness.search.real.strategy import RealStrategy
 from raftstorm.harness.trials.avoidance import blamed_labels_of
 from raftstorm.harness.trials.reach import Played, Reach, WriteOutage, awaited_by
@@ -42,9 +43,10 @@ class FakeRun:
                 if matches(step, event):
                     self.fired.append((event, self.armed.pop(trigger)["do"]))
 
-    def begin(self, name, fault):
-        if fault.episode:
-            self.episodes.append([fault.episode, 1.0])
+    def begin(self, name, span):
+        fault = span.fault
+        if span.episode:
+            self.episodes.append([span.episode, 1.0])
         if fault.kind == "trigger":
             self.armed[name] = fault.exact["steps"][0]
         elif fault.kind in (*CRASHES, "partition", "pause"):
@@ -52,8 +54,9 @@ class FakeRun:
         if fault.kind in CRASHES and fault.variant == "all":
             self.episodes[-1][1] += self.total_crash_s
 
-    def end(self, name, fault):
-        if (fault.end_when.fired or fault.kind != "trigger") and (self.rate or self.armed):
+    def end(self, name, span):
+        fault = span.fault
+        if (span.end_when.fired or fault.kind != "trigger") and (self.rate or self.armed):
             self.occur(STEADY)
         self.armed.pop(name, None)
         if fault.kind in CRASHES:
@@ -62,24 +65,23 @@ class FakeRun:
             self.occur(CATCH_UP)
 
     def play(self):
-        script, clock_s = self.trial.script, 0.0
-        faults = {f"f{number}": fault for number, fault in enumerate(script.faults, start=1)}
-        for entry in script.commands():
-            writes = (entry.at_s - clock_s) * self.rate / 2 + (entry.condition.writes if entry.condition else 0)
-            self.missed_writes.update(dict.fromkeys(self.missed_writes, writes))
-            if self.episodes:
-                self.episodes[-1][1] += entry.at_s - clock_s
-            clock_s = entry.at_s
-            if isinstance(entry.command, Load):
-                self.rate = entry.command.per_second
-                continue
-            assert self.rate or not entry.condition.writes, "it waits for writes that no client sends"
-            away = [f"{faults[name].variant} {faults[name].exact}" for name in self.missed_writes]
-            if self.followers and entry.condition.new_leader and any("leader" in each for each in away):
-                self.elections += 1
-                self.occur(ELECTION)
-            name = entry.command.id
-            (self.begin if isinstance(entry.command, Inject) else self.end)(name, faults[name])
+        spans = {span.fault.id: span for span in self.trial.script.numbered().spans}
+        for step in self.trial.script.program():
+            if isinstance(step, Sleep):
+                self.missed_writes.update(dict.fromkeys(self.missed_writes, step.seconds * self.rate / 2))
+                if self.episodes:
+                    self.episodes[-1][1] += step.seconds
+            elif isinstance(step, Load):
+                self.rate = step.per_second
+            elif isinstance(step, Until):
+                assert self.rate or not step.writes, "it waits for writes that no client sends"
+                self.missed_writes.update(dict.fromkeys(self.missed_writes, step.writes))
+                away = [f"{spans[name].fault.variant} {spans[name].fault.exact}" for name in self.missed_writes]
+                if self.followers and step.new_leader and any("leader" in each for each in away):
+                    self.elections += 1
+                    self.occur(ELECTION)
+            else:
+                (self.begin if isinstance(step, Inject) else self.end)(step.id, spans[step.id])
         assert self.rate == (self.trial.choices.get("rate") or 100), "the load was not restored"
         return self.outcome()
 

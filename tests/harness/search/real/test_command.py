@@ -14,14 +14,15 @@ from msgspec.structs import replace
 from raftstorm.harness.backends.local import run_directories
 from raftstorm.harness.backends.local.backend import LocalBackend
 from raftstorm.harness.cli.search_session import RealSession
-from raftstorm.harness.nemesis.schedule import Condition
+from raftstorm.harness.nemesis.commands import Inject
+from raftstorm.harness.nemesis.program import Episode, Sleep, Until
 from raftstorm.harness.options.loading import load_file
 from raftstorm.harness.progress import Progress, quiet_display
 from raftstorm.harness.run.real import deploy
 from raftstorm.harness.schedules import write_script
+from raftstorm.harness.schedules.episodes import in_a_row
 from raftstorm.harness.search.real import reduction
 from raftstorm.harness.shrink.real import candidate
-from raftstorm.harness.trials.episode_schedule import Episode, Fault, compile_episodes
 from raftstorm.harness.trials.real_trial import RealTrial, execute_trial
 from raftstorm.harness.trials.space import read_space
 from tests.command import RUN_NAME, command
@@ -134,12 +135,12 @@ def test_a_run_does_without_the_clock_faults_that_its_server_cannot_get(monkeypa
     space, _ = read_space(load_file("raftstorm.toml") | {"nemesis": ["all"], "time-limit": 120})
     if "clock" not in space.kinds:
         pytest.skip("this machine has no clock faults")
-    faults = [Fault(kind, next(iter(space.kinds[kind].variants))) for kind in ("clock", "pause")]
-    episodes = [Episode("any", fault.kind, [fault, 0.2]) for fault in faults]
-    script = compile_episodes(episodes, Condition(), 120)
+    faults = [Inject(kind, next(iter(space.kinds[kind].variants))) for kind in ("clock", "pause")]
+    episodes = [Episode(fault.kind, (fault, Sleep(0.2))) for fault in faults]
+    script = in_a_row(episodes, Until(), 120)
     Path("schedule.toml").write_text(write_script(script))
     experiment = replace(space.plan.experiment, seed=1, name=RUN_NAME, schedule="schedule.toml")
-    result = execute_trial(RealTrial(experiment, space.options, 0, {}, script, episodes), quiet_display(Progress()))
+    result = execute_trial(RealTrial(experiment, space.options, 0, {}, script), quiet_display(Progress()))
     assert result.outcome.faults == {"pause": 1}
 
 

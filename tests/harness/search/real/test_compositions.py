@@ -4,8 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from raftstorm.harness.nemesis.commands import Load
-from raftstorm.harness.nemesis.schedule import Condition
+from raftstorm.harness.nemesis.commands import Heal, Inject, Load
+from raftstorm.harness.nemesis.program import Sleep, Until
 from raftstorm.harness.search.real.compositions import (
     ANY_WRITE,
     ImmediateStrike,
@@ -15,7 +15,6 @@ from raftstorm.harness.search.real.compositions import (
 from raftstorm.harness.search.real.items import Moment
 from raftstorm.harness.search.real.run_context import Background
 from raftstorm.harness.search.real.states import HEALTHY, STATES, can_occur, replica_states, role_states
-from raftstorm.harness.trials.episode_schedule import Fault, Heal
 from raftstorm.harness.trials.log_events import crash_point_in
 from raftstorm.harness.trials.situations import CATCH_UP, STEADY
 from tests.harness.search.real.contexts import TIMING, FixedRandom, application, cluster
@@ -48,7 +47,7 @@ def at_once(action, victim, state=HEALTHY):
 
 
 def trigger_steps(composition, context):
-    return composition.episode(context).faults[0].details["steps"]
+    return composition.episode(context).faults[0].exact["steps"]
 
 
 @pytest.mark.parametrize(
@@ -112,13 +111,13 @@ def test_which_strike_is_played_first(first, second):
 @pytest.mark.parametrize(
     ("action", "victim", "fault", "wait"),
     [
-        ("isolate", "leader", Fault("partition", "isolate-leader"), [TIMING.failed_over]),
-        ("isolate", "others", Fault("partition", details={"groups": [["follower-1", "follower-2"]]}), [2]),
-        ("kill", "others", Fault("kill", "followers"), []),
+        ("isolate", "leader", Inject("partition", "isolate-leader"), [TIMING.failed_over]),
+        ("isolate", "others", Inject("partition", exact={"groups": [["follower-1", "follower-2"]]}), [Sleep(2)]),
+        ("kill", "others", Inject("kill", "followers"), []),
     ],
 )
 def test_an_immediate_strike_lasts_until_it_has_done_its_harm(action, victim, fault, wait):
-    assert at_once(action, victim).episode(cluster()).steps == [fault, *wait, Heal(fault)]
+    assert at_once(action, victim).episode(cluster()).steps == (fault, *wait, Heal(fault.id))
 
 
 @pytest.mark.parametrize(
@@ -133,8 +132,8 @@ def test_an_immediate_strike_lasts_until_it_has_done_its_harm(action, victim, fa
     ],
 )
 def test_the_order_of_faults_and_healings(composition, order):
-    steps = [step for step in composition.episode(cluster()).steps if isinstance(step, Fault | Heal)]
-    assert [step.kind if isinstance(step, Fault) else f"heal {step.fault.kind}" for step in steps] == order
+    steps = [step for step in composition.episode(cluster()).steps if isinstance(step, Inject | Heal)]
+    assert [step.kind if isinstance(step, Inject) else f"heal {step.id.split()[0]}" for step in steps] == order
 
 
 @pytest.mark.parametrize(
@@ -160,7 +159,7 @@ def test_the_load_around_a_strike(composition, background, rates):
     [(HEALTHY, 2.5), (BY_NAME["a replica as it catches up with restarted peers"], 2.5), (RESTARTING, 1)],
 )
 def test_the_wait_for_a_trigger_is_short_if_its_situation_is_over(state, timeout_s):
-    assert Condition(fired=True, timeout_s=timeout_s) in strike(LINE, state=state).episode(cluster()).steps
+    assert Until(fired=True, timeout_s=timeout_s) in strike(LINE, state=state).episode(cluster()).steps
 
 
 @pytest.mark.parametrize(

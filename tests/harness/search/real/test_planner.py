@@ -16,11 +16,13 @@ from raftstorm.checkers.raft.scenario_log import Ending, Play
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.backends.local.backend import LocalBackend
 from raftstorm.harness.cli.search_session import RealSession
-from raftstorm.harness.nemesis.commands import Load
+from raftstorm.harness.nemesis.commands import Heal, Inject, Load
 from raftstorm.harness.nightly import search_record
 from raftstorm.harness.options.loading import normalize
 from raftstorm.harness.scenarios.catalog import SCENARIOS
 from raftstorm.harness.schedules import write_script
+from raftstorm.harness.schedules.episodes import in_a_row
+from raftstorm.harness.schedules.passes import keep_faults, repeat
 from raftstorm.harness.search.real.compositions import COINCIDENCES, TriggeredStrike, compositions
 from raftstorm.harness.search.real.episodes import CRASH, LAG, TABLE
 from raftstorm.harness.search.real.items import list_moments, listed_events
@@ -31,8 +33,8 @@ from raftstorm.harness.search.real.summary import add_up, item_rows
 from raftstorm.harness.search.real.timing import Observed, estimate_timing
 from raftstorm.harness.search.search_page import render_search_page, totals_of
 from raftstorm.harness.search.search_store import SearchSettings, create_search
-from raftstorm.harness.shrink.real.episodes import play, split_episodes
-from raftstorm.harness.trials.episode_schedule import Fault, compile_episodes
+from raftstorm.harness.shrink.real.episodes import backgrounds_of, into_episodes
+from raftstorm.harness.shrink.real.naming import describe_fault
 from raftstorm.harness.trials.reach import Played, Reach
 from raftstorm.harness.trials.real_trial import plan_trial
 from raftstorm.harness.trials.situations import CATCH_UP, ELECTION, OUTAGE, START_UP, STEADY
@@ -259,11 +261,11 @@ def test_an_event_belongs_to_its_usual_situations_and_a_frequent_one_to_no_elect
 )  # fmt: skip
 def test_a_composition_brings_its_state_about_and_strikes_at_its_moment(name, family, order, step):
     episode = composed({"disk rename db": {STEADY: 9}, RENAMED: {STEADY: 9}, "log voting": {ELECTION: 3}})[name]
-    script = compile_episodes([episode], estimate_timing([], ()).ready, 60)
-    roles = [{"trigger": "trigger", "power": "strike"}.get(fault.kind, "away") for fault in script.faults]
-    times = [(fault.at_s, f"+{role}") for fault, role in zip(script.faults, roles, strict=True)]
-    times += [(fault.until_s, f"-{role}") for fault, role in zip(script.faults, roles, strict=True)]
-    assert (episode.family, " ".join(text for _, text in sorted(times))) == (family, order)
+    script = in_a_row([episode], estimate_timing([], ()).ready, 60)
+    roles = {fault.id: {"trigger": "trigger", "power": "strike"}.get(fault.kind, "away") for fault in script.faults}
+    actions = [step for step in script.program() if isinstance(step, Inject | Heal)]
+    played = " ".join(("+" if isinstance(step, Inject) else "-") + roles[step.id] for step in actions)
+    assert (episode.family, played) == (family, order)
     steps = [fault.exact["steps"][0] for fault in script.faults if fault.kind == "trigger"]
     assert all(step.items() <= each.items() for each in steps)
 
@@ -295,27 +297,29 @@ def test_two_of_the_first_runs_are_saturated_and_later_ones_vary_the_load_the_la
         "trickle, latency",
     }
     for trial in trials:
-        rates = {each.command.per_second for each in trial.script.timed_commands}
+        rates = {load.per_second for _, load in trial.script.timetable.changes}
         assert (trial.choices["rate"] < 20) == ("trickle" in trial.background)
         assert 0 not in rates or "idle" in trial.background
-        backgrounds = [each.kind for each in split_episodes(trial.script) if each.is_background]
-        assert backgrounds == ["slow links throughout"] * ("latency" in trial.background)
-    assert any(Load(0) in [each.command for each in trial.script.timed_commands] for trial in trials)
+        backgrounds = [describe_fault(each) for each in backgrounds_of(trial.script)]
+        assert backgrounds == ["slow links"] * ("latency" in trial.background)
+    assert any(Load(0) in [change for _, change in trial.script.timetable.changes] for trial in trials)
     assert 0 < sum(trial.script.has_strict_power for trial in trials) < len(trials) / 5
 
 
 def test_a_given_rate_stays_as_it_is():
-    assert not any(trial.script.timed_commands for trial in search(space_of(rate=50), 8)[0])
+    assert not any(trial.script.timetable.changes for trial in search(space_of(rate=50), 8)[0])
 
 
-def test_the_shrinker_keeps_each_change_of_the_load_with_its_episode():
-    for trial in filter(lambda trial: trial.script.timed_commands, long_search()[0]):
-        for episode in (each for each in split_episodes(trial.script) if not each.is_background):
-            planned = next(each for each in trial.episodes if each.name == episode.kind)
-            twice = replace(trial, script=play([episode] * 2)[0])
+def test_a_stored_schedule_keeps_each_change_of_the_load_with_its_episode(tmp_path):
+    for trial in filter(lambda trial: trial.script.changes_load, long_search()[0]):
+        (tmp_path / "schedule.toml").write_text(write_script(trial.script))
+        experiment = msgspec.structs.replace(trial.experiment, schedule=str(tmp_path / "schedule.toml"))
+        stored = into_episodes(plan_trial(replace(trial, experiment=experiment)).script)
+        for planned, episode in zip(trial.episodes, stored.episodes, strict=True):
+            twice = repeat(keep_faults(stored, {fault.id for fault in episode.faults}), 2, 0).numbered()
             loads = [step for step in planned.steps if isinstance(step, Load)]
-            assert [each.command for each in twice.script.timed_commands] == 2 * loads
-            FakeRun(twice, 2, 0).play()
+            assert [change for _, change in twice.timetable.changes] == 2 * loads
+            FakeRun(replace(trial, script=twice), 2, 0).play()
 
 
 def test_most_runs_have_the_first_safe_values_and_some_the_defaults():
@@ -325,7 +329,7 @@ def test_most_runs_have_the_first_safe_values_and_some_the_defaults():
 
 def test_episodes_wait_only_for_the_cluster_and_restarts_come_last():
     for trial in long_search()[0][1:]:
-        firsts = [fault for fault in trial.script.faults if fault.episode]
+        firsts = [fault for fault in trial.script.spans if fault.episode]
         assert all(fault.begin_when.all_nodes and not fault.begin_when.served_share for fault in firsts)
         assert "idle" in trial.background or all(fault.begin_when.writes for fault in firsts)
         kinds = [{fault.kind for fault in episode.faults} for episode in trial.episodes]
@@ -337,7 +341,7 @@ def test_every_schedule_is_valid_and_is_read_back_as_it_was(tmp_path):
     for trial in long_search()[0][:14]:
         (tmp_path / "schedule.toml").write_text(write_script(trial.script))
         experiment = msgspec.structs.replace(trial.experiment, schedule=str(tmp_path / "schedule.toml"))
-        assert plan_trial(replace(trial, experiment=experiment)).script == trial.script
+        assert plan_trial(replace(trial, experiment=experiment)).script.timetable == trial.script.timetable
 
 
 def test_a_system_without_a_leader_gets_the_rows_that_need_none():
@@ -417,7 +421,7 @@ def test_a_search_in_which_no_fault_took_effect_is_unknown():
 def test_a_replica_that_fell_behind_becomes_the_leader_of_a_simulated_cluster(nodes, seed):
     timing = replace(estimate_timing([], ()), timeout_s=20)
     context = RunContext(space_of(), timing, [f"n{number + 1}" for number in range(nodes)], Random(seed))
-    script = compile_episodes([next(row for row in TABLE if row.family == LAG).episode(context)], timing.ready, 60)
+    script = in_a_row([next(row for row in TABLE if row.family == LAG).episode(context)], timing.ready, 60)
     Path("schedule.toml").write_text(write_script(script))
     options = f"--cluster sim --nodes {nodes} --workload set --seed 1 --rate 50 --time-limit 60 --name run"
     assert command("run", "--schedule", "schedule.toml", *options.split()) == 0
@@ -431,7 +435,7 @@ ROUTINE = {"disk write wal": {STEADY: 900}, "disk sync wal": {STEADY: 800}, "dis
 
 
 def triggers_of(episode):
-    return [fault.details["steps"] for fault in episode.faults if fault.kind == "trigger"]
+    return [fault.exact["steps"] for fault in episode.faults if fault.kind == "trigger"]
 
 
 @pytest.mark.parametrize(
@@ -517,7 +521,7 @@ def test_errors_come_first_at_the_usual_write_and_crashes_at_the_rare_call():
 )
 def test_a_fault_at_once_lasts_if_it_needs_an_election(name, kind, target, is_lasting):
     fault, *waits, _ = composed({})[name].steps
-    assert (fault.kind, fault.variant or fault.details, bool(waits)) == (kind, target, is_lasting)
+    assert (fault.kind, fault.variant or fault.exact, bool(waits)) == (kind, target, is_lasting)
 
 
 @pytest.mark.parametrize(
@@ -559,7 +563,7 @@ def test_no_request_is_struck_where_no_write_to_a_disk_was_seen():
 
 
 def test_a_background_needs_an_episode():
-    assert compile_episodes([], estimate_timing([], ()).ready, 60, Fault("clock", "strobe-all")).faults == ()
+    assert in_a_row([], estimate_timing([], ()).ready, 60, Inject("clock", "strobe-all")).faults == []
 
 
 @pytest.mark.parametrize(("number", "avoided"), [(1, ("power off all nodes",)), (11, ())])

@@ -31,6 +31,7 @@ from raftstorm.results.analysis.triggers import classes_in
 from raftstorm.results.nightly.journal_entry import ShortSchedule
 from raftstorm.results.storage.store import RunFolder
 from tests.harness.search.real.contexts import cluster
+from tests.harness.shrink.real.test_search import timeline
 from tests.harness.trials.findings import finding_of
 
 OVERHEAD_S = 8
@@ -87,7 +88,7 @@ def shrinker(monkeypatch):
     mock = Mock(return_value=SimpleNamespace(shrink=lambda: None, trials=[], target=None))
     monkeypatch.setattr(reduction, "RealShrinker", mock)
     monkeypatch.setattr(reduction, "plan_trial", lambda trial: None)
-    monkeypatch.setattr(reduction, "read_recording", lambda *_: Recording(faults=(), length_s=30))
+    monkeypatch.setattr(reduction, "read_recording", lambda *_: Recording(timeline=timeline(), length_s=30))
     monkeypatch.setattr(RunFolder, "verdict", lambda folder: {})
     return mock
 
@@ -117,12 +118,12 @@ def reduce(reducer, finding):
 def test_what_the_shrinker_may_try(reducer, shrinker, finding, harsher_crashes, trial_s):
     reducer.reductions.append(TRIED)
     reduce(reducer, finding)
-    recording = Recording(faults=(), length_s=30, settings=[], harsher_crashes=harsher_crashes)
+    recording = Recording(timeline=timeline(), length_s=30, settings=[], harsher_crashes=harsher_crashes)
     assert (shrinker.call_args.args[3], shrinker.call_args.kwargs["trial_s"]) == (recording, trial_s)
 
 
 def test_no_torn_write_is_tried_if_the_run_struck_at_a_crash_point(reducer, shrinker, monkeypatch):
-    recording = Recording(faults=[SimpleNamespace(pinned_steps=[{"on": "disk"}])], length_s=30)
+    recording = Recording(timeline=timeline(), pinned={"f1": {"steps": [{"on": "disk"}]}}, length_s=30)
     monkeypatch.setattr(reduction, "read_recording", lambda *_: recording)
     reduce(reducer, crash(POWER, cannot_restart=True))
     assert shrinker.call_args.args[3].harsher_crashes == {}

@@ -13,18 +13,21 @@ import pytest
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.backends.local.backend import LocalBackend
 from raftstorm.harness.batch.progress import BatchProgress
+from raftstorm.harness.nemesis.power import cuts_power
+from raftstorm.harness.nemesis.program import sleeps_s
 from raftstorm.harness.search.bug_entries import bug_entries
 from raftstorm.harness.search.real.reduction import Reducer
 from raftstorm.harness.search.real.strategy import RealStrategy, avoided_by
 from raftstorm.harness.search.real.summary import avoided_in
 from raftstorm.harness.search.search_store import SearchSettings, create_search
-from raftstorm.harness.shrink.real.episodes import split_episodes
+from raftstorm.harness.shrink.real.episodes import into_episodes
 from raftstorm.harness.shrink.real.recording import Recording
 from raftstorm.harness.trials.occurrences import occurrences_in
 from raftstorm.harness.trials.trial import TrialOutcome
 from raftstorm.results.analysis.triggers import classes_in
 from tests.harness.search.real.fake_cluster import FakeRun
 from tests.harness.search.real.test_planner import space_of
+from tests.harness.shrink.real.test_search import timeline
 from tests.harness.trials.findings import finding_of
 from tests.sampling import sizes
 
@@ -60,10 +63,10 @@ FAILED_WRITE = Planted(
     ("failover", "fault", "partition"),
     0.6,
 )
-OLD_STATE = Planted((data("register", "stale-read"),), lambda e: "then rely" in e.kind, ("failover", "fault"), 0.7)
+OLD_STATE = Planted((data("register", "stale-read"),), lambda e: "then rely" in e.name, ("failover", "fault"), 0.7)
 TORN_VOTE = Planted(
     (crash("bad vote", cannot_restart=True),),
-    lambda e: e.kind.startswith("power off a node when it is about to sync vote"),
+    lambda e: e.name.startswith("power off a node when it is about to sync vote"),
     ("fault", "power", "power failure", "restart"),
 )
 GHOST_LEADER = Planted((data("register", "stale-read", hides_others=True),), isolates_leader, ("failover", "fault"))
@@ -104,7 +107,7 @@ class Search(Reducer):
     def with_failures(self, outcome, trial):
         findings = {}
         for bug in self.bugs:
-            episodes = [*enumerate(split_episodes(trial.script))] if bug.is_triggered else [(None, None)]
+            episodes = [*enumerate(into_episodes(trial.script).episodes)] if bug.is_triggered else [(None, None)]
             for position, episode in episodes:
                 if (episode is None or bug.is_triggered(episode)) and self.rng.random() < bug.chance:
                     for symptom in bug.symptoms:
@@ -122,11 +125,13 @@ class Search(Reducer):
         return msgspec.structs.replace(outcome, verdict=verdict, findings=unexpected, expected=expected)
 
     def _read(self, occurrence, template):
-        episodes = [each._replace(took_s=each.length_s + 1) for each in split_episodes(self.scripts[template.number])]
-        if not episodes:
-            return Recording(faults=(), length_s=30)
-        suspect = episodes[occurrence.listed.episode or 0].faults[0].note
-        return Recording(faults=(), length_s=30, episodes=episodes, related_ids=[suspect], needs_faults=True)
+        script = self.scripts[template.number]
+        if not script.faults:
+            return Recording(timeline=timeline(), length_s=30)
+        script = into_episodes(script)
+        episodes = script.with_episodes(replace(each, took_s=sleeps_s(each.steps) + 1) for each in script.episodes)
+        suspect = episodes.episodes[occurrence.listed.episode or 0].faults[0].id
+        return Recording(timeline=timeline(), length_s=30, episodes=episodes, related_ids=[suspect], needs_faults=True)
 
 
 def hiding(outcomes):
@@ -161,7 +166,7 @@ def test_wrong_data_is_tried_with_a_crash_of_all_nodes_only_if_it_came_after_a_r
     lost = data("register", "lost-write", after=after)
     [occurrence] = occurrences_in([TrialOutcome(seed=1, verdict=Verdict.INVALID, findings=(lost,))])
     reducer = Reducer(space_of(), store=None, trials=None, progress=BatchProgress(), reductions=[])
-    assert {*reducer._harsher_crashes(occurrence, Recording(faults=(), length_s=30)).values()} == variants
+    assert {*reducer._harsher_crashes(occurrence, Recording(timeline=timeline(), length_s=30)).values()} == variants
 
 
 def test_what_hides_other_failures_is_avoided_ever_more_widely_and_also_after_resuming(tmp_path):
@@ -205,7 +210,7 @@ def test_strict_power_is_blamed_only_after_the_default_has_passed(minutes, tmp_p
     seen = []
 
     def is_triggered(episode):
-        powered = [fault for fault in episode.faults if fault.cuts_power]
+        powered = [fault for fault in episode.faults if cuts_power(fault.kind, fault.exact)]
         seen.extend(fault for fault in powered if fault.strict)
         return bool(seen) and any(fault.strict or not needs_strict for fault in powered)
 
@@ -246,8 +251,8 @@ def test_a_failure_that_only_a_trial_has_shown_is_listed(tmp_path):
     repeats = Counter()
 
     def is_repeated(episode):  # only a trial plays the same episode so often
-        repeats[episode.kind] += 1
-        return isolates_leader(episode) and repeats[episode.kind] == 4
+        repeats[episode.name] += 1
+        return isolates_leader(episode) and repeats[episode.name] == 4
 
     class Counting(Search):
         def with_failures(self, outcome, trial):
@@ -290,13 +295,14 @@ def test_a_heading_that_was_tried_leaves_time_for_a_new_one_until_the_end(tmp_pa
 def test_a_loss_in_a_power_failure_gets_its_own_schedule_beside_one_at_a_failover(minutes, tmp_path):
     at_failover = Planted((data("set", "lost"),), isolates_leader, ("failover", "fault", "partition"))
     in_power_failure = at_failover._replace(
-        is_triggered=lambda episode: any(fault.cuts_power for fault in episode.faults), after=TORN_VOTE.after
+        is_triggered=lambda episode: any(cuts_power(fault.kind, fault.exact) for fault in episode.faults),
+        after=TORN_VOTE.after,
     )
 
     class Both(Search):
         def with_failures(self, outcome, trial):
             """A run shows only the loss that comes first."""
-            episodes, bugs = split_episodes(trial.script), (in_power_failure, at_failover)
+            episodes, bugs = into_episodes(trial.script).episodes, (in_power_failure, at_failover)
             self.bugs = [bug for episode in episodes for bug in bugs if bug.is_triggered(episode)][:1]
             return super().with_failures(outcome, trial)
 
@@ -332,7 +338,7 @@ def test_a_failed_restart_with_another_error_is_listed_but_never_substituted(min
         def with_failures(self, outcome, trial):
             error = crash(f"bad byte {'x' * next(errors)}", cannot_restart=True)
             self.bugs = [
-                Planted((error,), lambda e: TORN_VOTE.is_triggered(e) and "unsynced" in e.kind, TORN_VOTE.after)
+                Planted((error,), lambda e: TORN_VOTE.is_triggered(e) and "unsynced" in e.name, TORN_VOTE.after)
             ]
             return super().with_failures(outcome, trial)
 

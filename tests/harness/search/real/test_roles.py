@@ -80,7 +80,7 @@ def test_each_service_is_struck_at_its_own_lines_and_a_caller_first_at_its_usual
 
 @pytest.mark.parametrize(("nemesis", "watched"), [("kill@worker", {"worker"}), ("kill@api,pause@db", {"api", "db"})])
 def test_a_role_that_the_pool_spares_is_not_struck(nemesis, watched):
-    assert {episode.faults[0].details["steps"][0]["node"] for episode in strikes(context_of(nemesis))} == watched
+    assert {episode.faults[0].exact["steps"][0]["node"] for episode in strikes(context_of(nemesis))} == watched
 
 
 def planned(nemesis):

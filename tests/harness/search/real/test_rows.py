@@ -4,11 +4,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from raftstorm.harness.nemesis.commands import Load
+from raftstorm.harness.nemesis.commands import Inject, Load
 from raftstorm.harness.search.real.connections import CONNECTIONS, SILENT_CONNECTIONS, connection_rows
 from raftstorm.harness.search.real.episodes import CRASH_UNDER_LOAD, LAST_STAGE, applicable_rows
 from raftstorm.harness.search.real.run_context import Background
-from raftstorm.harness.trials.episode_schedule import Fault
 from tests.harness.search.real.contexts import Overridden, application, cluster
 
 
@@ -33,8 +32,8 @@ def crashes_under_load(context):
 @pytest.mark.parametrize(("full_rate", "before", "after"), [(300, [Load(300)], [Load(30)]), (0, [], [])])
 def test_all_replicas_crash_at_the_full_rate_unless_the_user_has_chosen_one(full_rate, before, after):
     (episode,) = crashes_under_load(cluster().with_background(Background(30, full_rate=full_rate)))
-    steps = [step for step in episode.steps if isinstance(step, Fault | Load)]
-    assert steps == [*before, *[Fault("kill", "all")] * 3, *after]
+    steps = [step for step in episode.steps if isinstance(step, Inject | Load)]
+    assert steps == [*before, *[Inject("kill", "all")] * 3, *after]
 
 
 def test_replicas_that_do_not_promise_durability_never_crash_together():

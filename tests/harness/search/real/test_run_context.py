@@ -7,8 +7,9 @@ from types import SimpleNamespace
 import pytest
 
 from raftstorm.harness.nemesis.client_network import FAULT as CLIENT_NETWORK
+from raftstorm.harness.nemesis.commands import Inject
+from raftstorm.harness.nemesis.program import Episode, Sleep
 from raftstorm.harness.search.real.run_context import Background, exact, single_fault
-from raftstorm.harness.trials.episode_schedule import Episode, Fault
 from tests.harness.search.real.contexts import cluster
 from tests.harness.search.real.test_roles import context_of
 
@@ -32,7 +33,7 @@ def test_the_usual_rates_of_requests_and_writes(background, given, rate, writes_
 def test_the_duration_of_a_single_fault_depends_on_its_variant(brief, long, seconds):
     variant = SimpleNamespace(brief=brief, long=long, min_duration_s=0, min_nodes=1, weight=1)
     context = cluster(kinds={"kill": SimpleNamespace(variants={"one": variant})})
-    assert single_fault("kill", context) == [Fault("kill", "one"), seconds]
+    assert single_fault("kill", context) == [Inject("kill", "one"), Sleep(seconds)]
 
 
 def test_the_clients_of_a_single_node_are_never_split():
@@ -44,7 +45,7 @@ def test_the_clients_of_a_single_node_are_never_split():
 @pytest.mark.parametrize(("variant", "is_allowed"), [("leader", False), ("one", True)])
 def test_an_episode_with_an_avoided_label_is_not_allowed(variant, is_allowed):
     context = replace(cluster(), avoided=frozenset({"kill faults on the leader"}))
-    assert context.allows(Episode("family", "name", [Fault("kill", variant)])) is is_allowed
+    assert context.allows(Episode("name", (Inject("kill", variant),))) is is_allowed
 
 
 @pytest.mark.parametrize(
@@ -57,6 +58,4 @@ def test_an_episode_with_an_avoided_label_is_not_allowed(variant, is_allowed):
     ],
 )
 def test_a_pool_for_one_role_allows_only_the_links_of_that_role(details, is_allowed):
-    assert (
-        context_of("partition@worker").allows(Episode("family", "name", [exact("partition", **details)])) is is_allowed
-    )
+    assert context_of("partition@worker").allows(Episode("name", (exact("partition", **details),))) is is_allowed

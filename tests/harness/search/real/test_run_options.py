@@ -79,7 +79,7 @@ def test_the_background_keeps_to_what_the_system_allows(system, can_delay, full_
 
 
 def test_only_the_links_between_replicas_get_latency():
-    assert application().latency.details["links"] == [["n4", "n5"], ["n5", "n4"]]
+    assert application().latency.exact["links"] == [["n4", "n5"], ["n5", "n4"]]
 
 
 def run_at(rate, stalled_s, **reach):
@@ -92,7 +92,7 @@ def run_at(rate, stalled_s, **reach):
 def test_latency_that_keeps_the_system_from_serving_is_lowered_and_then_left_out(stalls_s, delay_s):
     context = cluster(allows=lambda episode, replicas: True)
     background = run_options.choose_background(context, 4, [run_at(30, each, has_latency=True) for each in stalls_s])
-    assert (background.has_latency and context.with_background(background).latency.details["delay_s"]) == delay_s
+    assert (background.has_latency and context.with_background(background).latency.exact["delay_s"]) == delay_s
 
 
 @pytest.mark.parametrize(("stalled_s", "latency_s", "rate"), [(9, 1, 100), (9, None, 100), (9, 0.01, 300), (5, 1, 300)])

@@ -10,7 +10,7 @@ from raftstorm.harness.batch.progress import BatchProgress, show_progress
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.options.experiment import Experiment
 from raftstorm.harness.progress import Progress, quiet_display
-from raftstorm.harness.schedules import Script, ScriptedFault
+from raftstorm.harness.schedules import Script, from_timetable
 from raftstorm.harness.search.real import search_trials
 from raftstorm.harness.search.real.search_trials import SearchTrials
 from raftstorm.harness.search.search_store import SearchSettings, create_search
@@ -18,8 +18,9 @@ from raftstorm.harness.trials.reach import Played, Reach
 from raftstorm.harness.trials.real_trial import RealTrial, TrialResult
 from tests.harness.batch.fake_workers import FakeWorkers
 from tests.harness.trials.findings import finding_of
+from tests.spans import span
 
-KILL = Script((ScriptedFault(1, 2, "kill", "all"),))
+KILL = from_timetable((span(1, 2, "kill", "all"),))
 
 
 def trial(number, script=KILL, **fields):

@@ -5,13 +5,14 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 
-from raftstorm.harness.schedules import Script, ScriptedFault
+from raftstorm.harness.schedules import from_timetable
 from raftstorm.harness.search.real.short_schedule import short_schedule_of
 from raftstorm.harness.shrink.real.search import Rate, Shrunk
 from raftstorm.harness.shrink.real.trials import FinishedTrial
 from raftstorm.harness.trials.occurrences import occurrences_in
 from raftstorm.harness.trials.reach import Played, Reach
 from tests.harness.search.real.test_reducer import KILL, POWER, crash, lost, runs_with
+from tests.spans import span
 
 UNKNOWN = (*POWER, "kill")
 REACH = Reach(seconds=1, episodes=tuple(Played("family", name, 1, True, labels={name: 1}) for name in "ab"))
@@ -21,7 +22,9 @@ def recorded(*findings, episodes=(), faults=(), reach=None):
     """Returns the record after one trial for each finding. The search itself has shown the first."""
     runs = runs_with(*findings)
     schedule = SimpleNamespace(
-        episodes=[SimpleNamespace(kind=name) for name in episodes], script=Script(faults), recipe="", scenarios=()
+        script=from_timetable([*faults, *(span(at, at + 1, "any", episode=name) for at, name in enumerate(episodes))]),
+        recipe="",
+        scenarios=(),
     )
     trials = [FinishedTrial(run.number, schedule, None, run, [*occurrences_in([run])]) for run in runs]
     [source] = occurrences_in([msgspec.structs.replace(runs[0], reach=reach)])
@@ -48,4 +51,4 @@ def test_the_labels_to_avoid_are_those_of_its_episode_or_else_of_the_suspect(epi
 
 @pytest.mark.parametrize(("details", "is_silent"), [(None, False), ({"silent": True}, True)])
 def test_a_silent_drop_is_noted(details, is_silent):
-    assert recorded(lost(), faults=(ScriptedFault(0, 1, "reset", exact=details),)).needs_silent_drop is is_silent
+    assert recorded(lost(), faults=(span(0, 1, "reset", exact=details),)).needs_silent_drop is is_silent

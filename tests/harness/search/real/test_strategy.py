@@ -9,6 +9,8 @@ import pytest
 
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.errors import BadInput
+from raftstorm.harness.nemesis.commands import Inject
+from raftstorm.harness.nemesis.program import Episode, Sleep
 from raftstorm.harness.options.loading import normalize
 from raftstorm.harness.search.real import run_options, strategy
 from raftstorm.harness.search.real.run_context import exact, strike, trigger
@@ -22,7 +24,6 @@ from raftstorm.harness.search.real.timing import (
 )
 from raftstorm.harness.search.search_store import open_search
 from raftstorm.harness.trials import space as real_space
-from raftstorm.harness.trials.episode_schedule import Episode, Fault
 from raftstorm.harness.trials.log_events import log_event
 from raftstorm.harness.trials.reach import Reach
 from raftstorm.harness.trials.space import read_space
@@ -207,15 +208,15 @@ def test_slow_links_need_packet_faults_and_get_the_long_timeout():
 
 def test_a_nemesis_interval_separates_the_episodes():
     first, second, *_ = after(space_of(nemesis="pause", **{"nemesis-interval": 4.25})).episodes
-    assert (first.steps[0] == 4.25, second.steps[0]) == (False, 4.25)
+    assert (first.steps[0] == Sleep(4.25), second.steps[0]) == (False, Sleep(4.25))
 
 
 @pytest.mark.parametrize(
     ("nemesis", "fault", "is_allowed"),
     [
-        ("kill", Fault("kill", "leader"), True),
-        ("kill", Fault("kill", "nobody"), False),
-        ("kill", Fault("pause", "leader"), False),
+        ("kill", Inject("kill", "leader"), True),
+        ("kill", Inject("kill", "nobody"), False),
+        ("kill", Inject("pause", "leader"), False),
         ("kill", exact("kill", nodes=["follower-1"]), True),
         ("kill", exact("kill", nodes=["n9"]), False),
         ("kill", trigger(strike("elected", "kill")), True),
@@ -224,7 +225,7 @@ def test_a_nemesis_interval_separates_the_episodes():
     ],
 )
 def test_an_episode_needs_all_its_faults_in_the_pool(nemesis, fault, is_allowed):
-    assert space_of(nemesis=nemesis).allows(Episode("", "", [fault]), ["n1", "n2", "n3"]) is is_allowed
+    assert space_of(nemesis=nemesis).allows(Episode("", (fault,)), ["n1", "n2", "n3"]) is is_allowed
 
 
 @pytest.mark.parametrize(

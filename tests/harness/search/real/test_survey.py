@@ -79,7 +79,7 @@ def injection(fault, context, tiers):
     leaders = {each.name: each.nodes[0] for each in tiers if each.led}
     topology, kind = context.space.plan.topology, context.space.kinds[fault.kind]
     view = ClusterView(tuple(topology.names), leaders.pop("front", None), topology=topology, role_leaders=leaders)
-    return kind.from_schedule(fault.details, view) if fault.details else kind.plan(fault.variant, view, Random(1))
+    return kind.from_schedule(fault.exact, view) if fault.exact else kind.plan(fault.variant, view, Random(1))
 
 
 def victims(fault, context, tiers):

@@ -1,36 +1,47 @@
 """Which candidates the shrinker tries, and the schedules that they stand for."""
 
 from dataclasses import replace
+from math import inf
 
 import pytest
 
 from raftstorm.harness.nemesis.commands import Load
 from raftstorm.harness.plugins.client import Invocation
-from raftstorm.harness.schedules import Script, ScriptedFault
-from raftstorm.harness.schedules.timeline import TimedCommand
-from raftstorm.harness.shrink.real.candidate import FaultSelection, Schedule, schedule_of
-from raftstorm.harness.shrink.real.episodes import split_episodes
-from raftstorm.harness.shrink.real.recorded_faults import RecordedFault
+from raftstorm.harness.schedules import from_timetable
+from raftstorm.harness.schedules.passes import relax_power
+from raftstorm.harness.shrink.real.candidate import (
+    Candidate,
+    Schedule,
+    ending_at,
+    rescaled,
+    schedule_of,
+    whole_timeline,
+    with_faults,
+)
+from raftstorm.harness.shrink.real.episodes import into_episodes
+from raftstorm.harness.shrink.real.guesses import list_guesses
+from raftstorm.harness.shrink.real.lengths import repeated, shorter, with_ample_time
 from raftstorm.harness.shrink.real.recording import Recording
-from raftstorm.harness.shrink.real.timeline_search import TimelineCandidates, repeated, with_ample_time
-from tests.harness.shrink.real.test_search import RUN, recorded
+from tests.harness.shrink.real.test_search import RUN, recorded, timeline
+from tests.spans import span
 
-ONE = Recording(faults=[recorded("a", 20, 24)], length_s=60)
-SCRIPTED = replace(ONE, operations=[Invocation(f="read", key="r0", time=10**9, process=0)])
-FIRST = frozenset({0})
+A = recorded("a", 20, 24)
+ONE = Recording(timeline=timeline(A), length_s=60)
+SCRIPTED = replace(ONE, timeline=timeline(A, operations=[Invocation(f="read", key="r0", time=10**9, process=0)]))
 
 
-def shorter(candidate, recording):
-    return TimelineCandidates(recording).shorter(candidate)
+def derived(recording, faults="a", *, gap_s=inf, stretch=1, end_s=inf, **fields):
+    candidate = ending_at(with_faults(whole_timeline(recording), faults, recording), end_s)
+    return replace(rescaled(candidate, gap_s=gap_s, stretch=stretch), **fields)
 
 
 def guesses(recording):
-    return [*dict.fromkeys(TimelineCandidates(recording).guesses())]
+    return [*dict.fromkeys(list_guesses(recording, 25))]
 
 
 def layout(candidate, recording):
     schedule = schedule_of(candidate, recording)
-    faults = [f"{fault.kind} {fault.at_s:g}-{fault.until_s:g}" for fault in schedule.script.faults]
+    faults = [f"{fault.fault.kind} {fault.at_s:g}-{fault.until_s:g}" for fault in schedule.script.spans]
     return ", ".join([*faults, f"{schedule.time_limit_s:g} s", *["restart"] * schedule.final_restart])
 
 
@@ -44,18 +55,18 @@ def layout(candidate, recording):
         ({"gap_s": 3, "repeats": 2}, ONE, "a 3-7, a 13-17, 20 s"),
         ({"end_s": 22}, ONE, "a 20-22, 22 s"),
         ({"end_s": 15}, ONE, "15 s"),
-        ({"faults": frozenset(), "gap_s": 3}, ONE, "9 s"),
+        ({"faults": "", "gap_s": 3}, ONE, "9 s"),
         ({"gap_s": 3, "stretch": 0.5}, SCRIPTED, "a 20-24, 60 s"),
     ],
 )
 def test_a_candidate_compresses_the_recorded_timeline(changes, recording, expected):
-    assert layout(replace(FaultSelection(FIRST), **changes), recording) == expected
+    assert layout(derived(recording, **changes), recording) == expected
 
 
 def test_a_pause_of_the_load_that_outlasts_the_end_is_over_before_each_repetition():
-    recording = replace(ONE, loads=[TimedCommand(21, Load(0)), TimedCommand(40, Load(9))], rate=50)
-    schedule = schedule_of(FaultSelection(FIRST, end_s=30, repeats=2), recording)
-    loads = [(each.at_s, each.command.per_second) for each in schedule.script.timed_commands]
+    recording = replace(ONE, timeline=timeline(A, changes=[(21, Load(0)), (40, Load(9))]), rate=50)
+    schedule = schedule_of(derived(recording, end_s=30, repeats=2), recording)
+    loads = [(at_s, load.per_second) for at_s, load in schedule.script.timetable.changes]
     assert (loads, schedule.time_limit_s) == ([(21, 0), (30, 50), (52, 0), (61, 50)], 62)
 
 
@@ -72,27 +83,27 @@ def test_a_pause_of_the_load_that_outlasts_the_end_is_over_before_each_repetitio
     ],
 )
 def test_shorter_candidates_save_notable_time_and_the_shortest_comes_first(changes, recording, expected):
-    assert [layout(each, recording) for each in shorter(FaultSelection(FIRST, **changes), recording)] == expected
+    assert [layout(each, recording) for each in shorter(derived(recording, **changes), recording)] == expected
 
 
 def test_the_repetitions_are_given_up_first():
-    assert next(shorter(FaultSelection(FIRST, 3, repeats=3), ONE)) == FaultSelection(FIRST, 3)
+    assert next(shorter(derived(ONE, gap_s=3, repeats=3), ONE)) == derived(ONE, gap_s=3)
 
 
 @pytest.mark.parametrize(
     ("faults", "recording", "repeats"),
-    [(range(1), RUN, 3), (range(3), RUN, 3), (range(4), RUN, 1), (range(0), RUN, 1), (range(1), SCRIPTED, 1)],
+    [("a", RUN, 3), ("abc", RUN, 3), ("abcd", RUN, 1), ("", RUN, 1), ("a", SCRIPTED, 1)],
 )
 def test_only_a_few_faults_without_scripted_operations_are_repeated(faults, recording, repeats):
-    assert repeated(FaultSelection(frozenset(faults)), recording).repeats == repeats
+    assert repeated(derived(recording, faults)).repeats == repeats
 
 
 @pytest.mark.parametrize(
     ("until_s", "length_s", "expected"), [(21, 60, "a 3-8, 11 s"), (30, 60, "a 3-18, 21 s"), (60, 60, "a 3-43, 43 s")]
 )
 def test_a_guess_gives_its_fault_ample_time_within_the_length_of_the_recording(until_s, length_s, expected):
-    recording = Recording(faults=[recorded("a", 20, until_s)], length_s=length_s)
-    assert layout(with_ample_time(FaultSelection(FIRST, 3), recording), recording) == expected
+    recording = Recording(timeline=timeline(recorded("a", 20, until_s)), length_s=length_s)
+    assert layout(with_ample_time(derived(recording, gap_s=3), recording), recording) == expected
 
 
 def test_the_run_up_to_its_failure_is_followed_by_the_likeliest_faults():
@@ -103,39 +114,30 @@ def test_the_run_up_to_its_failure_is_followed_by_the_likeliest_faults():
 
 
 def test_a_fault_that_repeats_a_likelier_one_is_not_guessed_again():
-    recording = Recording(faults=[recorded("a", 2, 3), recorded("a", 30, 35)], length_s=60, failed_s=31)
-    assert FIRST not in [each.faults for each in guesses(recording)]
+    recording = Recording(
+        timeline=timeline(span(2, 3, "a", id="f1"), span(30, 35, "a", id="f2")), length_s=60, failed_s=31
+    )
+    assert {"f1"} not in [each.fault_ids for each in guesses(recording)]
 
 
 def test_only_a_trigger_with_pinned_steps_is_pinned():
-    written = ScriptedFault(1, 2, "trigger", exact={"steps": [{"on": "disk"}]}, note="f1")
-    trigger = RecordedFault(written, written, written, pinned_steps=[{"on": "disk sync"}])
-    recording = Recording(faults=[trigger, recorded("a", 5, 6)], length_s=9)
-
-    def played(faults, **fields):
-        return [
-            fault.exact for fault in schedule_of(FaultSelection(frozenset(faults), **fields), recording).script.faults
-        ]
-
-    assert played({0}) == [{"steps": [{"on": "disk"}]}]
-    assert played({0}, pinned=True) == [{"steps": [{"on": "disk sync"}]}]
-    assert played({1}, pinned=True) == [{"nodes": ["follower-1"]}]
+    trigger = span(1, 2, "trigger", exact={"steps": [{"on": "disk"}]}, id="f1")
+    pinned = {"f1": {"steps": [{"on": "disk sync"}]}}
+    recording = Recording(timeline=timeline(trigger, recorded("a", 5, 6)), pinned=pinned, length_s=9)
+    alone = [each.script.faults[0].exact for each in guesses(recording) if len(each.fault_ids) == 1]
+    assert alone[:3] == [pinned["f1"], {"nodes": ["follower-1"]}, trigger.fault.exact]
 
 
-def test_a_relaxed_candidate_has_the_default_power_failures():
-    power = ScriptedFault(1, 2, "power", "all", strict=True)
-    recording = Recording(faults=[RecordedFault(power, power, power)], length_s=9)
-    strict = [
-        schedule_of(FaultSelection(FIRST, relaxed=each), recording).script.has_strict_power for each in (False, True)
-    ]
-    assert strict == [True, False]
+def test_a_relaxed_script_has_the_default_power_failures():
+    strict = from_timetable([span(1, 2, "power", "all", strict=True)])
+    assert (strict.has_strict_power, relax_power(strict).has_strict_power) == (True, False)
 
 
 def labelled(*names):
-    return [ScriptedFault(at_s, at_s + 0.5, "kill", "leader", episode=name) for at_s, name in enumerate(names, 1)]
+    return [span(at_s, at_s + 0.5, "kill", "leader", episode=name) for at_s, name in enumerate(names, 1)]
 
 
-SLOW_LINKS = ScriptedFault(0, 9, "packets", exact={"links": [["n1", "n2"]], "delay_s": 0.1})
+SLOW_LINKS = span(0, 9, "packets", exact={"links": [["n1", "n2"]], "delay_s": 0.1})
 
 
 @pytest.mark.parametrize(
@@ -148,11 +150,11 @@ SLOW_LINKS = ScriptedFault(0, 9, "packets", exact={"links": [["n1", "n2"]], "del
     ],
 )
 def test_a_recipe_counts_the_episodes(faults, final_restart, recipe):
-    assert Schedule(Script(tuple(faults)), 9, final_restart).recipe == recipe
+    assert Schedule(from_timetable(tuple(faults)), 9, final_restart).recipe == recipe
 
 
 def test_episodes_are_repeated_but_their_background_is_not():
-    episodes = split_episodes(Script((SLOW_LINKS, *labelled("kill"))))
-    recording = Recording(faults=(), length_s=9, episodes=[each._replace(took_s=4) for each in episodes])
-    candidate = FaultSelection(frozenset(), episodes=(0, 1), repeats=2)
-    assert layout(candidate, recording) == "packets 0-1.52, kill 0.5-1, kill 1.01-1.51, 8 s"
+    script = into_episodes(from_timetable((SLOW_LINKS, *labelled("kill"))))
+    script = script.with_episodes(replace(each, took_s=4) for each in script.episodes)
+    recording = Recording(timeline=timeline(), length_s=9, episodes=script)
+    assert layout(Candidate(script, repeats=2), recording) == "packets 0.5-1.51, kill 0.5-1, kill 1-1.5, 8 s"

@@ -22,14 +22,15 @@ from raftstorm.harness.batch.executors import InlineExecutor, ProcessExecutor
 from raftstorm.harness.checking.recorded_system import record_system
 from raftstorm.harness.checking.stored_run import check_run
 from raftstorm.harness.errors import CannotRun
+from raftstorm.harness.nemesis.commands import Inject
 from raftstorm.harness.nightly.config import read_config
 from raftstorm.harness.options.experiment import Experiment
 from raftstorm.harness.plugins.fault import ClusterView
 from raftstorm.harness.progress import Progress, quiet_display
 from raftstorm.harness.provenance.run_description import describe_run
 from raftstorm.harness.run.record import RunRecord
-from raftstorm.harness.schedules import Script, ScriptedFault, write_script
-from raftstorm.harness.shrink.real import shrunk_run, timeline_search
+from raftstorm.harness.schedules import Script, write_script
+from raftstorm.harness.shrink.real import guesses, shrunk_run
 from raftstorm.harness.shrink.real.recorded_faults import _with_tiers
 from raftstorm.harness.shrink.real.search import RealShrinker
 from raftstorm.harness.shrink.replay import recorded_build
@@ -81,11 +82,11 @@ class FakeCluster:
     def execute(self, plan, folder, display, **_):
         self.before_run()
         self.plans.append(plan)
-        faults, end = plan.script.faults if plan.script else (), round(plan.experiment.time_limit * 1e9)
+        faults, end = plan.script.spans if plan.script else (), round(plan.experiment.time_limit * 1e9)
         events = [
             event for number, fault in enumerate(faults, 1) for event in self.events_of(plan, f"f{number}", fault)
         ]
-        losses = [each.at_s for each in faults if each.kind == "compact" and "bug=true" in plan.experiment.param]
+        losses = [each.at_s for each in faults if each.fault.kind == "compact" and "bug=true" in plan.experiment.param]
         added = round(min(losses, default=0.2) * 1e9) - 10**8
         for time, f, values in ((added, "add", (7, 7)), (end + 1, "read", (None, [] if losses else [7]))):
             for step, (type, value) in enumerate(zip(("invoke", "ok"), values, strict=True)):
@@ -102,9 +103,10 @@ class FakeCluster:
         folder.save_run(described | {"phases": phases, "nodes": nodes})
         return RunRecord(check_run(folder, jobs=1))
 
-    def events_of(self, plan, name, fault):
+    def events_of(self, plan, name, entry):
+        fault = entry.fault
         injection = plan.kinds[fault.kind].from_schedule(fault.exact, ClusterView(tuple(plan.node_names), leader="n1"))
-        for action, time_s in (("begin", fault.at_s), ("end", fault.until_s)):
+        for action, time_s in (("begin", entry.at_s), ("end", entry.until_s)):
             value = {"action": action, "targets": injection.targets, **injection.describe()}
             for type in ("invoke", "ok"):
                 event = {"time": round(time_s * 1e9), "process": "nemesis", "type": type, "f": fault.kind}
@@ -227,7 +229,7 @@ def test_one_replay_confirms_a_fix_in_turn_with_the_recorded_settings(cluster, c
 
 @pytest.mark.heavy
 def test_another_failure_is_kept_and_named_but_is_no_result(cluster, capsys, monkeypatch):
-    monkeypatch.setattr(timeline_search, "GUESS_ROUNDS", 1)
+    monkeypatch.setattr(guesses, "GUESS_ROUNDS", 1)
     monkeypatch.setattr(
         shrunk_run, "main_failure", lambda *_: ObservedFailure(Failure("", "set", "set-full", "duplicated"))
     )
@@ -321,7 +323,7 @@ def test_a_signal_keeps_the_best_result(cluster, capsys, number):
 
 @pytest.mark.heavy
 def test_nothing_is_stored_unless_the_failure_recurs(cluster, capsys, monkeypatch):
-    monkeypatch.setattr(timeline_search, "GUESS_ROUNDS", 1)
+    monkeypatch.setattr(guesses, "GUESS_ROUNDS", 1)
     assert command(*SHRINK, "--param=bug=false") == 2
     assert re.search("was not shrunk: .*own schedule", capsys.readouterr().err)
     assert command(*SHRINK, "--minutes=0.001", "--param=bug=false") == 2
@@ -374,13 +376,13 @@ def test_a_simulated_run_with_a_plug_in(capsys, monkeypatch):
 
 def test_a_role_replaces_all_of_its_nodes():
     tiers = {"db": ["db1", "db2"], "etcd": ["e1", "e2"]}
-    cut = ScriptedFault(1, 2, "partition", exact={"groups": [["leader"], ["follower-1", "e1", "e2"]]})
+    cut = Inject("partition", exact={"groups": [["leader"], ["follower-1", "e1", "e2"]]})
     assert _with_tiers(cut, tiers).exact == {"groups": [["leader"], ["follower-1", "etcd"]]}
     links = [["leader", "e1"], ["leader", "e2"], ["e1", "db2"], ["e2", "db2"], ["e1", "e2"]]
-    one_way = _with_tiers(ScriptedFault(1, 2, "partition", exact={"links": links}), tiers)
+    one_way = _with_tiers(Inject("partition", exact={"links": links}), tiers)
     assert one_way.exact == {"links": [["leader", "etcd"], ["etcd", "db2"], ["e1", "e2"]]}
     for exact in ({"nodes": ["e1"]}, {"groups": 3}):
-        assert _with_tiers(ScriptedFault(1, 2, "mine", exact=exact), tiers).exact == exact
+        assert _with_tiers(Inject("mine", exact=exact), tiers).exact == exact
 
 
 def test_of_two_leaders_without_terms_the_role_goes_to_the_one_that_faults_target():

@@ -9,55 +9,59 @@ from raftstorm.checkers.faults.effects import Effect
 from raftstorm.checkers.history import History
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.commands import Load
-from raftstorm.harness.nemesis.schedule import Condition
-from raftstorm.harness.schedules import Bounds, Script, ScriptedFault, read_script
+from raftstorm.harness.nemesis.program import Until, sleeps_s
+from raftstorm.harness.schedules import Bounds, from_timetable, read_script
 from raftstorm.harness.schedules.observed_conditions import with_observed_conditions
-from raftstorm.harness.schedules.timeline import TimedCommand
+from raftstorm.harness.schedules.passes import keep_faults, repeat
 from raftstorm.harness.schedules.writing import write_with_repeats
 from raftstorm.harness.shrink.real.candidate import up_to_failure
-from raftstorm.harness.shrink.real.episodes import play, split_episodes
-from raftstorm.harness.shrink.real.recorded_faults import RecordedFault
+from raftstorm.harness.shrink.real.episodes import backgrounds_of, into_episodes
 from raftstorm.harness.shrink.real.recording import Recording
 from raftstorm.harness.shrink.real.settings import Setting
 from raftstorm.results.analysis.rates import Rate
 from tests.harness.search.test_bugs import finding, outcome
-from tests.harness.shrink.real.test_search import BOTH, Cluster, unknown
+from tests.harness.shrink.real.test_search import BOTH, Cluster, timeline, unknown
 from tests.sampling import slow_after
+from tests.spans import span
 
-FAILED_OVER = Condition(new_leader=True)
+FAILED_OVER = Until(new_leader=True)
 
 
 def fault(kind, at_s, until_s, node="leader", **more):
-    return ScriptedFault(at_s, until_s, kind, exact={"nodes": [node]}, end_when=FAILED_OVER, **more)
+    return span(at_s, until_s, kind, exact={"nodes": [node]}, end_when=FAILED_OVER, **more)
 
 
-DENSE = Script(tuple(fault(kind, number, number + 0.5) for number, kind in enumerate("abcdefgh" * 6)))
+DENSE = from_timetable(tuple(fault(kind, number, number + 0.5) for number, kind in enumerate("abcdefgh" * 6)))
+
+
+def episodes_of(script):
+    grouped = into_episodes(script)
+    return [(each.name, len(each.faults)) for each in grouped.episodes], [each.id for each in backgrounds_of(grouped)]
 
 
 def test_a_label_begins_an_episode_and_otherwise_overlaps_do():
     faults = [fault("kill", 1, 3, "follower-2"), fault("pause", 2, 4), fault("kill", 5, 6, "follower-1")]
-    kinds = [each.kind for each in split_episodes(Script(tuple(faults)))]
-    assert kinds == ["kill 1 follower and pause the leader", "kill 1 follower"]
-    [episode] = split_episodes(Script((replace(faults[0], episode="all three"), *faults[1:])))
-    script, _ = play([episode] * 2)
-    assert [(each.kind, len(each.faults)) for each in split_episodes(script)] == [("all three", 3)] * 2
+    expected = [("kill 1 follower and pause the leader", 2), ("kill 1 follower", 1)]
+    assert episodes_of(from_timetable(faults)) == (expected, [])
+    labelled = from_timetable((replace(faults[0], episode="all three"), *faults[1:]))
+    assert episodes_of(repeat(labelled, 2, 0)) == ([("all three", 3)] * 2, [])
 
 
 def test_a_fault_that_lasts_throughout_does_not_join_the_episodes():
-    first, *others, background = split_episodes(Script((fault("clock", 0, 60), *DENSE.faults)))
-    assert len(others) == 47
-    script, length_s = play([first, first, background])
-    assert [(each.kind, each.until_s) for each in script.faults] == [("clock", length_s), ("a", 1), ("a", 2)]
+    grouped = into_episodes(from_timetable((fault("clock", 0, 60), *DENSE.spans)))
+    assert len(grouped.episodes) == 48
+    script = repeat(keep_faults(grouped, {"f1", "f2"}), 2, 0)
+    assert [(each.fault.kind, each.until_s) for each in script.spans] == [("clock", 2.5), ("a", 1), ("a", 2)]
 
 
 @pytest.mark.parametrize("seed", slow_after(1, range(3)))
 @pytest.mark.parametrize(("needed", "chance"), [("c", 0.07), ("c", 1.0), ("g", 0.3), ("cg", 0.3)])
 def test_the_needed_kinds_are_repeated_until_they_fail_reliably(needed, chance, seed):
     def behavior(schedule):
-        counts = Counter(each.kind for each in schedule.script.faults if each.end_when == FAILED_OVER)
+        counts = Counter(each.fault.kind for each in schedule.script.spans if each.end_when == FAILED_OVER)
         return 1 - (1 - chance) ** min(counts[kind] for kind in needed)
 
-    recording = Recording(faults=(), length_s=48, episodes=split_episodes(DENSE), related_ids=["f11-1"])
+    recording = Recording(timeline=timeline(), length_s=48, episodes=into_episodes(DENSE), related_ids=["f11-1"])
     shrunk = Cluster(behavior, recording, seed=seed).shrinker.shrink()
     assert shrunk.schedule.script.kinds == tuple(needed)
     assert (shrunk.rate.runs, shrunk.rate.failed >= 4) == (5, True)
@@ -66,8 +70,8 @@ def test_the_needed_kinds_are_repeated_until_they_fail_reliably(needed, chance, 
 
 
 def test_a_recorded_fault_keeps_the_conditions_of_its_schedule():
-    recorded = Script((ScriptedFault(7, 9, "b", note="f2.2 exact"),))
-    assert with_observed_conditions(recorded, History([]), 0, DENSE).faults[0].end_when == FAILED_OVER
+    recorded = from_timetable((span(7, 9, "b", id="f2.2"),))
+    assert with_observed_conditions(recorded, History([]), 0, DENSE).spans[0].end_when == FAILED_OVER
 
 
 @pytest.mark.parametrize(
@@ -86,38 +90,35 @@ def test_a_recorded_fault_keeps_the_conditions_of_its_schedule():
     ],
 )
 def test_an_episode_without_a_label_is_named_after_what_it_does_to_whom(variant, exact, kind):
-    assert split_episodes(Script((ScriptedFault(1, 2, "any", variant, exact),)))[0].kind == kind
+    assert into_episodes(from_timetable((span(1, 2, "any", variant, exact),))).episodes[0].name == kind
 
 
 @pytest.mark.parametrize(
     ("faults", "expected"),
     [
-        ([(0, 9, ""), (1, 2, "x"), (3, 4, "y")], [("x", 1), ("y", 1), ("a the leader throughout", 1)]),
-        ([(0, 3, ""), (1, 2, "x"), (3, 4, "y")], [("a the leader", 1), ("x", 1), ("y", 1)]),
-        ([(0, 9, "x"), (1, 2, "y")], [("x", 1), ("y", 1)]),
-        ([(0, 1, "x"), (2, 9, ""), (3, 4, "y")], [("x", 2), ("y", 1)]),
-        ([(0, 99, "x"), (1, 98, ""), *[(n, n + 1, "") for n in range(2, 8)]], [("x", 8)]),
-        ([(0, 9, ""), (1, 2, ""), (3, 4, "")], [("a the leader (3 faults)", 3)]),
+        ([(0, 9, ""), (1, 2, "x"), (3, 4, "y")], ([("x", 1), ("y", 1)], ["f1"])),
+        ([(0, 3, ""), (1, 2, "x"), (3, 4, "y")], ([("a the leader", 1), ("x", 1), ("y", 1)], [])),
+        ([(0, 9, "x"), (1, 2, "y")], ([("x", 1), ("y", 1)], [])),
+        ([(0, 1, "x"), (2, 9, ""), (3, 4, "y")], ([("x", 2), ("y", 1)], [])),
+        ([(0, 99, "x"), (1, 98, ""), *[(n, n + 1, "") for n in range(2, 8)]], ([("x", 8)], [])),
+        ([(0, 9, ""), (1, 2, ""), (3, 4, "")], ([("a the leader (3 faults)", 3)], [])),
     ],
 )
 def test_with_labels_only_a_fault_that_precedes_and_outlasts_them_all_is_a_background(faults, expected):
-    script = Script(tuple(fault("a", at_s, until_s, episode=label) for at_s, until_s, label in faults))
-    assert [(each.kind, len(each.faults)) for each in split_episodes(script)] == expected
+    spans = [fault("a", at_s, until_s, episode=label, id=f"at {at_s}") for at_s, until_s, label in faults]
+    assert episodes_of(from_timetable(spans)) == expected
 
 
 def test_a_change_of_the_load_moves_with_its_episode():
-    loads = (TimedCommand(4, Load(0)), TimedCommand(7, Load(50)))
-    script = Script((fault("a", 1, 2, episode="busy"), fault("b", 5, 6, episode="idle")), timed_commands=loads)
-    busy, idle = split_episodes(script)
-    assert (busy.length_s, busy.loads, idle.length_s, idle.loads) == (3, (), 4, loads)
-    played, length_s = play([idle, idle])
-    assert [each.at_s for each in played.faults] == [1.5, 5.5]
-    assert ([each.at_s for each in played.timed_commands], length_s) == ([0.5, 3.5, 4.5, 7.5], 8.5)
-    unlabelled = replace(script, faults=tuple(replace(each, episode="") for each in script.faults))
-    assert [each.loads for each in split_episodes(unlabelled)] == [(), ()]
+    spans = (fault("a", 1, 2, episode="busy"), fault("b", 5, 6, episode="idle"))
+    script = into_episodes(from_timetable(spans, [(4, Load(0)), (7, Load(50))]))
+    assert [sleeps_s(each.steps) for each in script.episodes] == [3, 4]
+    played = repeat(keep_faults(script, {"f2"}), 2, 0)
+    assert [each.at_s for each in played.spans] == [1.5, 5.5]
+    assert [at_s for at_s, _ in played.timetable.changes] == [0.5, 3.5, 4.5, 7.5]
 
 
-RECORDING = Recording(faults=(), length_s=48, episodes=split_episodes(DENSE), related_ids=["f3"])
+RECORDING = Recording(timeline=timeline(), length_s=48, episodes=into_episodes(DENSE), related_ids=["f3"])
 
 
 def shrink(behavior, recording=RECORDING, **options):
@@ -129,17 +130,16 @@ def shrink(behavior, recording=RECORDING, **options):
 
 
 def having_begun(episodes):
-    begun = [each.faults[0] for each in RECORDING.episodes[:episodes]]
-    return replace(RECORDING, faults=[RecordedFault(each, each, each) for each in begun])
+    return replace(RECORDING, timeline=timeline(*RECORDING.episodes.spans[:episodes]))
 
 
 def test_the_schedule_of_a_run_that_ended_early_has_only_the_episodes_that_it_began():
-    assert up_to_failure(having_begun(3)).episodes == (0, 1, 2)
+    assert up_to_failure(having_begun(3)).script.episodes == RECORDING.episodes.episodes[:3]
 
 
 def test_a_failure_that_needs_no_fault_is_found_at_once_and_one_that_is_gone_has_no_result():
     shrunk, trials = shrink(lambda counts, _: True)
-    assert (shrunk.schedule.recipe, len(trials)) == ("no fault", 6)
+    assert ({each.recipe for each in trials}, shrunk.schedule.time_limit_s) == ({"no fault"}, 2.2)
     shrunk, trials = shrink(lambda counts, _: False, having_begun(48))
     assert shrunk is None
     first_round = ["", "", "c", "c", "ch", "abcdefgh"]
@@ -169,7 +169,7 @@ def test_of_several_episodes_of_a_kind_one_remains():
 @pytest.mark.parametrize("is_needed", [True, False])
 def test_a_background_and_a_setting_stay_only_if_they_are_needed(is_needed):
     setting = Setting("rate", "--rate 9")
-    episodes = split_episodes(Script((fault("clock", -1, 60), *DENSE.faults)))
+    episodes = into_episodes(from_timetable((fault("clock", 0, 60), *DENSE.spans)))
     recording = replace(RECORDING, episodes=episodes, related_ids=["f1", "f4"], settings=[setting])
     shrunk, trials = shrink(
         lambda counts, schedule: counts["c"] and (not is_needed or (counts["clock"] and not schedule.removed)),
@@ -193,26 +193,26 @@ def test_the_first_guess_has_only_the_failing_workload():
     [(True, False, False), (False, True, True), (unknown(), True, False)],
 )
 def test_strict_power_is_blamed_only_if_the_default_has_passed(by_default, is_strict, is_blamed):
-    episodes = split_episodes(Script((fault("power", 1, 2, episode="power off", strict=True),)))
+    episodes = into_episodes(from_timetable((fault("power", 1, 2, episode="power off", strict=True),)))
     shrunk, _ = shrink(
         lambda counts, schedule: counts["power"] and (schedule.script.has_strict_power or by_default),
-        Recording(faults=(), length_s=3, episodes=episodes),
+        Recording(timeline=timeline(), length_s=3, episodes=episodes),
     )
     assert (shrunk.schedule.script.has_strict_power, shrunk.needs_strict_power) == (is_strict, is_blamed)
 
 
-READY = Condition(all_nodes=True)
+READY = Until(all_nodes=True)
 LAG = (
-    ScriptedFault(1, 2, "kill", exact={"nodes": ["follower-2"]}, begin_when=READY, episode="lag, then lead"),
-    ScriptedFault(3, 4, "partition", exact={"groups": [["n1"]]}, end_when=Condition(writes=60)),
-    ScriptedFault(5, 6, "clock", "strobe-all"),
+    span(1, 2, "kill", exact={"nodes": ["follower-2"]}, begin_when=READY, episode="lag, then lead"),
+    span(3, 4, "partition", exact={"groups": [["n1"]]}, end_when=Until(writes=60)),
+    span(5, 6, "clock", "strobe-all"),
 )
 
 
 def lagging(*related, **more):
     effects = {"kill": {Effect.STOPS_PROCESS}, "partition": {Effect.CUTS_LINKS}, "clock": {Effect.SKEWS_CLOCK}}
-    episodes = split_episodes(Script(LAG))
-    return Recording(faults=(), length_s=7, episodes=episodes, related_ids=related, effects=effects, **more)
+    episodes = into_episodes(from_timetable(LAG))
+    return Recording(timeline=timeline(), length_s=7, episodes=episodes, related_ids=related, effects=effects, **more)
 
 
 @pytest.mark.parametrize(
@@ -226,16 +226,14 @@ def lagging(*related, **more):
 )
 def test_the_likeliest_outage_is_tried_alone_and_a_crash_on_all_nodes_if_that_is_allowed(related, may_hit_all, kinds):
     outages = lagging(related, harsher_crashes=dict.fromkeys(may_hit_all, "all")).substitute_episodes()
-    assert [(each.kind, [fault.begin_when for fault in each.faults]) for each in outages] == [
-        (kind, [READY]) for kind in kinds
-    ]
+    assert [(each.name, each.steps[0], len(each.faults)) for each in outages] == [(kind, READY, 1) for kind in kinds]
 
 
 def test_a_power_failure_that_tore_a_write_by_chance_becomes_one_that_always_does():
     recording = Recording(
-        faults=(),
+        timeline=timeline(),
         length_s=3,
-        episodes=split_episodes(Script((ScriptedFault(1, 2, "power", "all", episode="power off all nodes"),))),
+        episodes=into_episodes(from_timetable((span(1, 2, "power", "all", episode="power off all nodes"),))),
         effects={"power": {Effect.STOPS_PROCESS, Effect.LOSES_UNSYNCED_DATA}},
         harsher_crashes={"power": "torn-one"},
     )
@@ -259,13 +257,14 @@ def test_of_two_guesses_that_fail_together_the_one_without_a_second_bug_is_taken
 
 
 def test_an_episode_of_several_faults_may_be_played_only_once():
-    recording = replace(lagging("f3"), episodes=[lagging().episodes[0]._replace(took_s=3)])
+    script = lagging().episodes
+    recording = replace(lagging("f3"), episodes=script.with_episodes([replace(script.episodes[0], took_s=3)]))
     assert shrink(lambda counts, _: len(counts) == 3, recording)[0].schedule.recipe == "lag, then lead, once"
 
 
 def test_an_episode_loses_the_kinds_of_fault_that_it_does_not_need():
     shrunk, _ = shrink(lambda counts, _: counts["clock"] and counts["partition"], lagging("f3"))
-    assert (shrunk.schedule.script.kinds, shrunk.schedule.script.faults[0].begin_when) == (
+    assert (shrunk.schedule.script.kinds, shrunk.schedule.script.spans[0].begin_when) == (
         ("clock", "partition"),
         READY,
     )
@@ -274,13 +273,12 @@ def test_an_episode_loses_the_kinds_of_fault_that_it_does_not_need():
 @pytest.mark.parametrize("times", [1, 2, 7])
 def test_a_file_gives_a_count_for_a_repeated_episode(tmp_path, times):
     faults = (fault("pause", 0, 60, "n3"), fault("kill", 2.1, 3, episode="x"), fault("pause", 3.3, 4.07))
-    loads = (TimedCommand(1.7, Load(0)), TimedCommand(4.3, Load(50)))
-    episode, background = split_episodes(Script(faults, timed_commands=loads))
-    script, length_s = play([*[episode] * times, background])
+    loads = ((1.7, Load(0)), (4.3, Load(50)))
+    script = repeat(into_episodes(from_timetable(faults, loads)), times, 0)
     file = tmp_path / "schedule.toml"
     file.write_text(write_with_repeats(script))
     assert (file.read_text().count("[[fault]]"), file.read_text().count("[[load]]")) == (3, 2)
-    assert read_script(str(file), Bounds(("n1", "n2", "n3"), length_s)) == script
+    assert read_script(str(file), Bounds(("n1", "n2", "n3"), 60)).timetable == script.numbered().timetable
 
 
 @pytest.mark.parametrize(

@@ -20,7 +20,7 @@ from raftstorm.harness.driver.recorder import MemoryRecorder
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.plugins.client import Completion, Invocation, Part
 from raftstorm.harness.plugins.forms import CURRENT_CALL, FormChooser
-from raftstorm.harness.schedules import Script, ScriptedFault
+from raftstorm.harness.schedules import Script, from_timetable
 from raftstorm.harness.shrink.real.request_guesses import lay_out
 from raftstorm.harness.shrink.real.request_search import RequestReducer
 from raftstorm.harness.shrink.real.standalone import write_program
@@ -28,6 +28,7 @@ from raftstorm.harness.world.real import RealWorld
 from raftstorm.results.analysis.transcript import Line, Standalone
 from tests.clients.sql_servers import POSTGRES
 from tests.paths import ROOT
+from tests.spans import span
 
 
 def play(sessions, blocked_s):
@@ -90,11 +91,11 @@ def test_only_what_the_failure_needs_remains():
         txn((70, "r", "k9")),
     )
     reducer = RequestReducer(fails)
-    guesses = [Script(operations=operations[1:]), Script((ScriptedFault(1, 2, "kill", "all"),), operations)]
+    guesses = [Script(operations=operations[1:]), from_timetable((span(1, 2, "kill", "all"),), (), operations)]
     assert reducer.reproduce([guesses], lambda: False)
     reducer.reduce()
     script = lay_out(reducer.smallest, 1)
-    assert (script.faults, forms_in(script)) == ((), ["scan"])
+    assert (script.faults, forms_in(script)) == ([], ["scan"])
     assert [(op.process, turns_of(op), [step[:2] for step in op.value]) for op in script.operations] == [
         (0, [1, 2, 3], [["append", "k1"]]),
         (0, [4, 5, 9, 10], [["w", "k1"], ["w", "k1"]]),

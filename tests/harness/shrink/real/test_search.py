@@ -19,16 +19,14 @@ from raftstorm.harness.batch.progress import BatchProgress
 from raftstorm.harness.nemesis.commands import Load
 from raftstorm.harness.options.experiment import Experiment
 from raftstorm.harness.plugins.client import Invocation
-from raftstorm.harness.schedules import Script, ScriptedFault
+from raftstorm.harness.schedules import Script, from_timetable
 from raftstorm.harness.schedules.observed_conditions import TIMEOUT_S
-from raftstorm.harness.schedules.timeline import TimedCommand
-from raftstorm.harness.shrink.real.candidate import FaultSelection, Schedule, schedule_of
-from raftstorm.harness.shrink.real.episodes import split_episodes
-from raftstorm.harness.shrink.real.recorded_faults import RecordedFault
+from raftstorm.harness.shrink.real.candidate import Schedule, rescaled, schedule_of, whole_timeline, with_faults
+from raftstorm.harness.shrink.real.guesses import list_guesses
+from raftstorm.harness.shrink.real.recorded_faults import Timeline
 from raftstorm.harness.shrink.real.recording import Recording
 from raftstorm.harness.shrink.real.search import INTERRUPTED, OUT_OF_TIME, Rate, RealShrinker
 from raftstorm.harness.shrink.real.settings import Setting, options_without, settings_of
-from raftstorm.harness.shrink.real.timeline_search import TimelineCandidates
 from raftstorm.harness.shrink.real.trials import FinishedTrial, Target, _option_lines
 from raftstorm.harness.trials.real_trial import RealTrial
 from raftstorm.harness.trials.trial import TrialOutcome
@@ -36,18 +34,28 @@ from raftstorm.results.analysis.failure_signature import ObservedFailure
 from raftstorm.results.analysis.triggers import CLASSES, NETWORK_OR_PROCESS
 from tests.harness.search.test_bugs import as_deleted_value, finding, outcome, runs
 from tests.sampling import slow_after
+from tests.spans import span
 
 STARTUP_S = 15
 
 
-def recorded(kind, at_s, until_s, role="follower-1", *, leaderless=False):
-    by_role, by_name = (ScriptedFault(at_s, until_s, kind, exact={"nodes": [n]}, note=kind) for n in (role, "n2"))
-    return RecordedFault(by_role, by_name if leaderless else by_role, by_name)
+def recorded(kind, at_s, until_s, role="follower-1"):
+    return span(at_s, until_s, kind, exact={"nodes": [role]}, id=kind)
+
+
+def timeline(*spans, changes=(), operations=()):
+    """Whatever its role, each target was n2."""
+    by_role = from_timetable(spans, changes, operations)
+    by_name = by_role.map_faults(
+        lambda fault: replace(fault, exact={"nodes": ["n2"]}) if fault.id == fault.kind else fault
+    )
+    return Timeline(by_role, by_name)
 
 
 # Twelve faults of 3 s, named a to l. The anomaly is during h.
+SPANS = [recorded(kind, 2 + 4.5 * number, 5 + 4.5 * number) for number, kind in enumerate("abcdefghijkl")]
 RUN = Recording(
-    faults=[recorded(kind, 2 + 4.5 * number, 5 + 4.5 * number) for number, kind in enumerate("abcdefghijkl")],
+    timeline=timeline(*SPANS),
     length_s=60,
     final_restart=True,
     failed_s=35.5,
@@ -59,7 +67,7 @@ def needs(kinds, probability=1.0):
 
 
 def longest_s(schedule):
-    return max((round(fault.until_s - fault.at_s, 2) for fault in schedule.script.faults), default=0)
+    return max((round(fault.until_s - fault.at_s, 2) for fault in schedule.script.spans), default=0)
 
 
 LOST = outcome(0, [finding("lost", "cut")])
@@ -115,7 +123,9 @@ def test_without_a_related_fault_the_run_up_to_its_failure_comes_first_and_then_
     cluster = Cluster(lambda schedule: needs("h")(schedule) * (longest_s(schedule) > 2))
     shrunk = cluster.shrinker.shrink()
     assert ["".join(schedule.script.kinds) for _, schedule, _ in cluster.trials[:2]] == ["", "abcdefgh"]
-    assert [(fault.kind, fault.at_s, fault.until_s) for fault in cluster.trials[2][1].script.faults] == [("h", 3, 8)]
+    assert [(fault.fault.kind, fault.at_s, fault.until_s) for fault in cluster.trials[2][1].script.spans] == [
+        ("h", 3, 8)
+    ]
     assert (str(shrunk.schedule), longest_s(shrunk.schedule), shrunk.rate) == ("1 fault, 4 s", 2.4, Rate(5, 5))
     assert cluster.now_s < 420 + 75
     assert cluster.shrinker.caveat is None
@@ -169,7 +179,7 @@ def test_what_the_failure_needs_besides_faults_is_kept():
     shrunk = Cluster(lambda schedule: needs("h")(schedule) * schedule.final_restart).shrinker.shrink()
     assert (shrunk.schedule.script.kinds, shrunk.schedule.final_restart) == (("h",), True)
     shrunk = Cluster(
-        lambda schedule: any(f.kind == "h" and f.at_s > 30 for f in schedule.script.faults)
+        lambda schedule: any(f.fault.kind == "h" and f.at_s > 30 for f in schedule.script.spans)
     ).shrinker.shrink()
     assert shrunk.schedule.script.kinds == ("h",)
     assert shrunk.schedule.time_limit_s < 45
@@ -272,33 +282,31 @@ def test_a_failure_that_never_recurs_has_no_result():
         ({"failed_s": 10.2}, ("b",)),
         ({"failed_s": 11.1}, ("c",)),
         ({"related_ids": ["d"]}, ("d",)),
-        ({"faults": [recorded("a", 30, 40), recorded("b", 33, 34.5, "leader")]}, ("b",)),
-        ({"faults": []}, ()),
+        ({"timeline": timeline(recorded("a", 30, 40), recorded("b", 33, 34.5, "leader"))}, ("b",)),
+        ({"timeline": timeline()}, ()),
     ],
 )
 def test_the_first_guess(changes, first):
     recording = replace(RUN, **changes)
-    assert (
-        schedule_of(TimelineCandidates(recording).guesses()[0 if recording.related_ids else 1], recording).script.kinds
-        == first
-    )
+    assert schedule_of(list_guesses(recording, 25)[0 if recording.related_ids else 1], recording).script.kinds == first
 
 
 def test_compression_keeps_overlaps_and_load_changes():
-    faults = [recorded("a", 20, 24), recorded("b", 22, 23, leaderless=True), recorded("c", 40, 40.001)]
-    recording = Recording(faults=faults, length_s=60, loads=[TimedCommand(21, Load(0)), TimedCommand(32, Load(9))])
-    schedule = schedule_of(FaultSelection(frozenset({0, 1, 2}), gap_s=2, stretch=0.5), recording)
-    assert [(fault.at_s, fault.until_s) for fault in schedule.script.faults] == [(2, 4), (3, 3.5), (6, 6.01)]
-    assert ([load.at_s for load in schedule.script.timed_commands], schedule.time_limit_s) == ([2.5, 5], 8)
+    spans = [recorded("a", 20, 24), recorded("b", 22, 23, "n2"), recorded("c", 40, 40.001)]
+    faults = timeline(*spans, changes=[(21, Load(0)), (32, Load(9))])
+    recording = Recording(timeline=faults._replace(roles_without_leader={"b": {"nodes": ["follower-1"]}}), length_s=60)
+    schedule = schedule_of(rescaled(whole_timeline(recording), gap_s=2, stretch=0.5), recording)
+    assert [(each.at_s, each.until_s) for each in schedule.script.spans] == [(2, 4), (3, 3.5), (6, 6.01)]
+    assert ([at_s for at_s, _ in schedule.script.timetable.changes], schedule.time_limit_s) == ([2.5, 5], 8)
     # A role would wait for the leader that the first fault has removed. Alone, the fault finds one.
     assert schedule.script.faults[1].exact == {"nodes": ["n2"]}
-    assert schedule_of(FaultSelection(frozenset({1})), recording).script.faults[0].exact == {"nodes": ["follower-1"]}
+    assert with_faults(whole_timeline(recording), {"b"}, recording).script.faults[0].exact == {"nodes": ["follower-1"]}
 
 
 def test_scripted_operations_keep_their_timing():
     operations = [Invocation(f="read", key="r0", time=seconds * 10**9, process=0) for seconds in (34, 59)]
-    shrunk = Cluster(needs("h"), replace(RUN, operations=operations)).shrinker.shrink()
-    assert [(fault.at_s, fault.until_s) for fault in shrunk.schedule.script.faults] == [(33.5, 36.5)]
+    shrunk = Cluster(needs("h"), replace(RUN, timeline=timeline(*SPANS, operations=operations))).shrinker.shrink()
+    assert [(fault.at_s, fault.until_s) for fault in shrunk.schedule.script.spans] == [(33.5, 36.5)]
     assert shrunk.schedule.script.operations == (operations[0],)
 
 
@@ -310,15 +318,15 @@ def test_a_failure_that_is_left_to_chance_gets_several_chances_in_one_run():
     results = [Cluster(chance, seed=seed).shrinker.shrink() for seed in range(12)]
     repeated = [each for each in results if [fault.kind for fault in each.schedule.script.faults] == ["h"] * 3]
     assert len(repeated) >= 3
-    first, second, _ = repeated[0].schedule.script.faults
+    first, second, _ = repeated[0].schedule.script.spans
     assert first.until_s < second.at_s
 
 
 def test_a_trigger_keeps_the_outage_that_it_waits_for_and_is_aimed_at_the_blamed_point():
     step = {"on": "disk sync", "node": "absent", "do": "power", "for": 0.05}
-    written = ScriptedFault(35, 39, "trigger", exact={"steps": [step]}, note="f9")
-    trigger = RecordedFault(written, written, written, pinned_steps=[step | {"points": ["sync db"]}])
-    recording = replace(RUN, faults=[*RUN.faults, trigger], related_ids=["f9"])
+    written = span(35, 39, "trigger", exact={"steps": [step]}, id="f9")
+    pinned = {"f9": {"steps": [step | {"points": ["sync db"]}]}}
+    recording = replace(RUN, timeline=timeline(*SPANS, written), pinned=pinned, related_ids=["f9"])
     cluster = Cluster(lambda schedule: any("points" in str(each.exact) for each in schedule.script.faults), recording)
     shrunk = cluster.shrinker.shrink()
     assert [fault.kind for fault in shrunk.schedule.script.faults] == ["h", "trigger"]
@@ -389,8 +397,8 @@ def test_an_unreliable_candidate_is_given_up_before_its_measurement_is_complete(
 
 
 def test_a_failure_that_needs_the_default_power_failures_only_loses_the_strict_ones():
-    power = ScriptedFault(1, 2, "power", "all", strict=True)
-    recording = Recording(faults=[RecordedFault(power, power, power)], length_s=9)
+    power = span(1, 2, "power", "all", strict=True)
+    recording = Recording(timeline=timeline(power), length_s=9)
     shrunk = Cluster(needs(["power"]), recording).shrinker.shrink()
     assert (shrunk.schedule.script.has_strict_power, shrunk.needs_strict_power) == (False, False)
 
@@ -421,9 +429,8 @@ def test_a_trial_is_reported_with_its_outcome(result, text):
     ("has_episodes", "text", "limit_s"), [(False, "kill", 9), (True, "crash, once", 18 + TIMEOUT_S)]
 )
 def test_a_schedule_names_its_faults_and_episodes_get_time_for_their_waits(has_episodes, text, limit_s):
-    script = Script((ScriptedFault(1, 2, "kill", "all", episode="crash"),))
-    episodes = split_episodes(script) if has_episodes else ()
-    schedule = Schedule(script, 9, False, frozenset({Setting("rate", "--rate 9")}), episodes)
+    script = from_timetable((span(1, 2, "kill", "all", episode="crash" if has_episodes else ""),))
+    schedule = Schedule(script, 9, False, frozenset({Setting("rate", "--rate 9")}))
     assert (schedule.description, schedule.options["time-limit"]) == (
         f"1 fault, 9 s: {text}; without --rate 9",
         limit_s,

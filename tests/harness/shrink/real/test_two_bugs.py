@@ -19,8 +19,9 @@ from raftstorm.results.analysis.likeness import (
 )
 from raftstorm.results.analysis.rates import Rate
 from tests.harness.search.test_bugs import finding, outcome, under
-from tests.harness.shrink.real.test_search import RUN, VALID, Cluster, longest_s, needs, recorded
+from tests.harness.shrink.real.test_search import RUN, VALID, Cluster, longest_s, needs, timeline
 from tests.results.test_same_failure import sighting
+from tests.spans import span
 
 CLASSES = {"cut": "mild", "kill": "mild", "power": "power", "disk": "disk"}
 HARMS = {"lost": "lost", "gone": "lost", "stale": "stale", "stuck": "outage", "crash": "one site", "panic": "another"}
@@ -80,9 +81,11 @@ def conclusions(seed):
         mine, other = (Bug(rng.choice([*HARMS]), rng.choice([*CLASSES]), rng.choice([1, 0.7, 0.3])) for _ in "ab")
         if (HARMS[mine.symptom], CLASSES[mine.fault]) != (HARMS[other.symptom], CLASSES[other.fault]):
             break
-    faults = [recorded(kind, 2 + 4 * at, 4 + 4 * at) for at, kind in enumerate(rng.sample([*CLASSES] * 2, 8))]
+    faults = [
+        span(2 + 4 * at, 4 + 4 * at, kind, id=f"{kind}.{at}") for at, kind in enumerate(rng.sample([*CLASSES] * 2, 8))
+    ]
     related = rng.sample([mine.fault, other.fault], 2)  # the likeliest fault may be that of the other bug
-    recording = Recording(faults=faults, length_s=36, related_ids=related, needs_faults=True)
+    recording = Recording(timeline=timeline(*faults), length_s=36, related_ids=related, needs_faults=True)
     target = sighting(f"{mine.symptom}/{mine.fault}")
     cluster = Cluster(lambda each: run([mine, other], each, rng), recording, budget_s=900, target=Target(target))
     if shrunk := cluster.shrinker.shrink():

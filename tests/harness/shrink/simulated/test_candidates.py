@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from dataclasses import replace
 from itertools import combinations
 
 import pytest
@@ -11,7 +12,7 @@ from raftstorm.checkers.history import decode
 from raftstorm.checkers.shrinking import minimize
 from raftstorm.harness.batch.executors import WorkerDied
 from raftstorm.harness.options.plan import create_plan
-from raftstorm.harness.schedules import ScriptedFault
+from raftstorm.harness.schedules import from_timetable
 from raftstorm.harness.shrink.simulated import checkpoint
 from raftstorm.harness.shrink.simulated.candidate import Candidate, Goal, common_prefix
 from raftstorm.harness.shrink.simulated.search import capture_failing_run, run_candidate, to_scripted_run
@@ -20,6 +21,7 @@ from raftstorm.harness.trials.trial import Trial, run_trial
 from raftstorm.results.analysis.failure_signature import Failure
 from tests.harness.search.helpers import experiment
 from tests.harness.simulation.external.test_commands import adapter
+from tests.spans import span
 
 SMALL = {"seed": 1, "nodes": 3, "time_limit": 2.0, "rate": 15.0, "workload": "register", "final_restart": False}
 NEVER = Goal(frozenset({Failure("", "", "simulation", "safety", "logs-match")}), early=True)
@@ -33,8 +35,9 @@ def no_checkpoint_is_left():
 
 def scripted(**options):
     simulated = simulate(create_plan(experiment(nemesis="none", **SMALL, **options)))
-    kills = [ScriptedFault(at_s, at_s + 0.2, "kill", exact={"nodes": [f"n{n}"]}) for n, at_s in ((1, 0.3), (2, 1.2))]
-    return to_scripted_run(simulated, decode(b"".join(simulated.history))).with_faults(kills)
+    kills = [span(at_s, at_s + 0.2, "kill", exact={"nodes": [f"n{n}"]}) for n, at_s in ((1, 0.3), (2, 1.2))]
+    run = to_scripted_run(simulated, decode(b"".join(simulated.history)))
+    return replace(run, script=from_timetable(kills, operations=run.script.operations))
 
 
 def candidate(variant, base=None):

@@ -16,9 +16,10 @@ from raftstorm.checkers.history import decode
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.batch.executors import InlineExecutor
 from raftstorm.harness.batch.pool import Pool
+from raftstorm.harness.nemesis.program import Span
 from raftstorm.harness.options.plan import create_plan
 from raftstorm.harness.plugins.client import Invocation
-from raftstorm.harness.schedules import Script, ScriptedFault
+from raftstorm.harness.schedules import Script, from_timetable
 from raftstorm.harness.shrink.simulated.scripted_run import ScriptedRun, restrict_to_nodes, truncate
 from raftstorm.harness.shrink.simulated.search import (
     FailingRun,
@@ -35,22 +36,23 @@ from tests.command import command
 from tests.harness.search.helpers import BUGGY, FOUND, MAX_SEEDS, experiment, first_finding, outcome
 from tests.harness.trials.findings import finding_of
 from tests.sampling import slow_after
+from tests.spans import span
 
 SECOND = 1_000_000_000
 FAILURES = frozenset({FOUND.failure})
 
 
-def fault(at_s: float, kind: str = "kill", **exact: Any) -> ScriptedFault:
-    return ScriptedFault(at_s, at_s + 2, kind, exact=exact)
+def fault(at_s: float, kind: str = "kill", **exact: Any) -> Span:
+    return span(at_s, at_s + 2, kind, exact=exact)
 
 
 def scripted(*, faults: int = 6, operations: int = 40, **options: Any) -> ScriptedRun:
     """Fault number i and four operations are at i + 1 seconds."""
     return ScriptedRun(
         experiment(nemesis="none", **options),
-        Script(
+        from_timetable(
             tuple(fault(number + 1, nodes=[f"n{number % 5 + 1}"]) for number in range(faults)),
-            tuple(
+            operations=tuple(
                 Invocation(f="read", key=f"k{number}", time=(number // 4 + 1) * SECOND, process=number % 20)
                 for number in range(operations)
             ),
@@ -73,10 +75,10 @@ def keys(script: Script) -> set[str | None]:
 
 def test_only_needed_faults_and_operations_remain() -> None:
     def fails(trial: Trial, script: Script) -> bool:
-        return {"k3", "k10"} <= keys(script) and any(fault.at_s == 2 for fault in script.faults)
+        return {"k3", "k10"} <= keys(script) and any(fault.at_s == 2 for fault in script.spans)
 
     small = shrinker(fails).shrink(scripted())
-    assert [fault.at_s for fault in small.script.faults] == [2] or small.experiment.nodes == 3
+    assert [fault.at_s for fault in small.script.spans] == [2] or small.experiment.nodes == 3
     assert keys(small.script) == {"k3", "k10"}
     assert small.experiment.nodes == 3
     assert small.experiment.time_limit < 6
@@ -102,7 +104,7 @@ def test_time_after_the_failure_is_removed_first() -> None:
 
 def test_time_before_the_needed_fault_is_removed() -> None:
     def fails(trial: Trial, script: Script) -> bool:
-        faults = [fault for fault in script.faults if fault.exact == {"nodes": ["n4"]}]
+        faults = [fault for fault in script.spans if fault.fault.exact == {"nodes": ["n4"]}]
         return any(
             op.key == "k36" and op.time == (fault.at_s + 1) * SECOND for op in script.operations for fault in faults
         )
@@ -169,7 +171,7 @@ def test_interruption_keeps_the_smallest_so_far() -> None:
 def test_truncation_clips_faults() -> None:
     short = truncate(scripted(), 3.5)
     assert short.experiment.time_limit == 3.5
-    assert [(fault.at_s, fault.until_s) for fault in short.script.faults] == [(1, 3), (2, 3.5), (3, 3.5)]
+    assert [(fault.at_s, fault.until_s) for fault in short.script.spans] == [(1, 3), (2, 3.5), (3, 3.5)]
     assert len(short.script.operations) == 12
     assert truncate(scripted(), 0.5) == scripted()  # no operation would be left
 
@@ -183,10 +185,10 @@ def test_restriction_to_fewer_nodes() -> None:
         fault(5, "packets", links=[["n2", "n4"], ["n1", "n2"]], loss=0.5),
         fault(6, "packets", links=[["n1", "n2"]], loss=0.5),
     )
-    whole = scripted().with_faults(faults)
+    whole = ScriptedRun(scripted().experiment, from_timetable(faults, operations=scripted().script.operations))
     few = restrict_to_nodes(whole, ["n2", "n4", "n5"])
     assert few.experiment.nodes == 3
-    assert [(fault.at_s, fault.exact) for fault in few.script.faults] == [
+    assert [(each.at_s, each.fault.exact) for each in few.script.spans] == [
         (1, {"nodes": ["n1", "n2"]}),
         (3, {"groups": [["n1"], ["n2", "n3"]]}),
         (5, {"links": [["n1", "n2"]], "loss": 0.5}),

@@ -6,10 +6,12 @@ from typing import Any
 
 import msgspec
 
+from raftstorm.harness.nemesis.program import Span
 from raftstorm.harness.options.plan import Plan, create_plan
 from raftstorm.harness.run.planning import build_experiment
-from raftstorm.harness.schedules import Script, ScriptedFault
+from raftstorm.harness.schedules import from_timetable
 from raftstorm.harness.simulation.simulate import Simulated
+from tests.spans import span
 
 OPTIONS = {"cluster": "sim", "nodes": 3, "time-limit": 4.0, "rate": 40.0, "workload": "register", "swarm": False}
 
@@ -18,13 +20,13 @@ def step(on: str, do: str, seconds: float = 0.1, **fields: Any) -> dict[str, Any
     return {"on": on, "do": do, "for": seconds, **fields}
 
 
-def trigger(*steps: dict[str, Any], at_s: float = 0.5, until_s: float = 4.0) -> ScriptedFault:
-    return ScriptedFault(at_s, until_s, "trigger", exact={"steps": list(steps)})
+def trigger(*steps: dict[str, Any], at_s: float = 0.5, until_s: float = 4.0) -> Span:
+    return span(at_s, until_s, "trigger", exact={"steps": list(steps)})
 
 
-def plan(*faults: ScriptedFault, **options: Any) -> Plan:
+def plan(*faults: Span, **options: Any) -> Plan:
     named = {name.replace("_", "-"): value for name, value in options.items()}
-    return create_plan(build_experiment(OPTIONS, {"seed": 1}, named), Script(faults) if faults else None)
+    return create_plan(build_experiment(OPTIONS, {"seed": 1}, named), from_timetable(faults) if faults else None)
 
 
 def fired_steps(simulated: Simulated) -> list[dict[str, Any]]:

@@ -9,17 +9,18 @@ import msgspec
 import pytest
 
 from raftstorm.checkers.units import NS
+from raftstorm.harness.nemesis.program import Span
 from raftstorm.harness.plugins.node.trigger_steps import ACTIONS, NODE_EVENTS
-from raftstorm.harness.schedules import ScriptedFault
 from raftstorm.harness.simulation.in_flight import MessageLog
 from raftstorm.harness.simulation.simulate import Simulation, simulate
 from tests.harness.simulation.triggers.helpers import fired_steps, plan, step, trigger
 from tests.sampling import sizes
+from tests.spans import span
 
 pytestmark = pytest.mark.heavy
 
 
-def run_logged(*faults: ScriptedFault, **options: Any) -> tuple[list[dict[str, Any]], list[dict[str, Any]]]:
+def run_logged(*faults: Span, **options: Any) -> tuple[list[dict[str, Any]], list[dict[str, Any]]]:
     """Returns the fired steps and the message log of a run that must have no finding."""
     log = MessageLog()
     simulated = simulate(plan(*faults, **options), observer=log)
@@ -113,7 +114,7 @@ def test_every_action_takes_effect_and_the_cluster_recovers(rate: int, action: s
 
 
 def test_nodes_that_another_fault_holds_are_skipped() -> None:
-    paused = ScriptedFault(0.2, 3.0, "pause", exact={"nodes": ["n1"]})
+    paused = span(0.2, 3.0, "pause", exact={"nodes": ["n1"]})
     [fired], _ = run_logged(paused, trigger(step("commit", "kill", target="all"), at_s=1.5))
     assert fired["targets"] == ["n2", "n3"]
 

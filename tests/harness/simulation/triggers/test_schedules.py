@@ -16,7 +16,7 @@ from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.trigger import FAULT, restrict_steps, simpler_steps
 from raftstorm.harness.plugins.fault import ClusterView
 from raftstorm.harness.plugins.node.trigger_steps import ACTIONS, EVENTS, MESSAGE_KINDS
-from raftstorm.harness.schedules import Script, write_script
+from raftstorm.harness.schedules import from_timetable, write_script
 from raftstorm.harness.simulation.interface import MessageKind
 from raftstorm.node_image.raft.log import Log
 from tests.command import command
@@ -36,7 +36,7 @@ def test_random_chains_cover_every_event_and_action_and_stay_valid_when_reduced(
     assert {each.on for chain in chains for each in chain.steps} == set(EVENTS)
     assert {each.do for chain in chains for each in chain.steps[1:]} == set(FAULT.variants) == set(ACTIONS)
     for chain in chains:
-        [table] = tomllib.loads(write_script(Script((trigger(*chain.describe()["steps"]),))))["fault"]
+        [table] = tomllib.loads(write_script(from_timetable((trigger(*chain.describe()["steps"]),))))["fault"]
         assert FAULT.from_schedule({"steps": table["steps"]}, VIEW).steps == chain.steps
         for steps in simpler_steps(table["steps"]):
             FAULT.from_schedule({"steps": steps}, VIEW)
@@ -98,7 +98,7 @@ def test_shrinking_removes_needless_steps_and_settings(monkeypatch: pytest.Monke
         step("commit", "replay", 1.0, target="all", age=0.5, skip=1),
         step("commit", "slow-disk"),
     )
-    Path("s.toml").write_text(write_script(Script((trigger(*steps, at_s=1.0, until_s=2.5),))))
+    Path("s.toml").write_text(write_script(from_timetable((trigger(*steps, at_s=1.0, until_s=2.5),))))
     options = ("--time-limit", "2.5", "--node-settings", "max_pending=500")
     assert command("run", *SHORT, *options, "--schedule", "s.toml", "--name", "r") == 1
     assert command("shrink", "r", "--jobs", "1") == 0

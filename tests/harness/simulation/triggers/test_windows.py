@@ -14,7 +14,7 @@ from raftstorm.harness.nemesis.trigger import FAULT
 from raftstorm.harness.nemesis.variant_subset import VariantSubset
 from raftstorm.harness.plugins.fault import ClusterView
 from raftstorm.harness.plugins.node.trigger_steps import FOCUS_ACTIONS, FOCUSES, PROTOCOLS
-from raftstorm.harness.schedules import Script, write_script
+from raftstorm.harness.schedules import from_timetable, write_script
 from raftstorm.harness.simulation.simulate import simulate
 from raftstorm.harness.simulation.triggers.windows import WINDOWS
 from tests.command import command
@@ -83,7 +83,7 @@ def test_focused_chains_can_be_stored_as_schedules() -> None:
     for focus, (window, _) in [*FOCUSES.items()] * 3:
         chain = kind.plan(focus, VIEW, rng)
         assert window in [each.on for each in chain.steps[1:]]
-        [table] = tomllib.loads(write_script(Script((trigger(*chain.describe()["steps"]),))))["fault"]
+        [table] = tomllib.loads(write_script(from_timetable((trigger(*chain.describe()["steps"]),))))["fault"]
         assert FAULT.from_schedule({"steps": table["steps"]}, VIEW).steps == chain.steps
 
 
