@@ -54,19 +54,22 @@ async def _rate(world: World, system: System, node: Node) -> float:
     """Estimates a clock's rate from its readings.
 
     Any two readings bound the rate, and readings further apart give tighter bounds."""
-    expected, deadline_ns = node.layout.clock_rate, world.now() + int(DEADLINE_S * 1e9)
+    expected = node.layout.clock_rate
     readings: list[_Reading] = []
     lower, upper = 0.0, inf
-    while upper - lower > PRECISION * abs(expected - 1):
-        if world.now() > deadline_ns:
-            raise CannotRun(f"{node.name} did not report within {DEADLINE_S:g} s how fast its monotonic clock runs.")
-        await world.sleep(POLL_INTERVAL_S)
+
+    async def is_precise() -> bool:
+        nonlocal lower, upper
         if (reading := await _read(world, system, node)) is not None:
             for earlier in readings:
                 elapsed = reading.value - earlier.value
                 lower = max(lower, elapsed / (reading.received - earlier.sent))
                 upper = min(upper, elapsed / (reading.sent - earlier.received))
             readings.append(reading)
+        return upper - lower <= PRECISION * abs(expected - 1)
+
+    if not await world.until(is_precise, DEADLINE_S, every_s=POLL_INTERVAL_S):
+        raise CannotRun(f"{node.name} did not report within {DEADLINE_S:g} s how fast its monotonic clock runs.")
     measured = round((lower + upper) / 2, 4)
     if not lower <= expected <= upper:
         raise CannotRun(

@@ -42,6 +42,7 @@ from raftstorm.checkers.servers.server_exits import (
     is_crash,
     process_log,
 )
+from raftstorm.checkers.units import NS
 from raftstorm.harness.driver.status_monitor import Monitor
 from raftstorm.harness.errors import CannotRun, ControlError, PluginError, StartFailed
 from raftstorm.harness.plugins.node import Node
@@ -103,14 +104,13 @@ class _Server:
     async def inspect(self) -> None:
         with suppress(CannotRun):  # a node that cannot be controlled says nothing about its server
             self.inspected_ns = self._world.now()
-            deadline_ns = self.inspected_ns + RECORD_DELAY_NS
-            await self._update()
-            while self.down and self._awaits_exit_record:
-                if self._world.now() > deadline_ns:
-                    await self._add_unrecorded_exit()
-                    return
-                await self._world.sleep(TICK_S)
-                await self._update()
+            if not await self._world.until(self._is_accounted_for, RECORD_DELAY_NS / NS, every_s=TICK_S):
+                await self._add_unrecorded_exit()
+
+    async def _is_accounted_for(self) -> bool:
+        """Returns whether the server runs, or its exit has been recorded."""
+        await self._update()
+        return not (self.down and self._awaits_exit_record)
 
     async def _update(self) -> None:
         before_ns = self._world.now()

@@ -40,15 +40,24 @@ async def complete_startup(
 
 async def _wait_joined(world: World, system: System, nodes: Sequence[Node], monitor: Monitor) -> str | None:
     """A server may respond, and report no position, long before it replicates."""
-    deadline_ns = world.now() + startup_timeout_s(system) * 1e9
     servers = [node for node in protocol_servers(system, nodes) if node.name not in monitor.unawaited]
     why_not_joined = traits(system).why_not_joined
-    for node in servers if len(servers) > 1 else ():
-        while why_not_joined and (reason := await why_not_joined(world, node, nodes)):
-            if world.now() > deadline_ns:
-                return f"{node.name} has not joined ({reason})"
-            await world.sleep(JOIN_INTERVAL_S)
-    return None
+    if why_not_joined is None or len(servers) < 2:
+        return None
+    problem = None
+
+    async def have_joined() -> bool:
+        nonlocal problem
+        while servers:
+            if reason := await why_not_joined(world, servers[0], nodes):
+                problem = f"{servers[0].name} has not joined ({reason})"
+                return False
+            del servers[0]
+        return True
+
+    if await world.until(have_joined, startup_timeout_s(system), every_s=JOIN_INTERVAL_S):
+        return None
+    return problem
 
 
 def require_formed(cluster: Cluster, monitor: Monitor, timeout_s: float) -> None:
