@@ -72,6 +72,10 @@ class StartFailed(CannotRun):
         """The cluster's images, if it was created."""
 
 
+class FixedClock(BadInput):
+    """A run has clock faults, but its servers turned out to have no clocks of their own."""
+
+
 class WrongGuess(CannotRun):
     """The running cluster contradicts the topology that its backend inferred, and must start again with `services`."""
 

@@ -12,7 +12,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from raftstorm.harness import plugins
-from raftstorm.harness.errors import BadInput
+from raftstorm.harness.errors import BadInput, FixedClock
 from raftstorm.harness.nemesis.clock import FAULT as CLOCK
 from raftstorm.harness.nemesis.power import FAULT as POWER
 from raftstorm.harness.nemesis.upgrade import UPGRADE
@@ -28,14 +28,6 @@ from raftstorm.harness.schedules import write_script
 CLOCK_WORKLOADS_MIN_S: Final = 20
 CLOCK_WORKLOADS_MIN_RATE: Final = 100
 """In a shorter or slower run, too few locks would change hands, and the verdict would be unknown."""
-
-
-class RuledOut(BadInput):
-    """What a run has learnt about its cluster rules out its request. A caller may ask for less with these `facts`."""
-
-    def __init__(self, message: str, facts: Facts) -> None:
-        super().__init__(message)
-        self.facts = facts
 
 
 def resolve(request: Request, facts: Facts) -> Plan:
@@ -54,14 +46,6 @@ def resolve(request: Request, facts: Facts) -> Plan:
     plan = assemble_plan(request, facts, _without_impossible_faults(request, facts, experiment))
     _check_plan(plan)
     return plan
-
-
-def resolve_again(plan: Plan, facts: Facts) -> Plan:
-    """Returns the plan for the same request and new facts. Raises RuledOut."""
-    try:
-        return resolve(plan.request, facts)
-    except BadInput as error:
-        raise RuledOut(str(error), facts) from error
 
 
 def skipped_faults(plan: Plan) -> dict[str, list[str]]:
@@ -135,7 +119,7 @@ def _without_impossible_faults(request: Request, facts: Facts, experiment: Exper
     """Leaves out the faults that a start of the cluster has shown not to work. The load stays the same."""
     needs_clocks = any(_capability_for(entry) == CLOCK.needs for entry in experiment.required_faults)
     if facts.clock_problem and needs_clocks and request.fault_keyword is None:
-        raise BadInput(
+        raise FixedClock(
             f"Clock faults cannot work here, because {facts.clock_problem}: choose other faults with --nemesis."
         )
     if facts.disk_problem and experiment.final_restart:  # the stored options must not bring the disks back

@@ -19,10 +19,10 @@ from typing import Final, TypeVar
 
 import msgspec
 
-from raftstorm.harness.errors import DiskUnusable, NameTaken, WrongGuess
+from raftstorm.harness.errors import BadInput, DiskUnusable, NameTaken, WrongGuess
 from raftstorm.harness.interrupts import Echo
 from raftstorm.harness.options.plan import Correction, Facts, Plan, read_facts
-from raftstorm.harness.run.resolution import resolve_again
+from raftstorm.harness.run.resolution import resolve
 from raftstorm.results.storage.masking import mask
 from raftstorm.results.storage.store import RunFolder, make_folder
 from raftstorm.results.storage.untrusted_values import plain
@@ -30,6 +30,14 @@ from raftstorm.results.storage.untrusted_values import plain
 R = TypeVar("R")
 FIRST_ATTEMPT: Final = "on-faulty-disk"
 """The subdirectory of a run that has the files of an attempt whose servers could not use the faulty disk."""
+
+
+class RuledOut(BadInput):
+    """What an attempt has taught rules out the request. A caller may ask for less with these `facts`."""
+
+    def __init__(self, message: str, facts: Facts) -> None:
+        super().__init__(message)
+        self.facts = facts
 
 
 def with_restarts(attempt: Callable[[Plan], R], plan: Plan, echo: Echo, folder: RunFolder | None = None) -> R:
@@ -59,7 +67,10 @@ def with_restarts(attempt: Callable[[Plan], R], plan: Plan, echo: Echo, folder: 
                 problem += f"; its logs are in {FIRST_ATTEMPT}/"
             echo("starting again on ordinary disks, where a crash is only a process kill")
             facts = replace(plan.facts, disk_problem=f"an attempt on the faulty disk failed ({problem})")
-        plan = resolve_again(plan, facts)
+        try:
+            plan = resolve(plan.request, facts)
+        except BadInput as error:
+            raise RuledOut(str(error), facts) from error
 
 
 def _corrected_facts(plan: Plan, error: WrongGuess) -> Facts:

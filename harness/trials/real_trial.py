@@ -21,6 +21,7 @@ from raftstorm.checkers.verdict import Result, Verdict
 from raftstorm.harness.backends.search_cache import SEARCH_CACHE
 from raftstorm.harness.checking.missing_files import require_intact
 from raftstorm.harness.checking.online_checker_process import run_online_checker
+from raftstorm.harness.errors import FixedClock
 from raftstorm.harness.nemesis.clock import FAULT as CLOCK
 from raftstorm.harness.nemesis.program import Episode
 from raftstorm.harness.options.experiment import Experiment
@@ -31,7 +32,7 @@ from raftstorm.harness.progress import MAIN, Display, Progress
 from raftstorm.harness.provenance.fingerprint import fingerprint_of
 from raftstorm.harness.run import execute
 from raftstorm.harness.run.planning import prepare_plan
-from raftstorm.harness.run.resolution import RuledOut
+from raftstorm.harness.run.restarts import RuledOut
 from raftstorm.harness.schedules import Script, write_script
 from raftstorm.harness.schedules.passes import keep_faults
 from raftstorm.harness.trials.reach import Cell, Reach, measure
@@ -154,16 +155,16 @@ def _execute(trial: RealTrial, display: Display, cache: dict[str, Any]) -> Trial
     except KeyboardInterrupt:
         folder.discard()
         return TrialResult(None)
-    except RuledOut as error:  # the schedule is the search's own choice, so it can ask for less
-        facts = error.facts
-        may_drop_faults = ALL in trial.options.get("nemesis", [ALL]) and _UNAVAILABLE_KINDS not in cache
-        if facts.clock_problem and may_drop_faults:
-            cache[_UNAVAILABLE_KINDS] = {name for name, kind in plan.kinds.items() if kind.needs == CLOCK.needs}
-        elif facts.correction and "services" not in trial.choices:
-            trial = _for_services(trial, facts.correction.services)
-        else:
+    except FixedClock:
+        is_users_choice = ALL not in trial.options.get("nemesis", [ALL])
+        if is_users_choice or _UNAVAILABLE_KINDS in cache:
             raise
+        cache[_UNAVAILABLE_KINDS] = {name for name, kind in plan.kinds.items() if kind.needs == CLOCK.needs}
         return _execute(trial, display, cache)
+    except RuledOut as error:  # the schedule is the search's own choice, so it can ask for less
+        if error.facts.correction is None or "services" in trial.choices:
+            raise
+        return _execute(_for_services(trial, error.facts.correction.services), display, cache)
 
     has_ended_early = early_end is not None and early_end.has_happened and not record.was_interrupted
     if target and has_ended_early and not _shows(target, record.details):

@@ -103,5 +103,5 @@ def test_a_stored_command_does_what_it_did(
     run = {"format": 1, "version": version, "options": options, "simulation": simulation}
     (tmp_path / "run.json").write_text(json.dumps(run))
     folder = RunFolder(tmp_path)
-    assert plan_replay(folder, {}, tmp_path)[0].commands[0].words == tuple(today.split())
+    assert plan_replay(folder, {}, tmp_path)[0].request.commands[0].words == tuple(today.split())
     assert reopen_request(folder, folder, "", {}).opening.commands[0].do == tuple(today.split())

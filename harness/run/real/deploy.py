@@ -47,7 +47,7 @@ from raftstorm.harness.run.real import tcpdump
 from raftstorm.harness.run.real.client_probes import ClientProbes
 from raftstorm.harness.run.real.crash_points import recording_crash_points
 from raftstorm.harness.run.real.log_collection import collect_logs
-from raftstorm.harness.run.resolution import resolve_again, skipped_faults
+from raftstorm.harness.run.resolution import resolve, skipped_faults
 from raftstorm.harness.shell.disk_faults import excusing_unsupported_calls
 from raftstorm.harness.shell.execution import call, required
 from raftstorm.harness.shell.server import (
@@ -156,7 +156,7 @@ async def deploy(deployment: Deployment) -> AsyncIterator[Cluster]:
     async with _start_cluster(deployment) as cluster, AsyncExitStack() as disks:
         plan = deployment.plan
         if reason := next(filter(None, await gather_all([why_clock_is_fixed(node) for node in cluster.nodes])), None):
-            plan = resolve_again(plan, replace(plan.facts, clock_problem=reason))
+            plan = resolve(plan.request, replace(plan.facts, clock_problem=reason))
             deployment.display.echo(f"without clock faults: {reason}")
         deployment.plan = plan.with_options(services=tuple(plan.backend.selection()))  # a replay must not guess
         if plan.faulty_disks:

@@ -6,10 +6,10 @@ import pytest
 
 from raftstorm.harness.backends.local import faulty_disk
 from raftstorm.harness.backends.local.backend import LocalBackend
-from raftstorm.harness.errors import CannotRun, DiskUnusable, NameTaken, WrongGuess
+from raftstorm.harness.errors import CannotRun, DiskUnusable, FixedClock, NameTaken, WrongGuess
 from raftstorm.harness.run.planning import read_plan
-from raftstorm.harness.run.resolution import RuledOut, resolve, resolve_again, skipped_faults
-from raftstorm.harness.run.restarts import with_restarts
+from raftstorm.harness.run.resolution import resolve, skipped_faults
+from raftstorm.harness.run.restarts import RuledOut, with_restarts
 
 WRONG_GUESS = WrongGuess(["the client works on n1:81"], [], {})
 NAME_TAKEN = NameTaken("it")
@@ -47,7 +47,7 @@ def test_the_same_request_and_facts_give_the_same_options(options):
 @pytest.mark.parametrize("options", [{}, {"nemesis": "all"}, {"scenario": "all"}])
 def test_faults_that_nobody_named_are_left_out_if_they_cannot_work(options):
     plan = plan_for(**options)
-    again = resolve_again(plan, replace(plan.facts, disk_problem="it is full", clock_problem="it was adopted"))
+    again = resolve(plan.request, replace(plan.facts, disk_problem="it is full", clock_problem="it was adopted"))
     assert plan.kinds.keys() >= {"power", "clock"}
     assert again.kinds.keys() == plan.kinds.keys() - {"power", "disk", "clock"}
     assert (again.faulty_disks, again.experiment.workload) == (False, plan.experiment.workload)
@@ -56,9 +56,18 @@ def test_faults_that_nobody_named_are_left_out_if_they_cannot_work(options):
 
 def test_a_named_fault_that_cannot_work_rules_out_the_request():
     plan = plan_for(nemesis=plan_for().experiment.nemesis)
-    with pytest.raises(RuledOut, match="Clock faults cannot work here, because it was adopted") as raised:
-        resolve_again(plan, replace(plan.facts, clock_problem="it was adopted"))
-    assert raised.value.facts.clock_problem == "it was adopted"
+    with pytest.raises(FixedClock, match="Clock faults cannot work here, because it was adopted"):
+        resolve(plan.request, replace(plan.facts, clock_problem="it was adopted"))
+
+
+def test_a_schedule_for_a_service_that_is_no_node_is_ruled_out_with_the_correction(tmp_path, monkeypatch):
+    schedule = tmp_path / "schedule.toml"
+    schedule.write_text('[[fault]]\nat = 1\nfor = 1\nkind = "kill"\nnodes = ["n5"]\n')
+    plan = plan_for(schedule=str(schedule))
+    monkeypatch.setattr(LocalBackend, "node_names", lambda _: ["n1", "n2"])
+    with pytest.raises(RuledOut, match="The schedule names n5, which is no node") as raised:
+        plan_after(plan, WrongGuess([], ["n1", "n2"], {}))
+    assert raised.value.facts.correction.services == ("n1", "n2")
 
 
 @pytest.mark.parametrize("errors", [(NAME_TAKEN, WRONG_GUESS, NO_DISK), (NO_DISK, WRONG_GUESS, NAME_TAKEN)])
