@@ -84,16 +84,26 @@ NEVER_PASS = {
     "slow-clock-leads": "needs --drift",
 }
 """Such a scenario may expose a bug of this node all the same."""
+SEEDS = {
+    "late-response-to-read": 2,
+    "crash-during-vote": 3,
+    "crash-after-acknowledgement": 3,
+    "deposed-during-sync": 2,
+    "snapshot-receiver-restarts": 2,
+    "removed-node-confirms-read": 2,
+}
+"""For these, the seed decides whether the scenario is reached, or which rule its bug violates first."""
 
 
 @pytest.mark.parametrize("scenario", [pytest.param(x, marks=[pytest.mark.heavy] * (x not in QUICK)) for x in SCENARIOS])
 def test_it_is_reached_on_the_correct_node_and_exposes_a_bug(scenario):
     nodes = 5 if "five nodes" in SCENARIOS[scenario].needs or scenario == "promoted-node-campaigns" else 3
-    [correct] = play(scenario, nodes=nodes)
+    seed = SEEDS.get(scenario, 1)
+    [correct] = play(scenario, nodes=nodes, seed=seed)
     assert NEVER_PASS[scenario] in correct.text if scenario in NEVER_PASS else correct.witness, correct.text
     if scenario in EXPOSES:
         bug, text = EXPOSES[scenario]
-        [wrong] = play(scenario, nodes=nodes, bug=bug)
+        [wrong] = play(scenario, nodes=nodes, seed=seed, bug=bug)
         assert wrong.outcome is Ending.VIOLATED
         assert text in wrong.text
 
