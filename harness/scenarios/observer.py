@@ -52,17 +52,14 @@ class Observer:
         return leader_of(running, min_term=max((poll.term for poll in running.values()), default=0))
 
     async def within(self, seconds: float, condition: Callable[[], T | None]) -> T | None:
-        """Returns the first true value of `condition`, or None after this time."""
-        result: T | None = None
+        """Returns the first true value of `condition`, or None after this time.
 
-        def holds() -> bool:
-            nonlocal result
-            result = condition()
-            if not result:
-                self.on_wait()
-            return bool(result)
-
-        return result if await self.world.until(holds, seconds, every_s=WAIT_INTERVAL_S) else None
+        Unlike `World.until`, it calls `on_wait` before each pause, which may end the scenario."""
+        deadline_ns = self.world.now() + seconds * 1e9
+        while not (result := condition()) and self.world.now() < deadline_ns:
+            self.on_wait()
+            await self.world.sleep(WAIT_INTERVAL_S)
+        return result or None
 
     async def sleep(self, seconds: float) -> None:
         await self.within(seconds, lambda: False)

@@ -91,6 +91,7 @@ SEEDS = {
     "deposed-during-sync": 2,
     "snapshot-receiver-restarts": 2,
     "removed-node-confirms-read": 2,
+    "voter-restarts-during-lease": 2,
 }
 """For these, the seed decides whether the scenario is reached, or which rule its bug violates first."""
 
