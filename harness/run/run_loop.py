@@ -29,6 +29,8 @@ class RunLoop:
         self._interrupt_handler = ExitStack()
         self._unhandled_since_s: float | None = None
         """The time of an interrupt on which the event loop has not acted yet."""
+        self._blocking_call: asyncio.Future[Callable[[], None]] | None = None
+        """Receives what the work wants to have called while the loop is stopped."""
 
     def run(self, work: Coroutine[Any, Any, T]) -> T:
         """Executes the work on a new event loop. Raises KeyboardInterrupt if it is aborted."""
@@ -40,9 +42,27 @@ class RunLoop:
             if interrupt_count():
                 loop.call_soon(self._stop_or_cancel)
             try:
-                return _complete(task)
+                return self._complete(task)
             finally:
                 self._task = None
+
+    async def call_outside(self, function: Callable[[], T]) -> T:
+        """Stops the loop while it calls the function, which may therefore run an event loop of its own.
+
+        A thread would allow that too, but an interrupt could not end it."""
+        outcome: asyncio.Future[T] = asyncio.get_running_loop().create_future()
+
+        def call() -> None:
+            if outcome.cancelled():
+                return
+            try:
+                outcome.set_result(function())
+            except BaseException as error:  # the work must clean up after a KeyboardInterrupt too
+                outcome.set_exception(error)
+
+        assert self._blocking_call is not None
+        self._blocking_call.set_result(call)
+        return await outcome
 
     def abort(self) -> None:
         """Cancels the work, unless it is cleaning up. Any thread may call this."""
@@ -80,17 +100,23 @@ class RunLoop:
         if self._task is not None:
             self._task.cancel()
 
-
-def _complete(task: asyncio.Task[T]) -> T:
-    loop = task.get_loop()
-    try:
-        return loop.run_until_complete(task)
-    except asyncio.CancelledError:
-        raise KeyboardInterrupt from None
-    except KeyboardInterrupt:
-        if task.cancel():  # the signal has interrupted something else than this task
-            loop.run_until_complete(asyncio.wait([task]))
-        raise
-    finally:
-        if task.done() and not task.cancelled():
-            task.exception()  # or else asyncio would log that nobody has received it
+    def _complete(self, task: asyncio.Task[T]) -> T:
+        loop = task.get_loop()
+        try:
+            while not task.done():
+                self._blocking_call = loop.create_future()
+                reasons_to_stop: list[asyncio.Future[Any]] = [task, self._blocking_call]
+                loop.run_until_complete(asyncio.wait(reasons_to_stop, return_when=asyncio.FIRST_COMPLETED))
+                if self._blocking_call.done():
+                    call = self._blocking_call.result()
+                    call()
+            return task.result()
+        except asyncio.CancelledError:
+            raise KeyboardInterrupt from None
+        except KeyboardInterrupt:
+            if task.cancel():  # the signal has interrupted something else than this task
+                loop.run_until_complete(asyncio.wait([task]))
+            raise
+        finally:
+            if task.done() and not task.cancelled():
+                task.exception()  # or else asyncio would log that nobody has received it

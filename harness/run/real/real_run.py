@@ -82,11 +82,11 @@ async def _run(run: RunState, *, keep_data: bool) -> dict[str, Any]:
             await recording.record()  # applies load and faults, heals, and reads everything
         await recording.take_last_stacks()
         if keep_data:  # the verdict decides whether the servers' files are needed
-            verdict = _check(run)
+            verdict = await _check(run)
             if verdict["verdict"] == Verdict.INVALID:
                 await _keep_data(run, cluster)
             return verdict
-    return _check(run)  # the next cluster can start meanwhile
+    return await _check(run)  # the next cluster can start meanwhile
 
 
 @contextmanager
@@ -235,10 +235,10 @@ async def _collect_logs(run: RunState, servers: Servers, capture: PacketCapture 
 # The verdict
 
 
-def _check(run: RunState) -> dict[str, Any]:
-    """It blocks the event loop, on which nothing is left to do, so that an abort can interrupt the checkers."""
+async def _check(run: RunState) -> dict[str, Any]:
+    """A user's checker may call `asyncio.run`. Nothing is left to do on the run's own event loop meanwhile."""
     run.control.enter_phase("judging")
-    return check_new_run(run.folder, run.display, run.file.content)
+    return await run.loop.call_outside(lambda: check_new_run(run.folder, run.display, run.file.content))
 
 
 async def _keep_data(run: RunState, cluster: Cluster) -> None:

@@ -71,3 +71,34 @@ def test_a_timeout_works_in_the_clean_up_after_an_abort():
 
     with pytest.raises(TimeoutError):
         loop.run(run())
+
+
+def test_a_function_that_is_called_outside_may_run_a_loop_of_its_own():
+    loop = RunLoop(bool)
+
+    async def run():
+        return [await loop.call_outside(lambda: asyncio.run(asyncio.sleep(0, "done"))) for _ in range(2)]
+
+    assert loop.run(run()) == ["done", "done"]
+
+
+def test_the_work_cleans_up_after_an_abort_of_what_it_has_called_outside():
+    loop, steps = RunLoop(bool), []
+
+    def check():
+        signal.raise_signal(signal.SIGINT)
+        signal.raise_signal(signal.SIGINT)
+        steps.append("check")
+
+    async def run():
+        with loop.cleaning_up():
+            steps.append("logs")
+        try:
+            await loop.call_outside(check)
+        finally:
+            await asyncio.sleep(0)
+            steps.append("teardown")
+
+    with pytest.raises(KeyboardInterrupt), interruptible(bool):
+        loop.run(run())
+    assert steps == ["logs", "teardown"]
