@@ -6,7 +6,7 @@ named must be possible. Those that a keyword such as "usual" stands for are left
 
 from __future__ import annotations
 
-import re
+from collections.abc import Iterator, Mapping
 from typing import Final
 
 from msgspec.structs import replace
@@ -23,7 +23,6 @@ from raftstorm.harness.options.stated_promises import check_promises
 from raftstorm.harness.options.validation import check_faults, check_focus, check_schedule_length
 from raftstorm.harness.plugins.fault import kind_names
 from raftstorm.harness.scenarios.options import check_scenarios, scenario_faults
-from raftstorm.harness.schedules import write_script
 
 CLOCK_WORKLOADS_MIN_S: Final = 20
 CLOCK_WORKLOADS_MIN_RATE: Final = 100
@@ -68,10 +67,22 @@ def _check_scheduled_nodes(request: Request, facts: Facts) -> None:
     """The schedule was read for the nodes that the backend had guessed."""
     if request.script is None or facts.correction is None:
         return
-    scheduled = re.findall(r'"([^"]*)"', write_script(request.script))
+    details = [fault.exact for fault in request.script.faults]
+    scheduled = {*_strings_in(details), *(operation.node for operation in request.script.operations)}
     for name in facts.correction.guessed.names:
         if name in scheduled and name not in facts.topology.names:
             raise BadInput(f"The schedule names {name}, which is no node: remove it there, or add it to --services.")
+
+
+def _strings_in(value: object) -> Iterator[str]:
+    """Each kind of fault has its own keys for nodes, which may be nested."""
+    if isinstance(value, str):
+        yield value
+    elif isinstance(value, Mapping):
+        yield from _strings_in(list(value.values()))
+    elif isinstance(value, list | tuple):
+        for item in value:
+            yield from _strings_in(item)
 
 
 def _services(request: Request, facts: Facts) -> tuple[str, ...]:

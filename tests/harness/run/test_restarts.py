@@ -60,9 +60,17 @@ def test_a_named_fault_that_cannot_work_rules_out_the_request():
         resolve(plan.request, replace(plan.facts, clock_problem="it was adopted"))
 
 
-def test_a_schedule_for_a_service_that_is_no_node_is_ruled_out_with_the_correction(tmp_path, monkeypatch):
+@pytest.mark.parametrize(
+    "entry",
+    [
+        '[[fault]]\nat = 1\nfor = 1\nkind = "kill"\nnodes = ["n5"]\n',
+        '[[fault]]\nat = 1\nfor = 1\nkind = "partition"\ngroups = [["n1"], ["n5"]]\n',
+        '[[operation]]\nat = 1\nprocess = 0\nf = "read"\nkey = "r0"\nnode = "n5"\n',
+    ],
+)
+def test_a_schedule_for_a_service_that_is_no_node_is_ruled_out_with_the_correction(entry, tmp_path, monkeypatch):
     schedule = tmp_path / "schedule.toml"
-    schedule.write_text('[[fault]]\nat = 1\nfor = 1\nkind = "kill"\nnodes = ["n5"]\n')
+    schedule.write_text(entry)
     plan = plan_for(schedule=str(schedule))
     monkeypatch.setattr(LocalBackend, "node_names", lambda _: ["n1", "n2"])
     with pytest.raises(RuledOut, match="The schedule names n5, which is no node") as raised:
