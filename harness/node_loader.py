@@ -57,6 +57,15 @@ def use_node_source(experiment: Experiment) -> Iterator[None]:
         _rebind_packages()
 
 
+def check_settings(experiment: Experiment) -> None:
+    """Raises BadInput for `--node-settings` that real nodes would refuse."""
+    with use_node_source(experiment):
+        from raftstorm.harness.simulation.bundled.implementation import node_settings
+        from raftstorm.harness.simulation.random_node_settings import apply_settings
+
+        apply_settings(node_settings(node="n", peers=frozenset("n")), experiment.node_settings)
+
+
 def check(experiment: Experiment) -> None:
     """Simulates one fault-free second and raises BadInput if the node lacks an interface that the simulator needs.
 

@@ -393,7 +393,7 @@ def _promises_failover(run: RunOutline, leader: str | None = None) -> bool:
 
 
 def _failover_advice(run: RunOutline) -> str:
-    remedy = "lengthen your faults" if run.chosen_faults else "raise --nemesis-interval and --time-limit"
+    remedy = "lengthen your faults" if run.chosen_faults else "raise --time-limit, and any --nemesis-interval"
     advice = f"Faults must hit the leader for longer than its election timeout: {remedy}."
     if run.recovery and not run.simulated:
         advice += f" If no node can take over, set {withdrawal_line(FAILOVER, [], has_class=run.recovery.has_class)}."
@@ -492,7 +492,7 @@ def _outage(recording: Recording, run: RunOutline, is_overdue: bool) -> Iterator
     elif run.chosen_faults and follows_fault:
         yield Gap("outage", f"{text}. That would make the run unknown if you had not chosen the faults.")
     else:
-        remedy = "Raise --time-limit and --nemesis-interval."
+        remedy = "Raise --time-limit, and any --nemesis-interval."
         if not follows_fault:
             failed = select(sent_between(history.operations, outage.begin, outage.end), is_write)
             remedy = f"Without any fault, writes failed with {_commonest_error(failed)}."

@@ -136,7 +136,7 @@ class Availability:
         skipped = len(healed) - len(undisturbed)
         text = (
             f"The recovery time was not checked after {skipped} of {len(healed)} faults, because another fault was "
-            "active or there was no load. To check more, use fewer kinds of fault or a longer --nemesis-interval."
+            "active or there was no load. To check more, use fewer kinds of fault, or space them out."
         )
         return [text] if skipped else []
 

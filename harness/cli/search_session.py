@@ -24,6 +24,7 @@ from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness import node_loader
 from raftstorm.harness.batch.executors import Executor
 from raftstorm.harness.batch.progress import BatchProgress, show_progress
+from raftstorm.harness.episodes.space import SearchSpace
 from raftstorm.harness.options.experiment import Experiment, run_command
 from raftstorm.harness.options.plan import create_plan
 from raftstorm.harness.plugins.node.trigger_steps import FOCUSES, PROTOCOLS
@@ -38,7 +39,6 @@ from raftstorm.harness.search.real.survey_results import survey_table
 from raftstorm.harness.search.search_limits import DEFAULT_MINUTES, SearchLimits, saving_limits
 from raftstorm.harness.search.search_store import SearchStore
 from raftstorm.harness.search.strategy import with_choices
-from raftstorm.harness.trials.space import SearchSpace
 from raftstorm.harness.trials.trial import Trial, TrialOutcome, store_simulation, trial_runner
 from raftstorm.results.analysis.expected_patterns import no_fault_warning
 from raftstorm.results.analysis.triggers import describe

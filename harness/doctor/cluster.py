@@ -31,7 +31,6 @@ from raftstorm.harness.nemesis.leadership import Leadership
 from raftstorm.harness.nemesis.partition import FAULT as PARTITION
 from raftstorm.harness.nemesis.process import Kill
 from raftstorm.harness.nemesis.program import Span
-from raftstorm.harness.nemesis.schedule import INTERVAL_S
 from raftstorm.harness.nemesis.targets import choose_leader
 from raftstorm.harness.nemesis.trigger import is_triggered
 from raftstorm.harness.options.plan import Plan, find_limitations
@@ -68,10 +67,9 @@ APPLY_S: Final = 1.0
 FAULT_S: Final = 0.5
 FAILOVER: Final = "failover"
 FAILOVER_TIMEOUT_S: Final = 60.0
-FAILOVERS_PER_INTERVAL: Final = 4
-"""Most faults last 0.2 to 0.5 intervals, so with this ratio five in six outlast a failover."""
-INTERVALS_PER_RUN: Final = 12
-"""Few faults hit the leader, so a run needs this many of each kind."""
+FAILOVER_MARGIN: Final = 4
+FAILOVERS_PER_RUN: Final = 20
+"""A run that lasts as long as this many failovers has time for about ten episodes with one."""
 
 
 async def diagnose(plan: Plan, name: str, display: Display, report: Callable[[Check], None]) -> Plan:
@@ -391,18 +389,19 @@ async def check_failover(world: World, view: ClusterView, capabilities: Capabili
         seconds = (world.now() - began_ns) / 1e9
     finally:
         await fault.end(FAILOVER, capabilities)
-    interval_s, limit_s = recommend_pace(seconds)
-    advice = f"use --nemesis-interval {interval_s} --time-limit {limit_s}"
-    if not view.group:  # the margin is for a busy machine and for split votes
-        advice += f", and failover_timeout_s = {max(20, interval_s)} to require it"
+    limit_s, timeout_s = recommend_limits(seconds)
+    advice = f"use --time-limit {limit_s}"
+    if not view.group:
+        advice += f", and failover_timeout_s = {timeout_s} to require it"
     where = f" in group {view.group}" if view.group else ""
     return Check(FAILOVER, True, f"{seconds:.1f} s{where} after {leader} was {action}; {advice}")
 
 
-def recommend_pace(failover_s: float) -> tuple[int, int]:
-    """Returns a fault interval and a time limit in seconds. The interval is a multiple of the default."""
-    interval_s = round(INTERVAL_S * max(1, ceil(FAILOVERS_PER_INTERVAL * failover_s / INTERVAL_S)))
-    return interval_s, INTERVALS_PER_RUN * interval_s
+def recommend_limits(failover_s: float) -> tuple[int, int]:
+    """Returns a time limit and a limit for failovers, in seconds. The margin is for a busy machine and split votes."""
+    limit_s = 30 * ceil(FAILOVERS_PER_RUN * failover_s / 30)
+    timeout_s = 5 * ceil(FAILOVER_MARGIN * failover_s / 5)
+    return max(30, limit_s), max(20, timeout_s)
 
 
 def _has_successor(monitor: Monitor, view: ClusterView, followers: list[str]) -> bool:

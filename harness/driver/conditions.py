@@ -15,7 +15,8 @@ from typing import Any, Final
 from raftstorm.checkers.cluster.responses import Stalls, WriteEvidence
 from raftstorm.checkers.events import LOAD, NEMESIS, Event, EventType
 from raftstorm.checkers.faults.effects import Effect
-from raftstorm.checkers.faults.fault_event import TRIGGERED_BY
+from raftstorm.checkers.faults.fault_event import Action as FaultAction
+from raftstorm.checkers.faults.fault_event import FaultEvent
 from raftstorm.checkers.operations.operation import is_read_only
 from raftstorm.checkers.units import NS
 from raftstorm.harness.driver.status_monitor import FAST_INTERVAL_S, Monitor
@@ -106,21 +107,22 @@ class _FaultTracker:
             self._requested.discard(command.id)
             self._due_to_end.add(command.id)
 
-    def on_event(self, fault: str, event: Event) -> None:
-        action, trigger = event.value.get("action"), event.value.get(TRIGGERED_BY)
+    def on_event(self, event: FaultEvent) -> None:
+        fault = event.fault
+        trigger = event.triggered_by
         is_completion = event.type is not EventType.INVOKE
-        if action == "begin" and not is_completion:
-            is_stop = event.effects == [Effect.STOPS_PROCESS]  # it ends with its grace period, whatever else is active
+        if event.action is FaultAction.BEGIN and not is_completion:
+            is_stop = event.effects == {Effect.STOPS_PROCESS}  # it ends with its grace period, whatever else is active
             self._injecting[fault] = (event.time + OVERLAP_WAIT_S * NS) if self.active and not is_stop else inf
             if trigger in self.unfired_steps:
                 self.unfired_steps[trigger] -= 1
-        elif action == "begin":
+        elif event.action is FaultAction.BEGIN:
             self._injecting.pop(fault, None)
             if event.type is not EventType.FAIL:
-                self.active[fault] = event.value
+                self.active[fault] = event.details
             if trigger is not None:
                 self._due_to_end.add(fault)
-        elif action == "end" and is_completion:
+        elif event.action is FaultAction.END and is_completion:
             self.active.pop(fault, None)
 
     def is_injecting_or_active(self, fault: str) -> bool:
@@ -172,6 +174,8 @@ class ClusterConditions:
         self._has_background_work = has_background_work
         self._since_change = _SinceLastChange(world.now())
         self._stalls = Stalls(world.now())
+        self._began_ns = world.now()
+        self._writes = 0
         self._pending_writes: dict[int | str, Event] = {}
         self._faults = _FaultTracker()
         self._leaders_before: dict[str, Claims] = {}
@@ -362,14 +366,19 @@ class ClusterConditions:
             return False
         return sample.sent >= since_ns and sample.status.role != UNAVAILABLE
 
+    def writes_per_s(self) -> float:
+        """Returns the rate at which the cluster has served writes so far, outside its stalls."""
+        now_ns = self._world.now()
+        serving_s = self._stalls.served_share(now_ns) * (now_ns - self._began_ns) / NS
+        return self._writes / serving_s if serving_s > 0 else 0.0
+
     def observe(self, event: Event) -> None:
         if event.process != NEMESIS:
             self._observe_operation(event)
         elif event.f == LOAD and event.fault is None:
             self._stalls.load_changed(event.time, event.value["per_second"])
-        elif event.fault is not None and isinstance(event.value, dict) and STEPS not in event.value:
-            # A trigger's own events have STEPS and are skipped, because each of its actions is a fault of its own.
-            self._observe_fault(event.fault.partition(".")[0], event)  # retries have the ids f1.2, f1.3, ...
+        elif event.fault is not None:
+            self._observe_fault(FaultEvent.of(event))
 
     def _observe_operation(self, event: Event) -> None:
         if event.type is EventType.INVOKE:
@@ -381,11 +390,14 @@ class ClusterConditions:
         if not self._evidence.shows_service(invoke, event):
             return
         self._stalls.served(event.time)
+        self._writes += 1
         if invoke.time >= self._since_change.since_ns:
             self._since_change.writes[event.served_by or event.node] += 1
 
-    def _observe_fault(self, fault: str, event: Event) -> None:
-        self._faults.on_event(fault, event)
+    def _observe_fault(self, event: FaultEvent) -> None:
+        if STEPS in event.details:  # a trigger's own event; each of its actions is a fault of its own
+            return
+        self._faults.on_event(event)
         if event.type is not EventType.INVOKE and event.effects:
             commits = [status.commit for status in self._monitor.view().values() if status is not None]
             self._since_change = _SinceLastChange(event.time, max(commits, default=0))

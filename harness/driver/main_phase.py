@@ -1,6 +1,7 @@
 """The main phase of a run: clients apply load, while a `FaultSource` sends commands to the nemesis.
 
-There are four sources: random faults and a schedule (timed_faults.py), a list of scenarios, and a user at the keyboard.
+The sources are random episodes (random_episodes.py), a random timetable or a schedule (timed_faults.py), a list of
+scenarios, and a user at the keyboard.
 harness/fault_sources.py chooses among them. Whatever the source, a user can also steer a run on real nodes.
 """
 
@@ -22,6 +23,7 @@ from raftstorm.harness.nemesis.program import Step, play
 from raftstorm.harness.options.experiment import Experiment
 from raftstorm.harness.options.load_shapes import BURSTS, burst_schedule
 from raftstorm.harness.plugins.generator import Generator
+from raftstorm.harness.schedules import Script
 from raftstorm.harness.world.sync import Queue
 from raftstorm.results.storage.stored_verdict import Interruption
 
@@ -67,8 +69,16 @@ class FaultSource(ABC):
             self.main.mark_interrupted()
         self.main.parts.interpreter.stop()
 
+    @property
+    def planned_s(self) -> float:
+        return self.main.parts.plan.experiment.time_limit
+
     def is_complete(self) -> bool:
-        return self.main.elapsed_ns >= int(self.main.parts.plan.experiment.time_limit * 1e9)
+        return self.main.elapsed_ns >= int(self.planned_s * 1e9)
+
+    def played(self) -> Script | None:
+        """Returns the program that it has made up during the run, if a replay should follow that."""
+        return None
 
     def as_played(self, experiment: Experiment) -> Experiment:
         """Returns the options with which a replay does what this run has done."""
@@ -218,7 +228,7 @@ class MainPhase:
 
     def mark_interrupted(self) -> None:
         if self.interrupted is None:
-            planned_s = 0.0 if self._plan.experiment.scenario else self._plan.experiment.time_limit
+            planned_s = 0.0 if self._plan.experiment.scenario else self.source.planned_s
             self.interrupted = Interruption(self.elapsed_s, planned_s)
 
     def is_stopped(self) -> bool:

@@ -126,7 +126,7 @@ class RealSteps:
     async def play_with_conditions(self, main: MainPhase, steps: Iterable[Step]) -> None:
         # A user who steers the run may inject faults of which the schedule knows nothing.
         waits = not self._plan.experiment.interactive
-        has_episodes = bool(self._plan.script and self._plan.script.episodes)
+        has_episodes = self._plan.script is None or bool(self._plan.script.episodes)
         main.player = ClusterConditions(
             self._world,
             self._parts.monitor,

@@ -58,7 +58,7 @@ class Episode:
     choices: tuple[str, ...] = field(default=(), compare=False)
     """Identifies the entry of a table that it comes from."""
     strike_labels: tuple[str, str] | None = field(default=None, compare=False)
-    """If it acts at an event, a narrow and a wide description of that (avoidance.py), such as
+    """If it acts at an event, a narrow and a wide description of that (episodes/labels.py), such as
     ("kill when a node is elected", "any strike when a node is elected")."""
     took_s: float = field(default=1.0, compare=False)
     """How long it takes with its waits, if a run has shown that."""

@@ -52,8 +52,8 @@ class Experiment(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_field
         metavar="NAMES", shown_default="partition, kill, power, pause and clock; a random subset in the simulator",
     )] = (USUAL,)
     nemesis_interval: Annotated[float | None, Option(
-        FAULTS, "Mean time between two faults of one kind; in a search of real nodes, of any kind.",
-        metavar=DURATION, shown_default="5s; longer with more than four kinds", limits=seconds(0.5),
+        FAULTS, "Mean time between faults of one kind in a timetable, or between a search's episodes.",
+        metavar=DURATION, shown_default="episodes on real nodes, otherwise 5s or more", limits=seconds(0.5),
     )] = None
     schedule: Annotated[str | None, Option(
         FAULTS, "A TOML file of scripted faults, and optionally operations, to use instead of random ones.",
@@ -119,8 +119,8 @@ class Experiment(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_field
         metavar="FORKS",
     )] = ()
     node_settings: Annotated[tuple[str, ...], Option(
-        SIMULATOR, "Fixed settings of the nodes, comma-separated, such as max_inflight=1.",
-        metavar="NAME=VALUE", shown_default="random",
+        FAULTS, "Fixed settings of the bundled node, comma-separated, such as max_inflight=1.",
+        metavar="NAME=VALUE", shown_default="random in the simulator",
     )] = ()
     focus: Annotated[tuple[str, ...], Option(
         SIMULATOR, "Make random triggers interrupt these protocol windows, comma-separated.",
@@ -320,6 +320,18 @@ class Experiment(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_field
         """Node settings that differ from the defaults."""
         drift = {} if self.drift_bound is None else {"clock_drift_bound": self.drift_bound / 100}
         return {**(SCENARIO_SETTINGS if self.scenario else {}), **drift}
+
+    @property
+    def node_setting_values(self) -> dict[str, float]:
+        """`node_settings` by name. Raises BadInput."""
+        values = {}
+        for setting in self.node_settings:
+            name, _, text = setting.partition("=")
+            try:
+                values[name] = msgspec.json.decode(text, type=int | float)
+            except msgspec.DecodeError:
+                raise BadInput(f"The node setting {name} must be a non-negative number, not {text!r}.") from None
+        return values
 
     @property
     def lease_share(self) -> float | None:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import Annotated, Any, NamedTuple
+from typing import Annotated, Any, Final, NamedTuple
 
 import msgspec
 
@@ -22,13 +22,14 @@ from raftstorm.harness.nemesis.clock import FAULT as CLOCK
 from raftstorm.harness.nemesis.commands import load_kinds
 from raftstorm.harness.nemesis.node_trigger import MAX_ARMED, action_kinds
 from raftstorm.harness.nemesis.power import FAULT as POWER
+from raftstorm.harness.nemesis.schedule import RANDOM
 from raftstorm.harness.nemesis.trigger import is_triggered
 from raftstorm.harness.nemesis.variant_subset import restrict_variants
 from raftstorm.harness.options.clock_drift import clock_rates
 from raftstorm.harness.options.experiment import Experiment
 from raftstorm.harness.options.plugin_selection import ALL, USUAL
 from raftstorm.harness.plugins.backend import DISK_CAPABILITIES, Backend, Limitation
-from raftstorm.harness.plugins.fault import FaultKind, any_declares
+from raftstorm.harness.plugins.fault import FaultKind, any_declares, stage_of
 from raftstorm.harness.plugins.session import unsupported_capabilities
 from raftstorm.harness.plugins.system import System, traits
 from raftstorm.harness.plugins.topology import (
@@ -56,6 +57,9 @@ class Share(NamedTuple):
 
     path: Path
     run: str
+
+
+MIN_EPISODES_S: Final = 20
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -220,7 +224,7 @@ class Plan:
             "source": experiment.node_source,
             "bug": experiment.bug,
             "small_files": self.faulty_disks,
-            "config": experiment.node_config,
+            "config": experiment.node_config | experiment.node_setting_values,
             "needs": {need for workload in self.workloads for need in getattr(workload, "needs", ())},
             "programs": [path for path in (experiment.server, experiment.upgrade_to) if path is not None],
         }
@@ -329,3 +333,17 @@ def node_names(experiment: Experiment) -> list[str]:
     """Returns the names of a simulated or compose run's nodes, for callers that have no plan."""
     selected, _ = parse_selection(experiment.services)
     return [entry.name for entry in selected] or numbered_nodes(experiment.nodes)
+
+
+def draws_episodes(experiment: Experiment) -> bool:
+    """Returns True if random faults come as episodes, and False if they follow a timetable.
+
+    A user may ask for a timetable. The simulator has triggers instead, and an upgrade is spread over the run's time.
+    A short run has time for every kind of fault only if they overlap."""
+    asks_for_timetable = experiment.nemesis_interval is not None or experiment.schedule_shape != RANDOM
+    if experiment.time_limit < MIN_EPISODES_S:
+        return False
+    if asks_for_timetable or experiment.simulated or experiment.interactive or experiment.scenario:
+        return False
+    kinds = load_kinds(experiment.fault_kinds)
+    return bool(kinds) and not any(map(stage_of, kinds.values()))

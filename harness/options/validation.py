@@ -33,7 +33,7 @@ BACKEND_OPTIONS: Final = {
     "tcpdump": "--cluster {} cannot do --tcpdump, which captures the nodes' traffic: give --cluster docker.",
 }
 """The options that a backend must list in `accepts`, each with the error for one that does not."""
-SIMULATOR_OPTIONS: Final = ("swarm", "fork", "node-settings", "focus")
+SIMULATOR_OPTIONS: Final = ("swarm", "fork", "focus")
 MAX_RANDOM_FAULTS: Final = 1_000_000
 
 
@@ -83,6 +83,8 @@ def _check_backend(experiment: Experiment, backend: type[Backend], system: Syste
     for key in SIMULATOR_OPTIONS:
         if key in given and getattr(experiment, OPTIONS[key].attribute):  # --no-swarm is harmless
             raise BadInput(f"--{key} only applies to simulated runs: add --cluster sim.")
+    if experiment.node_settings and not traits(system).episode_settings:
+        raise BadInput("--node-settings only applies to the bundled node: give other systems --param.")
     if experiment.node_command is not None:
         raise BadInput("--node-command only works in the simulator: add --cluster sim.")
 

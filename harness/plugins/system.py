@@ -384,6 +384,10 @@ class Traits(ClientTraits):
     """The default workloads. If empty, they follow from the operations and read modes that the system supports."""
     derives_workloads: bool = False
     """True if `workloads` were not chosen, but follow from the operations. A run with clock faults then adds some."""
+    episode_workloads: Sequence[str] = ()
+    """The workloads that a default run on real nodes adds, because they observe what its episodes bring about."""
+    episode_settings: Sequence[str] = ()
+    """The bundled node's `--node-settings` in such a run."""
     at_least_once: bool = False
     """True if queues may deliver an element again, and in any order, and sets and streams may hold it twice."""
     idempotent: bool = False

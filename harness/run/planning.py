@@ -71,6 +71,8 @@ def prepare_plan(options: Mapping[str, Any]) -> tuple[Plan, str]:
     plan.system.check(plan.system_options)
     session.check(plan.workloads, plan.system, plan.experiment.read_mode)
     node_loader.check(plan.experiment)
+    if plan.request.experiment.node_settings and not plan.backend.simulated:
+        node_loader.check_settings(plan.experiment)
     notices = [notice, durability_notice(plan), *_unused_attributes(plan), *capacity_warnings(plan.experiment)]
     if plan.script is not None and plan.script.warning:
         notices.append(warning(plan.script.warning))

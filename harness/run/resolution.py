@@ -6,7 +6,7 @@ named must be possible. Those that a keyword such as "usual" stands for are left
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
 from msgspec.structs import replace
@@ -17,16 +17,17 @@ from raftstorm.harness.nemesis.clock import FAULT as CLOCK
 from raftstorm.harness.nemesis.power import FAULT as POWER
 from raftstorm.harness.nemesis.upgrade import UPGRADE
 from raftstorm.harness.options.experiment import Experiment
-from raftstorm.harness.options.plan import Facts, Plan, Request, assemble_plan
+from raftstorm.harness.options.plan import Facts, Plan, Request, assemble_plan, draws_episodes
 from raftstorm.harness.options.plugin_selection import NONE, clock_workloads, resolve_faults
 from raftstorm.harness.options.stated_promises import check_promises
 from raftstorm.harness.options.validation import check_faults, check_focus, check_schedule_length
 from raftstorm.harness.plugins.fault import kind_names
+from raftstorm.harness.plugins.system import Traits, traits
 from raftstorm.harness.scenarios.options import check_scenarios, scenario_faults
 
-CLOCK_WORKLOADS_MIN_S: Final = 20
-CLOCK_WORKLOADS_MIN_RATE: Final = 100
-"""In a shorter or slower run, too few locks would change hands, and the verdict would be unknown."""
+MORE_WORKLOADS_MIN_S: Final = 20
+MORE_WORKLOADS_MIN_RATE: Final = 100
+"""In a shorter or slower run, each workload would have too few operations, and the verdict would be unknown."""
 
 
 def resolve(request: Request, facts: Facts) -> Plan:
@@ -40,8 +41,9 @@ def resolve(request: Request, facts: Facts) -> Plan:
     )
     experiment = replace(experiment, nemesis=_faults(request, facts, experiment))
     if request.may_add_workloads and _needs_clock_workloads(experiment):
-        added = clock_workloads(facts.backend.system, experiment.read_mode)
-        experiment = replace(experiment, workload=tuple(dict.fromkeys([*experiment.workload, *added])))
+        experiment = _with_workloads(experiment, clock_workloads(facts.backend.system, experiment.read_mode))
+    if request.script is None and draws_episodes(experiment):
+        experiment = _for_episodes(request, traits(facts.backend.system), experiment)
     plan = assemble_plan(request, facts, _without_impossible_faults(request, facts, experiment))
     _check_plan(plan)
     return plan
@@ -122,8 +124,26 @@ def _faults(request: Request, facts: Facts, experiment: Experiment) -> tuple[str
 
 def _needs_clock_workloads(experiment: Experiment) -> bool:
     """Skew can only show in what depends on clocks. A swarm chooses such operations itself."""
-    is_too_little = experiment.time_limit < CLOCK_WORKLOADS_MIN_S or 0 < experiment.rate < CLOCK_WORKLOADS_MIN_RATE
-    return CLOCK.name in experiment.fault_kinds and not experiment.swarm and not is_too_little
+    return CLOCK.name in experiment.fault_kinds and not experiment.swarm and _has_room_for_workloads(experiment)
+
+
+def _has_room_for_workloads(experiment: Experiment) -> bool:
+    is_slow = 0 < experiment.rate < MORE_WORKLOADS_MIN_RATE
+    return experiment.time_limit >= MORE_WORKLOADS_MIN_S and not is_slow
+
+
+def _with_workloads(experiment: Experiment, names: Sequence[str]) -> Experiment:
+    return replace(experiment, workload=tuple(dict.fromkeys([*experiment.workload, *names])))
+
+
+def _for_episodes(request: Request, declared: Traits, experiment: Experiment) -> Experiment:
+    """The settings become options, so that replays and reproducers have them. The user's come last, and win."""
+    own = [setting for setting in experiment.node_settings if setting not in declared.episode_settings]
+    experiment = replace(experiment, node_settings=(*declared.episode_settings, *own))
+    is_default = request.may_add_workloads and request.fault_keyword is not None and experiment.read_mode is None
+    if is_default and _has_room_for_workloads(experiment):
+        return _with_workloads(experiment, declared.episode_workloads)
+    return experiment
 
 
 def _without_impossible_faults(request: Request, facts: Facts, experiment: Experiment) -> Experiment:

@@ -11,9 +11,9 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from typing import Any
 
-from raftstorm.checkers.events import LOAD, NOTE, Event, EventType
+from raftstorm.checkers.events import LOAD, NOTE, EventType
 from raftstorm.checkers.faults.crash_points import was_strict
-from raftstorm.checkers.faults.fault_event import TRIGGERED_BY
+from raftstorm.checkers.faults.fault_event import Action, FaultEvent, fault_events
 from raftstorm.checkers.faults.outcomes import DEVIATION
 from raftstorm.checkers.history import History
 from raftstorm.checkers.units import NS
@@ -50,17 +50,15 @@ def script_from_history(
     user wrote, including roles. In other faults that `by_role` selects, `roles` replace the node names.
     `start_at_request` starts each fault at the time it was requested rather than applied, which suits real nodes,
     where applying it takes time again."""
-    begin_requests, end_requests = _request_times(history, "begin"), _request_times(history, "end")
+    begin_requests, end_requests = _request_times(history, Action.BEGIN), _request_times(history, Action.END)
     faults = []
     for event in _begun(history):
-        assert event.fault is not None
-        request_ns = begin_requests.get(event.fault, event.time)
+        request_ns = begin_requests.get(event.attempt, event.time)
         if event.time < begins_ns or request_ns >= ends_ns:
             continue
-        fault_id = event.fault.partition(".")[0]  # retries have the ids f1.2, f1.3, ...
-        if DEVIATION not in event.value and (written_by_user := (requests or {}).get(fault_id)):
+        if DEVIATION not in event.details and (written_by_user := (requests or {}).get(event.fault)):
             exact = written_by_user
-        elif by_role(fault_id):
+        elif by_role(event.fault):
             exact = _on_leader_of_role(_details(event, roles(request_ns)), event)
         else:
             exact = _details(event, node_roles={})
@@ -68,27 +66,27 @@ def script_from_history(
         # A fault that was still being applied when the main phase ended is part of the run too.
         applied_ns = event.time if event.time < ends_ns else earliest_ns
         waits_for_trigger = not DELAYED_DETAILS.isdisjoint(exact)
-        may_have_waited_in_vain = DEVIATION in event.value and event.type is EventType.OK  # as for a write to tear
+        may_have_waited_in_vain = DEVIATION in event.details and event.type is EventType.OK  # as for a write to tear
         at_ns = earliest_ns if (start_at_request and not may_have_waited_in_vain) or waits_for_trigger else applied_ns
-        healed_ns = min(end_requests.get(event.fault, ends_ns), ends_ns)
+        healed_ns = min(end_requests.get(event.attempt, ends_ns), ends_ns)
         until_ns = max(healed_ns, applied_ns + 1)  # a fault must end after it begins
         at_s, until_s = (at_ns - begins_ns) / NS, (until_ns - begins_ns) / NS
-        strict = cuts_power(event.f, exact) and was_strict(event.value)
+        strict = cuts_power(event.kind, exact) and was_strict(event.details)
         faults.append(Span(at_s, until_s, _fault(event, exact, strict=strict)))
     scripted = _operations(history, begins_ns, ends_ns) if operations else ()
     return from_timetable(faults, _changes(history, begins_ns, ends_ns), scripted)
 
 
-def _begun(history: History) -> Iterator[Event]:
+def _begun(history: History) -> Iterator[FaultEvent]:
     """Yields the beginning of each fault that took effect, was not verified, or was being applied when the run ended.
 
     The faults that a trigger injected are left out, because the trigger injects them again."""
-    begins = [event for event in _fault_events(history, "begin") if TRIGGERED_BY not in event.value]
-    with_outcome = {event.fault for event in begins if event.type is not EventType.INVOKE}
+    begins = [event for event in fault_events(history.nemesis, Action.BEGIN) if event.triggered_by is None]
+    with_outcome = {event.attempt for event in begins if event.type is not EventType.INVOKE}
     for event in begins:
         if event.type is EventType.OK:
             yield event
-        elif event.fault not in with_outcome or (event.type is EventType.INFO and DEVIATION in event.value):
+        elif event.attempt not in with_outcome or (event.type is EventType.INFO and DEVIATION in event.details):
             with suppress(BadInput):  # some faults choose their targets only while they are applied
                 _details(event, node_roles={})  # raises if the event has no targets
                 yield event
@@ -99,20 +97,20 @@ def exact_script(history: History, *, begins_ns: int, ends_ns: int) -> Script:
 
     It includes the attempts that failed, because a refused membership change or a kill that found no file to damage has
     still changed the run."""
-    begins = _fault_events(history, "begin")
-    failures = {event.fault: event for event in begins if event.type is EventType.FAIL}
-    end_requests = _request_times(history, "end")
+    begins = fault_events(history.nemesis, Action.BEGIN)
+    failures = {event.attempt: event for event in begins if event.type is EventType.FAIL}
+    end_requests = _request_times(history, Action.END)
     faults = []
     for event in begins:
         if event.type is not EventType.INVOKE or not begins_ns <= event.time < ends_ns:
             continue
-        if event.fault in failures:
-            if not _has_acted(failures[event.fault]):
+        if event.attempt in failures:
+            if not _has_acted(failures[event.attempt]):
                 continue
-            until_ns = failures[event.fault].time  # so that the nemesis does not retry the attempt
-        elif event.fault in end_requests:
+            until_ns = failures[event.attempt].time  # so that the nemesis does not retry the attempt
+        elif event.attempt in end_requests:
             # A repeating fault records its end when it notices the request, which must therefore arrive just before.
-            until_ns = end_requests[event.fault] - 1
+            until_ns = end_requests[event.attempt] - 1
         else:
             until_ns = ends_ns
         until_ns = max(min(until_ns, ends_ns), event.time + 1)
@@ -121,19 +119,21 @@ def exact_script(history: History, *, begins_ns: int, ends_ns: int) -> Script:
     return from_timetable(faults, operations=_operations(history, begins_ns, ends_ns))
 
 
-def _has_acted(failure: Event) -> bool:
+def _has_acted(failure: FaultEvent) -> bool:
     """Returns False for a failed attempt that had no target, or whose trigger never fired."""
-    if failure.evidence is None:
+    if failure.event.evidence is None:
         return False
-    is_trigger = STEPS in failure.value
-    first_step = failure.evidence.get("begin", failure.evidence)  # older simulations stored it beside the undoing
+    is_trigger = STEPS in failure.details
+    first_step = failure.event.evidence.get(
+        "begin", failure.event.evidence
+    )  # older simulations stored it beside the undoing
     return not is_trigger or bool(first_step)
 
 
-def _fault(event: Event, details: Mapping[str, Any], *, strict: bool = False) -> Inject:
+def _fault(event: FaultEvent, details: Mapping[str, Any], *, strict: bool = False) -> Inject:
     """Returns a fault that keeps the id which it has in the history."""
-    note = f"{event.fault} {event.value.get('variant', '')}".strip()
-    return Inject(event.f, id=str(event.fault), exact=details, strict=strict, note=note)
+    note = f"{event.attempt} {event.variant}".strip()
+    return Inject(event.kind, id=event.attempt, exact=details, strict=strict, note=note)
 
 
 def _changes(history: History, begins_ns: int, ends_ns: int) -> Iterator[Change]:
@@ -143,48 +143,49 @@ def _changes(history: History, begins_ns: int, ends_ns: int) -> Iterator[Change]
             yield (event.time - begins_ns) / NS, command
 
 
-def _fault_events(history: History, action: str) -> list[Event]:
-    """Returns the invocations and completions of the faults' action "begin" or "end"."""
-    events = [event for event in history.nemesis if event.fault is not None and isinstance(event.value, dict)]
-    return [event for event in events if event.value.get("action") == action]
-
-
-def _request_times(history: History, action: str) -> dict[str | None, int]:
+def _request_times(history: History, action: Action) -> dict[str, int]:
     """Returns when this action was first requested for each fault."""
-    times: dict[str | None, int] = {}
-    for event in _fault_events(history, action):
+    times: dict[str, int] = {}
+    for event in fault_events(history.nemesis, action):
         if event.type is EventType.INVOKE:
-            times.setdefault(event.fault, event.time)
+            times.setdefault(event.attempt, event.time)
     return times
 
 
-def _details(event: Event, node_roles: Mapping[str, str]) -> Mapping[str, Any]:
+def targets_of(fault: FaultEvent, node_roles: Mapping[str, str]) -> Mapping[str, Any] | None:
+    """Returns the details that repeat an injection, or None if it has not recorded its targets."""
+    with suppress(BadInput):
+        return _on_leader_of_role(_details(fault, node_roles), fault)
+    return None
+
+
+def _details(event: FaultEvent, node_roles: Mapping[str, str]) -> Mapping[str, Any]:
     """Returns a fault's keys for a schedule, in which each node of `node_roles` is replaced by its role."""
-    kind: Any = MethodFault if METHOD in event.value else plugins.load("fault", event.f)
-    if "group" in event.value:  # use the roles within that group, whose keys have the form NODE@GROUP
-        suffix = f"@{event.value['group']}"
+    kind: Any = MethodFault if METHOD in event.details else plugins.load("fault", event.kind)
+    if event.group is not None:  # use the roles within that group, whose keys have the form NODE@GROUP
+        suffix = f"@{event.group}"
         in_group = {name.removesuffix(suffix): role for name, role in node_roles.items() if name.endswith(suffix)}
         node_roles = in_group or node_roles
     try:
-        details = kind.to_schedule(event.value)
+        details = kind.to_schedule(event.details)
         # A fault on all nodes keeps their names, because roles would only make it wait for a leader. So does a kind
         # that must hit each node once (`stage_of`): after a change of leader, two roles could name the same node.
         if set(details.get("nodes", ())) == set(node_roles) or stage_of(kind):
             node_roles = {}
-        verbatim = event.value["arguments"] if kind is MethodFault else {}  # the method would not understand a role
+        verbatim = event.details["arguments"] if kind is MethodFault else {}  # the method would not understand a role
         return {name: _substitute_roles(value, node_roles) for name, value in details.items()} | verbatim
     except (KeyError, TypeError, ValueError) as error:
         raise BadInput(
-            f"Event {event.index} cannot be replayed: it does not record the targets of the {event.f} fault."
+            f"Event {event.event.index} cannot be replayed: it does not record the targets of the {event.kind} fault."
         ) from error
 
 
-def _on_leader_of_role(details: Mapping[str, Any], event: Event) -> Mapping[str, Any]:
+def _on_leader_of_role(details: Mapping[str, Any], event: FaultEvent) -> Mapping[str, Any]:
     """Makes a fault with a variant such as "leader@etcd" target that role's leader, rather than the recorded node.
 
     `_details` cannot do this, because status polls do not show the leader of such a role. Other faults stay the same.
     """
-    variant, _, role = str(event.value.get("variant")).partition(IN_ROLE)
+    variant, _, role = event.variant.partition(IN_ROLE)
     if not role or not variant.endswith(LEADER):
         return details
     leader = [f"{LEADER}{IN_ROLE}{role}"]

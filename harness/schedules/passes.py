@@ -33,6 +33,8 @@ def _keep(steps: Iterable[Step], ids: Collection[str]) -> tuple[Step, ...]:
         if isinstance(step, Episode):
             if any(fault.id in ids for fault in step.faults):
                 kept.append(_keep_in_episode(step, ids))
+            elif any(isinstance(each, Heal) and each.id in ids for each in step.steps):  # an earlier fault ends in it
+                kept += _keep(step.steps, ids)
         elif isinstance(step, Inject | Heal) and step.id not in ids:
             if kept and isinstance(kept[-1], Until):
                 kept.pop()

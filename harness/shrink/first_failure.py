@@ -9,6 +9,7 @@ import msgspec
 
 from raftstorm.checkers.checker import Recording
 from raftstorm.checkers.events import Event, EventType
+from raftstorm.checkers.faults.fault_event import Action, FaultEvent
 from raftstorm.checkers.history import History, Operation, decode
 from raftstorm.checkers.units import NS
 from raftstorm.checkers.verdict import Result, Verdict
@@ -101,7 +102,7 @@ def events_between(
 def _faults(nemesis: Sequence[Event]) -> Iterator[tuple[int, str]]:
     for event in nemesis:
         if event.type is EventType.OK and event.fault is not None and isinstance(event.value, dict):
-            verb = "began" if event.value.get("action") == "begin" else "ended"
+            verb = "began" if FaultEvent.of(event).action is Action.BEGIN else "ended"
             targets = event.value.get("targets") or ()
             target_list = f" on {', '.join(map(str, targets))}" if 0 < len(targets) <= MAX_TARGETS else ""
             yield event.time, f"{event.f} {event.value.get('variant', '')}{target_list} {verb}"

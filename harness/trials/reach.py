@@ -32,11 +32,12 @@ from raftstorm.checkers.liveness.outages import Gap
 from raftstorm.checkers.liveness.recovery_time import load_pauses
 from raftstorm.checkers.units import NS
 from raftstorm.harness.driver.status_monitor import INTERVAL_S
+from raftstorm.harness.episodes.labels import blamed_labels_of
+from raftstorm.harness.episodes.table import Cell
 from raftstorm.harness.nemesis.fault_arguments import STEPS
 from raftstorm.harness.nemesis.program import Episode
 from raftstorm.harness.plugins.node.trigger_steps import CHAIN_EVENTS
 from raftstorm.harness.schedules import Script
-from raftstorm.harness.trials.avoidance import blamed_labels_of
 from raftstorm.harness.trials.log_events import POINT, point_event
 from raftstorm.harness.trials.situations import (
     TimedEvent,
@@ -51,27 +52,7 @@ from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.stored_verdict import Failover, convert
 from raftstorm.results.storage.untrusted_values import mapping, mappings
 
-SLOW_FAILOVER: Final = "take the leader away"
-"""The episode that waits longer for a failover than the survey does."""
 MOSTLY_STALLED: Final = 0.8
-
-
-class Cell(msgspec.Struct, frozen=True, omit_defaults=True):
-    """A position in the survey's table (survey.py), and the name of the episode that fills it."""
-
-    role: str
-    column: str
-    episode: str
-    called: str = ""
-    """If set, the row is the connection from `role` to this role."""
-    target: str = ""
-    """Which of the role's nodes are hit, if it has several."""
-    is_required: bool = True
-    """False for a deeper episode, without which the survey is still complete."""
-
-    @property
-    def key(self) -> tuple[str, str, str]:
-        return self.role, self.called, self.column
 
 
 class WriteOutage(NamedTuple):
@@ -129,7 +110,7 @@ class Reach(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     families: tuple[str, ...] = ()
     """The families of episodes that the run could choose from."""
     background: str = ""
-    """The name of the run's `Background` (run_context.py)."""
+    """The name of the run's `Background` (episodes/context.py)."""
     has_latency: bool = False
     avoided: tuple[str, ...] = ()
     """The labels of what the run left out, because it leads to a known failure."""

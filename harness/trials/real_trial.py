@@ -21,6 +21,7 @@ from raftstorm.checkers.verdict import Result, Verdict
 from raftstorm.harness.backends.search_cache import SEARCH_CACHE
 from raftstorm.harness.checking.missing_files import require_intact
 from raftstorm.harness.checking.online_checker_process import run_online_checker
+from raftstorm.harness.episodes.table import Cell
 from raftstorm.harness.errors import FixedClock
 from raftstorm.harness.nemesis.clock import FAULT as CLOCK
 from raftstorm.harness.nemesis.program import Episode
@@ -35,7 +36,7 @@ from raftstorm.harness.run.planning import prepare_plan
 from raftstorm.harness.run.restarts import RuledOut
 from raftstorm.harness.schedules import Script, write_script
 from raftstorm.harness.schedules.passes import keep_faults
-from raftstorm.harness.trials.reach import Cell, Reach, measure
+from raftstorm.harness.trials.reach import Reach, measure
 from raftstorm.harness.trials.real_findings import real_findings
 from raftstorm.harness.trials.space import read_space
 from raftstorm.harness.trials.trial import (

@@ -1,7 +1,7 @@
 """The run store: one directory per run, with everything needed to review or replay it.
 
     run.json       options, seed, versions, nodes and phases; `format` is the version of the whole directory
-    schedule.toml  the fault schedule, if the run had one (docs/reference/schedules.md)
+    schedule.toml  the fault schedule, if the run had one or drew episodes (docs/reference/schedules.md)
     history.jsonl  every event, appended as it happened (docs/internals/history-format.md)
     status.jsonl   the monitor's polls of each node: term, role, leader, indexes, clock offset
     messages.jsonl messages between the nodes, if they were recorded (docs/internals/trace-format.md)

@@ -53,6 +53,7 @@ from raftstorm.harness.run.real.server_cpu import watch_server_cpu
 from raftstorm.harness.run.real.servers import Servers
 from raftstorm.harness.run.real.stacks import StackCapture
 from raftstorm.harness.run.resolution import resolve
+from raftstorm.harness.schedules import write_script
 from raftstorm.harness.shell.reachability_probe import peer_host_and_port
 from raftstorm.harness.shell.sockets import read_sockets
 from raftstorm.harness.steering.controller import Controller
@@ -304,6 +305,8 @@ class HistoryRecording:
         if (length_s := coordinator.main.extended_to_s or coordinator.main.stopped_after_s) is not None:
             as_run = msgspec.structs.replace(as_run, time_limit=length_s)
         as_run = coordinator.main.source.as_played(as_run)
+        if (played := coordinator.main.source.played()) and played.faults:
+            self._run.folder.save_schedule(write_script(played))
         if coordinator.main.source.log is not None:
             self._run.file.save(scenarios=msgspec.to_builtins(coordinator.main.source.log))
         if as_run != self._run.plan.experiment:

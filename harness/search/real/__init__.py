@@ -4,9 +4,7 @@ run_search.py   runs one session of a search; search_trials.py follows its runs
 survey.py       the plain faults with which a search begins; survey_results.py reads what they have shown
 compositions.py composes most episodes from a state, a moment and a strike; start here
 states.py       the table of those states
-episodes.py     the table of the other episodes
 connections.py  the episodes for roles that call each other, and for their connections
-run_context.py  what episodes are built from: faults, and the facts about their run
 items.py        the list of crash points and log events to strike at
 planner.py      the rule that chooses the next episode
 reduction.py    finds a short schedule for each failure, with the shrinker; short_schedule.py describes the result
@@ -16,5 +14,6 @@ run_options.py  chooses a run's load, server settings and workloads
 timing.py       derives timeouts from measurements
 summary.py      adds up and reports what the runs reached
 
+The table of the other episodes is in harness/episodes/.
 Everything that a search learns is in its journal, so a resumed search continues with the same knowledge.
 """

@@ -5,7 +5,7 @@
     action   one of ACTIONS                                                kill
     victim   the watched node, the leader, the others, or all              the leader
 
-An episode is a list of steps: faults, their healing, conditions to wait for, and seconds to sleep. In the example:
+The steps of that episode are:
 
 1. the state's steps `before`: take a replica away, and let it miss writes (a state calls such a node ABSENT);
 2. arm a trigger, which will perform the action at the moment;
@@ -22,13 +22,7 @@ from itertools import product
 from typing import Final, NamedTuple
 
 from raftstorm.checkers.faults.crash_points import CrashPoint
-from raftstorm.harness.nemesis.commands import Heal, Inject, Load
-from raftstorm.harness.nemesis.program import Episode, Sleep, Step, Steps, Until
-from raftstorm.harness.nemesis.targets import ALL, FOLLOWERS, LEADER, log_uniform
-from raftstorm.harness.plugins.node.trigger_steps import ABSENT, APPLIED, CALL_ACTIONS, DISK_CALLS
-from raftstorm.harness.search.real.episodes import CRASH, FAILOVER
-from raftstorm.harness.search.real.items import Moment
-from raftstorm.harness.search.real.run_context import (
+from raftstorm.harness.episodes.context import (
     ARMING_S,
     BRIEF_S,
     ISOLATE_LEADER,
@@ -38,6 +32,13 @@ from raftstorm.harness.search.real.run_context import (
     strike,
     trigger,
 )
+from raftstorm.harness.episodes.labels import DISK_ERRORS
+from raftstorm.harness.episodes.table import CRASH, FAILOVER
+from raftstorm.harness.nemesis.commands import Heal, Inject, Load
+from raftstorm.harness.nemesis.program import Episode, Sleep, Step, Steps, Until
+from raftstorm.harness.nemesis.targets import ALL, FOLLOWERS, LEADER, log_uniform
+from raftstorm.harness.plugins.node.trigger_steps import ABSENT, APPLIED, CALL_ACTIONS, DISK_CALLS
+from raftstorm.harness.search.real.items import Moment
 from raftstorm.harness.search.real.states import (
     HEALTHY,
     SETTLE_S,
@@ -46,7 +47,6 @@ from raftstorm.harness.search.real.states import (
     replica_states,
     role_states,
 )
-from raftstorm.harness.trials.avoidance import DISK_ERRORS
 from raftstorm.harness.trials.log_events import LOG, POINT
 from raftstorm.harness.trials.situations import CATCH_UP, OUTAGE, STEADY
 

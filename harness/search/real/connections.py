@@ -1,7 +1,6 @@
 """The episodes for roles that call other roles or are called, and for the connections between them.
 
-Most are a fault from one of the tables, injected with some `FaultTiming`. In an episode's steps (schedule.py), a number
-is a pause in seconds.
+Most are a fault from one of the tables, injected with some `FaultTiming`.
 
 Most known bugs of a service without replicas need only the restart of what it calls, or its own end while it is busy.
 So each episode has a *stage*. After the survey, the search plays every episode of a stage once before it goes on to the
@@ -15,11 +14,10 @@ from functools import partial
 from typing import Final, NamedTuple
 
 from raftstorm.checkers.cluster.roles import Has, Role
+from raftstorm.harness.episodes.context import RunContext, exact
+from raftstorm.harness.episodes.table import LAST_STAGE, TIMERS_S, Cell, Row
 from raftstorm.harness.nemesis.commands import Heal, Inject, Load
 from raftstorm.harness.nemesis.program import Sleep, Steps, Until
-from raftstorm.harness.search.real.episodes import LAST_STAGE, TIMERS_S, Row
-from raftstorm.harness.search.real.run_context import RunContext, exact
-from raftstorm.harness.trials.reach import Cell
 
 SERVICES, CONNECTIONS, SILENT_CONNECTIONS, PAIRS = range(4)
 """The stages, in order. Few services have a timeout for a silent connection, so that fault comes late."""

@@ -9,12 +9,12 @@ from collections.abc import Iterator
 from functools import partial
 
 from raftstorm.checkers.faults.effects import Effect
+from raftstorm.harness.episodes.context import RunContext, exact
+from raftstorm.harness.episodes.space import effects_of_kind
+from raftstorm.harness.episodes.table import Row
 from raftstorm.harness.nemesis.commands import Heal
 from raftstorm.harness.nemesis.program import Sleep, Steps
 from raftstorm.harness.nemesis.targets import ALL, LEADER
-from raftstorm.harness.search.real.episodes import Row
-from raftstorm.harness.search.real.run_context import RunContext, exact
-from raftstorm.harness.trials.space import effects_of_kind
 
 
 def _remove(kind: str, node: str, context: RunContext) -> Steps:

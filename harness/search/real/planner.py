@@ -22,19 +22,19 @@ from statistics import median
 from typing import Final, NamedTuple
 
 from raftstorm.checkers.faults.effects import CRASHES
+from raftstorm.harness.episodes.context import RunContext, single_fault
+from raftstorm.harness.episodes.space import effects_of_kind
+from raftstorm.harness.episodes.table import LAST_STAGE, Row, applicable_rows
 from raftstorm.harness.nemesis.program import Episode, Sleep, Until, sleeps_s
 from raftstorm.harness.plugins.system import traits
 from raftstorm.harness.schedules.episodes import fits
 from raftstorm.harness.search.real.compositions import COINCIDENCES, Composition, compositions
 from raftstorm.harness.search.real.connections import connection_rows
-from raftstorm.harness.search.real.episodes import LAST_STAGE, Row, applicable_rows
 from raftstorm.harness.search.real.items import list_moments
 from raftstorm.harness.search.real.member_changes import member_rows
-from raftstorm.harness.search.real.run_context import RunContext, single_fault
 from raftstorm.harness.search.real.survey import survey_rows
 from raftstorm.harness.search.real.timing import Observed
 from raftstorm.harness.trials.log_events import LOG
-from raftstorm.harness.trials.space import effects_of_kind
 
 RECENT_RUNS: Final = 30
 """A family is charged only for its time in this many runs, so that each has its turn in a resumed search."""

@@ -27,6 +27,7 @@ from raftstorm.checkers.events import FINAL_RESTART
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.raft.scenario_log import reached_in
 from raftstorm.harness.batch.progress import BatchProgress
+from raftstorm.harness.episodes.space import SearchSpace
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.power import TORN_ON_ONE
 from raftstorm.harness.nemesis.targets import ALL
@@ -47,7 +48,6 @@ from raftstorm.harness.shrink.replay.attempts import journal_of
 from raftstorm.harness.trials.occurrences import Occurrence, occurrences_in
 from raftstorm.harness.trials.real_trial import RealTrial, plan_trial
 from raftstorm.harness.trials.real_trials import RealTrials
-from raftstorm.harness.trials.space import SearchSpace
 from raftstorm.harness.trials.trial import TrialOutcome
 from raftstorm.results.analysis import triggers
 from raftstorm.results.analysis.failure_signature import Harm, failure_title, harm_of

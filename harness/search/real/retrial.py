@@ -17,6 +17,7 @@ from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.batch.progress import BatchProgress
 from raftstorm.harness.checking.missing_files import require_intact
 from raftstorm.harness.checking.stored_run import parse_options
+from raftstorm.harness.episodes.space import SearchSpace
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.options.experiment import Experiment
 from raftstorm.harness.plugins.forms import select_forms
@@ -40,7 +41,6 @@ from raftstorm.harness.shrink.replay.confirmation import (
 from raftstorm.harness.shrink.replay.planning import stored_schedule
 from raftstorm.harness.trials.real_trial import RealTrial
 from raftstorm.harness.trials.real_trials import RealTrials
-from raftstorm.harness.trials.space import SearchSpace
 from raftstorm.harness.trials.trial import TrialOutcome
 from raftstorm.results.analysis.expected_patterns import matching_pattern
 from raftstorm.results.analysis.fix_evidence import Fix, Witness, missing_evidence

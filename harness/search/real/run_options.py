@@ -16,13 +16,13 @@ from raftstorm.checkers.cold_data import COLD_DATA
 from raftstorm.checkers.faults.effects import CRASHES
 from raftstorm.harness import plugins
 from raftstorm.harness.driver.coordinator import LEADER_AFTER_HEAL_S
+from raftstorm.harness.episodes.context import LIGHT_RATE, TRICKLE_RATE, Background, RunContext
+from raftstorm.harness.episodes.space import SearchSpace, effects_of_kind
+from raftstorm.harness.episodes.timing import Timing
 from raftstorm.harness.nemesis.program import Episode
 from raftstorm.harness.options.load_shapes import BURSTS, DELETES, GROUPS, REREADS, supported_load_shapes
 from raftstorm.harness.plugins.system import traits
-from raftstorm.harness.search.real.run_context import LIGHT_RATE, TRICKLE_RATE, Background, RunContext
-from raftstorm.harness.search.real.timing import Timing
 from raftstorm.harness.trials.avoidance import workload_label
-from raftstorm.harness.trials.space import SearchSpace, effects_of_kind
 from raftstorm.harness.trials.trial import TrialOutcome
 
 T = TypeVar("T")

@@ -28,6 +28,10 @@ from typing import Any, Final
 import msgspec
 
 from raftstorm.checkers.cluster.roles import Has
+from raftstorm.harness.episodes.context import RunContext, single_fault
+from raftstorm.harness.episodes.space import SearchSpace
+from raftstorm.harness.episodes.table import FAILOVER, Cell
+from raftstorm.harness.episodes.timing import CALIBRATION_S, Timing
 from raftstorm.harness.nemesis.program import Episode, Until
 from raftstorm.harness.options.plugin_selection import NONE
 from raftstorm.harness.plugins.forms import narrowed, ops_per_key, select_forms
@@ -38,14 +42,10 @@ from raftstorm.harness.schedules.episodes import fits, in_a_row
 from raftstorm.harness.search.real import run_options
 from raftstorm.harness.search.real.compositions import compositions
 from raftstorm.harness.search.real.connections import connection_rows
-from raftstorm.harness.search.real.episodes import FAILOVER
 from raftstorm.harness.search.real.planner import MIN_EPISODE_S, RECENT_RUNS, Planner
-from raftstorm.harness.search.real.run_context import RunContext, single_fault
 from raftstorm.harness.search.real.survey import survey_rows
 from raftstorm.harness.search.real.survey_results import SurveyResults
 from raftstorm.harness.search.real.timing import (
-    CALIBRATION_S,
-    Timing,
     calibration_s,
     estimate_timing,
     has_cold_data,
@@ -54,9 +54,7 @@ from raftstorm.harness.search.real.timing import (
     setting_names,
 )
 from raftstorm.harness.trials.avoidance import UNRESTRICTED_EVERY, form_label
-from raftstorm.harness.trials.reach import Cell
 from raftstorm.harness.trials.real_trial import RealTrial
-from raftstorm.harness.trials.space import SearchSpace
 from raftstorm.harness.trials.trial import TrialOutcome
 from raftstorm.harness.world.random_streams import stream
 

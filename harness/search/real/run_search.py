@@ -10,6 +10,7 @@ from raftstorm.harness.batch.executors import Executor, ProcessExecutor
 from raftstorm.harness.batch.machine_load import CLUSTERS_PER_CPU, ClusterLimit
 from raftstorm.harness.batch.progress import BatchProgress
 from raftstorm.harness.checking.time_budgets import available_cpus
+from raftstorm.harness.episodes.space import SearchSpace
 from raftstorm.harness.errors import BadInput, CannotRun
 from raftstorm.harness.plugins.backend import Backend
 from raftstorm.harness.search.explorer import Explorer
@@ -18,7 +19,6 @@ from raftstorm.harness.search.real.retrial import Retrial
 from raftstorm.harness.search.real.search_trials import SearchTrials
 from raftstorm.harness.search.real.strategy import RealStrategy
 from raftstorm.harness.search.search_store import SearchStore
-from raftstorm.harness.trials.space import SearchSpace
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.views.contained import contained
 

@@ -11,11 +11,11 @@ from typing import Any, Final
 import msgspec
 
 from raftstorm.checkers.raft.scenario_log import Ending, Play, best_known, violated_in
+from raftstorm.harness.episodes.space import SearchSpace
 from raftstorm.harness.scenarios.catalog import SCENARIOS, SWEEPS
 from raftstorm.harness.scenarios.options import SIZES, needed_workloads, scenario_faults, scenario_workloads
 from raftstorm.harness.schedules import Script
 from raftstorm.harness.trials.real_trial import RealTrial
-from raftstorm.harness.trials.space import SearchSpace
 from raftstorm.harness.trials.trial import TrialOutcome
 
 PER_RUN: Final = 6

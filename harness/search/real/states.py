@@ -1,6 +1,6 @@
 """The states that an episode can put a cluster in, such as an election, in order to strike during them.
 
-Each `State` has a function that returns the steps that bring it about (schedule.py), and names a node to watch.
+Each `State` has a function that returns the steps that bring it about (nemesis/program.py), and names a node to watch.
 compositions.py adds a trigger, which strikes when the watched node reaches some *moment*, such as a log line.
 """
 
@@ -11,12 +11,12 @@ from functools import partial
 from typing import Final, NamedTuple
 
 from raftstorm.checkers.cluster.roles import Has, Role
+from raftstorm.harness.episodes.context import ISOLATE_LEADER, RunContext, single_fault
 from raftstorm.harness.nemesis.commands import Heal, Inject
 from raftstorm.harness.nemesis.program import Sleep, Steps
 from raftstorm.harness.nemesis.targets import ALL, LEADER
 from raftstorm.harness.plugins.node.trigger_steps import ABSENT
 from raftstorm.harness.search.real.items import Moment
-from raftstorm.harness.search.real.run_context import ISOLATE_LEADER, RunContext, single_fault
 from raftstorm.harness.trials.log_events import STATUS_EVENTS
 from raftstorm.harness.trials.situations import CATCH_UP, ELECTION, OUTAGE, START_UP, STEADY
 

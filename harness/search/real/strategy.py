@@ -19,6 +19,7 @@ from itertools import filterfalse
 from math import inf
 
 from raftstorm.checkers.raft.scenario_log import Ending
+from raftstorm.harness.episodes.space import SearchSpace
 from raftstorm.harness.search.bugs import Bug, Reduction, list_bugs
 from raftstorm.harness.search.real.reduction import Due, Reducer
 from raftstorm.harness.search.real.run_plan import MIN_LENGTH_S, NextRun
@@ -32,7 +33,7 @@ from raftstorm.harness.search.real.search_trials import SearchTrials
 from raftstorm.harness.trials.avoidance import form_label, what_to_avoid
 from raftstorm.harness.trials.occurrences import occurrences_in
 from raftstorm.harness.trials.real_trial import RealTrial
-from raftstorm.harness.trials.space import SearchSpace, read_space
+from raftstorm.harness.trials.space import read_space
 from raftstorm.harness.trials.trial import TrialOutcome
 from raftstorm.results.analysis.expected_patterns import named_forms
 from raftstorm.results.analysis.triggers import NO_FAULT

@@ -15,11 +15,11 @@ from raftstorm.checkers.cluster.roles import Has, describe_roles
 from raftstorm.checkers.faults.outcomes import Obstacle
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.raft.scenario_log import tally
+from raftstorm.harness.episodes.space import SearchSpace
 from raftstorm.harness.search.real.items import count_situations, listed_events, without_unsynced
 from raftstorm.harness.search.real.timing import calibration_failure, observed
 from raftstorm.harness.trials.log_events import LOG, STATUS_EVENTS, crash_point_in
 from raftstorm.harness.trials.reach import MOSTLY_STALLED, Reach
-from raftstorm.harness.trials.space import SearchSpace
 from raftstorm.harness.trials.trial import TrialOutcome
 
 SNAPSHOT: Final = "snapshot"

@@ -9,10 +9,11 @@ from statistics import fmean
 from typing import Final, NamedTuple
 
 from raftstorm.checkers.verdict import Verdict
+from raftstorm.harness.episodes.table import SLOW_FAILOVER, Cell
 from raftstorm.harness.search.bug_entries import numbered_bugs
 from raftstorm.harness.search.bugs import Bug
 from raftstorm.harness.search.search_store import SearchStore
-from raftstorm.harness.trials.reach import SLOW_FAILOVER, Cell, Played
+from raftstorm.harness.trials.reach import Played
 from raftstorm.harness.trials.trial import TrialOutcome
 from raftstorm.results.views.survey_table import THE_LEADER, CellResult, FailureReference, SurveyTable
 

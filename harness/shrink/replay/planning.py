@@ -191,6 +191,8 @@ def _commands(simulation: _SimulationRecord, source: _StoredRun) -> tuple[Record
 
 def _read_faults(source: _StoredRun, inherited: Mapping[str, Any]) -> _Recording:
     options = {name: value for name, value in inherited.items() if name not in _SIMULATOR_OPTIONS}
+    if source.experiment.simulated:  # a swarm's extreme settings suit only the simulator
+        del options["node-settings"]
     violated = violated_in(source.folder.stored_verdict().scenarios) if source.metadata.scenarios else ()
     if names := violated or source.experiment.scenario:  # their faults depend on what the nodes do
         if source.experiment.interactive:
@@ -215,13 +217,14 @@ def _recorded_timeline(source: _StoredRun) -> tuple[Script, float]:
     history = folder.history()
     begins_ns, ends_ns = fault_period(source.metadata, history, experiment)
     length_s = max(1.0, ceil((ends_ns - begins_ns) / 1e6) / 1000)
-    stored = Script() if experiment.schedule is None else stored_schedule(folder, experiment, metadata)
+    has_program = experiment.schedule is not None or (folder.path / SCHEDULE).exists()  # it has drawn episodes
+    stored = stored_schedule(folder, experiment, metadata) if has_program else Script()
     if (
         REPRODUCES in source.metadata.content
     ):  # its rate is that of the whole schedule, which a failure may have cut short
         return stored, experiment.time_limit
     had_only_scripted_faults = not source.was_interactive and not metadata.manual_faults
-    if experiment.schedule is not None and had_only_scripted_faults:  # otherwise only the history has all faults
+    if has_program and had_only_scripted_faults:  # otherwise only the history has all faults
         if stored.has_conditions:
             return _as_far_as_played(stored, history, length_s)
         return stored, length_s

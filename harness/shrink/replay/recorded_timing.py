@@ -7,6 +7,7 @@ from typing import Any
 
 from raftstorm.checkers.cluster.leadership import polled_groups
 from raftstorm.checkers.events import Event, EventType
+from raftstorm.checkers.faults.fault_event import Action, fault_events
 from raftstorm.checkers.history import History
 from raftstorm.checkers.units import NS
 from raftstorm.harness.nemesis.fault_arguments import role_of
@@ -38,10 +39,9 @@ def roles_in(statuses: Sequence[Mapping[str, Any]], nodes: Sequence[str], nemesi
 
 def last_fault_start(history: History, before_ns: int) -> int:
     """Returns when the last fault that was requested before `before_ns` took effect, or 0."""
-    faults = (event for event in history.nemesis if event.fault is not None and isinstance(event.value, dict))
-    begins = [event for event in faults if event.value.get("action") == "begin"]
-    requested = {event.fault for event in begins if event.type is EventType.INVOKE and event.time < before_ns}
-    return max((event.time for event in begins if event.type is EventType.OK and event.fault in requested), default=0)
+    begins = fault_events(history.nemesis, Action.BEGIN)
+    requested = {event.attempt for event in begins if event.type is EventType.INVOKE and event.time < before_ns}
+    return max((event.time for event in begins if event.type is EventType.OK and event.attempt in requested), default=0)
 
 
 def main_phase(run: RunInfo, history: History, time_limit_s: float) -> tuple[int, int]:

@@ -58,6 +58,9 @@ class RaftSystem:
     name = "raft"
     failover_timeout_s = 20.0
     needs_majority = True
+    episode_workloads: Final = ("counter", "append", "set", "claims")
+    episode_settings: Final = ("snapshot_every_entries=40", "trailing_entries=10")
+    """A node that is away for a second then needs a snapshot."""
     packages: Final[Sequence[str]] = ()
     read_modes: Final[Sequence[str]] = ("linearizable", "lease", "sequential", "stale")
     unsupported: Final[Mapping[str, str]] = {}

@@ -14,8 +14,9 @@ from raftstorm.harness.errors import BadInput
 from raftstorm.harness.options.experiment import run_command
 from raftstorm.harness.options.loading import load_file
 from raftstorm.harness.plugins.system import Traits
-from raftstorm.harness.run.planning import build_experiment, read_plan
+from raftstorm.harness.run.planning import build_experiment, prepare_plan, read_plan
 from raftstorm.harness.run.resolution import skipped_faults
+from raftstorm.harness.systems.raft.system import SYSTEM as RAFT
 
 EVERY_KIND = {
     "clock",
@@ -38,7 +39,14 @@ EVERY_KIND = {
 def test_defaults(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(fuse_check, "is_missing", lambda: False)
     experiment = build_experiment()
-    assert experiment.workload == ("register", "follower-reads", "lease-reads", "leases", "sessions")
+    assert experiment.workload == (
+        "register",
+        "follower-reads",
+        "lease-reads",
+        "leases",
+        "sessions",
+        *RAFT.episode_workloads,
+    )
     assert set(experiment.nemesis) == {"partition", "kill", "power", "pause", "clock"}
     assert set(build_experiment({"nemesis": "all"}).nemesis) == EVERY_KIND
     simulated = build_experiment({"cluster": "sim"})
@@ -116,8 +124,18 @@ def test_clock_faults_add_the_workloads_that_use_clocks(options: dict[str, Any],
 def test_the_command_of_a_run_with_clock_faults_keeps_its_workloads() -> None:
     """A night starts its runs with such flags."""
     experiment = build_experiment({"nemesis": "clock", "workload": "register,follower-reads"})
-    assert run_command(experiment) == "raftstorm run --workload register,follower-reads --nemesis clock"
-    assert run_command(build_experiment({"nemesis": "kill"})) == "raftstorm run --nemesis kill"
+    settings = "--node-settings snapshot_every_entries=40,trailing_entries=10"
+    assert run_command(experiment) == f"raftstorm run --workload register,follower-reads --nemesis clock {settings}"
+    assert run_command(build_experiment({"nemesis": "kill"})) == f"raftstorm run --nemesis kill {settings}"
+
+
+def test_the_bundled_node_gets_settings_for_episodes_and_the_users_win() -> None:
+    config = read_plan({"node-settings": "trailing_entries=3"}).system_options["config"]
+    assert config == {"snapshot_every_entries": 40, "trailing_entries": 3}
+    assert read_plan({"nemesis-interval": 5}).system_options["config"] == {}
+    assert read_plan({"system": "etcd"}).system_options["config"] == {}
+    with pytest.raises(BadInput, match="no node setting named 'nonsense'"):
+        prepare_plan({"cluster": "local", "node-settings": "nonsense=1"})
 
 
 def test_all_workloads_are_those_that_the_system_can_run() -> None:
@@ -204,7 +222,7 @@ def test_drift_excludes_clock_faults_except_in_the_simulator(monkeypatch: pytest
     drifting = read_plan({"drift": 5, "seed": 3})
     assert set(drifting.experiment.nemesis) == {"partition", "kill", "power", "pause"}
     assert sorted(drifting.clock_rates.values()) == [0.95, 0.95, 1.05, 1.05, 1.05]
-    assert read_plan({"drift": 30, "drift-bound": 50}).system_options["config"] == {"clock_drift_bound": 0.5}
+    assert read_plan({"drift": 30, "drift-bound": 50}).system_options["config"]["clock_drift_bound"] == 0.5
     assert read_plan({"drift": 5, "nemesis": "clock", "cluster": "sim"}).clock_rates == {}
     assert read_plan({"drift": 0, "nemesis": "clock"}).clock_rates == {}
 

@@ -2,10 +2,11 @@
 
 import pytest
 
+from raftstorm.harness.episodes.context import ISOLATE_LEADER, exact, isolate, strike, trigger
+from raftstorm.harness.episodes.labels import blamed_labels_of, labels_of
 from raftstorm.harness.nemesis.commands import Inject
 from raftstorm.harness.nemesis.program import Episode
-from raftstorm.harness.search.real.run_context import ISOLATE_LEADER, exact, isolate, strike, trigger
-from raftstorm.harness.trials.avoidance import blamed_labels_of, labels_of, what_to_avoid
+from raftstorm.harness.trials.avoidance import what_to_avoid
 
 
 def at(point, action, **keys):

@@ -7,11 +7,12 @@ import pytest
 
 from raftstorm.checkers.coverage.fault_coverage import FaultCoverage
 from raftstorm.checkers.verdict import Verdict
+from raftstorm.harness.episodes.table import Cell
 from raftstorm.harness.progress import Progress, quiet_display
 from raftstorm.harness.run.record import RunRecord
 from raftstorm.harness.schedules import from_timetable
 from raftstorm.harness.trials import real_trial as worker
-from raftstorm.harness.trials.reach import Cell, Reach
+from raftstorm.harness.trials.reach import Reach
 from raftstorm.harness.trials.real_findings import real_findings
 from raftstorm.harness.trials.real_trial import RealTrial
 from raftstorm.results.analysis import triggers

@@ -25,7 +25,7 @@ from raftstorm.harness.options.plan import Facts, Plan, Request
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.node.capabilities import Capabilities
 from raftstorm.harness.plugins.topology import Topology, TopologyNode
-from raftstorm.harness.schedules import Bounds, read_script
+from raftstorm.harness.schedules import Bounds, Script, read_script
 from raftstorm.harness.world.virtual import VirtualWorld
 from raftstorm.results.storage.store import RunFolder
 from tests.audit.records import Records
@@ -40,6 +40,8 @@ class Outcome:
     run: dict
     history: History
     verdict: dict
+    script: Script | None
+    """The episodes that it drew."""
 
 
 def run_case(case, system_class=System, *, explain=False, **options):
@@ -50,7 +52,7 @@ def run_case(case, system_class=System, *, explain=False, **options):
     with TemporaryDirectory() as directory:
         folder = RunFolder(Path(directory))
         plan = _plan(case, system, folder.path / "schedule.toml", options)
-        run = world.run(_record(case, plan, world, folder))
+        run, script = world.run(_record(case, plan, world, folder))
         with (
             patch.multiple(stored_run, _save=DEFAULT, _explain=explainer),
             patch.object(Experiment, "select_system", return_value=system),
@@ -58,7 +60,7 @@ def run_case(case, system_class=System, *, explain=False, **options):
             verdict = stored_run.check_run(folder, run=run, jobs=1)
         (folder.path / "run.json").write_bytes(msgspec.json.encode(run))
         assert not (problems := [*check_witnesses(verdict, Records(directory))]), (case, problems)
-        return Outcome(system, run, folder.history(), verdict)
+        return Outcome(system, run, folder.history(), verdict, script)
 
 
 def _table(fault, case):
@@ -104,7 +106,7 @@ def _plan(case, system, schedule, options):
 
 
 async def _record(case, plan, world, folder):
-    """Does what the runner of real nodes does around the coordinator, and returns run.json."""
+    """Does what the runner of real nodes does around the coordinator, and returns run.json and the episodes."""
     system, phases, polls = plan.system, [], []
 
     @contextmanager
@@ -135,8 +137,9 @@ async def _record(case, plan, world, folder):
         trouble = str(error)
     folder.history_path.write_bytes(b"".join(recorder.lines))
     folder.status_path.write_bytes(b"".join(polls))
+    length_s = coordinator.main.extended_to_s or plan.experiment.time_limit
     run = {
-        "options": plan.experiment.stored_options(),
+        "options": plan.experiment.stored_options() | {"time-limit": length_s},
         "topology": list(plan.topology),
         "nodes": [{"name": name} for name in case.roles],
         "phases": phases,
@@ -147,4 +150,4 @@ async def _record(case, plan, world, folder):
         "evidence": {},
         "trouble": trouble,
     }
-    return msgspec.json.decode(msgspec.json.encode(run))
+    return msgspec.json.decode(msgspec.json.encode(run)), coordinator.main.source.played()

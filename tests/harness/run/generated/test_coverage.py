@@ -51,7 +51,8 @@ def test_a_kind_of_fault_that_never_took_effect_is_tried_alone_under_load(works_
     assert 8 < outcome.run["phases"][0]["end"] / 1e9 < 8 + MISSING_KIND_S
     last = injected_faults(outcome.history.nemesis)[-1]
     assert (last.kind == "pause") == (verdict == "valid")
-    assert any(last.overlaps(op.invoke.time, op.invoke.time) for op in outcome.history.operations)
+    attempt_ns = max(event.time for event in outcome.history.nemesis if event.f == "pause")
+    assert any(attempt_ns - 1e9 < op.invoke.time <= attempt_ns for op in outcome.history.operations)
 
 
 @pytest.mark.parametrize("attempt", [1, 2])

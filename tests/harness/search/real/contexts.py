@@ -4,8 +4,8 @@ from dataclasses import replace
 from functools import cache
 from random import Random
 
-from raftstorm.harness.search.real.run_context import RunContext
-from raftstorm.harness.search.real.timing import Timing
+from raftstorm.harness.episodes.context import RunContext
+from raftstorm.harness.episodes.timing import Timing
 from tests.harness.search.real.test_roles import context_of
 from tests.harness.search.real.test_strategy import space_of
 

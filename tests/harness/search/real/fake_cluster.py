@@ -4,10 +4,10 @@ from collections import Counter, defaultdict
 
 from raftstorm.checkers.faults.crash_points import read_crash_point
 from raftstorm.checkers.verdict import Verdict
+from raftstorm.harness.episodes.labels import blamed_labels_of
 from raftstorm.harness.nemesis.commands import Inject, Load
 from raftstorm.harness.nemesis.program import Sleep, Until
 from raftstorm.harness.search.real.strategy import RealStrategy
-from raftstorm.harness.trials.avoidance import blamed_labels_of
 from raftstorm.harness.trials.reach import Played, Reach, WriteOutage, awaited_by
 from raftstorm.harness.trials.situations import CATCH_UP, ELECTION, START_UP, STEADY
 

@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from raftstorm.harness.episodes.context import Background
 from raftstorm.harness.nemesis.commands import Heal, Inject, Load
 from raftstorm.harness.nemesis.program import Sleep, Until
 from raftstorm.harness.search.real.compositions import (
@@ -13,7 +14,6 @@ from raftstorm.harness.search.real.compositions import (
     compositions,
 )
 from raftstorm.harness.search.real.items import Moment
-from raftstorm.harness.search.real.run_context import Background
 from raftstorm.harness.search.real.states import HEALTHY, STATES, can_occur, replica_states, role_states
 from raftstorm.harness.trials.log_events import crash_point_in
 from raftstorm.harness.trials.situations import CATCH_UP, STEADY

@@ -16,6 +16,8 @@ from raftstorm.checkers.raft.scenario_log import Ending, Play
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.backends.local.backend import LocalBackend
 from raftstorm.harness.cli.search_session import RealSession
+from raftstorm.harness.episodes.context import Background, RunContext, single_fault
+from raftstorm.harness.episodes.table import CRASH, LAG, TABLE
 from raftstorm.harness.nemesis.commands import Heal, Inject, Load
 from raftstorm.harness.nightly import search_record
 from raftstorm.harness.options.loading import normalize
@@ -24,10 +26,8 @@ from raftstorm.harness.schedules import write_script
 from raftstorm.harness.schedules.episodes import in_a_row
 from raftstorm.harness.schedules.passes import keep_faults, repeat
 from raftstorm.harness.search.real.compositions import COINCIDENCES, TriggeredStrike, compositions
-from raftstorm.harness.search.real.episodes import CRASH, LAG, TABLE
 from raftstorm.harness.search.real.items import list_moments, listed_events
 from raftstorm.harness.search.real.planner import Planner
-from raftstorm.harness.search.real.run_context import Background, RunContext, single_fault
 from raftstorm.harness.search.real.strategy import RealStrategy
 from raftstorm.harness.search.real.summary import add_up, item_rows
 from raftstorm.harness.search.real.timing import Observed, estimate_timing

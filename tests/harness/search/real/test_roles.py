@@ -9,11 +9,11 @@ import pytest
 
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.client import parameter
+from raftstorm.harness.episodes.context import RunContext
 from raftstorm.harness.options.loading import normalize
 from raftstorm.harness.search.real.compositions import TriggeredStrike, compositions
 from raftstorm.harness.search.real.items import list_moments
 from raftstorm.harness.search.real.planner import Planner
-from raftstorm.harness.search.real.run_context import RunContext
 from raftstorm.harness.search.real.strategy import RealStrategy
 from raftstorm.harness.search.real.timing import Observed, estimate_timing
 from raftstorm.harness.systems.raft.system import RaftSystem

@@ -4,10 +4,10 @@ from types import SimpleNamespace
 
 import pytest
 
+from raftstorm.harness.episodes.context import Background
+from raftstorm.harness.episodes.table import CRASH_UNDER_LOAD, LAST_STAGE, applicable_rows
 from raftstorm.harness.nemesis.commands import Inject, Load
 from raftstorm.harness.search.real.connections import CONNECTIONS, SILENT_CONNECTIONS, connection_rows
-from raftstorm.harness.search.real.episodes import CRASH_UNDER_LOAD, LAST_STAGE, applicable_rows
-from raftstorm.harness.search.real.run_context import Background
 from tests.harness.search.real.contexts import Overridden, application, cluster
 
 

@@ -6,10 +6,10 @@ from types import SimpleNamespace
 
 import pytest
 
+from raftstorm.harness.episodes.context import Background, exact, single_fault
 from raftstorm.harness.nemesis.client_network import FAULT as CLIENT_NETWORK
 from raftstorm.harness.nemesis.commands import Inject
 from raftstorm.harness.nemesis.program import Episode, Sleep
-from raftstorm.harness.search.real.run_context import Background, exact, single_fault
 from tests.harness.search.real.contexts import cluster
 from tests.harness.search.real.test_roles import context_of
 

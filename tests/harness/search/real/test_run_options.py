@@ -5,8 +5,8 @@ from dataclasses import replace
 import pytest
 
 from raftstorm.checkers.verdict import Verdict
+from raftstorm.harness.episodes.context import Background
 from raftstorm.harness.search.real import run_options
-from raftstorm.harness.search.real.run_context import Background
 from raftstorm.harness.search.real.run_options import Usage
 from raftstorm.harness.trials.avoidance import workload_label
 from raftstorm.harness.trials.reach import Reach

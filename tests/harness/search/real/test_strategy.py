@@ -8,12 +8,12 @@ import msgspec
 import pytest
 
 from raftstorm.checkers.verdict import Verdict
+from raftstorm.harness.episodes.context import exact, strike, trigger
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.commands import Inject
 from raftstorm.harness.nemesis.program import Episode, Sleep
 from raftstorm.harness.options.loading import normalize
 from raftstorm.harness.search.real import run_options, strategy
-from raftstorm.harness.search.real.run_context import exact, strike, trigger
 from raftstorm.harness.search.real.strategy import RealStrategy
 from raftstorm.harness.search.real.timing import (
     Observed,

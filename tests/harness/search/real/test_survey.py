@@ -14,22 +14,22 @@ from raftstorm.checkers.faults.outcomes import Obstacle
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness import plugins
 from raftstorm.harness.cli.search_session import RealSession
+from raftstorm.harness.episodes.context import RunContext
+from raftstorm.harness.episodes.table import Cell, applicable_rows
 from raftstorm.harness.nemesis.by_role import by_role
 from raftstorm.harness.plugins.fault import ClusterView
 from raftstorm.harness.plugins.topology import Topology, TopologyNode
 from raftstorm.harness.search.real import summary
 from raftstorm.harness.search.real.compositions import compositions
 from raftstorm.harness.search.real.connections import connection_rows
-from raftstorm.harness.search.real.episodes import applicable_rows
 from raftstorm.harness.search.real.items import Moment
-from raftstorm.harness.search.real.run_context import RunContext
 from raftstorm.harness.search.real.strategy import RealStrategy
 from raftstorm.harness.search.real.survey import survey_rows
 from raftstorm.harness.search.real.survey_results import SurveyResults, survey_table
 from raftstorm.harness.search.search_page import render_search_page, totals_of
 from raftstorm.harness.search.search_store import SearchSettings, create_search
 from raftstorm.harness.trials.occurrences import Occurrence
-from raftstorm.harness.trials.reach import Cell, Played, Reach, WriteOutage
+from raftstorm.harness.trials.reach import Played, Reach, WriteOutage
 from raftstorm.harness.trials.situations import CATCH_UP, START_UP, STEADY
 from raftstorm.harness.trials.trial import OUTCOME_LINES, TrialOutcome
 from raftstorm.results.analysis.failure_signature import ObservedFailure

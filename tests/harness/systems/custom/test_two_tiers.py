@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from raftstorm.harness.doctor.cluster import recommend_pace
+from raftstorm.harness.doctor.cluster import recommend_limits
 from raftstorm.testing import Cluster
 from tests.command import RUN_NAME
 from tests.end_to_end.processes import run, wait
@@ -63,10 +63,10 @@ def test_doctor_shows_the_roles_and_measures_a_failover(tmp_path):
     found = {row["item"]: row["found"] for row in json.loads(out)["checks"] if row["ok"]}
     assert found["node n3"] == "is supporting"
     assert found["kill fault on lock"] == "took effect on n3 and was healed"
-    seconds = re.fullmatch(r"(\S+) s after n\d was isolated; use --nemesis-interval \d+ .*", found["failover"])
+    seconds = re.fullmatch(r"(\S+) s after n\d was isolated; use --time-limit \d+, .*", found["failover"])
     assert float(seconds[1]) > two_tiers.LEASE_S / 2
 
 
-@pytest.mark.parametrize(("failover_s", "pace"), [(0.3, (5, 60)), (7.0, (30, 360)), (30.0, (120, 1440))])
-def test_the_recommended_faults_outlast_a_failover(failover_s, pace):
-    assert recommend_pace(failover_s) == pace
+@pytest.mark.parametrize(("failover_s", "limits"), [(0.3, (30, 20)), (7.0, (150, 30)), (30.0, (600, 120))])
+def test_the_recommended_limits_follow_the_failover_time(failover_s, limits):
+    assert recommend_limits(failover_s) == limits

@@ -15,14 +15,14 @@ from raftstorm.checkers.cluster.roles import Has, Role, describe_roles
 from raftstorm.checkers.coverage.fault_coverage import Impossible
 from raftstorm.checkers.faults.effects import CRASHES
 from raftstorm.checkers.faults.outcomes import Obstacle
+from raftstorm.harness.episodes.labels import labels_of, labels_of_fault
+from raftstorm.harness.episodes.space import SearchSpace, effects_of_kind, role_of_variant
+from raftstorm.harness.episodes.timing import CALIBRATION_S, MAX_WRITING_S, Timing
 from raftstorm.harness.nemesis.commands import Heal, Inject, Load
 from raftstorm.harness.nemesis.fault_arguments import STEPS
 from raftstorm.harness.nemesis.program import Episode, Sleep, Steps
 from raftstorm.harness.nemesis.targets import ALL, FOLLOWERS, LEADER, MAJORITY, MINORITY, majority, without_leader
 from raftstorm.harness.plugins.fault import IN_ROLE
-from raftstorm.harness.search.real.timing import CALIBRATION_S, MAX_WRITING_S, Timing
-from raftstorm.harness.trials.avoidance import labels_of, labels_of_fault
-from raftstorm.harness.trials.space import SearchSpace, effects_of_kind, role_of_variant
 
 UNLIMITED_RATE: Final = 1000.0
 LIGHT_RATE: Final = 30.0
@@ -112,7 +112,7 @@ class RunContext:
     rng: Random
     background: Background = Background()  # noqa: RUF009 - it is immutable
     avoided: frozenset[str] = frozenset()
-    """The run has no episode with one of these labels (avoidance.py)."""
+    """The run has no episode with one of these labels (labels.py)."""
     connections: frozenset[tuple[str, str]] = frozenset()
     """The pairs of roles in which the first has been seen to call the second."""
     impossible: frozenset[Impossible] = frozenset()
