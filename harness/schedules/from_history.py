@@ -7,7 +7,8 @@ where a script can repeat a run event for event.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections import Counter
+from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import suppress
 from typing import Any
 
@@ -116,7 +117,7 @@ def exact_script(history: History, *, begins_ns: int, ends_ns: int) -> Script:
         until_ns = max(min(until_ns, ends_ns), event.time + 1)
         at_s, until_s = (event.time - begins_ns) / NS, (until_ns - begins_ns) / NS
         faults.append(Span(at_s, until_s, _fault(event, _details(event, node_roles={}))))
-    return from_timetable(faults, operations=_operations(history, begins_ns, ends_ns))
+    return from_timetable(faults, operations=_operations(history, begins_ns, ends_ns, _spread_read_modes(history)))
 
 
 def _has_acted(failure: FaultEvent) -> bool:
@@ -200,7 +201,19 @@ def _substitute_roles(value: Any, node_roles: Mapping[str, str]) -> Any:
     return node_roles.get(value, value) if isinstance(value, str) else value
 
 
-def _operations(history: History, begins_ns: int, ends_ns: int) -> Iterator[Invocation]:
+def _spread_read_modes(history: History) -> set[str]:
+    """Returns the modes in which some process reads through several nodes.
+
+    Such a client takes the nodes in turn, except for the reads that the load directs to a node. The history does not
+    tell those apart, so an exact script names the node of each read."""
+    routes = {(each.invoke.read, each.process, each.node) for each in history.operations if each.node}
+    node_counts = Counter((mode, process) for mode, process, _ in routes)
+    return {mode for (mode, _), count in node_counts.items() if mode and count > 1}
+
+
+def _operations(
+    history: History, begins_ns: int, ends_ns: int, spread_modes: Collection[str] = ()
+) -> Iterator[Invocation]:
     for operation in history.operations:
         invoke = operation.invoke
         if begins_ns <= invoke.time < ends_ns:
@@ -211,4 +224,5 @@ def _operations(history: History, begins_ns: int, ends_ns: int) -> Iterator[Invo
                 read=invoke.read,
                 time=invoke.time - begins_ns,
                 process=operation.process,
+                node=operation.node if invoke.read in spread_modes else None,
             )

@@ -92,7 +92,9 @@ def restrict_to_nodes(scripted: ScriptedRun, kept: Sequence[str]) -> ScriptedRun
     fewer = msgspec.structs.replace(experiment, nodes=len(kept))
     processes = _ProcessMap(experiment, fewer, [node_names(experiment).index(name) for name in kept])
     operations = [
-        msgspec.structs.replace(operation, process=processes.renumber(int(operation.process)))
+        msgspec.structs.replace(
+            operation, process=processes.renumber(int(operation.process)), node=new_names.get(operation.node or "")
+        )
         for operation in scripted.script.operations
     ]
     return ScriptedRun(fewer, replace(script, operations=tuple(operations)))

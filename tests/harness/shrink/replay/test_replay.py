@@ -96,7 +96,7 @@ def with_own_node() -> RunFolder:
     """A failure that does not occur at every timing."""
     shutil.copytree(ROOT / "node_image", "node", ignore=shutil.ignore_patterns("__pycache__"))
     options = {"cluster": "sim", "nodes": 3, "workload": "all", "rate": 20, "time_limit": 8, "swarm": True}
-    return raftstorm.run(**options, seed=1, node_source="node", bug="vote-twice")
+    return raftstorm.run(**options, seed=5, node_source="node", bug="vote-twice")
 
 
 @pytest.mark.heavy
