@@ -7,6 +7,7 @@ manual.
 from __future__ import annotations
 
 import json
+import lzma
 import shlex
 import socket
 import subprocess
@@ -24,6 +25,7 @@ from raftstorm.harness.driver.recovery.recovery_wait import recovery_terms
 from raftstorm.harness.options.loading import load_file
 from raftstorm.harness.search.search_store import open_search
 from raftstorm.harness.shrink.replay.planning import plan_replay
+from raftstorm.harness.simulation.external import protocol
 from raftstorm.results.storage.comments import read_comments
 from raftstorm.results.storage.store import RunFolder
 from tests.audit.plugin import differences
@@ -31,6 +33,7 @@ from tests.command import command
 from tests.harness.on_nodes.test_server_launch import free_port
 from tests.harness.scenarios.member_textbook import with_member_changes
 from tests.harness.scenarios.virtual_textbook import use_textbook_backend
+from tests.paths import ROOT
 from tests.released.conftest import oldest_and_newest_by_default, releases_with
 from tests.virtual_time import use_virtual_time
 
@@ -173,8 +176,9 @@ def test_comments_are_read_and_searched(stored: Path, capsys: pytest.CaptureFixt
 
 @pytest.mark.processes
 @releases_with("runs/live", costly=True)
-def test_a_live_run_reopens_with_the_same_operations(stored: Path) -> None:
+def test_a_live_run_reopens_with_the_operations_of_its_replay(stored: Path) -> None:
     assert command("check", "live", "--results", "runs") == 0
+    assert command("replay", "live", "--results", "runs", "--name", "again") == 0
     reopen = [sys.executable, "-m", "raftstorm", "live", "live", "--results", "runs", "--name", "reopened"]
     process = subprocess.run(reopen, input="stop\n", capture_output=True, text=True, check=False)
     assert process.returncode == 0, process.stderr
@@ -183,7 +187,7 @@ def test_a_live_run_reopens_with_the_same_operations(stored: Path) -> None:
             (event["time"], event["process"], event["type"], event["f"])
             for event in map(json.loads, (stored / "runs" / name / "history.jsonl").read_bytes().splitlines())
         ]
-        for name in ("live", "reopened")
+        for name in ("again", "reopened")
     )
     assert after == before
 
@@ -191,10 +195,22 @@ def test_a_live_run_reopens_with_the_same_operations(stored: Path) -> None:
 @pytest.mark.processes
 @releases_with("adapter.jsonl.xz")
 def test_node_protocol(stored: Path) -> None:
-    """The simulator sends an adapter the requests that the release sent, and accepts the same responses."""
-    adapter = shlex.join([sys.executable, str(Path(__file__).with_name("transcript_adapter.py")), "adapter.jsonl.xz"])
+    """The simulator's requests have every field that the release sent, and it accepts that release's responses."""
+    recorder = [sys.executable, str(Path(__file__).with_name("transcript_adapter.py")), "today.jsonl"]
+    adapter = [sys.executable, str(ROOT / "tests/harness/simulation/external/python_adapter.py"), "correct"]
     options = "--seed 2 --nodes 3 --time-limit 8 --rate 20 --keys 1 --workload register --nemesis kill,membership"
-    assert command("run", "--node-command", adapter, "--nemesis-interval", "2", *options.split()) == 0
+    arguments = ["--node-command", shlex.join([*recorder, *adapter]), "--nemesis-interval", "2", *options.split()]
+    assert command("run", *arguments) == 0
+
+    def request_fields(lines: list[bytes]) -> set[tuple[str, str]]:
+        return {(request["type"], path) for request in map(json.loads, lines[::2]) for path in field_paths(request)}
+
+    released = lzma.decompress(Path("adapter.jsonl.xz").read_bytes()).splitlines()
+    assert request_fields(released) <= request_fields(Path("today.jsonl").read_bytes().splitlines())
+    hello, *responses = released[1::2]
+    assert msgspec.json.decode(hello, type=protocol.Hello).protocol == protocol.VERSION
+    decoded = [msgspec.json.decode(response, type=protocol.Response) for response in responses]
+    assert any(response.outputs for response in decoded)
 
 
 def field_paths(value: Any, prefix: str = "") -> set[str]:

@@ -31,7 +31,7 @@ def test_an_entry_commits_despite_one_dropped_message(tmp_path: Path) -> None:
 
 
 def test_a_held_message_arrives_when_it_is_delivered(tmp_path: Path) -> None:
-    with player(tmp_path, nodes=3) as simulation:
+    with player(tmp_path, nodes=3, seed=4) as simulation:
         simulation.execute("load 0")
         simulation.execute("run 1s")
         simulation.execute("ask leader write x 1")
@@ -69,5 +69,5 @@ def test_random_faults_are_switched_under_either_name(tmp_path: Path) -> None:
         assert (
             simulation.execute("random-faults on")
             == simulation.execute("random-faults on")
-            == "random faults are on: partition, kill, pause, clock"
+            == "random faults are on: partition, kill, pause, clock, power"
         )

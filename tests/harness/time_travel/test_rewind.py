@@ -86,7 +86,7 @@ def test_refused_commands_change_nothing(tmp_path: Path) -> None:
             "run 1y": "'1y' is not a duration such as 5s, 100ms or 2m.",
             "run 2h": "run takes up to 600 s at once.",
             "run until leadr changes": "Unknown argument 'leadr changes': did you mean 'leader changes'?",
-            "back 1m": "back takes up to 2.05 s, or no argument to take back the last command.",
+            "back 1m": "back takes up to 1.75 s, or no argument to take back the last command.",
             "hold 999999": "No message 999999 is in flight: `messages` lists the messages that are.",
             "drop it": "drop takes one or more message numbers: `messages` lists them.",
             "look n9": "Unknown argument 'n9': expected one of n1, n2, n3, n4, n5",
