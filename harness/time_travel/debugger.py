@@ -105,8 +105,12 @@ class Debugger:
             self._pause()
             self._advance = self._read_commands()
 
+    def _has_reached(self, at_ns: int, event: int) -> bool:
+        """The event number only orders within an instant, because another version numbers its events differently."""
+        return (self._world.due_ns, self._world.events) >= (at_ns, event)
+
     def _replay_due_commands(self) -> None:
-        while self._to_replay and self._to_replay[0].event == self._world.events:
+        while self._to_replay and self._has_reached(self._to_replay[0].at_ns, self._to_replay[0].event):
             command = self._to_replay.popleft()
             self._world.pass_to(command.at_ns)
             self._commands = (*self._commands, command)
@@ -322,10 +326,9 @@ class Debugger:
         self._to_replay = deque(target.commands[len(self._commands) :])
         self._seeking = True
         self._saved = None
-        world = self._world
 
         def done() -> bool:
-            return not self._to_replay and (world.events >= target.event or world.due_ns > target.at_ns)
+            return not self._to_replay and self._has_reached(target.at_ns, target.event)
 
         return Advance(done, lambda: target.response, target.at_ns)
 
