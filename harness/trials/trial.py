@@ -17,7 +17,7 @@ import msgspec
 
 from raftstorm.checkers.coverage.fault_coverage import FaultCoverage
 from raftstorm.checkers.coverage.form_coverage import FormCoverage
-from raftstorm.checkers.events import EventType
+from raftstorm.checkers.faults.fault_event import fault_events
 from raftstorm.checkers.history import History, decode
 from raftstorm.checkers.raft.scenario_log import Play
 from raftstorm.checkers.verdict import Result, Verdict, merge
@@ -257,11 +257,7 @@ def findings_in(verdict: Mapping[str, Any]) -> tuple[ObservedFailure, ...]:
 
 
 def _count_effective_faults(history: History) -> Counter[str]:
-    return Counter(
-        event.f
-        for event in history.nemesis
-        if event.type is EventType.OK and isinstance(event.value, dict) and event.value.get("action") == "begin"
-    )
+    return Counter(each.kind for each in fault_events(history.nemesis) if each.confirms_injection)
 
 
 def store_simulation(plan: Plan, folder: RunFolder, command: str | None = None) -> RunRecord:

@@ -32,6 +32,7 @@ import msgspec
 from raftstorm.checkers.cluster.fault_intervals import HEAL, KILLED, FaultInterval, Moment, fault_intervals
 from raftstorm.checkers.events import FINAL_RESTART, NEMESIS, Event, EventType
 from raftstorm.checkers.faults.effects import SILENT, Effect
+from raftstorm.checkers.faults.fault_event import Action, FaultEvent
 from raftstorm.checkers.servers.server_exits import (
     ORDERLY_CODES,
     QUIT_DELAY_NS,
@@ -342,8 +343,9 @@ class ExitWatcher:
     def observe(self, event: Event) -> None:
         if event.process == NEMESIS:
             self._review_since(self._faults.add(event))
-            if isinstance(event.value, dict) and event.value.get("action") in ("begin", "heal"):
-                self._watchdog.healing = event.value["action"] == "heal"
+            action = FaultEvent.of(event).action
+            if action in (Action.BEGIN, Action.HEAL_ALL):
+                self._watchdog.healing = action is Action.HEAL_ALL
 
     def _review_since(self, time_ns: float) -> None:
         for server in self._servers:
