@@ -8,48 +8,23 @@ Within a family, the seed decides. Short episodes tend to come first, and none i
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterator
-from functools import partial
 from typing import Final
 
-from raftstorm.checkers.cluster.roles import Has
 from raftstorm.harness.episodes import table
 from raftstorm.harness.episodes.context import RunContext
-from raftstorm.harness.episodes.table import Row, rows_of
+from raftstorm.harness.episodes.default_rows import REPLACED_LOG, default_rows, failover_rows
+from raftstorm.harness.episodes.table import rows_of
 from raftstorm.harness.nemesis.commands import Heal
-from raftstorm.harness.nemesis.program import Episode, Steps
+from raftstorm.harness.nemesis.program import Episode
 
 FIRST_KINDS: Final = ("partition", "clock")
-AIMED: Final = (table.FAILOVER, table.REPLACED_LOG, table.SECOND_FAULT, table.LAG, table.TORN_WRITE, table.CRASH)
+AIMED: Final = (table.FAILOVER, REPLACED_LOG, table.SECOND_FAULT, table.LAG, table.TORN_WRITE, table.CRASH)
 AIMED_SHARE: Final = 0.75
-LEADER_OUTAGES: Final = {"partition": "isolate", "kill": "kill", "pause": "pause", "power": "power off"}
-"""A run measures its first failover with the first of these kinds that it has."""
-
-
-def _take_leader_away(kind: str, context: RunContext) -> Steps:
-    return [context.leader_outage(kind), *context.failover()]
-
-
-def _failover_rows(context: RunContext) -> Iterator[Row]:
-    if context.role.has(Has.LEADER):
-        for kind, verb in LEADER_OUTAGES.items():
-            yield Row(table.FAILOVER, f"{verb} the leader", partial(_take_leader_away, kind))
 
 
 def _length(episode: Episode) -> int:
     """Counts the steps that take time. Unlike a measured duration, that lets the seed alone decide the episodes."""
     return max(2, sum(not isinstance(step, Heal) for step in episode.steps))
-
-
-def _let_follower_lag(context: RunContext) -> Steps:
-    return [context.any_outage(context.any_follower(), ("kill", "partition", "pause")), *context.missed_writes()]
-
-
-def _plain_rows(context: RunContext) -> Iterator[Row]:
-    """A search composes these episodes with others (compositions.py), so the table does not have them."""
-    yield from _failover_rows(context)
-    if len(context.followers) > 1:
-        yield Row(table.LAG, "take a follower away until it needs a snapshot", _let_follower_lag)
 
 
 class Drawing:
@@ -62,12 +37,12 @@ class Drawing:
         self._kinds: set[str] = set()
 
     def plain_failover(self, context: RunContext) -> Episode | None:
-        episodes = (row.episode(context) for row in _failover_rows(context))
+        episodes = (row.episode(context) for row in failover_rows(context))
         return self._count(next(filter(context.allows, episodes), None))
 
     def draw(self, context: RunContext) -> Episode | None:
         """Returns None if the run's kinds of fault allow no episode."""
-        built = (row.episode(context) for row in (*rows_of(context), *_plain_rows(context)))
+        built = (row.episode(context) for row in (*rows_of(context), *default_rows(context)))
         episodes = [episode for episode in built if context.allows(episode)]
         context.rng.shuffle(episodes)
         by_family: defaultdict[str, list[Episode]] = defaultdict(list)

@@ -18,7 +18,6 @@ failovers, lag and crashes under load have none: they find bugs of the state mac
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
-from dataclasses import replace
 from functools import partial
 from typing import Final, NamedTuple
 
@@ -40,7 +39,7 @@ from raftstorm.harness.episodes.space import NO_ROLE, effects_of_kind, role_of_v
 from raftstorm.harness.episodes.timing import CALIBRATION_S, MAX_WRITING_S
 from raftstorm.harness.nemesis.commands import Heal, Inject, Load
 from raftstorm.harness.nemesis.power import TORN_ON_ONE
-from raftstorm.harness.nemesis.program import Episode, Sleep, Step, Steps, Until
+from raftstorm.harness.nemesis.program import Episode, Sleep, Step, Steps
 from raftstorm.harness.nemesis.targets import ALL
 from raftstorm.harness.plugins.fault import stage_of
 from raftstorm.harness.plugins.node.trigger_steps import ABSENT, APPLIED, HEALED
@@ -58,8 +57,6 @@ SET_BACK_S: Final = -60.0
 CUT_DELAY_S: Final = 0.15
 """How long a partition or a pause usually takes to have its effect."""
 SKEWED_S: Final = 1.5
-RESTART_S: Final = 0.7
-"""A quick server restarts and is polled within this time."""
 SLOW_FAILOVER: Final = "take the leader away"
 """The episode that waits longer for a failover than the survey does."""
 
@@ -169,37 +166,6 @@ def _lag_then_lead(kind: str, context: RunContext) -> Steps:
     ]
 
 
-def _isolate_leaders_minority(context: RunContext) -> Inject:
-    """The followers that stay with the leader store entries that will never be committed."""
-    minority = len(context.followers) // 2
-    return isolate(context.leader, *context.followers[: minority - 1]) if minority > 1 else context.leader_outage()
-
-
-def _replace_log_by_snapshot(context: RunContext) -> Steps:
-    failover = replace(context.timing.fell_behind, new_leader=True)
-    return [_isolate_leaders_minority(context), failover]
-
-
-def _restart_after_replacement(context: RunContext) -> Steps:
-    """The entries that were replaced may still be in the files."""
-    away = _isolate_leaders_minority(context)
-    return [away, *context.failover(), Heal(away.id), context.timing.served, context.variant("kill", ALL)]
-
-
-def _rely_on_deposed_leader(context: RunContext) -> Steps:
-    """The deposed leader returns just as its successor goes, and campaigns with entries that no other node has."""
-    first = context.leader_outage()
-    second = context.any_outage(context.leader)
-    return [first, context.timing.served, second, Heal(first.id), *context.failover()]
-
-
-def _restart_cut_off(context: RunContext) -> Steps:
-    """No other node can repair the follower, so its status shows what it has kept of its vote and its log."""
-    follower = context.any_follower()
-    crash = context.any_outage(follower, ("power", "kill"))
-    return [crash, isolate(follower), Heal(crash.id), Sleep(RESTART_S), Until(timeout_s=context.timing.outage_s)]
-
-
 def _interrupted_recovery(context: RunContext) -> Steps:
     """A follower crashes again and again while it catches up, each time at another sync. The others keep serving."""
     away = context.any_outage(context.any_follower(), ("partition", "kill", "power"))
@@ -253,7 +219,6 @@ ONE_WAY: Final = "one-way failover"
 SECOND_FAULT: Final = "failover with a second fault"
 DELAY: Final = "stall or late delivery"
 LAG: Final = "lagging replica"
-REPLACED_LOG: Final = "replaced log"
 CRASH: Final = "crash"
 CRASH_UNDER_LOAD: Final = "crash under load"
 TORN_WRITE: Final = "torn write"
@@ -306,12 +271,7 @@ TABLE: Final = (
     Row(LAG, "pause a replica and then rely on it", partial(_lag_then_lead, "pause"), Has.REPLICAS),
     Row(LAG, "kill a replica and then rely on it", partial(_lag_then_lead, "kill"), Has.REPLICAS),
 
-    Row(REPLACED_LOG, "isolate the leader until it needs a snapshot", _replace_log_by_snapshot, POLLED_LEADER),
-    Row(REPLACED_LOG, "replace the leader's log and restart all nodes", _restart_after_replacement, POLLED_LEADER),
-    Row(REPLACED_LOG, "bring the leader back as its successor goes", _rely_on_deposed_leader, POLLED_LEADER),
-
     Row(CRASH, "restart the leader at once", lambda run: [run.any_outage(run.leader, ("power", "kill"))]),
-    Row(CRASH, "restart a follower while it is cut off", _restart_cut_off, POLLED_LEADER),
     Row(CRASH, "cut the followers' power in turn", _power_off_in_turn, POLLED_LEADER, covered_by="crash-during-append"),
     Row(CRASH, "fail a sync, restart the node and cut its power", _failed_sync, Has.DATA),
     Row(CRASH, "cut a recovering node's power repeatedly", _interrupted_recovery, Has.REPLICAS),
@@ -320,10 +280,6 @@ TABLE: Final = (
 
     Row(TORN_WRITE, "power off a node in the middle of a write",
         lambda run: [run.variant("power", TORN_ON_ONE)], Has.DATA),
-    Row(TORN_WRITE, "power off a minority in the middle of a write",
-        lambda run: [run.variant("power", "torn-minority")], Has.REPLICAS),
-    Row(TORN_WRITE, "power off the leader in the middle of a write",
-        lambda run: _failover(run, run.variant("power", "torn-leader"))),
 
     Row(TIMERS, "leave the cluster alone after a failover", _quiet_period),
     Row(TIMERS, "isolate the leader for long", lambda run: _long_outage(run.leader_outage(), run)),

@@ -272,11 +272,11 @@ def test_a_wrong_login_gets_advice(user, words, tmp_path, monkeypatch):
         run(PostgresServer(Postgres), tmp_path, param=[f"user={user}"])
 
 
-def test_keys_of_transactions_follow_ops_per_key_only_on_real_nodes():
+def test_keys_of_transactions_follow_ops_per_key():
     def lifetime(**options):
         return APPEND.generator(WorkloadOptions(**options), 1).writes_per_key
 
-    assert [lifetime(ops_per_key=25), *(lifetime(nodes=["n1"], ops_per_key=n) for n in (25, 300))] == [48, 4, 48]
+    assert [lifetime(ops_per_key=25), lifetime(ops_per_key=300)] == [4, 48]
 
 
 def test_a_standby_that_rejects_a_transaction_gets_no_rollback():
