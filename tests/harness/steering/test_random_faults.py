@@ -15,10 +15,10 @@ from raftstorm.harness.steering.random_faults import default_kinds
 
 @pytest.mark.processes
 def test_faults_follow_until_they_are_healed(tmp_path: Path) -> None:
-    script = "random-faults on\nrun 10s\nheal\nstop now\nrun 10s\nstop\n"
+    script = "random-faults on\nrun 30s\nheal\nstop now\nrun 30s\nstop\n"
     command = [sys.executable, "-m", "raftstorm", "live", "--cluster=sim", "--nodes=3", "--seed=1"]
     out = subprocess.run(command, input=script, cwd=tmp_path, capture_output=True, text=True, check=False).stdout
-    _, while_on, while_off = out.split("> run 10s")
+    _, while_on, while_off = out.split("> run 30s")
     assert "stop does not take the argument 'now'" in while_on
     for text in (" killed", " paused", "the clock"):
         assert (text in while_on, text in while_off) == (True, False), out
