@@ -60,7 +60,7 @@ RULES = {
             },
             # The actions of a trigger's steps:
             "harness/simulation/triggers/": {"kill", "pause", "power", "replace"},
-            "harness/episodes/": {"kill", "partition", "pause", "power"},
+            "harness/episodes/": {"clock", "kill", "partition", "pause", "power"},
             "harness/search/real/": {"kill", "pause", "power", "terminate", "membership"},
             "harness/trials/": {"kill", "pause", "power", "terminate", "membership"},
             # A circumstance of an anomaly, and a key in the list of a search's bugs:

@@ -13,16 +13,20 @@ from typing import Final
 from raftstorm.checkers.cluster.roles import Has
 from raftstorm.harness.episodes.context import (
     RunContext,
+    exact,
     isolate,
 )
-from raftstorm.harness.episodes.table import CRASH, FAILOVER, LAG, TORN_WRITE, Row
+from raftstorm.harness.episodes.table import CRASH, FAILOVER, LAG, SET_BACK_S, TORN_WRITE, Row
 from raftstorm.harness.nemesis.commands import Heal, Inject
-from raftstorm.harness.nemesis.program import Sleep, Steps, Until
+from raftstorm.harness.nemesis.program import Episode, Sleep, Steps, Until
 from raftstorm.harness.nemesis.targets import ALL
+from raftstorm.harness.schedules.episodes import pending_heals
 
 REPLACED_LOG: Final = "replaced log"
 RESTART_S: Final = 0.7
 """A quick server restarts and is polled within this time."""
+FORWARD_SHARE: Final = 0.4
+FORWARD_S: Final = 0.4
 LEADER_OUTAGES: Final = {"partition": "isolate", "kill": "kill", "pause": "pause", "power": "power off"}
 """A run measures its first failover with the first of these kinds that it has."""
 
@@ -96,3 +100,22 @@ def default_rows(context: RunContext) -> Iterator[Row]:
     yield from failover_rows(context)
     if len(context.followers) > 1:
         yield from ROWS
+
+
+def with_wrong_clocks(episode: Episode, context: RunContext) -> Episode:
+    """Adds clock faults to an episode that begins by cutting off the leader. They cost a correct cluster nothing.
+
+    The leader's clock goes back once it is cut off. Even so, a lease outlives its term in only one failover of three.
+    Sometimes the successor's clock then jumps forward, when that has just taken over the timers of whatever expires."""
+    cut, *rest = episode.steps
+    has_clock_fault = any(fault.kind == "clock" for fault in episode.faults)
+    if has_clock_fault or cut not in (context.leader_outage(), _isolate_leaders_minority(context)):
+        return episode
+    set_back = exact("clock", nodes=[context.leader], offset_s=SET_BACK_S)
+    steps = [cut, set_back, *rest, *pending_heals(episode), Heal(set_back.id)]
+    name = f"{episode.name}, with its clock set back"
+    if context.rng.random() < FORWARD_SHARE:
+        steps += [context.timing.served, exact("clock", nodes=[context.leader], offset_s=-SET_BACK_S), Sleep(FORWARD_S)]
+        name += " and then its successor's forward"
+    skewed = replace(episode, name=name, steps=tuple(steps))
+    return skewed if context.allows(skewed) else episode

@@ -12,7 +12,7 @@ from typing import Final
 
 from raftstorm.harness.episodes import table
 from raftstorm.harness.episodes.context import RunContext
-from raftstorm.harness.episodes.default_rows import REPLACED_LOG, default_rows, failover_rows
+from raftstorm.harness.episodes.default_rows import REPLACED_LOG, default_rows, failover_rows, with_wrong_clocks
 from raftstorm.harness.episodes.table import rows_of
 from raftstorm.harness.nemesis.commands import Heal
 from raftstorm.harness.nemesis.program import Episode
@@ -55,7 +55,8 @@ class Drawing:
         fewest_plays = min(self._names[episode.name] for episode in by_family[family])
         due = [episode for episode in by_family[family] if self._names[episode.name] == fewest_plays]
         [episode] = context.rng.choices(due, weights=[_length(episode) ** -2 for episode in due])
-        return self._count(episode)
+        self._count(episode)
+        return with_wrong_clocks(episode, context)
 
     def _with_missing_kind(self, episodes: list[Episode], context: RunContext) -> list[Episode]:
         for kind in (*FIRST_KINDS, *context.space.kinds):

@@ -16,18 +16,23 @@ BRIEFLY: Final = Until(timeout_s=0.5)
 server that is still cut off may be unable to complete its restart."""
 
 
-def completed(episode: Episode, ready: Until) -> Episode:
-    """Returns an episode that begins when the cluster is `ready`, and heals what it has left, the latest first.
-
-    Each injection and healing gets one condition. While the load is paused, none waits for writes."""
+def pending_heals(episode: Episode) -> list[Heal]:
+    """Returns the steps that heal what an episode leaves active, the latest fault first."""
     unhealed = [fault.id for fault in episode.faults]
     for step in episode.steps:
         if isinstance(step, Heal):
             unhealed.remove(step.id)
+    return [Heal(fault_id) for fault_id in reversed(unhealed)]
+
+
+def completed(episode: Episode, ready: Until) -> Episode:
+    """Returns an episode that begins when the cluster is `ready`, and heals what it has left, the latest first.
+
+    Each injection and healing gets one condition. While the load is paused, none waits for writes."""
     steps: list[Step] = []
     condition: Until | None = ready
     is_paused = False
-    for step in (*episode.steps, *map(Heal, reversed(unhealed))):
+    for step in (*episode.steps, *pending_heals(episode)):
         if isinstance(step, Until):
             condition = step
             continue
