@@ -29,6 +29,7 @@ from raftstorm.harness.world import World
 AFTER_INJECTION_S: Final = 0.02
 RETRY_WAIT_S: Final = 1.5
 """How long the schedule waits for another attempt at a fault that found no target or had no effect."""
+STATUS_WAIT_S: Final = 1.5
 OVERLAP_WAIT_S: Final = 5.0
 """How long the schedule waits for a fault that is injected during another one. It may need that one to end."""
 SERVING: Final = Until(writes=1)
@@ -214,6 +215,7 @@ class ClusterConditions:
             self._send(action)
         elif isinstance(action, Inject):
             await self._wait_to_begin(condition)
+            await self._wait_for_leaders_status(condition)
             await self._begin(action)
         elif isinstance(action, Heal):
             await self._end(action, condition)
@@ -234,6 +236,13 @@ class ClusterConditions:
             await self._wait_to_begin(condition)
         elif condition.all_nodes:
             await self._require_recovery()
+
+    async def _wait_for_leaders_status(self, condition: Until) -> None:
+        """Writes may be served before a poll has shown by whom. An episode's next fault would then have no target."""
+        has_had_leader = any(self._leaders_before.values())
+        if self._tolerates is not None and condition.writes and has_had_leader and not self._leaders():
+            self._monitor.poll_faster(STATUS_WAIT_S)
+            await self._world.until(self._leaders, STATUS_WAIT_S)
 
     async def _lower_latency(self, ready: Until) -> bool:
         """Lowers the latency under which a search's episodes run, and the next time ends it, if it stops writes."""

@@ -168,3 +168,31 @@ def test_a_search_lowers_latency_that_stops_writes_before_its_next_episode(beara
 
     world.run(main())
     assert (delays, at_kill, active) == (delays_s, [bearable_s], {})
+
+
+@pytest.mark.parametrize(("polled_s", "expected_s"), [(0, 2), (3, 3), (99, 3.5)])
+def test_an_episode_waits_briefly_for_the_status_of_the_leader_that_has_served_its_writes(polled_s, expected_s):
+    world, sent_s = VirtualWorld(0), {}
+
+    def record(**fields):
+        for type in (EventType.INVOKE, EventType.OK):
+            player.observe(Event(index=0, time=world.now(), type=type, **fields))
+
+    def put(command):
+        sent_s[command.id] = world.now() / 1e9
+        record(process=NEMESIS, f="any", fault=command.id, value={"action": "begin"}, effects=["any"])
+
+    def claims():
+        return set() if 1 < world.now() / 1e9 < polled_s else {("", "n1")}
+
+    monitor = SimpleNamespace(view=dict, claims=claims, poll_faster=lambda seconds: None)
+    player = ClusterConditions(world, monitor, put, tolerates=object())
+
+    async def main():
+        await player.send(Inject("partition", "isolate-leader", id="f1"), Until())
+        await world.sleep(2)
+        record(process=0, f="write", value=1, node="n2")
+        await player.send(Inject("kill", "leader", id="f2"), Until(writes=1))
+
+    world.run(main())
+    assert round(sent_s["f2"], 1) == expected_s
