@@ -109,10 +109,11 @@ def _with_ids(spans: Sequence[Span]) -> Iterator[Span]:
 
 
 def _with_repeats(once: Timetable, period: tuple[float, float, int], heading: _Heading, bounds: Bounds) -> Timetable:
+    at_s, length_s, times = period
     entries = len(once.spans) + len(once.changes)
-    if period[2] * (entries + 1) > MAX_REPEATED:
+    if times * (entries + 1) > MAX_REPEATED:
         raise heading.error(f"it would give more than {MAX_REPEATED:,} steps")
-    repeated = once.with_repeats(*period)
+    repeated = once.with_repeats(at_s, length_s, times)
     if len(repeated.spans) + len(repeated.changes) == entries:
         raise heading.error("no fault, load or note begins in its period")
     if repeated.end_s > bounds.time_limit_s:

@@ -139,11 +139,11 @@ class Script:
 
         return replace(self, steps=tuple(map(visit, self.steps)))
 
-    def program(self, first: int = 1) -> list[Step]:
+    def program(self) -> list[Step]:
         """Returns the steps to play. A scripted fault is retried only in its own variant.
 
         If only a fault's end has a condition, its start gets an empty one. It then lasts from when it took effect."""
-        numbered = self.numbered(first).map_faults(lambda fault: replace(fault, insist=True))
+        numbered = self.numbered().map_faults(lambda fault: replace(fault, insist=True))
         awaited = {span.fault.id for span in numbered.spans if span.end_when and not span.begin_when}
         steps: list[Step] = []
         for step in flatten(numbered.steps):

@@ -273,7 +273,8 @@ def _describe_leader(monitor: Monitor) -> str:
         return ""
     if groups := leadership.groups().values():
         return f"in {sum(bool(group.leaders) for group in groups)} of {len(groups)} groups"
-    if len(leaders := leadership.leaders()) > 1:
+    leaders = leadership.leaders()
+    if len(leaders) > 1:
         return " and ".join(leaders)
     leader = monitor.leader()
     if leader is None:
