@@ -22,7 +22,7 @@ from typing import Final, NoReturn
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.options.experiment import Experiment
 from raftstorm.harness.options.plan import create_plan
-from raftstorm.harness.plugins.node.bundle import node_files
+from raftstorm.harness.plugins.node.bundle import TOOLS, node_files, shipped_source
 
 NODE: Final = "raftstorm.node_image"
 DEPLOYED_NAME: Final = "node_image"
@@ -34,6 +34,8 @@ SHRINKING: Final = (
 )
 """These extend the simulator's classes."""
 ROOTS: Final = (NODE, DEPLOYED_NAME, SIMULATOR, LIVE_SIMULATOR, *SHRINKING)
+_TOOL_MODULES: Final = frozenset(f"{NODE}.{entry.removesuffix('.py')}" for entry in TOOLS)
+"""A copy that lacks one of these gets the installed one, which then imports the copy's server."""
 
 
 @contextmanager
@@ -127,9 +129,12 @@ class _Finder:
             return _deployed_name(name)
         if name == NODE:
             return self._package()
-        if _within(name, NODE) and path:
-            return FileFinder(path[0], (_SourceOnlyLoader, SOURCE_SUFFIXES)).find_spec(name)
-        return None
+        if not _within(name, NODE) or not path:
+            return None
+        spec = _find_in(path[0], name)
+        if spec is None and name in _TOOL_MODULES:
+            return _find_in(str(shipped_source()), name)
+        return spec
 
     def _package(self) -> ModuleSpec | None:
         start, folders = self.folder / "__init__.py", [str(self.folder)]
@@ -139,6 +144,10 @@ class _Finder:
         spec = ModuleSpec(NODE, None, is_package=True)
         spec.submodule_search_locations = folders
         return spec
+
+
+def _find_in(folder: str, name: str) -> ModuleSpec | None:
+    return FileFinder(folder, (_SourceOnlyLoader, SOURCE_SUFFIXES)).find_spec(name)
 
 
 def _deployed_name(name: str) -> ModuleSpec | None:

@@ -1,7 +1,7 @@
 """The catalogue of deliberate bugs: realistic implementation errors that measure what the harness can detect.
 
 A node starts with at most one (`--bug NAME`) and none by default. `raftstorm bugs NAME` explains a bug, and
-`node_image.variants` how it is injected. The harness runs this file on its own, so it must not import the node.
+injected_bugs/variants.py how it is injected. The harness runs this file on its own, so it must not import the node.
 """
 
 from __future__ import annotations

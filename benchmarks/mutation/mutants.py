@@ -43,12 +43,7 @@ class Mutant(msgspec.Struct, frozen=True):
 def find_mutants(root: Path) -> list[Mutant]:
     """Returns all mutants in a fixed order. The deliberate bugs are left out, since a correct node never runs them."""
     files = sorted(path for package in PACKAGES for path in (root / package).glob("*.py"))
-    return [
-        mutant
-        for path in files
-        if path.stem != "injected_bugs"
-        for mutant in mutate(path.read_text(), path.relative_to(root).as_posix())
-    ]
+    return [mutant for path in files for mutant in mutate(path.read_text(), path.relative_to(root).as_posix())]
 
 
 def draw_sample(root: Path, seed: int, size: int) -> list[Mutant]:

@@ -9,10 +9,10 @@ from typing import Any
 from benchmarks.situations.detector import ClusterView, Detector, first_overwritten_index
 from raftstorm.checkers.units import NS
 from raftstorm.harness.simulation.machine import Machine
+from raftstorm.node_image.injected_bugs.replica import SESSION_TTL_S
 from raftstorm.node_image.raft import Raft, Role
 from raftstorm.node_image.raft.messages import AppendEntries
 from raftstorm.node_image.replica.command import Command, decode
-from raftstorm.node_image.replica.injected_bugs import SESSION_TTL_S
 from raftstorm.node_image.replica.messages import ForwardWrites
 from raftstorm.node_image.replica.requests import COMMANDS, BadRequest, parse_command
 

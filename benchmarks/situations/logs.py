@@ -6,11 +6,11 @@ from collections.abc import Iterable, Iterator
 
 from benchmarks.situations.detector import ClusterView, Detector, StepState, accepts_append, first_overwritten_index
 from raftstorm.harness.simulation.machine import Machine
+from raftstorm.node_image.injected_bugs.recovery import recover_truncated_entries
 from raftstorm.node_image.raft import Raft
 from raftstorm.node_image.raft.messages import AppendAccepted, AppendEntries, Heartbeat, InstallSnapshot
 from raftstorm.node_image.raft.quorum import agreed_index
 from raftstorm.node_image.storage import recover
-from raftstorm.node_image.storage.injected_bugs import recover_truncated_entries
 
 
 class LogDetector(Detector):

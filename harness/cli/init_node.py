@@ -8,7 +8,7 @@ from tempfile import TemporaryDirectory
 from typing import Final
 
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.plugins.node.bundle import shipped_source
+from raftstorm.harness.plugins.node.bundle import SERVER_DOCKERFILE, TOOLS, shipped_source
 
 NODE_DIRECTORY: Final = "node_image"
 """Runs and nights find the copy by this name, at the top of a git repository."""
@@ -51,11 +51,12 @@ Then change the node, commit, and run it again. Without --cell, the night also r
 
 
 def copy_node() -> None:
-    """Copies the installed node into the working directory, completely or not at all. Raises BadInput."""
+    """Copies the installed server into the working directory, completely or not at all. Raises BadInput."""
     try:
         with TemporaryDirectory(dir=".") as staging:
             copy = Path(staging, NODE_DIRECTORY)
-            shutil.copytree(shipped_source(), copy, ignore=shutil.ignore_patterns("__pycache__"))
+            shutil.copytree(shipped_source(), copy, ignore=shutil.ignore_patterns("__pycache__", *TOOLS))
+            (copy / SERVER_DOCKERFILE).rename(copy / "Dockerfile")
             copy.rename(NODE_DIRECTORY)
     except OSError as error:
         raise BadInput(f"{NODE_DIRECTORY}/ cannot be written: {error.strerror or 'a file was not copied'}.") from error

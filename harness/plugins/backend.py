@@ -105,6 +105,8 @@ class ClusterSpec:
     """Tries the client on a node's `port`, to check a guessed topology. If that is wrong, `up` raises WrongGuess."""
     standby_probe: ClientProbe | None = None
     """The same, for asking whether a node that does not listen stands by. It is set for every start."""
+    node_source: str | None = None
+    """The directory of a copy of the bundled node, whose Dockerfile a backend with images builds."""
 
     def report_removed(self, leftovers: Sequence[str]) -> None:
         if leftovers:

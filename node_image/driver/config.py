@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from ..bugs import BUGS
 from ..raft import Configuration, RaftConfig
 from ..replica import ReplicaConfig
 from ..storage import SEGMENT_BYTES
@@ -48,7 +47,6 @@ class NodeConfig:
     snapshot_chunk_bytes: int = 256 * 1024
     session_ttl_entries: int = 100_000
     segment_bytes: int = SEGMENT_BYTES
-    bug: str | None = None
 
     def __post_init__(self) -> None:
         if self.node not in self.peers:
@@ -59,13 +57,7 @@ class NodeConfig:
             raise ValueError("snapshot_every_entries, snapshot_every_bytes and segment_bytes must be positive")
         if min(self.trailing_entries, self.trailing_bytes) < 0:
             raise ValueError("trailing_entries and trailing_bytes must not be negative")
-        if self.bug is not None and self.bug not in BUGS:
-            raise ValueError(f"unknown bug {self.bug}; choose from {', '.join(BUGS)}")
         _ = self.raft, self.replica
-
-    @property
-    def bugs(self) -> frozenset[str]:
-        return frozenset() if self.bug is None else frozenset({self.bug})
 
     @property
     def raft(self) -> RaftConfig:

@@ -84,7 +84,7 @@ Effect = Write | Sync | Truncate | Replace | Remove | Send | Reply | Trace
 
 @dataclass(frozen=True, slots=True)
 class Clocks:
-    """Clock readings in seconds. Timers use `monotonic`; only status requests and injected bugs use `wall`."""
+    """Clock readings in seconds. Timers use `monotonic`; status requests report `wall`."""
 
     monotonic: float
     wall: float

@@ -48,7 +48,7 @@ class GroupCommit:
         return self._storage.stored_bytes
 
     def deadline(self) -> float:
-        """Returns the monotonic time by which `flush` must be called. Only injected bugs delay it."""
+        """Returns the monotonic time by which `flush` must be called. There is none, since no sync is delayed."""
         return _NEVER
 
     @property
@@ -132,7 +132,7 @@ class GroupCommit:
         self._written.clear()
 
     def _sync_written(self, now: float) -> list[Effect]:
-        """Starts a sync of the written data. The `now` argument is used only by injected bugs."""
+        """Starts a sync of the written data."""
         return [self._sync()]
 
     def _sync(self) -> Sync:

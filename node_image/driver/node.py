@@ -25,7 +25,6 @@ from ..replica import Replica
 from ..replica.messages import ForwardAnswers, ForwardReads, ForwardWrites, ReplicaMessage
 from ..replica.responses import error_response
 from ..storage import SNAPSHOT_FILE, Corrupt, Storage, recover
-from ..variants import variant
 from .config import NodeConfig
 from .effects import Clocks, Effect, Reply, Send
 from .group_commit import GroupCommit
@@ -43,21 +42,17 @@ class Node:
     """
 
     def __init__(self, config: NodeConfig, files: Mapping[str, bytes], rng: random.Random, clocks: Clocks) -> None:
-        bugs = config.bugs
-        recovered = variant(recover, bugs)(files)
+        recovered = recover(files)
         self.config = config
-        self.raft = variant(Raft, bugs)(
+        self.raft = Raft(
             config.raft,
             rng,
             hard_state=recovered.hard_state,
             snapshot=recovered.snapshot,
             entries=recovered.entries,
             now=clocks.monotonic,
-            bugs=bugs,
         )
-        self.replica = variant(Replica, bugs)(
-            config.node, self.raft, config.replica, bugs, incarnation=rng.getrandbits(31)
-        )
+        self.replica = Replica(config.node, self.raft, config.replica, incarnation=rng.getrandbits(31))
         self._tracer = Tracer(self.raft, self.replica)
         if recovered.snapshot is not None:
             self._restore_recovered(recovered.snapshot, clocks.monotonic)
@@ -66,7 +61,7 @@ class Node:
         self._snapshot_due_bytes = config.snapshot_every_bytes
         """The value of `stored_bytes` at which the next snapshot is due."""
         storage = Storage(recovered, segment_bytes=config.segment_bytes)
-        self._log = variant(GroupCommit, bugs)(storage)
+        self._log = GroupCommit(storage)
         self._started = False
         self._effects: list[Effect] = [*recovered.effects]
 

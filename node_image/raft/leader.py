@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from ..variants import variant
 from .leadership_transfer import Transfer
 from .lease import Rounds
 from .membership import ChangeRefused, Membership
@@ -44,10 +43,10 @@ class Leadership:
 
     def __init__(self, state: State) -> None:
         self._state = state
-        self.replication = variant(Replication, state.bugs)(state)
-        self.rounds = variant(Rounds, state.bugs)(state)
+        self.replication = Replication(state)
+        self.rounds = Rounds(state)
         self.reads = LeaderReads(state)
-        self.membership = variant(Membership, state.bugs)(state, self.replication)
+        self.membership = Membership(state, self.replication)
         self.transfer: Transfer | None = None
         self._heard: set[NodeId] = set()
         self._quorum_due = state.now + state.config.election_timeout_s

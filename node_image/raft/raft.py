@@ -20,7 +20,6 @@ import random
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Final
 
-from ..variants import variant
 from .campaign import Campaign
 from .config import RaftConfig
 from .follower import Follower
@@ -77,7 +76,7 @@ class NotLeader(Exception):
 class Raft:
     """A sans-IO Raft node.
 
-    Times are monotonic seconds; `wall` is used only by the injected bug `wall-clock-lease`. Construction raises
+    Times are monotonic seconds; no decision depends on `wall`, the wall-clock time. Construction raises
     ValueError if the stored entries do not follow the snapshot.
     """
 
@@ -102,14 +101,13 @@ class Raft:
         snapshot: Snapshot | None,
         entries: Sequence[Entry],
         now: float,
-        bugs: frozenset[str] = frozenset(),
     ) -> None:
-        self._state = variant(State, bugs)(config, rng, hard_state, snapshot, entries, now, bugs)
-        self._follower = variant(Follower, bugs)(self._state)
+        self._state = State(config, rng, hard_state, snapshot, entries, now)
+        self._follower = Follower(self._state)
         self._from_a_leader: dict[type, Callable[[NodeId, Any], None]] = {
             kind: getattr(self._follower, method.__name__) for kind, method in _FROM_A_LEADER.items()
         }
-        self._forwarded = variant(ForwardedReads, bugs)(self._state)
+        self._forwarded = ForwardedReads(self._state)
         self._campaign: Campaign | None = None
         self._leadership: Leadership | None = None
         self._number = 0
@@ -455,7 +453,7 @@ class Raft:
         state.leader = None
         self._forwarded.fail()
         state.reset_election_timer()
-        self._campaign = variant(Campaign, state.bugs)(state)
+        self._campaign = Campaign(state)
         self._campaign.request_pre_votes()
         self._tally_votes()
 
@@ -464,7 +462,7 @@ class Raft:
         state.role = Role.CANDIDATE
         state.enter_term(state.term + 1, state.id)
         state.reset_election_timer()
-        self._campaign = variant(Campaign, state.bugs)(state)
+        self._campaign = Campaign(state)
         self._campaign.request_votes(transfer=transfer)
         self._tally_votes()
 
@@ -472,7 +470,7 @@ class Raft:
         self._campaign = None
         self._state.role = Role.LEADER
         self._state.leader = self._state.id
-        self._leadership = variant(Leadership, self._state.bugs)(self._state)
+        self._leadership = Leadership(self._state)
 
     def _tally_votes(self) -> None:
         assert self._campaign is not None

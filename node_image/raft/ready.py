@@ -20,7 +20,7 @@ class ConfirmedBy(StrEnum):
     LEADER = "leader"
     """The index came from the leader."""
     NOTHING = "nothing"
-    """The index was not confirmed, which only happens with an injected bug."""
+    """The index was not confirmed. No read may be served with such an index."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,7 +5,6 @@ from __future__ import annotations
 import random
 from collections.abc import Sequence
 
-from ..variants import variant
 from .config import RaftConfig
 from .configurations import Configurations
 from .durability import Durability
@@ -51,7 +50,6 @@ class Outbox:
 
 class State:
     __slots__ = (
-        "bugs",
         "config",
         "configuration",
         "configurations",
@@ -82,9 +80,7 @@ class State:
         snapshot: Snapshot | None,
         entries: Sequence[Entry],
         now: float,
-        bugs: frozenset[str] = frozenset(),
     ) -> None:
-        self.bugs = bugs
         self.config = config
         self.id = config.node
         self.rng = rng
@@ -92,14 +88,14 @@ class State:
         self.leader: NodeId | None = None
         self.snapshot = snapshot
         offset, offset_term = (snapshot.index, snapshot.term) if snapshot is not None else (0, 0)
-        self.log = variant(Log, bugs)(offset, offset_term, entries)
+        self.log = Log(offset, offset_term, entries)
         self._reset_configurations(snapshot.configuration if snapshot is not None else config.configuration)
         for entry in entries:
             if entry.kind is EntryKind.CONFIGURATION:
                 self.configuration_appended(entry)
         self._restore_hard_state(hard_state)
         self.durability = Durability(self.log.last_index)
-        self.outbox = variant(Outbox, bugs)()
+        self.outbox = Outbox()
         self.reads: dict[ConfirmedBy, int] = {}
         """The number of reads that got an index, by how it was confirmed."""
         self.now = now
@@ -182,7 +178,7 @@ class State:
         self._reset_configurations(configuration)
 
     def _reset_configurations(self, configuration: Configuration) -> None:
-        self.configurations = variant(Configurations, self.bugs)(self.log.offset, configuration)
+        self.configurations = Configurations(self.log.offset, configuration)
         self._activate_latest()
 
     def _activate_latest(self) -> None:

@@ -22,7 +22,6 @@ from typing import Any, Final, NamedTuple
 
 from ..driver.effects import Clocks, Reply, Send
 from ..raft import ChangeRefused, Entry, EntryKind, Notice, NotLeader, Raft, ReadState, Role, Snapshot
-from ..variants import variant
 from .admin_requests import Administration, members
 from .command import decode, encode
 from .config import ReplicaConfig
@@ -69,7 +68,6 @@ class Replica:
         node: str,
         raft: Raft,
         config: ReplicaConfig,
-        bugs: frozenset[str] = frozenset(),
         *,
         incarnation: int,
     ) -> None:
@@ -80,7 +78,7 @@ class Replica:
         self._node = node
         self._raft = raft
         self._config = config
-        self._machine = variant(StateMachine, bugs)(config.session_ttl_entries)
+        self._machine = StateMachine(config.session_ttl_entries)
         self._timers = Timers()
         self._number = incarnation << 32
         self._pending = Pending()

@@ -2,7 +2,7 @@
 
     {"node": "n1", "members": {"n1": "10.0.0.2:7000", "n2": "10.0.0.3:7000"}, "client": "0.0.0.0:8000",
      "peer": "0.0.0.0:7000", "data": "/var/lib/raftstorm", "trace": "/var/log/raftstorm/trace.jsonl",
-     "voters": ["n1", "n2"], "bug": null, "election_timeout_s": 0.5}
+     "voters": ["n1", "n2"], "election_timeout_s": 0.5}
 
 `members` gives the address of each node's peer port. This node listens on `client` and `peer`. `data` is a directory
 and `trace` an optional file. `voters` lists the initial voters, must be the same on each of them, and defaults to all

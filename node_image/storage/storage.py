@@ -2,8 +2,8 @@
 
 Recovery relies on these rules (see `segment` and `recovery`):
 
-- A batch is one write, which the caller syncs before requesting the next. A buggy node may sync later, but each batch
-  still states truthfully how much was durable.
+- A batch is one write, which the caller syncs before requesting the next. If it syncs later, each batch still
+  states truthfully how much was durable.
 - A segment is started only when the previous one is durable. It opens with the hard state, so any suffix of the
   segments is self-contained.
 - Segments are removed oldest first, once a durable snapshot covers all their entries and the newest segment's first

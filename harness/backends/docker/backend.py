@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import closing
 from functools import partial
+from pathlib import Path
 from typing import Any, ClassVar
 
 from raftstorm.harness.backends.docker import fuse_check
@@ -50,7 +51,7 @@ class DockerBackend(Backend):
         """Removes the leftovers of killed runs, and returns the node image, which it builds if necessary."""
         from raftstorm.harness.backends.docker.cleanup import clean_crashed
         from raftstorm.harness.backends.docker.engine import connect
-        from raftstorm.harness.backends.docker.image import ensure, require
+        from raftstorm.harness.backends.docker.image import ensure, ensure_copy, require
         from raftstorm.harness.backends.docker.resource_limits import check_limits
 
         with closing(connect()) as client:
@@ -59,7 +60,10 @@ class DockerBackend(Backend):
             spec.report_removed(removed.containers or removed.networks or removed.volumes)
             if (image := self.options["image"]) is not None:
                 return require(image, client)
-            return ensure(note, client, packages=packages, announce=spec.notify, advice=advice)
+            tag = ensure(note, client, packages=packages, announce=spec.notify, advice=advice)
+            if spec.node_source is None:
+                return tag
+            return ensure_copy(Path(spec.node_source), tag, note, client, spec.notify)
 
     @classmethod
     def probe(cls) -> None:

@@ -120,6 +120,8 @@ class Node:
     """The group whose view this is, if it is one of `client_views`."""
     command: list[str] = field(default_factory=list, compare=False, repr=False)
     """The variables and arguments with which the server was last started."""
+    entry_point: list[str] = field(default_factory=list, compare=False, repr=False)
+    """The arguments that start the server, if the system's `install` chooses them for its `start`."""
     stopped_ns: list[int] = field(default_factory=list, compare=False, repr=False)
     """When faults have ended the server since the harness last started it."""
     environment: dict[str, str] = field(default_factory=dict, compare=False, repr=False)

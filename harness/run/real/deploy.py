@@ -269,6 +269,7 @@ def _cluster_spec(deployment: Deployment, first_start: FirstStart) -> ClusterSpe
         notify=deployment.display.echo,
         build=deployment.build,
         on_start=first_start.on_start,
+        node_source=experiment.node_source,
     )
 
 

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import traceback
 from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from functools import cache
 from importlib import import_module
 from pathlib import Path
 from random import Random
@@ -12,6 +14,7 @@ from typing import Any, Final, cast
 
 from raftstorm.checkers.raft.catalog import CONVENTIONS, FEATURES, POLLS
 from raftstorm.harness.errors import BadInput
+from raftstorm.harness.plugins.node.bundle import has_bug_setting
 from raftstorm.harness.simulation import interface
 from raftstorm.harness.simulation.bundled import message_codec
 from raftstorm.harness.simulation.bundled.application_checker import KeyValueChecker
@@ -29,11 +32,34 @@ TAIL_ENTRIES: Final = 64
 """The number of entries that are verified after a restart. A crash damages only the end of a log."""
 
 
-def node_settings(**settings: Any) -> NodeSettings:
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SimulatedConfig(NodeConfig):
+    """The server's settings, and the deliberate bug that the simulator injects into it."""
+
+    bug: str | None = None
+
+
+def node_settings(**settings: Any) -> SimulatedConfig:
     try:
-        return NodeConfig(**settings)
+        config = SimulatedConfig(**settings)
     except ValueError as error:
         raise BadInput(f"The node refuses the settings of this run: {error}.") from error
+    node_class(config.bug)  # a bug that does not fit the node must not count as the node's failure to start
+    return config
+
+
+@cache
+def node_class(bug: str | None) -> type[Node]:
+    """Returns the class of a node with this bug. Raises BadInput if a modified node has no place for it."""
+    if bug is None or has_bug_setting(Path(import_module("raftstorm.node_image").__path__[0])):
+        return Node
+    try:
+        from raftstorm.node_image.injected_bugs import variant
+
+        return variant(Node, frozenset({bug}))
+    except (ImportError, AssertionError) as error:
+        reason = str(error).split(" (/")[0]
+        raise BadInput(f"The bug {bug} cannot be injected into this node: {reason}.") from error
 
 
 def describe_node_error(error: Exception) -> str | None:
@@ -68,8 +94,9 @@ class BundledImplementation:
     def create_node(
         self, config: Any, files: Mapping[str, bytes], rng: Random, clocks: Any, observations: Observations
     ) -> interface.Node:
+        bug = config.bug if isinstance(config, SimulatedConfig) else None
         try:
-            return cast(interface.Node, Node(config, files, rng, clocks))
+            return cast(interface.Node, node_class(bug)(config, files, rng, clocks))
         except Corrupt as error:
             raise CorruptStorage(str(error)) from error
 

@@ -18,7 +18,14 @@ from raftstorm.checkers.servers.node_logs import NodeLogs
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.plugins import unknown
 from raftstorm.harness.plugins.node import Node
-from raftstorm.harness.plugins.node.bundle import node_files, pack, shipped_source
+from raftstorm.harness.plugins.node.bundle import (
+    BUG_CATALOG,
+    deployed_files,
+    has_bug_setting,
+    node_files,
+    pack,
+    shipped_source,
+)
 from raftstorm.harness.plugins.node.capabilities import FileKind, Membership, Processes
 from raftstorm.harness.plugins.system import Bug, Definite, Indefinite, ReplicaSummary, Status
 from raftstorm.harness.shell.server import log_path, remove_data, run_checked, server_pid, start_server
@@ -30,13 +37,12 @@ from raftstorm.harness.world import World
 
 CONFIG: Final = "node.json"
 PACKAGE: Final = "node_image"
+ENTRY_POINT: Final = ("-m", "node_image.runtime")
 ENVIRONMENT: Final = {"PYTHONDONTWRITEBYTECODE": "1", "PYTHONUNBUFFERED": "1"}
 
 
 SMALL_FILES: Final = {"segment_bytes": 32 << 10, "snapshot_every_entries": 500, "trailing_entries": 100}
 """Settings that produce a snapshot every few seconds and several log segments, for disk faults to hit."""
-
-_BUGS: Final = "bugs.py"
 
 _POLLS: Final = PollSessions(lambda world, node, timeout_s: RaftSession(world, node, timeout_s=timeout_s, session=""))
 
@@ -93,9 +99,10 @@ class RaftSystem:
     async def install(self, nodes: Sequence[Node], options: Mapping[str, Any]) -> None:
         self.check(options)
         changed = options.get("source") is not None
-        code = node_files(_root(options)) if changed else {}
+        code = deployed_files(_root(options)) if changed else {}
         for node in nodes:
             layout = node.layout
+            node.entry_point[:] = _entry_point(options)
             files = {f"{layout.code}/{PACKAGE}/{path}": data for path, data in code.items()}
             files[config_path(node)] = msgspec.json.encode(configuration(node, nodes, options))
             # Remove the old .pyc files too, because the archive's fixed timestamps would not invalidate them.
@@ -107,7 +114,7 @@ class RaftSystem:
                 await node.control.run(shlex.join([layout.python, "-m", "compileall", "-qq", package]))
 
     async def start(self, node: Node) -> int:
-        command = [node.layout.python, "-m", "node_image.runtime", "--config", config_path(node)]
+        command = [node.layout.python, *(node.entry_point or ENTRY_POINT), "--config", config_path(node)]
         return await start_server(node, command, environment=ENVIRONMENT)
 
     async def pid(self, node: Node) -> int | None:
@@ -183,10 +190,17 @@ def configuration(node: Node, nodes: Sequence[Node], options: Mapping[str, Any])
         "peer": f"{layout.listen}:{layout.peer_port}",
         "data": layout.data,
         "trace": trace_path(node),
-        "bug": options.get("bug"),
+        **({"bug": options.get("bug")} if has_bug_setting(_root(options)) else {}),
         **(SMALL_FILES if options.get("small_files") else {}),
         **options.get("config", {}),
     }
+
+
+def _entry_point(options: Mapping[str, Any]) -> Sequence[str]:
+    bug = options.get("bug")
+    if bug is None or has_bug_setting(_root(options)):
+        return ENTRY_POINT
+    return ("-m", "node_image.injected_bugs", bug)
 
 
 def config_path(node: Node) -> str:
@@ -206,10 +220,10 @@ def _root(options: Mapping[str, Any]) -> Path:
 
 
 def read_bugs(root: Path) -> dict[str, Bug]:
-    """Returns the deliberate bugs of the node in this directory, by name. Raises BadInput."""
-    path = root / _BUGS
+    """Returns the deliberate bugs in this directory, or else the installed ones, by name. Raises BadInput."""
+    path = root / BUG_CATALOG
     if not path.is_file():
-        return {}
+        path = shipped_source() / BUG_CATALOG
     try:
         # run_path leaves nothing in sys.modules.
         catalogue = runpy.run_path(str(path), run_name="raftstorm_bugs")["BUGS"]

@@ -1,12 +1,13 @@
 """`raftstorm init` without a compose file."""
 
+import re
 import subprocess
 from pathlib import Path
 
 import pytest
 
 from raftstorm.harness.nightly.config import read_config
-from raftstorm.harness.plugins.node.bundle import node_files, shipped_source
+from raftstorm.harness.plugins.node.bundle import deployed_files, node_files, shipped_source
 from tests.command import command_output
 
 pytestmark = pytest.mark.usefixtures("in_tmp_path")
@@ -19,8 +20,41 @@ def names():
 def test_the_node_is_copied():
     assert command_output("init")[0] == 0
     assert names() == [".gitignore", "night.toml", "node_image"]
-    assert node_files(Path("node_image")) == node_files(shipped_source())
+    assert deployed_files(Path("node_image")) == node_files(shipped_source())
     assert [*Path().rglob("__pycache__")] == []
+
+
+def test_the_copy_has_only_the_server():
+    command_output("init")
+    packages = {"driver", "raft", "replica", "runtime", "storage"}
+    files = {"Dockerfile", "README.md", "__init__.py", "raftctl.py"}
+    assert {path.name for path in Path("node_image").iterdir()} == packages | files
+    sources = node_files(Path("node_image"))
+    assert [path for path, text in sources.items() if re.search(rb'inject|\bvariant|\bbugs\b|"bug"', text)] == []
+
+
+@pytest.mark.heavy
+def test_a_deliberate_bug_is_injected_into_the_copy():
+    command_output("init")
+    run = [
+        "run",
+        "--cluster",
+        "sim",
+        "--seed",
+        "2",
+        "--rate",
+        "50",
+        "--node-source",
+        "node_image",
+        "--bug",
+        "forget-vote",
+    ]
+    code, out, _ = command_output(*run)
+    assert (code, "Vote persistence" in out) == (1, True)
+    for path in Path("node_image").rglob("*.py"):
+        path.write_text(path.read_text().replace("Outbox", "Mailbox"))
+    code, _, err = command_output(*run)
+    assert (code, "The bug forget-vote cannot be injected into this node" in err) == (3, True)
 
 
 @pytest.mark.processes

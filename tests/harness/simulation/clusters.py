@@ -6,11 +6,11 @@ from collections.abc import Callable, Coroutine
 from typing import Any
 
 from raftstorm.checkers.units import NS
+from raftstorm.harness.simulation.bundled.implementation import SimulatedConfig
 from raftstorm.harness.simulation.cluster import SimulatedCluster
 from raftstorm.harness.simulation.interface import Implementation, Observer
 from raftstorm.harness.simulation.machine import Machine, Oscillator
 from raftstorm.harness.world.virtual import VirtualConnection, VirtualWorld
-from raftstorm.node_image.driver.config import NodeConfig
 
 TIMEOUT_S = 10.0
 
@@ -27,7 +27,7 @@ def make(
     """Creates a cluster without starting it. `options` are NodeConfig fields."""
     names = [f"n{number}" for number in range(1, count + 1)]
     options = {"election_timeout_s": 0.3, "heartbeat_interval_s": 0.06, **options}
-    configs = {name: NodeConfig(node=name, peers=frozenset(names), **options) for name in names}
+    configs = {name: SimulatedConfig(node=name, peers=frozenset(names), **options) for name in names}
     return SimulatedCluster(
         VirtualWorld(seed), configs, oscillators=oscillators, observer=observer, implementation=implementation
     )

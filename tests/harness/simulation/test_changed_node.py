@@ -154,10 +154,9 @@ def test_recovered_entries_are_checked_without_private_attributes(capsys: pytest
 ZLIB = "__import__('zlib')"
 COMPRESSED_BY = {
     "state machine": (
-        (
-            "replica/[mi]*.py",
-            r"packed: bytes = msgpack\.packb",
-            f"packed = (lambda x: {ZLIB}.compress(msgpack.packb(x)))",
+        *(
+            (file, r"packed: bytes = msgpack\.packb", f"packed = (lambda x: {ZLIB}.compress(msgpack.packb(x)))")
+            for file in ("replica/machine.py", "injected_bugs/replica.py")
         ),
         ("replica/machine.py", r"unpackb\(data\)", f"unpackb({ZLIB}.decompress(data))"),
     ),

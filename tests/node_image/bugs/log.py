@@ -8,11 +8,11 @@ from dataclasses import replace
 
 from raftstorm.node_image.driver.effects import Effect
 from raftstorm.node_image.driver.node import Node
+from raftstorm.node_image.injected_bugs import variant
 from raftstorm.node_image.raft import Configuration, Snapshot
 from raftstorm.node_image.raft.messages import AppendAccepted, AppendEntries, Heartbeat, InstallSnapshot
 from raftstorm.node_image.storage import Storage, recover
 from raftstorm.node_image.storage.snapshot_file import SNAPSHOT_FILE, encode_snapshot
-from raftstorm.node_image.variants import variant
 from tests.node_image.bugs.scenarios import Bugs, scenario
 from tests.node_image.driver.test_node import CONFIG, LATER, Host
 from tests.node_image.raft.manual_cluster import ManualCluster, Packet, entries

@@ -7,10 +7,10 @@ from dataclasses import replace
 from typing import Any
 
 from raftstorm.node_image.driver.effects import Clocks
+from raftstorm.node_image.injected_bugs import variant
 from raftstorm.node_image.raft import Entry, EntryKind
 from raftstorm.node_image.replica import StateMachine
 from raftstorm.node_image.replica.command import Command, Operation, encode
-from raftstorm.node_image.variants import variant
 from tests.node_image.bugs.commit import create_host
 from tests.node_image.bugs.scenarios import Bugs, scenario
 from tests.node_image.driver.test_node import ALONE, LATER, Host, started

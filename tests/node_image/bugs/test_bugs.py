@@ -7,22 +7,18 @@ from importlib import import_module
 
 import pytest
 
-from raftstorm.node_image import variants
 from raftstorm.node_image.bugs import BUGS, CHECKS, GROUPS, Bug
 from raftstorm.node_image.driver.group_commit import GroupCommit
-from raftstorm.node_image.raft import Raft
+from raftstorm.node_image.injected_bugs import variant, variants
 from raftstorm.node_image.raft.log import Log
 from raftstorm.node_image.replica import Replica
 from raftstorm.node_image.storage import recover
-from raftstorm.node_image.variants import variant
 from tests.node_image.bugs.scenarios import SCENARIOS
 from tests.node_image.driver.test_node import ALONE, LATER, started
 from tests.node_image.raft.manual_cluster import ManualCluster, T
 
 for module in ("votes", "log", "commit", "reads", "state_machine", "membership", "liveness"):
     import_module(f"tests.node_image.bugs.{module}")
-for package in ("raft", "replica", "storage", "driver"):
-    import_module(f"raftstorm.node_image.{package}.injected_bugs")
 
 every_bug = pytest.mark.parametrize("bug", BUGS.values(), ids=BUGS)
 
@@ -51,7 +47,7 @@ def test_catalogue_is_grouped_and_matches_variants_and_scenarios() -> None:
     assert {name for _, name in variants._VARIANTS} == set(BUGS) == set(SCENARIOS)
 
 
-@pytest.mark.parametrize("correct", [Log, Raft, Replica, GroupCommit, recover])
+@pytest.mark.parametrize("correct", [Log, Replica, GroupCommit, recover])
 def test_variant_is_the_original_without_a_matching_bug(correct: object) -> None:
     assert variant(correct, frozenset()) is correct
     assert variant(correct, frozenset({"wall-clock-lease"})) is correct

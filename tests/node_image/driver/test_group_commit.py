@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from raftstorm.node_image.driver.effects import Effect, Replace, Sync, Write
 from raftstorm.node_image.driver.group_commit import GroupCommit
+from raftstorm.node_image.injected_bugs import variant
 from raftstorm.node_image.raft import Configuration, Entry, EntryKind, HardState, Ready, Snapshot
 from raftstorm.node_image.storage import Storage, recover
-from raftstorm.node_image.variants import variant
 
 VOTERS = Configuration(frozenset({"n1"}))
 

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from raftstorm.node_image.driver.config import NodeConfig
+from raftstorm.harness.simulation.bundled.implementation import SimulatedConfig, node_class
 from raftstorm.node_image.driver.effects import Clocks, Effect, Replace, Reply, Send, Sync, Trace, Write
 from raftstorm.node_image.driver.node import Node
 from raftstorm.node_image.driver.tracer import CHECKPOINT_ENTRIES, INTERVAL_S
@@ -26,7 +26,7 @@ from raftstorm.node_image.raft.messages import (
 )
 from raftstorm.node_image.storage import Corrupt
 
-CONFIG = NodeConfig(node="n1", peers=frozenset({"n1", "n2", "n3"}), snapshot_every_entries=10)
+CONFIG = SimulatedConfig(node="n1", peers=frozenset({"n1", "n2", "n3"}), snapshot_every_entries=10)
 ALONE = replace(CONFIG, peers=frozenset({"n1"}))
 LATER = 5.0
 """A time by which a started node no longer withholds its vote."""
@@ -35,7 +35,7 @@ LATER = 5.0
 class Host:
     """A node with in-memory files. Its syncs complete only when `sync` is called."""
 
-    def __init__(self, config: NodeConfig = CONFIG, files: dict[str, bytes] | None = None) -> None:
+    def __init__(self, config: SimulatedConfig = CONFIG, files: dict[str, bytes] | None = None) -> None:
         self.files = dict(files or {})
         self.now = 0.0
         self.tokens: list[int] = []
@@ -43,7 +43,7 @@ class Host:
         self.sent: list[Any] = []
         self.replies: list[dict[str, Any]] = []
         self.syncs = 0
-        self.node = Node(config, self.files, random.Random(1), self.clocks)
+        self.node = node_class(config.bug)(config, self.files, random.Random(1), self.clocks)
         self.perform(self.node.start(self.clocks))
 
     @property
@@ -96,7 +96,7 @@ class Host:
         return sent
 
 
-def started(config: NodeConfig = CONFIG) -> Host:
+def started(config: SimulatedConfig = CONFIG) -> Host:
     host = Host(config)
     host.sync()
     host.now = LATER
@@ -301,7 +301,6 @@ def test_snapshot_is_taken_by_log_size() -> None:
         ({"snapshot_every_entries": 0}, "must be positive"),
         ({"heartbeat_interval_s": 1.0}, "below election_timeout_s"),
         ({"session_ttl_entries": 0}, "must be positive"),
-        ({"bug": "no-such-bug"}, "unknown bug no-such-bug"),
     ],
 )
 def test_invalid_configuration_is_rejected(wrong: dict[str, Any], why: str) -> None:

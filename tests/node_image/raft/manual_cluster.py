@@ -20,6 +20,7 @@ from dataclasses import dataclass, field
 from itertools import permutations
 from typing import Any
 
+from raftstorm.node_image.injected_bugs import variant
 from raftstorm.node_image.raft import (
     Configuration,
     Entry,
@@ -33,7 +34,6 @@ from raftstorm.node_image.raft import (
     Snapshot,
 )
 from raftstorm.node_image.raft.messages import Message
-from raftstorm.node_image.variants import variant
 
 T = 0.5
 """The election timeout of all tests."""
@@ -138,7 +138,6 @@ class ManualCluster:
             snapshot=disk.snapshot,
             entries=tuple(disk.entries),
             now=self.clock(name),
-            bugs=self.bugs,
         )
         self.machines[name] = Machine()
         if disk.snapshot is not None:

@@ -9,11 +9,11 @@ import pytest
 
 from raftstorm.node_image.driver import wire
 from raftstorm.node_image.driver.effects import Clocks, Reply, Send
+from raftstorm.node_image.injected_bugs import variant
 from raftstorm.node_image.raft import Configuration, Entry, EntryKind, NotLeader, Raft, ReadState, Role, Snapshot
 from raftstorm.node_image.replica import Replica, ReplicaConfig
 from raftstorm.node_image.replica.command import Operation, decode
 from raftstorm.node_image.replica.messages import ForwardAnswers, ForwardReads, ForwardWrites
-from raftstorm.node_image.variants import variant
 
 CONFIG = ReplicaConfig(read_timeout_s=5.0, forward_timeout_s=60.0, max_pending=3, max_pending_bytes=1000)
 
@@ -57,7 +57,7 @@ class ReplicaHost:
     def __init__(self, role: Role, leader: str | None, bug: str | None = None) -> None:
         self.raft = ScriptedRaft(role, leader)
         bugs = frozenset({bug} if bug else ())
-        self.replica = variant(Replica, bugs)("n1", cast(Raft, self.raft), CONFIG, bugs, incarnation=1)
+        self.replica = variant(Replica, bugs)("n1", cast(Raft, self.raft), CONFIG, incarnation=1)
         self.now = 100.0
 
     @property

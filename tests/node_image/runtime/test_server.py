@@ -144,7 +144,7 @@ GOOD = {
         (json.dumps({**GOOD, "node": "n2"}), "node 'n2' is not one of the members"),
         (json.dumps({key: value for key, value in GOOD.items() if key != "data"}), "is missing data"),
         (json.dumps({**GOOD, "peer": "7000"}), "'7000' is not an address of the form host:port"),
-        (json.dumps({**GOOD, "bug": "no-such-bug"}), "unknown bug no-such-bug"),
+        (json.dumps({**GOOD, "bug": "never-sync"}), "unexpected keyword argument 'bug'"),
         (json.dumps({**GOOD, "members": []}), "members must be an object"),
         (json.dumps({**GOOD, "speed": 9}), "speed"),
         (json.dumps({**GOOD, "heartbeat_interval_s": 7}), "heartbeat_interval_s must be positive"),

@@ -8,15 +8,15 @@ from typing import Final
 
 import msgpack
 
+from raftstorm.harness.simulation.bundled.implementation import SimulatedConfig
 from raftstorm.harness.simulation.safety import Violation
-from raftstorm.node_image.driver.config import NodeConfig
 from raftstorm.node_image.driver.node import Node
 from tests.node_image.sim.clients import ClientPool
 from tests.node_image.sim.cluster import Cluster
 from tests.node_image.sim.faults import Faults
 from tests.node_image.sim.operator import Operator
 
-CONFIG: Final = NodeConfig(
+CONFIG: Final = SimulatedConfig(
     node="n1",
     peers=frozenset({"n1"}),
     election_timeout_s=0.15,

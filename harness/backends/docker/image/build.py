@@ -7,6 +7,7 @@ import io
 import re
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager
+from pathlib import Path
 from typing import Any, Final
 
 import docker
@@ -14,7 +15,7 @@ import docker
 from raftstorm.harness.backends.docker.engine import connect, engine_errors
 from raftstorm.harness.backends.docker.image.base import find_base, present
 from raftstorm.harness.backends.docker.image.bootstrap import Progress
-from raftstorm.harness.backends.docker.image.context import BuildContext, build_context, variant_context
+from raftstorm.harness.backends.docker.image.context import BuildContext, build_context, copy_context, variant_context
 from raftstorm.harness.backends.private_temp_directory import ensure_private_directory
 from raftstorm.harness.errors import BadInput, CannotRun
 
@@ -52,6 +53,25 @@ def ensure(
                 _build(engine, context, _tag(context), find_base(engine, progress), progress)
             if not present(engine, tag):
                 _build(engine, variant_context(packages), tag, _tag(context), progress)
+    return tag
+
+
+def ensure_copy(
+    source: Path, base: str, progress: Progress, client: docker.DockerClient, announce: Callable[[str], object]
+) -> str:
+    """Returns the image for a copy of the node, which its Dockerfile builds on `base`. Raises BadInput or CannotRun."""
+    context = copy_context(source)
+    if context is None:
+        return base
+    tag = f"{base}-{context.digest}"
+    dockerfile = source / "Dockerfile"
+    with _build_lock(progress):
+        if not present(client, tag):
+            announce(f"Building {dockerfile}.")
+            _build(client, context, tag, base, progress, name=str(dockerfile))
+    layers = client.images.get(tag).attrs["RootFS"]["Layers"]
+    if not {*client.images.get(base).attrs["RootFS"]["Layers"]} <= {*layers}:
+        raise BadInput(f"{dockerfile} must build on the fault injection tools: use `ARG BASE` and `FROM ${{BASE}}`.")
     return tag
 
 
@@ -105,7 +125,14 @@ def _tag(context: BuildContext, packages: Sequence[str] = ()) -> str:
     return f"{REPOSITORY}:{context.digest}{variant}"
 
 
-def _build(client: docker.DockerClient, context: BuildContext, tag: str, base: str, progress: Progress) -> None:
+def _build(
+    client: docker.DockerClient,
+    context: BuildContext,
+    tag: str,
+    base: str,
+    progress: Progress,
+    name: str = "The node image",
+) -> None:
     step = f"building {tag} on {base}"
     progress(step)
     # The base is local, so no login is needed. The library offers no public way to keep it from running every
@@ -121,10 +148,10 @@ def _build(client: docker.DockerClient, context: BuildContext, tag: str, base: s
             forcerm=True,
             decode=True,
         )
-        _follow(lines, step, progress)
+        _follow(lines, step, progress, name)
 
 
-def _follow(lines: Iterator[dict[str, Any]], step: str, progress: Progress) -> None:
+def _follow(lines: Iterator[dict[str, Any]], step: str, progress: Progress, name: str) -> None:
     """Reports the steps that the Dockerfile prints. Raises CannotRun with the last lines if the build fails."""
     output: list[str] = []
     for line in lines:
@@ -136,7 +163,7 @@ def _follow(lines: Iterator[dict[str, Any]], step: str, progress: Progress) -> N
             progress(step)
         if "error" in line:
             last = " / ".join(output[-_LAST_LINES:])
-            raise CannotRun(f"The node image could not be built: {line['error']} (after: {last}).")
+            raise CannotRun(f"{name} could not be built: {line['error']} (after: {last}).")
 
 
 @contextmanager

@@ -116,7 +116,7 @@ def test_a_fix_in_place_needs_the_rate_of_the_node_that_failed(
     shutil.copytree(ROOT / "node_image", "node", ignore=shutil.ignore_patterns("__pycache__"))
     Path("kill.toml").write_text('[[fault]]\nat = 2\nfor = 0.5\nkind = "kill"\nvariant = "all"\n')
     folder = raftstorm.run(**OPTIONS, node_source="node", bug="forget-vote", schedule="kill.toml", time_limit=3)
-    with Path("node/variants.py").open("a") as file:
+    with Path("node/injected_bugs/variants.py").open("a") as file:
         file.write("\ndef variant(right, bugs):\n    return right\n")
     if not has_copy:
         monkeypatch.setenv("XDG_CACHE_HOME", str(Path("another machine").absolute()))
@@ -275,7 +275,7 @@ def test_a_failed_session_is_replayed_with_the_named_node(replay: Replay) -> Non
     folder = live("run 2s; kill all --for 1s; run 3s", "--bug", "forget-vote")
     assert replay(folder)["reproduced"]
     shutil.copytree(ROOT / "node_image", "fixed", ignore=shutil.ignore_patterns("__pycache__"))
-    with Path("fixed/variants.py").open("a") as file:
+    with Path("fixed/injected_bugs/variants.py").open("a") as file:
         file.write("\ndef variant(right, bugs):\n    return right\n")
     result = replay(folder, "--node-source", "fixed")
     assert (result["code"], result["reproduced"]) == (0, False)

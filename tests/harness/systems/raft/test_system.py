@@ -76,9 +76,10 @@ def test_install_brings_a_configuration_to_every_node() -> None:
         "peer": "0.0.0.0:7000",
         "data": "/var/lib/raftstorm",
         "trace": "/var/log/raftstorm/trace.jsonl",
-        "bug": "ack-before-sync",
         "election_timeout_s": 1.0,
     }
+    run(SYSTEM.start(nodes[1]))
+    assert controls[1].starts[0].command[-5:-2] == ["-m", "node_image.injected_bugs", "ack-before-sync"]
 
 
 def test_paths_follow_the_layout() -> None:
@@ -121,7 +122,19 @@ def test_node_source_replaces_the_installed_code(changed: Path) -> None:
     [(command, archive), (compilation, _)] = control.commands
     assert command == "rm -rf /opt/raftstorm/node_image && tar -x -C /"
     assert compilation == "python3 -m compileall -qq /opt/raftstorm/node_image"
-    assert sorted(unpacked(archive)) == ["etc/raftstorm/node.json", "opt/raftstorm/node_image/runtime/__main__.py"]
+    files = {path.removeprefix("opt/raftstorm/node_image/"): content for path, content in unpacked(archive).items()}
+    assert {path.partition("/")[0] for path in files} == {"etc", "runtime", "disk", "bugs.py", "injected_bugs"}
+    assert [content for path, content in files.items() if path.startswith("runtime/")] == [b"print('changed')\n"]
+
+
+def test_a_copy_from_an_earlier_release_gets_its_bug_as_a_setting(changed: Path) -> None:
+    (changed / "variants.py").write_text("")
+    control = FakeControl()
+    old = node("n1", control)
+    run(SYSTEM.install([old], {"source": str(changed), "bug": "never-sync"}))
+    run(SYSTEM.start(old))
+    assert json.loads(unpacked(control.commands[0][1])["etc/raftstorm/node.json"])["bug"] == "never-sync"
+    assert control.starts[0].command[-4:-2] == ["-m", "node_image.runtime"]
 
 
 @pytest.mark.parametrize(
@@ -145,7 +158,7 @@ def test_bugs_are_those_of_the_source_in_use(changed: Path) -> None:
     assert shipped["ack-before-sync"].group == "log"
     assert shipped["wall-clock-lease"].found_by == {"nemesis": "clock,partition", "read-mode": "lease"}
     assert shipped["cut-at-every-append"].simulator_only is not None
-    assert read_bugs(changed) == {}
+    assert read_bugs(changed) == shipped
     (changed / "bugs.py").write_text(
         "from __future__ import annotations\nfrom dataclasses import dataclass\n\n"
         "@dataclass\nclass Bug:\n    description: str\n\nBUGS = {'own': Bug('of its own')}\n"

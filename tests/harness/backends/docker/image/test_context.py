@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import io
 import tarfile
+from pathlib import Path
 
 import pytest
 
 from raftstorm.harness.backends.docker.image import BuildContext, build_context, default_tag
-from raftstorm.harness.backends.docker.image.context import node_packages, variant_context
+from raftstorm.harness.backends.docker.image.context import copy_context, node_packages, variant_context
+from raftstorm.harness.cli.init_node import copy_node
+from raftstorm.harness.plugins.node.bundle import shipped_source
 
 FILES = {"Dockerfile": b"FROM x", "rootfs/usr/local/bin/node-boot": b"#!/bin/sh", "node_image/a.py": b"a"}
 
@@ -54,3 +57,21 @@ def test_a_variant_has_more_packages_and_a_name_that_follows_from_them() -> None
     variant = variant_context(["etcd-server", "curl"])
     assert b"install --no-install-recommends curl etcd-server" in variant.files["Dockerfile"]
     assert variant.digest == variant_context(["curl", "etcd-server"]).digest != variant_context(["curl"]).digest
+
+
+def test_a_copy_is_built_only_once_its_dockerfile_has_changed(in_tmp_path) -> None:
+    copy_node()
+    source = Path("node_image")
+    assert copy_context(source) is None
+    assert copy_context(shipped_source()) is None
+    with (source / "Dockerfile").open("a") as file:
+        file.write("RUN ./setup")
+    (source / "setup").touch(mode=0o755)
+    (source / "secret").touch()
+    (source / ".dockerignore").write_text("secret\n")
+    context = copy_context(source)
+    assert b"\nRUN ./setup\n" in context.files["Dockerfile"]
+    assert context.files["Dockerfile"].endswith(b'CMD ["node-boot"]\n')
+    with tarfile.open(fileobj=io.BytesIO(context.tar())) as archive:
+        modes = {member.name: member.mode for member in archive}
+    assert (modes["setup"], modes["raftctl.py"], modes.get("secret")) == (0o755, 0o644, None)

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from math import inf
 
-from ... import bugs
-from ...variants import inject
-from ..leader import Leadership
-from ..messages import Message, RequestVote
-from ..progress import Progress
-from ..raft import Raft
-from ..replication import Replication
-from ..state import State
-from ..types import NodeId
+from .. import bugs
+from ..raft.leader import Leadership
+from ..raft.messages import Message, RequestVote
+from ..raft.progress import Progress
+from ..raft.raft import Raft
+from ..raft.replication import Replication
+from ..raft.state import State
+from ..raft.types import NodeId
+from .variants import inject
 
 
 @inject(bugs.EQUAL_ELECTION_TIMEOUTS, replaces=State)

@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-from ... import bugs
-from ...variants import inject
-from ..follower import Follower
-from ..membership import Membership, leave_joint
-from ..messages import AppendEntries, Heartbeat
-from ..raft import Raft
-from ..replication import Replication
-from ..state import State
-from ..types import Configuration, HardState, NodeId
+from .. import bugs
+from ..raft.follower import Follower
+from ..raft.membership import Membership, leave_joint
+from ..raft.messages import AppendEntries, Heartbeat
+from ..raft.raft import Raft
+from ..raft.replication import Replication
+from ..raft.state import State
+from ..raft.types import Configuration, HardState, NodeId
+from .variants import inject
 
 
 @inject(bugs.TWO_CHANGES_AT_ONCE, replaces=Membership)

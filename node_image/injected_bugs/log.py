@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from ... import bugs
-from ...variants import inject
-from ..follower import Follower
-from ..log import Log
-from ..messages import AppendAccepted, AppendEntries, Heartbeat
-from ..replication import Replication
-from ..state import Outbox
-from ..types import Entry, NodeId, Snapshot
+from .. import bugs
+from ..raft.follower import Follower
+from ..raft.log import Log
+from ..raft.messages import AppendAccepted, AppendEntries, Heartbeat
+from ..raft.replication import Replication
+from ..raft.state import Outbox
+from ..raft.types import Entry, NodeId, Snapshot
+from .variants import inject
 
 
 @inject(bugs.NO_PREVIOUS_CHECK, replaces=Log)

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from ... import bugs
-from ...variants import inject
-from ..leader import Leadership
-from ..log import Log
-from ..messages import Heartbeat
-from ..quorum import agreed_index
-from ..raft import Raft
-from ..replication import Replication
-from ..types import Entry
+from .. import bugs
+from ..raft.leader import Leadership
+from ..raft.log import Log
+from ..raft.messages import Heartbeat
+from ..raft.quorum import agreed_index
+from ..raft.raft import Raft
+from ..raft.replication import Replication
+from ..raft.types import Entry
+from .variants import inject
 
 
 @inject(bugs.COMMIT_OLD_TERMS, replaces=Replication)

@@ -1,4 +1,4 @@
-"""Buggy variants of the replica and its state machine (see `node_image.variants`)."""
+"""Buggy variants of the replica and its state machine."""
 
 from __future__ import annotations
 
@@ -11,18 +11,18 @@ import msgpack
 from .. import bugs
 from ..driver.effects import Clocks
 from ..raft import Entry, Role
-from ..variants import inject
-from .command import Command, Operation, decode, encode, same
-from .command_handlers import perform
-from .data_types import Set
-from .expiry import Timers
-from .kv_state import Lease, Refused
-from .machine import FORMAT, StateMachine
-from .pending_proposals import Client, Origin
-from .replica import Replica, _WaitingRead
-from .requests import Read
-from .responses import Response, command_response, error_response, read_response
-from .session import Result, Session, Sessions
+from ..replica.command import Command, Operation, decode, encode, same
+from ..replica.command_handlers import perform
+from ..replica.data_types import Set
+from ..replica.expiry import Timers
+from ..replica.kv_state import Lease, Refused
+from ..replica.machine import FORMAT, StateMachine
+from ..replica.pending_proposals import Client, Origin
+from ..replica.replica import Replica, _WaitingRead
+from ..replica.requests import Read
+from ..replica.responses import Response, command_response, error_response, read_response
+from ..replica.session import Result, Session, Sessions
+from .variants import inject
 
 # Commands
 

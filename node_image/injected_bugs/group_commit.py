@@ -1,15 +1,15 @@
-"""Buggy variants of group commit (see `node_image.variants`)."""
+"""Buggy variants of group commit."""
 
 from __future__ import annotations
 
 from typing import Final
 
 from .. import bugs
+from ..driver.effects import Effect
+from ..driver.group_commit import GroupCommit
 from ..raft import Ready
 from ..storage import Storage
-from ..variants import inject
-from .effects import Effect
-from .group_commit import GroupCommit
+from .variants import inject
 
 LAZY_SYNC_S: Final = 2.0
 _NEVER: Final = float("inf")

@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-from ... import bugs
-from ...variants import inject
-from ..campaign import Campaign
-from ..log import Log
-from ..messages import Message, RequestVote, VoteResponse
-from ..quorum import VoteResult
-from ..raft import Raft
-from ..state import State
-from ..types import HardState, NodeId, Role
+from .. import bugs
+from ..raft.campaign import Campaign
+from ..raft.log import Log
+from ..raft.messages import Message, RequestVote, VoteResponse
+from ..raft.quorum import VoteResult
+from ..raft.raft import Raft
+from ..raft.state import State
+from ..raft.types import HardState, NodeId, Role
+from .variants import inject
 
 
 @inject(bugs.FORGET_VOTE, replaces=State)

@@ -1,4 +1,4 @@
-"""Buggy variants of recovery (see `node_image.variants`)."""
+"""Buggy variants of recovery."""
 
 from __future__ import annotations
 
@@ -8,12 +8,12 @@ from dataclasses import replace
 from .. import bugs
 from ..driver.effects import Truncate, Write
 from ..raft.types import Entry
-from ..variants import inject
-from . import record_payloads, records
-from .record_payloads import Malformed, RecordType
-from .records import frame, gap_before_record
-from .recovery import Recovered, recover
-from .segment import read_segment
+from ..storage import record_payloads, records
+from ..storage.record_payloads import Malformed, RecordType
+from ..storage.records import frame, gap_before_record
+from ..storage.recovery import Recovered, recover
+from ..storage.segment import read_segment
+from .variants import inject
 
 
 @inject(bugs.ACCEPT_TORN_RECORD, replaces=recover)

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import Any
 
-from ... import bugs
-from ...variants import inject
-from ..leader import Leadership
-from ..lease import Rounds
-from ..reads import ForwardedReads
-from ..state import State
-from ..types import NodeId
+from .. import bugs
+from ..raft.leader import Leadership
+from ..raft.lease import Rounds
+from ..raft.reads import ForwardedReads
+from ..raft.state import State
+from ..raft.types import NodeId
+from .variants import inject
 
 
 @inject(bugs.READ_WITHOUT_CONFIRMING, replaces=Leadership)
