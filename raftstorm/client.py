@@ -15,6 +15,7 @@ from raftstorm.harness.systems.custom.session import Denied
 from raftstorm.harness.systems.custom.system import ClientSystem
 from raftstorm.results.analysis.transcript import Standalone
 from raftstorm.workloads.custom import check, operation
+from raftstorm.workloads.node_workload import NodeWorkload
 
 __all__ = [
     "BadInput",
@@ -27,6 +28,7 @@ __all__ = [
     "Indefinite",
     "Limit",
     "Node",
+    "NodeWorkload",
     "NotLeader",
     "Program",
     "ProgramClient",

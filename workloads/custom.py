@@ -109,22 +109,24 @@ def check(function: F) -> F:
 
 
 def _contribute_workload(client: type[Any]) -> Iterator[tuple[str, KeyedWorkload]]:
+    yield "workload", declared_workload(client)
+
+
+def declared_workload(client: type[Any]) -> CustomWorkload:
+    """Returns the workload of a class's operations. It calls them through the `call` method of a session."""
     has_checks = any(hasattr(member, "is_check") for member in members(client).values())
     strongest_mode = min(client.read_modes, key=READ_MODES.index)
     declared = _Declared(declared_operations(client), _load_model(client), has_checks, strongest_mode)
-    yield (
-        "workload",
-        CustomWorkload(
-            name=NAME,
-            prefix=NAME,
-            needs=(),
-            call=declared.call,
-            operations=declared.generate,
-            checkers=declared.checkers,
-            minimum=dict.fromkeys(declared.operations, 1),
-            final_operations=declared.final_reads,
-            samples=declared.samples,
-        ),
+    return CustomWorkload(
+        name=NAME,
+        prefix=NAME,
+        needs=(),
+        call=declared.call,
+        operations=declared.generate,
+        checkers=declared.checkers,
+        minimum=dict.fromkeys(declared.operations, 1),
+        final_operations=declared.final_reads,
+        samples=declared.samples,
     )
 
 

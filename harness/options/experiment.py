@@ -44,7 +44,7 @@ class Experiment(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_field
 
     # fmt: off
     workload: Annotated[tuple[str, ...], Option(
-        COMMON, "Workloads to run concurrently, comma-separated, or 'all'.", metavar="NAMES",
+        COMMON, "Workloads to run concurrently, comma-separated: names, FILE.py:NAME or 'all'.", metavar="NAMES",
         shown_default="register,follower-reads, or the system's own; with clock faults, also those that use clocks",
     )] = ("register", "follower-reads")
     nemesis: Annotated[tuple[str, ...], Option(

@@ -75,22 +75,18 @@ def default_read_mode(system: System) -> str | None:
 
 
 def resolve_workloads(requested: Sequence[str], system: System) -> tuple[str, ...]:
-    """Returns workload names. "all" selects those the system supports, except opt-in ones. Raises BadInput."""
+    """Returns workload names. "all" adds those that the system supports, except opt-in ones. Raises BadInput."""
     known = plugins.names("workload")
     if not requested:
         raise BadInput(f"No workload is selected: choose from {', '.join(known)}.")
-    if list(requested) == [ALL]:
-        return tuple(name for name in known if included_in_all(plugins.load("workload", name), system))
-    if ALL in requested:
-        raise BadInput(
-            f"--workload takes either {ALL!r} or a list of workloads, not both. Available: {', '.join(known)}."
-        )
     for name in requested:
-        if name not in known:
+        if name not in (*known, ALL):
             raise plugins.unknown("workload", name, [*known, ALL])
     if len(set(requested)) < len(requested):
         raise BadInput("A workload is named twice in --workload: remove the duplicate.")
-    return tuple(requested)
+    if ALL not in requested:
+        return tuple(requested)
+    return tuple(name for name in known if name in requested or included_in_all(plugins.load("workload", name), system))
 
 
 def _unsurvivable(backend: Backend, not_promised: Collection[str], *, is_usual: bool) -> Effects:

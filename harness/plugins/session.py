@@ -166,6 +166,20 @@ class Transactions(Protocol):
 
 
 @runtime_checkable
+class RawRequests(Protocol):
+    """The requests of docs/internals/client-protocol.md as they are sent. Each method returns a successful response."""
+
+    async def command(self, request: Mapping[str, Any]) -> dict[str, Any]:
+        """Sends an update as the session's next command."""
+
+    async def query(self, request: Mapping[str, Any], mode: str, min_index: int) -> dict[str, Any]:
+        """Sends the fields of a read."""
+
+    async def request(self, request: Mapping[str, Any]) -> dict[str, Any]:
+        """Sends a request outside the session."""
+
+
+@runtime_checkable
 class Claims(Protocol):
     """Operations on names that can be claimed only once.
 
@@ -225,6 +239,7 @@ _DESCRIPTIONS: Final[dict[type, str]] = {
     Transactions: "transactions",
     Claims: "unique name claims",
     Watches: "watches",
+    RawRequests: "the bundled node's client protocol",
     Retries: "deduplicated retries",
 }
 _BASIC_WORKLOADS: Final[dict[type, str]] = {

@@ -100,6 +100,8 @@ def to_plugin(location: str) -> tuple[str, Any]:
     if source.endswith(".py") and not Path(source).is_file():
         raise BadInput(f"The file {source} does not exist.")
     plugin = import_object(location)
+    if hasattr(plugin, "as_workload"):
+        return "workload", plugin.as_workload()
     for kind, method in (("workload", "generator"), ("fault", "plan"), ("checker", "check")):
         if hasattr(plugin, method):
             return kind, plugin() if isinstance(plugin, type) else plugin

@@ -186,6 +186,12 @@ class RaftSession(RaftOperations):
         Raises Definite (no effect) or Indefinite (unknown outcome)."""
         return await self._call(request)
 
+    async def command(self, request: Mapping[str, Any]) -> dict[str, Any]:
+        return await self._command(request)
+
+    async def query(self, request: Mapping[str, Any], mode: str, min_index: int) -> dict[str, Any]:
+        return await self._read(request, mode, min_index)
+
     async def next_number(self, session: str | None = None) -> CommandId:
         try:
             async with self._world.timeout(self._timeout_s):

@@ -160,7 +160,7 @@ def test_nemesis(option: str, kinds: tuple[str, ...]) -> None:
         ({"workload": "registre"}, r"no workload named 'registre': did you mean 'register'\?"),
         ({"nemesis": "partitions"}, r"no fault named 'partitions': did you mean 'partition'\?"),
         ({"nemesis": "all,kill"}, "takes either one of all, usual, none, or a list of these kinds"),
-        ({"workload": "all,register"}, "not both"),
+        ({"workload": "all,regster"}, "did you mean 'register'"),
         ({"workload": ""}, "No workload is selected"),
         ({"schedule-shape": "swizzle"}, r"did you mean 'swizzled'\?"),
         ({"read-mode": "linear"}, "no read mode named 'linear'"),
