@@ -5,7 +5,6 @@ from __future__ import annotations
 import traceback
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from functools import cache
 from importlib import import_module
 from pathlib import Path
 from random import Random
@@ -48,7 +47,6 @@ def node_settings(**settings: Any) -> SimulatedConfig:
     return config
 
 
-@cache
 def node_class(bug: str | None) -> type[Node]:
     """Returns the class of a node with this bug. Raises BadInput if a modified node has no place for it."""
     if bug is None or has_bug_setting(Path(import_module("raftstorm.node_image").__path__[0])):
