@@ -44,6 +44,8 @@ RULES = {
             "harness/options/plan.py": {"power"},
             "harness/systems/custom/system.py": {"membership"},
             "harness/search/real/summary.py": {"packets"},
+            # A directory of node_image/:
+            "harness/plugins/node/bundle.py": {"disk"},
             # A feature of a simulated Raft implementation:
             "checkers/raft/catalog.py": {"membership"},
             "harness/simulation/bundled/": {"membership"},
