@@ -17,7 +17,7 @@ from raftstorm.harness.nemesis.clock import FAULT as CLOCK
 from raftstorm.harness.nemesis.power import FAULT as POWER
 from raftstorm.harness.nemesis.upgrade import UPGRADE
 from raftstorm.harness.options.experiment import Experiment
-from raftstorm.harness.options.plan import Facts, Plan, Request, assemble_plan, draws_episodes
+from raftstorm.harness.options.plan import Facts, Plan, Request, assemble_plan, draws_episodes, optional_capabilities
 from raftstorm.harness.options.plugin_selection import NONE, clock_workloads, resolve_faults
 from raftstorm.harness.options.stated_promises import check_promises
 from raftstorm.harness.options.validation import check_faults, check_focus, check_schedule_length
@@ -40,7 +40,7 @@ def resolve(request: Request, facts: Facts) -> Plan:
         swarm=_is_swarm(request, facts),
     )
     experiment = replace(experiment, nemesis=_faults(request, facts, experiment))
-    if request.may_add_workloads and _needs_clock_workloads(experiment):
+    if request.may_add_workloads and _needs_clock_workloads(experiment, facts):
         experiment = _with_workloads(experiment, clock_workloads(facts.backend.system, experiment.read_mode))
     if request.script is None and draws_episodes(experiment):
         experiment = _for_episodes(request, traits(facts.backend.system), experiment)
@@ -122,9 +122,14 @@ def _faults(request: Request, facts: Facts, experiment: Experiment) -> tuple[str
     return faults
 
 
-def _needs_clock_workloads(experiment: Experiment) -> bool:
-    """Skew can only show in what depends on clocks. A swarm chooses such operations itself."""
-    return CLOCK.name in experiment.fault_kinds and not experiment.swarm and _has_room_for_workloads(experiment)
+def _needs_clock_workloads(experiment: Experiment, facts: Facts) -> bool:
+    """Skew can only show in what depends on clocks. A swarm chooses such operations itself.
+
+    The user of a live run may skew a clock at any time. The simulator would see a bad lease without any request."""
+    optional = optional_capabilities(experiment, facts.backend, facts.limitations)
+    may_be_asked_for = CLOCK.needs in optional and not facts.backend.simulated
+    has_skew = CLOCK.name in experiment.fault_kinds or may_be_asked_for
+    return has_skew and not experiment.swarm and _has_room_for_workloads(experiment)
 
 
 def _has_room_for_workloads(experiment: Experiment) -> bool:

@@ -28,7 +28,9 @@ from raftstorm.harness.nemesis.fault_arguments import FOLLOWER, KEY, named_group
 from raftstorm.harness.nemesis.program import play
 from raftstorm.harness.nemesis.targets import LEADER, without_leader
 from raftstorm.harness.options.plan import Plan
+from raftstorm.harness.options.plugin_selection import clock_workloads
 from raftstorm.harness.plugins.fault import IN_ROLE, ClusterView, FaultKind, NoTarget, all_variants
+from raftstorm.harness.plugins.system import Status
 from raftstorm.harness.plugins.topology import Topology
 from raftstorm.harness.scenarios.options import scenarios_of
 from raftstorm.harness.scenarios.player import ScenarioPlayer, ScenarioViolated
@@ -41,7 +43,8 @@ from raftstorm.harness.steering.event_text import (
     leader_text,
     leadership_text,
 )
-from raftstorm.harness.steering.help_text import HELP_COMMANDS, SIMULATOR_VERBS, help_text, simulator_only
+from raftstorm.harness.steering.help_text import ASK_USAGE, HELP_COMMANDS, SIMULATOR_VERBS, help_text, simulator_only
+from raftstorm.harness.steering.node_table import entry_fields, log_table, node_fields, node_table
 from raftstorm.harness.steering.phrasing import Phrasing
 from raftstorm.harness.steering.random_faults import default_kinds, endless_schedule
 from raftstorm.harness.world import Future, Task, World
@@ -57,6 +60,7 @@ HEAL_TIMEOUT_S: Final = 30.0
 GAP_NS: Final = NS
 """The shortest gap in responses that is reported as an outage. Shorter ones are routine, and would fill the log."""
 SERVING_TIMEOUT_S: Final = 180.0
+LOG_ENTRIES: Final = 8
 LOG_LINES: Final = 15
 MAX_LOG_LINES: Final = 1000
 MAX_NOTE_LENGTH: Final = 2000
@@ -144,6 +148,10 @@ class Controller:
         """Whether randomly scheduled faults are enabled."""
         self.read_log: Callable[[str], Awaitable[str | None]] | None = None
         """Returns a node's log, or None if it cannot be read. Only real nodes have this."""
+        self.send_request: Callable[[str, Sequence[str]], Awaitable[str]] | None = None
+        """Sends the words of a request to a real node, and describes the exchange."""
+        self.read_entries: Callable[[str, int, int], Awaitable[Sequence[tuple[int, int, Any]]]] | None = None
+        """Returns a real node's log entries from a first to a last index, if the system can."""
         self.scenario_player: Callable[[], ScenarioPlayer] | None = None
         self._playing, self._played_until_ns = "", 0
         self._is_fit_for_scenarios = True
@@ -222,7 +230,7 @@ class Controller:
     @property
     def verbs(self) -> list[str]:
         """The commands available in this run."""
-        unavailable = _REAL_VERBS if self.read_log is None else ()  # the simulator has `look` and `run` instead
+        unavailable = _REAL_VERBS if self.read_log is None else ()  # the simulator has its own
         return [*self._kinds, *parser.SHORTCUTS, *(verb for verb in _VERBS if verb not in unavailable)]
 
     async def _inject_together(self, requests: Sequence[parser.FaultRequest]) -> dict[str, Any]:
@@ -262,7 +270,17 @@ class Controller:
             text += "".join(f"; {node} also claimed to lead" for node in begun.targets if node in leaders)
         if begun.type is not EventType.OK:  # possibly active, but unverified
             raise BadInput(f"{text}.")
+        if Effect.SKEWS_CLOCK in begun.effects and (missing := self._missing_clock_workloads()):
+            text += f"; no workload of this run depends on clocks, as {' and '.join(missing)} would"
         return self._fault_response(begun, text)
+
+    def _missing_clock_workloads(self) -> list[str]:
+        """Returns the system's workloads that depend on clocks, if a run on real nodes has none of them."""
+        plan = self._plan
+        if plan is None or plan.backend.simulated or plan.experiment.read_mode == "lease":
+            return []
+        offered = clock_workloads(plan.system, plan.experiment.read_mode)
+        return [] if {*offered} & {*plan.experiment.workload} else offered
 
     async def _end_after(self, fault: str, seconds: float) -> None:
         await self._world.sleep(seconds)
@@ -402,14 +420,8 @@ class Controller:
         count = rest[1] if len(rest) == 2 else str(LOG_LINES)
         if len(rest) not in (1, 2) or not count.isdecimal() or not 0 < int(count) <= MAX_LOG_LINES:
             raise BadInput(f"logs takes a node, and optionally up to {MAX_LOG_LINES} lines. Example: `logs leader 40`")
-        view = ClusterView(self._nodes, leader_of(self._monitor.view()), topology=self._topology)
-        word = parser.with_leader_aliases(rest[0], view)
-        await self._leadership.find_role_leaders([*named_groups(word)], view)
-        try:
-            is_sidecar = word in parser.sidecars_of(view)
-            nodes = (word,) if is_sidecar else node_list([word], "logs", self._leadership.refine(view))
-        except NoTarget as error:
-            raise BadInput(f"No log is available, because {error}.") from None
+        is_sidecar = rest[0] in parser.sidecars_of(ClusterView(self._nodes, topology=self._topology))
+        nodes = rest[:1] if is_sidecar else await self._resolve(rest[0], "logs", "No log is available")
         lines = []
         for node in nodes:
             log = None if self.read_log is None else await self.read_log(node)
@@ -418,6 +430,43 @@ class Controller:
             last = mask(log, foreign=True).splitlines()[-int(count) :]
             lines += [f"{node}: {printable(line)}" for line in last or ["(the log is empty)"]]
         return {"text": "\n".join(lines)}
+
+    async def _resolve(self, typed: str, verb: str, refusal: str) -> Sequence[str]:
+        """Returns the nodes that a name or a role stands for at the moment. Raises BadInput."""
+        view = ClusterView(self._nodes, leader_of(self._monitor.view()), topology=self._topology)
+        word = parser.with_leader_aliases(typed, view)
+        await self._leadership.find_role_leaders([*named_groups(word)], view)
+        try:
+            return node_list([word], verb, self._leadership.refine(view))
+        except NoTarget as error:
+            raise BadInput(f"{refusal}, because {error}.") from None
+
+    async def _ask(self, rest: Sequence[str]) -> dict[str, Any]:
+        if len(rest) < 2 or self.send_request is None:
+            raise BadInput(ASK_USAGE)
+        nodes = await self._resolve(rest[0], "ask", "The request was not sent")
+        if len(nodes) != 1:
+            raise BadInput(f"ask takes one node, but {rest[0]!r} stands for {len(nodes)}.")
+        exchange = await self.send_request(nodes[0], rest[1:])
+        return {"text": "\n".join(map(printable, mask(exchange, foreign=True).splitlines()))}
+
+    async def _look(self, rest: Sequence[str]) -> dict[str, Any]:
+        names = [name for word in rest for name in await self._resolve(word, "look", "There is nothing to show")]
+        self._monitor.poll_faster(FAST_POLL_PERIOD_S)
+        await self._monitor.wait_for_polls(self._world.now())
+        seen = self._monitor.view()
+        nodes = [node_fields(name, seen.get(name)) for name in names or seen]
+        text = node_table(nodes)
+        if len(names) == 1 and (entries := await self._last_entries(names[0], seen.get(names[0]))):
+            nodes[0]["log"] = entries
+            text += f"\n\n{log_table(entries)}"
+        return {"text": text, "nodes": nodes}
+
+    async def _last_entries(self, node: str, status: Status | None) -> list[dict[str, Any]]:
+        if self.read_entries is None or status is None or not status.last_index:
+            return []
+        first = max(status.last_index - LOG_ENTRIES + 1, 1)
+        return [entry_fields(*entry) for entry in await self.read_entries(node, first, status.last_index)]
 
     async def _set_random_faults(self, rest: Sequence[str]) -> dict[str, Any]:
         text = self._start_random_faults() if rest[0] == "on" else "random faults are off; active ones remain"
@@ -675,10 +724,21 @@ class Controller:
         last_ok = max(last_ok, self._played_until_ns)  # a scenario sends few requests
         expected = max(GAP_NS, round(10 * NS / self._load)) if self._load else GAP_NS
         if quiet_since is None and self._load != 0 and self._stats.waiting and now - last_ok > expected:
-            after_ms, since = _elapsed(now, self._last_change)
-            self._publish("quiet", f"clients get no responses{since}", after_ms=after_ms)
+            self._publish_outage(now)
             return last_ok
         return quiet_since
+
+    def _publish_outage(self, now_ns: int) -> None:
+        """Names the faults that are in force. One that has ended is named only if there are none."""
+        begun = [active.begun for active in self._active.values()]
+        if not begun:
+            after_ms, since = _elapsed(now_ns, self._last_change)
+            self._publish("quiet", f"clients get no responses{since}", after_ms=after_ms)
+            return
+        latest = max(begun, key=lambda fault: fault.time)
+        after_ms, _ = _elapsed(now_ns, (latest.time, latest.kind))
+        in_force = "; ".join(f"{fault.fault} {describe_event(fault)}" for fault in begun)
+        self._publish("quiet", f"clients get no responses; in force: {in_force}", after_ms=after_ms)
 
 
 def _elapsed(now_ns: int, *causes: tuple[int, str] | None) -> tuple[int | None, str]:
@@ -721,11 +781,13 @@ def _seconds(time_ns: int) -> float:
     return round(time_ns / NS, 3)
 
 
-_REAL_VERBS: Final = ("wait", "logs", "scenario")
-_PASSIVE_VERBS: Final = ("wait", "logs", "note", "status", "words", "stop", *HELP_COMMANDS)
+_REAL_VERBS: Final = ("wait", "logs", "scenario", "ask", "look")
+_PASSIVE_VERBS: Final = ("wait", "logs", "look", "note", "status", "words", "stop", *HELP_COMMANDS)
 _VERBS: Final = {
     "wait": Controller._wait,
     "logs": Controller._logs,
+    "ask": Controller._ask,
+    "look": Controller._look,
     "scenario": Controller._scenario,
     "undo": Controller._undo,
     "heal": Controller._heal,

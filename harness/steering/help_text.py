@@ -23,7 +23,8 @@ help faults, help KIND  list the fault kinds, or one kind's variants
 stop                    heal, check the history, write the report"""
 REAL_COMMANDS: Final = """\
 On real nodes:
-logs NODE [LINES]       show the end of a node's log
+look [NODE], logs NODE  show node states, or the end of a node's log
+ask NODE write x 5      send your own request
 scenario [NAME]         play a Raft scenario, or list them
 wait 5s                 let time pass before the next command
 wait until CONDITION    serving (writes succeed), healed (timed faults end)"""
@@ -35,9 +36,8 @@ back [2s]               take back the last command, or rewind
 look [NODE], messages   show node states, or the messages in flight
 hold|drop|deliver ID    intercept a message
 ask NODE write x 5      send your own request"""
-SIMULATOR_VERBS: Final = frozenset(
-    {"run", "step", "back", "look", "messages", "hold", "drop", "deliver", "ask", "digest"}
-)
+SIMULATOR_VERBS: Final = frozenset({"run", "step", "back", "messages", "hold", "drop", "deliver", "digest"})
+ASK_USAGE: Final = "ask takes a node and a request: ask n2 write x 5; ask leader read x."
 
 
 def simulator_only(verb: str) -> BadInput:

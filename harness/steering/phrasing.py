@@ -80,7 +80,8 @@ class Phrasing:
 
     def standard(self, typed: Sequence[str]) -> list[str]:
         """Raises BadInput if the command would end a fault that is not active."""
-        if typed[0] in (*SIMULATOR_VERBS, "note", "scenario") or any("=" in word and word[0] != "-" for word in typed):
+        is_literal = typed[0] in (*SIMULATOR_VERBS, "ask", "look", "note", "scenario")
+        if is_literal or any("=" in word and word[0] != "-" for word in typed):
             return list(typed)
         variants = all_variants(self.kinds[typed[0]]) if typed[0] in self.kinds else {}
         if variants.keys() & typed[1:2] and not any(map(self._is_place, typed[2:])):  # such as `reset node`

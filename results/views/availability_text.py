@@ -63,9 +63,16 @@ def failover_text(measured: Availability) -> str:
 
 
 def recovery_text(measured: Availability) -> str:
-    """Summarizes the times from the end of each fault to the first successful write."""
+    """Summarizes the times from the end of each fault to the first successful write.
+
+    While another fault is in force, the wait may be due to that one. Such times count only if there are no others."""
     # No write follows a fault that is healed at the end of the run, so a missing time is not an outage.
-    return _distribution([row.first_write_ms for row in measured.recovery if row.lifted_s is not None], "not measured")
+    healed = [row for row in measured.recovery if row.lifted_s is not None]
+    undisturbed = [None if row.meanwhile else row.first_write_ms for row in healed]
+    all_times = [row.first_write_ms for row in healed]
+    if undisturbed != all_times and all(time is None for time in undisturbed):
+        return f"{_distribution(all_times, 'not measured')}, with overlapping faults"
+    return _distribution(undisturbed, "not measured")
 
 
 def _distribution(times_ms: Sequence[float | None], missing_label: str) -> str:

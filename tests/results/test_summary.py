@@ -6,11 +6,13 @@ from pathlib import Path
 from typing import Any
 from xml.etree import ElementTree
 
+import msgspec
 import pytest
 
 from raftstorm.checkers.promises import Outcome
 from raftstorm.results.storage.store import RunFolder
-from raftstorm.results.storage.stored_verdict import decode_verdict
+from raftstorm.results.storage.stored_verdict import Availability, decode_verdict
+from raftstorm.results.views.availability_text import recovery_text
 from raftstorm.results.views.junit import junit, write_junit
 from raftstorm.results.views.summary import summary
 from tests.results.fake_runs import make, write_hostile
@@ -286,3 +288,15 @@ def test_a_valid_run_names_its_promises_even_on_a_full_screen():
     ]
     lines = summary(decode_verdict({"verdict": "valid", "promises": promises}), width=80).splitlines()
     assert lines[-2:] == ["Held          recovery", "Not checked   failover"]
+
+
+@pytest.mark.parametrize(
+    ("meanwhile", "text"),
+    [([], "21 ms; 1 not measured"), (["h3"], "median 2.90 s, max 5.77 s (n=2), with overlapping faults")],
+)
+def test_recovery_leaves_out_the_wait_for_another_fault(meanwhile: list[str], text: str) -> None:
+    rows = [
+        {"lifted_s": 4, "first_write_ms": 5770, "meanwhile": ["h2"]},
+        {"lifted_s": 9, "first_write_ms": 21, "meanwhile": meanwhile},
+    ]
+    assert recovery_text(msgspec.convert({"recovery": rows}, Availability)) == text

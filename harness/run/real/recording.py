@@ -47,6 +47,7 @@ from raftstorm.harness.plugins.backend import Cluster
 from raftstorm.harness.plugins.system import traits
 from raftstorm.harness.progress import REFRESH_S
 from raftstorm.harness.run.real.client_paths import client_paths
+from raftstorm.harness.run.real.manual_requests import ManualRequests
 from raftstorm.harness.run.real.preparation import Preparation
 from raftstorm.harness.run.real.run_state import RunState
 from raftstorm.harness.run.real.server_cpu import watch_server_cpu
@@ -155,6 +156,9 @@ class HistoryRecording:
         self._run.steering = steer(coordinator.main)
         self._run.steering.listen(self._run.control.publish)
         self._run.steering.read_log = servers.read_log
+        manual = ManualRequests(environment.world, self._run.plan, environment.nodes)
+        self._run.steering.send_request = manual.ask
+        self._run.steering.read_entries = manual.read_entries
         return coordinator
 
     def _save_scenarios(self, coordinator: Coordinator, event: Event) -> None:

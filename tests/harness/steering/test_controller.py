@@ -264,7 +264,7 @@ def test_a_fault_on_an_unreachable_node_counts_as_active() -> None:
         ("logs n9", "there is no node 'n9'"),
         ("logs n1", "The log of n1 cannot be read"),
         ("power n1", "does not support power faults"),
-        *((words, "works only in the simulator") for words in ("run 1s", "step", "back", "drop 3", "help look")),
+        *((words, "works only in the simulator") for words in ("run 1s", "step", "back", "drop 3", "help step")),
         ("load", "load takes operations per second"),
         ("load fast", "not 'fast'"),
         ("load -1", "not '-1'"),
@@ -472,3 +472,22 @@ def test_no_hint_invents_a_target_or_ends_the_run(typed: str) -> None:
         assert "Try" not in str(refusal.value)
 
     run_controller(body)
+
+
+def test_an_outage_names_the_faults_in_force_and_none_that_has_ended() -> None:
+    events = []
+
+    async def body(steering: Controller, cluster: FakeCluster) -> None:
+        world = cluster.world
+        steering.listen(events.append)
+        await steering.execute(["clock", "n2", "+2m", "--for", "1s"])
+        await steering.execute(["isolate", "n1", "--hold"])
+        for kind in (EventType.INVOKE, EventType.OK, EventType.INVOKE):
+            steering.observe(Event(index=0, time=world.now(), process=0, type=kind, f="write", key="k", value=1))
+        await world.sleep(1.5)
+        steering._check_clients(None)
+
+    run_controller(body)
+    [text] = [event["text"] for event in events if event["event"] == "quiet"]
+    assert text.startswith("clients get no responses; in force: h2 n1 | ")
+    assert "clock" not in text
