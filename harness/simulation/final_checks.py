@@ -60,6 +60,9 @@ class FinalChecks:
         self._cluster = cluster
         self._report = report
         self._findings = findings
+        self._note = note
+        self._after = ""
+        """Names the final restart once it has happened, since a violation may need it."""
         self._rest = partial(wait_for_rest, cluster)
         self._probe = ProtocolProbe(cluster)
         self._failures = FailureProbe(cluster, note)
@@ -71,6 +74,8 @@ class FinalChecks:
         await self._run(self._rest, self._probe.check_administration, self._rest, self._probe.check_requests)
 
     async def after_restart(self, *, restarted: bool) -> None:
+        if restarted:
+            self._after = "following the final restart of all nodes, "
         check_state = partial(self._probe.check_state, restarted=restarted)
         await self._run(self._rest, check_state, self._check_disks, partial(check_traces, self._cluster))
 
@@ -86,7 +91,17 @@ class FinalChecks:
             except ProbeFailed as failure:
                 problem = failure.problem
             if problem is not None:
-                self._report(problem.rule, describe_violation(problem.rule, problem.what), node=problem.node)
+                self._report_problem(problem)
+
+    def _report_problem(self, problem: Problem) -> None:
+        what, details = self._after + problem.what, {}
+        if problem.entry is not None:
+            details["entry"] = problem.entry
+            snapshot = self._cluster.safety.loaded_snapshots.get(problem.node, 0)
+            if snapshot >= problem.entry:
+                what += f" ({problem.node} has that entry from a snapshot up to entry {snapshot})"
+        self._note(f"the final checks find a violation on {problem.node}")  # the timeline ends with the history
+        self._report(problem.rule, describe_violation(problem.rule, what), node=problem.node, **details)
 
 
 # Starts a node from damaged copies of a final disk, which it must refuse.

@@ -12,7 +12,7 @@ import msgspec
 from raftstorm.checkers.units import NS
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.simulation.cluster import SimulatedCluster
-from raftstorm.harness.simulation.interface import Observer
+from raftstorm.harness.simulation.interface import MessageSummary, Observer
 
 GRACE_NS: Final = NS
 """Liveness checks ignore a link for this long after the user has interfered with it."""
@@ -57,15 +57,22 @@ class MessageLog:
     def __init__(self) -> None:
         self.now: Callable[[], int] = lambda: 0
         self._describe: Callable[[Any], str] = repr
+        self._summarize: Callable[[Any], MessageSummary] = lambda message: MessageSummary("other")
         self._lines: deque[bytes] = deque(maxlen=MAX_LINES)
 
     def attach(self, cluster: SimulatedCluster) -> None:
         self.now = cluster.world.now
         self._describe = cluster.implementation.codec.describe
+        self._summarize = cluster.implementation.codec.summarize
 
     def sent(self, number: int, sender: str, to: str, message: Any) -> None:
         line = {"time": self.now(), "event": "send", "node": sender, "peer": to, "message": number}
         line["text"], line["term"] = self._describe(message), getattr(message, "term", None)
+        summary = self._summarize(message)
+        if summary.kind == "snapshot":
+            line["entries"] = [1, summary.index]
+        elif summary.kind == "append" and (entries := getattr(message, "entries", None)):
+            line["entries"] = [summary.index + 1, summary.index + len(entries)]
         self._lines.append(_encode(line))
 
     def delivered(self, number: int, sender: str, to: str) -> None:

@@ -204,6 +204,8 @@ class Problem(NamedTuple):
     rule: str
     node: str
     what: str
+    entry: int | None = None
+    """The index of the entry that it is about."""
 
 
 class Observations(Protocol):

@@ -28,6 +28,7 @@ from raftstorm.harness.simulation.interface import (
 )
 from raftstorm.harness.simulation.network import Network
 from raftstorm.harness.simulation.safety import Safety, Violation
+from raftstorm.harness.simulation.step_tracer import StepTracer
 from raftstorm.harness.simulation.triggers.events import ProtocolEvents, StateSample
 from raftstorm.harness.world.virtual import VirtualWorld
 
@@ -102,6 +103,10 @@ class Machine:
         """Lines of trace.jsonl."""
         self.log: list[str] = []
         """Lines of node.log."""
+        self.steps = 0
+        """The number of inputs that its processes have received."""
+        self.tracers: dict[int, StepTracer] = {}
+        """The steps to trace, by number."""
         self.cut_tails = 0
         self.removed_segments = 0
         self._context = context
@@ -156,6 +161,7 @@ class Machine:
             return False
         self.node = node
         self.log_message(f"INFO    raft: start: term {node.raft.term}, applied {node.replica.applied}")
+        self._context.safety.loaded_snapshots[self.name] = node.replica.applied
         self._notify("start", term=node.raft.term)
         self._step(node, type(node).start)
         if self.node is node:  # it survived writing its first trace record
@@ -253,6 +259,17 @@ class Machine:
             self.submit(node_input)
 
     def _step(self, node: Node, node_input: NodeInput) -> None:
+        safety = self._context.safety
+        self.steps += 1
+        outer_step = safety.step
+        safety.step = (self.name, self.steps)
+        if self.steps in self.tracers:
+            self.tracers[self.steps].trace(node, partial(self._handle, node, node_input))
+        else:
+            self._handle(node, node_input)
+        safety.step = outer_step
+
+    def _handle(self, node: Node, node_input: NodeInput) -> None:
         safety, installed = self._context.safety, self._context.safety.installed
         try:
             before = (self._sample or self._events.sample(node.raft)) if self._events.listeners else None

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
@@ -15,12 +16,16 @@ from raftstorm.harness.provenance.node_copies import keep_copy
 from raftstorm.harness.provenance.run_description import describe_run
 from raftstorm.harness.schedules import write_script
 from raftstorm.harness.simulation.in_flight import MessageLog
-from raftstorm.harness.simulation.simulate import WALL_BASE_NS, Simulated, Tick, simulate
+from raftstorm.harness.simulation.simulate import WALL_BASE_NS, Simulated, Simulation, Tick, simulate
+from raftstorm.harness.simulation.step_tracer import StepTracer
+from raftstorm.results.storage import failing_steps
 from raftstorm.results.storage.errors import StoreError
+from raftstorm.results.storage.masking import mask
 from raftstorm.results.storage.store import RunFolder, make_folder, write_atomically
 
 ENGINE: Final = "simulation"
 FILES: Final = (LOG, TRACE)
+MAX_TRACED_STEPS: Final = 3
 
 
 class NotStored(StoreError):
@@ -35,11 +40,32 @@ def record(plan: Plan, folder: RunFolder, *, tick: Tick = lambda phase, time: Fa
     """Simulates a plan and stores the result."""
     messages = MessageLog()
     simulated = simulate(plan, observer=messages, tick=tick)
+    if plan.experiment.node_command is None:
+        _trace_failing_steps(plan, simulated)
     try:
         keep(plan, folder, simulated, messages)
     except StoreError as error:
         raise NotStored(simulated, error) from error
     return simulated
+
+
+def _trace_failing_steps(plan: Plan, simulated: Simulated) -> None:
+    """Simulates the plan again up to its violations, and adds the code that ran to their failing steps."""
+    steps = [step for step in simulated.failing_steps if simulated.violated_in.get(step.rule)][:MAX_TRACED_STEPS]
+    if not steps:
+        return
+    again = Simulation(plan)
+    violated_in = again.cluster.safety.violated_in
+    for step in steps:
+        place = simulated.violated_in[step.rule]
+        assert place is not None
+        step.node, number = place
+        tracer = StepTracer(step, has_failed=partial(violated_in.__contains__, step.rule))
+        again.cluster.machines[step.node].tracers.setdefault(number, tracer)
+    again.run_until(steps[-1].time)
+    for step in steps:
+        if violated_in.get(step.rule) != simulated.violated_in[step.rule]:  # an interrupt has changed the first run
+            step.before, step.functions = {}, []
 
 
 def keep(
@@ -55,6 +81,8 @@ def keep(
     write_atomically(folder.history_path, b"".join(simulated.history))
     write_atomically(folder.status_path, b"".join(simulated.statuses))
     write_atomically(folder.path / "messages.jsonl", messages.encoded())
+    if simulated.failing_steps:
+        write_atomically(folder.path / failing_steps.FILE, mask(msgspec.json.encode(simulated.failing_steps)))
     for name, trace in simulated.traces.items():
         node = folder.node_folder(name)
         make_folder(node)

@@ -89,6 +89,12 @@ class Safety:
         self.requests = RequiredResponseChecker(self.note)
         self.steps = 0
         """The number of node inputs that have been checked."""
+        self.step: tuple[str, int] | None = None
+        """The node that is handling an input, and the number of that input."""
+        self.violated_in: dict[str, tuple[str, int] | None] = {}
+        """The `step` in which each invariant was first violated."""
+        self.loaded_snapshots: dict[str, int] = {}
+        """For each node, the index of the snapshot from which its state derives, or 0."""
         self.transfer_elections: set[tuple[str, int]] = set()
         """The candidate and term of each election that a leadership transfer started."""
         self.transfers: dict[str, tuple[int, float]] = {}
@@ -159,6 +165,7 @@ class Safety:
         if ready.snapshot is not None:
             self.installed += 1
             self._restored = ready.snapshot
+            self.loaded_snapshots[raft.id] = ready.snapshot.index
             index, term = ready.snapshot.index, ready.snapshot.term
             known = self.committed[index - 1].entry.term if index <= len(self.committed) else None
             if known != term:
@@ -353,18 +360,22 @@ class Safety:
         """Reports a violation and lets the run continue, so that its effect on clients becomes visible."""
         if rule not in self._noticed and rule not in self.not_applicable:
             self._noticed.add(rule)
+            self.violated_in.setdefault(rule, self.step)
             self.notice(ViolationReport(rule, describe_violation(rule, what), details))
 
     def _hazard(self, rule: str, what: str, **details: Any) -> None:
-        if rule in self.not_applicable or self.tolerate(ViolationReport(rule, describe_violation(rule, what), details)):
+        if rule in self.not_applicable:
             return
-        self.fail(rule, what, **details)
+        self.violated_in.setdefault(rule, self.step)
+        if not self.tolerate(ViolationReport(rule, describe_violation(rule, what), details)):
+            self.fail(rule, what, **details)
 
     def fail(self, rule: str, what: str, **details: Any) -> None:
         """Reports a violation and ends the run, unless the invariant does not apply."""
         if rule in self.not_applicable:
             return
         text = describe_violation(rule, what)
+        self.violated_in.setdefault(rule, self.step)
         self.violation = self.violation or ViolationReport(rule, text, details)
         self._found()
         raise Violation(text)

@@ -8,12 +8,14 @@ ends the run at once, unless `--expected` covers it and it has done no harm yet.
 
 from __future__ import annotations
 
+import re
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, closing, contextmanager, nullcontext, suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 from hashlib import blake2b
+from pathlib import Path
 from random import Random
 from typing import Any, Final
 
@@ -49,8 +51,10 @@ from raftstorm.harness.simulation.in_flight import ClusterObserver
 from raftstorm.harness.simulation.interface import Implementation, NodeSettings
 from raftstorm.harness.simulation.liveness import LivenessMonitor
 from raftstorm.harness.simulation.machine import Oscillator
+from raftstorm.harness.simulation.node_logging import logging_to_machines
 from raftstorm.harness.simulation.random_node_settings import apply_settings
 from raftstorm.harness.simulation.safety import Violation, ViolationReport
+from raftstorm.harness.simulation.step_tracer import state_of
 from raftstorm.harness.simulation.triggers.windows import WindowTracker
 from raftstorm.harness.steering.controller import Controller
 from raftstorm.harness.steering.fault_source import steer
@@ -59,6 +63,7 @@ from raftstorm.results.analysis.cause.consequences import may_delay
 from raftstorm.results.analysis.cause.direct_violations import SIMULATION
 from raftstorm.results.analysis.expected_patterns import matching_pattern
 from raftstorm.results.analysis.failure_signature import Failure
+from raftstorm.results.storage.failing_steps import FailingStep
 from raftstorm.results.storage.run_info import SimulatorViolation
 from raftstorm.results.storage.stored_verdict import Interruption
 
@@ -67,6 +72,8 @@ PROBING: Final = "probing"
 """The phase in which the final checks send requests and inject faults of their own."""
 QUIET_PERIOD_S: Final = 3.0
 """The length of the final quiet period, during which terms must not change."""
+_LONG_WORD: Final = re.compile(r"([^\s,]{40})[^\s,]{120,}")
+"""A key or a value that would fill the screen."""
 
 
 @dataclass
@@ -83,6 +90,10 @@ class Simulated:
     logs: dict[str, list[str]] = field(default_factory=dict)
     phases: list[dict[str, Any]] = field(default_factory=list)
     findings: list[SimulatorViolation] = field(default_factory=list)
+    failing_steps: list[FailingStep] = field(default_factory=list)
+    """The nodes' states at the first violation of each invariant."""
+    violated_in: Mapping[str, tuple[str, int] | None] = field(default_factory=dict)
+    """For an invariant that a node violated while it handled an input: the node, and the number of that input."""
     drawn: dict[str, Any] = field(default_factory=dict)
     """The randomly chosen node and disk settings, for display."""
     implementation: str = ""
@@ -180,6 +191,7 @@ class Simulation:
             drawn=_displayed_settings(configs[plan.node_names[0]], speed),
             implementation=self._implementation.name,
             invariants=self._invariants(),
+            violated_in=self.cluster.safety.violated_in,
         )
         self.recorder = MemoryRecorder(self._world.now)
         self.recorder.subscribe(self._observe)
@@ -204,7 +216,8 @@ class Simulation:
 
     def run(self) -> Simulated:
         try:
-            self._world.run(self._run_phases())
+            with self._node_logging():
+                self._world.run(self._run_phases())
         except (Halted, Violation):
             if self.cluster.error is not None:
                 raise self.cluster.error from None
@@ -229,6 +242,18 @@ class Simulation:
         finally:
             self._implementation.close()
         return self._collect()
+
+    def run_until(self, time_ns: int) -> None:
+        """Runs the beginning of the simulation for its side effects, and closes the implementation."""
+        self._world.call_at(time_ns + 1, self._world.halt)
+        with closing(self._implementation), self._node_logging(), suppress(Exception):  # how it ends is known
+            self._world.run(self._run_phases())
+
+    def _node_logging(self) -> AbstractContextManager[None]:
+        source = self._plan.experiment.node_source
+        if source is None:  # the bundled node logs only in runtime/
+            return nullcontext()
+        return logging_to_machines([*self.cluster.machines.values()], Path(source))
 
     async def _run_phases(self) -> None:
         world, cluster = self._world, self.cluster
@@ -352,10 +377,19 @@ class Simulation:
         """Records that the invariant `rule` was violated."""
         if self.outcome.phases and self.outcome.phases[-1]["name"] == PROBING:
             text = f"during the final checks, {text}"  # the history lacks the faults and requests of those checks
+        text = _LONG_WORD.sub(r"\1…", text)
         finding = SimulatorViolation(kind, text, self._world.now(), rule, details)
+        if all(step.rule != rule for step in self.outcome.failing_steps):
+            self._record_states(rule)
         self.outcome.findings.append(finding)
         if may_delay(rule) or not self._is_expected(kind, rule, text):
             self._blocking_findings.append(finding)
+
+    def _record_states(self, rule: str) -> None:
+        with suppress(Exception):  # a node that is stopped in mid-step may fail, which must cost only the explanation
+            machines = self.cluster.machines.items()
+            states = {name: state_of(machine.node) for name, machine in machines if machine.node is not None}
+            self.outcome.failing_steps.append(FailingStep(self._world.now(), rule, states))
 
     def _tolerate(self, hazard: ViolationReport) -> bool:
         """Returns True if the run may go on after a violation that did no harm yet. Each rule is recorded once."""

@@ -1,4 +1,4 @@
-"""The code of the deliberate bugs that bugs.py lists. The server imports none of it; variants.py says how it gets in.
+"""The code of the deliberate bugs in the catalogue. The server imports none of it; variants.py says how it gets in.
 
 A copy of the node needs no copy of this package. The harness adds it for a run with `--bug`.
 """

@@ -21,6 +21,7 @@ from raftstorm.checkers.history import History, HistoryError, decode
 from raftstorm.results.model.logs.files import log_files
 from raftstorm.results.model.run_model import RunModel
 from raftstorm.results.storage.errors import StoreError
+from raftstorm.results.storage.failing_steps import FailingStep, read_failing_steps
 from raftstorm.results.storage.failure_curve import Curve, read_curve
 from raftstorm.results.storage.replay_command import command_for, replay_command
 from raftstorm.results.storage.run_info import NodeMetadata, RunInfo
@@ -56,6 +57,7 @@ class RunData:
     missing: Sequence[str] = field(default_factory=list)
     messages: Path | None = None
     """The path of messages.jsonl, if it exists."""
+    failing_steps: Sequence[FailingStep] = ()
     curve: Curve | None = None
     """The failure probability over time, if `raftstorm pinpoint` has measured it."""
     replay_command: str | None = None
@@ -122,6 +124,7 @@ def load_run(path: Path, recording: Recording | None = None, *, is_running: bool
         bug_report=folder.public_bug_report(),
         stacks=sorted(file.parent.name for file in path.glob(f"nodes/*/{STACKS}")),
         kept_data=_kept_data(folder, run, str(mapping(mapping(verdict).get("cause")).get("text"))),
+        failing_steps=_or_note(partial(read_failing_steps, path), [], missing),
         messages=folder.messages_path if folder.messages_path.is_file() else None,
         curve=_or_note(partial(read_curve, path), None, missing),
     )

@@ -5,6 +5,7 @@
     history.jsonl  every event, appended as it happened (docs/internals/history-format.md)
     status.jsonl   the monitor's polls of each node: term, role, leader, indexes, clock offset
     messages.jsonl messages between the nodes, if they were recorded (docs/internals/trace-format.md)
+    failing-steps.json   the nodes' states and the code that ran at a simulated violation (failing_steps.py)
     nodes/NAME/    each node's logs and trace.jsonl; after a failure also stacks.log and data/
     verdict.json   the checkers' results: the object that --json prints
     report.html    the report; junit.xml is for CI systems, and harness.log lists harness errors

@@ -222,7 +222,7 @@ def find_leftovers(node: Node, read_files: Callable[[], Mapping[str, bytes]]) ->
         for key, (index, ttl_ms) in machine.leases.items():
             if ttl_ms <= MAX_TTL_MS:
                 what = f"{name} has not expired {key}, which entry {index} gave {ttl_ms} ms to live"
-                yield Problem("deadlines-expire", name, what)
+                yield Problem("deadlines-expire", name, what, index)
                 return
     for counter, value in node.backlog().items():
         if value:

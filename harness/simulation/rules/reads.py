@@ -78,6 +78,8 @@ class ReadChecker:
         )
         if late := sorted(since.difference(fresh)):
             what += f" (what it has since received from {', '.join(late)} was sent earlier)"
+        if not isinstance(read, tuple):  # a follower's read arrives as a message
+            details["read_arrived_ns"] = arrived_at
         self._note("reads-are-confirmed", what, **details, heard=fresh)
 
     def _report_early_read(self, node: NodeState, raft: RaftState, index: int) -> None:

@@ -48,6 +48,7 @@ class Record(msgspec.Struct, gc=False):
     role: Any = None
     commit: Any = None
     fault: Any = None
+    entries: Any = None
 
 
 @dataclass(frozen=True)

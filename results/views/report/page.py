@@ -26,11 +26,13 @@ from raftstorm.checkers.history import History
 from raftstorm.checkers.operations import selection
 from raftstorm.checkers.raft.catalog import invariant_title
 from raftstorm.checkers.raft.scenario_log import tally
+from raftstorm.results.analysis.cause.direct_violations import stated_time
 from raftstorm.results.analysis.cause.verdict_json import address
 from raftstorm.results.analysis.read_consistency import modes, stale_reads
 from raftstorm.results.model.fault_intervals import kind_colours, note_text
 from raftstorm.results.model.run_data import RunData, from_history, load_run
 from raftstorm.results.storage.claims import Cause, Claim
+from raftstorm.results.storage.failing_steps import FailingStep
 from raftstorm.results.storage.recorded_cluster import recorded_backend, system_name, tested_build
 from raftstorm.results.storage.store import RunFolder, write_atomically
 from raftstorm.results.storage.stored_verdict import Availability, decode_verdict
@@ -219,12 +221,13 @@ def _findings(data: RunData, context: DiagramContext) -> dict[str, Any]:
         views = _with_violation_diagrams(data, context, views)
     groups = group_by_cause(views, causes)
     excerpt = excerpt_of(data, views, causes)
-    messages = logs = order = None
+    messages = logs = order = step = None
     with contained("the messages", missing.append):
-        messages = _message_diagram(data, views)
+        messages = _message_diagram(data, [group.illustrated for group in groups[:1]] + [*views])
     with contained("the logs", missing.append):
         logs = None if data.standalone else log_panel(data, views, causes, excerpt.faults)
     if groups:
+        step = _failing_step(data, groups[0].illustrated)
         with contained("the longest valid order", missing.append):
             order = order_view(data, [view.position for view in (groups[0].clearest, *groups[0].rest)])
     return {
@@ -237,11 +240,25 @@ def _findings(data: RunData, context: DiagramContext) -> dict[str, Any]:
         "groups": groups,
         "headline": headline(verdict, groups[0].clearest.position, causes) if groups else None,
         "order": order,
+        "step": step,
+        "step_columns": [] if step is None else _state_columns(step),
         "messages": messages,
         "messages_json": None if messages is None else embed_json(_message_data(messages, context, views)),
         "logs": logs,
         "logs_json": embed_json(logs),
     }
+
+
+def _failing_step(data: RunData, view: AnomalyView) -> FailingStep | None:
+    violation = (view.details.get("rule"), stated_time(data.result.anomalies[view.position]))
+    return next((step for step in data.failing_steps if (step.rule, step.time) == violation), None)
+
+
+def _state_columns(step: FailingStep) -> list[str]:
+    """Returns the parts of the state that some node has."""
+    states = [*step.states.values(), step.before]
+    names = dict.fromkeys(name for state in states for name in state)
+    return [name for name in names if any(state.get(name) for state in states)]
 
 
 def _with_violation_diagrams(
@@ -329,14 +346,21 @@ def _timeline_data(data: RunData, context: DiagramContext, excerpt: Excerpt, cau
 
 
 def _message_diagram(data: RunData, views: Sequence[AnomalyView]) -> MessageDiagram | None:
-    """Reads the messages around the first anomaly that has operations."""
+    """Reads the messages around the first anomaly that has a time."""
     if data.messages is None:
         return None
-    focus = next((window(item.operations) for item in views if item.operations), None)
+    focus = next(filter(None, (_interval_of(data, view) for view in views)), None)
     try:
         return read_messages(data.messages, data.node_names, focus)
     except OSError:
         return None  # the file was removed in the meantime
+
+
+def _interval_of(data: RunData, view: AnomalyView) -> tuple[int, int] | None:
+    if view.operations:
+        return window(view.operations)
+    time_ns = stated_time(data.result.anomalies[view.position])
+    return None if time_ns is None else (time_ns, time_ns)
 
 
 def _message_data(diagram: MessageDiagram, context: DiagramContext, views: Sequence[AnomalyView]) -> dict[str, Any]:

@@ -1,7 +1,8 @@
 """Lays out the messages that led to an invariant violation in the simulator, as a static Lamport diagram.
 
-Each node is a row and each message an arrow. Only the last messages of the offending node are drawn: that term's votes
-for an election invariant, and otherwise everything except routine traffic such as heartbeats.
+Each node is a row and each message an arrow. Only the last messages of the offending node are drawn, and of those the
+ones that the invariant is about (`_SUBJECTS`), or that carried the entry which it names. If there are none, it is
+everything except routine traffic such as heartbeats.
 
 A *rail* is the y coordinate of a node's horizontal line. `found_ns` is when the simulator detected the violation.
 """
@@ -43,9 +44,19 @@ ROW: Final = 44.0
 FEW_NODES: Final = 3
 TALL_ROW: Final = 78.0
 """Diagrams with few nodes get taller rows, so that labels cover less of the arrows."""
-_ABOUT_ELECTIONS: Final = re.compile("vote|elect|leader-a-term|lease|depose|terms")
 _VOTES: Final = ("RequestVote", "VoteResponse")
 _ROUTINE: Final = ("Heartbeat", "Forward", "ReadIndex", "RequestPreVote", "PreVote")
+_SUBJECTS: Final = (
+    ("reads-are-confirmed", ("ReadIndex", "ForwardReads", "Heartbeat")),
+    ("reads-|clients-never-go-back", ("ReadIndex", "ForwardReads", "ForwardAnswers", "Append")),
+    ("leases-end-in-time|leaders-have-a-quorum", ("HeartbeatResponse", "AppendAccepted", "AppendRejected")),
+    ("leases-end-with-a-transfer|transfers-", ("TimeoutNow", *_VOTES)),
+    ("commits-follow-the-match", ("Heartbeat:", "Append")),
+    ("answers-|failures-are-definite|-once", ("ForwardWrites", "ForwardAnswers", "Append")),
+    ("vote|elect|leader-a-term|\\blease|depose|terms", _VOTES),
+)
+"""Patterns for the ids of invariants, with the beginnings of the messages that they are about. The first counts."""
+CLIENT: Final = "a client"
 
 
 _OPEN_NS: Final = 2**63
@@ -74,12 +85,17 @@ class _Message:
 def draw_violation(path: Path, nodes: Sequence[str], anomaly: StoredAnomaly, context: DiagramContext) -> Drawing | None:
     """Draws an anomaly from verdict.json. Returns None if there are no relevant messages. Raises OSError."""
     details = anomaly.details
-    stated_ns = stated_time(anomaly)  # rounded to milliseconds
+    stated_ns = stated_time(anomaly)
     if stated_ns is None:
         stated_ns = context.end_ns
-    reader = _Reader(_involved_nodes(details, nodes), plain(details.get("rule") or ""), whole(details.get("term")))
-    reader.read(path, until_ns=stated_ns + 500_000)
-    messages = sorted(reader.votes or reader.others, key=lambda message: message.sent_ns)
+    reader = _Reader(_involved_nodes(details, nodes), details)
+    is_rounded = stated_ns % 1_000_000 == 0  # as early releases stored it
+    reader.read(path, until_ns=stated_ns + (500_000 if is_rounded else 0))
+    messages = [*(reader.relevant or reader.others)]
+    if (arrived_ns := whole(details.get("read_arrived_ns"))) is not None:
+        messages.append(_Message(arrived_ns, CLIENT, plain(details.get("node"), 40), "read", None, arrived_ns))
+        nodes = [CLIENT, *nodes]
+    messages.sort(key=lambda message: message.sent_ns)
     if not messages:
         return None
     found_ns = max(stated_ns, *(message.until_ns or 0 for message in messages))
@@ -97,10 +113,13 @@ def _involved_nodes(details: Mapping[str, Any], nodes: Sequence[str]) -> set[str
 class _Reader:
     """A reader that collects the last messages of the nodes involved in a violation, node downtimes, and leaders."""
 
-    def __init__(self, involved: set[str], rule: str, term: int | None) -> None:
-        self._involved, self._term = involved, term
-        self._is_about_elections = _ABOUT_ELECTIONS.search(rule) is not None
-        self.votes: deque[_Message] = deque(maxlen=MAX_MESSAGES)
+    def __init__(self, involved: set[str], details: Mapping[str, Any]) -> None:
+        rule = plain(details.get("rule") or "")
+        self._involved = involved
+        self._term = whole(details.get("term"))
+        self._entry = whole(details.get("entry"))
+        self._subjects = next((kinds for pattern, kinds in _SUBJECTS if re.search(pattern, rule)), ())
+        self.relevant: deque[_Message] = deque(maxlen=MAX_MESSAGES)
         self.others: deque[_Message] = deque(maxlen=MAX_MESSAGES)
         self.downs: list[_Downtime] = []
         self.leader_spans: list[RolePeriod] = []
@@ -142,14 +161,23 @@ class _Reader:
     def _send(self, time: int, record: Record) -> None:
         sender, receiver = plain(record.node, 40), plain(record.peer, 40)
         text = plain(record.text or "", 300)
-        if self._involved.isdisjoint((sender, receiver)) or text.startswith(_ROUTINE):
+        if self._involved.isdisjoint((sender, receiver)):
             return
         message = _Message(time, sender, receiver, text, whole(record.term))
-        self._in_flight[plain(record.message, 30)] = message
-        if self._is_about_elections and text.startswith(_VOTES) and self._term in (None, message.term):
-            self.votes.append(message)
+        if self._is_relevant(message, record):
+            self.relevant.append(message)
+        elif text.startswith(_ROUTINE):
+            return
         else:
             self.others.append(message)
+        self._in_flight[plain(record.message, 30)] = message
+
+    def _is_relevant(self, message: _Message, record: Record) -> bool:
+        if self._entry is not None:
+            bounds = [index for index in listing(record.entries) if type(index) is int]
+            return bool(bounds) and bounds[0] <= self._entry <= bounds[-1]
+        is_old_vote = message.text.startswith(_VOTES) and self._term not in (None, message.term)
+        return message.text.startswith(self._subjects) and not is_old_vote
 
 
 def _draw(
