@@ -23,7 +23,8 @@ from raftstorm.harness.cli.output import echo, echo_json
 from raftstorm.harness.cli.run_options import RunCommand, choose_node, given_options, run_options
 from raftstorm.harness.cli.search_session import RealSession, Session, SimulatedSession
 from raftstorm.harness.errors import BadInput, CannotRun
-from raftstorm.harness.options.experiment import OPTIONS
+from raftstorm.harness.node_coverage.node_coverage import open_coverage
+from raftstorm.harness.options.experiment import OPTIONS, Experiment
 from raftstorm.harness.options.loading import load_file, normalize, override
 from raftstorm.harness.options.plan import create_plan
 from raftstorm.harness.options.validation import check_expected
@@ -130,8 +131,8 @@ def explore(
     Without a file, --system, --compose, --server or a real --cluster, it searches the simulator. It chooses from the
     given workloads and faults, and keeps every other option that you give. Results are in results/explore/NAME.
 
-    Exit codes: 0 no failure, 1 a failure was found, 2 inconclusive (nearly all runs were unknown, or a harness error
-    occurred), 3 could not run, 130 interrupted before anything failed.
+    Exit codes: 0 no failure, 1 a failure was found, 2 inconclusive (nearly all runs were unknown, a harness error
+    occurred, or changed code of your own node did not run), 3 could not run, 130 interrupted before anything failed.
     """
     given = override(load_file(experiment) if experiment else {}, normalize(given_options(flags)))
     runs = given.pop("runs", None)
@@ -224,7 +225,7 @@ def _real_session(given: Mapping[str, Any], search: _SearchOptions, resumed_stor
         dask.check_backend(type(backend), "This search")
     clusters = remote_clusters(backend, dask.real_executor()) if dask else local_clusters(backend, search.jobs)
     store = resumed_store or _create_store(space.options, search, real=True)
-    explorer = Explorer(space.plan.experiment, store, keep_going=search.keep_going)
+    explorer = _create_explorer(space.plan.experiment, store, search)
     last = None if resumed_store else last_search(store)
     return RealSession(space.plan.experiment, store, explorer, space, clusters, search.jobs, last)
 
@@ -245,7 +246,12 @@ def _simulated_session(given: Mapping[str, Any], search: _SearchOptions, resumed
     dask = connect_workers(search.workers)
     store = resumed_store or _create_store(given, search, varied=varied_options(experiment, given))
     executor = dask.simulation_executor() if dask else local_executor(search.jobs)
-    return SimulatedSession(experiment, store, Explorer(experiment, store, keep_going=search.keep_going), executor)
+    return SimulatedSession(experiment, store, _create_explorer(experiment, store, search), executor)
+
+
+def _create_explorer(experiment: Experiment, store: SearchStore, search: _SearchOptions) -> Explorer:
+    coverage = open_coverage(store.folder, experiment.node_source)
+    return Explorer(experiment, store, keep_going=search.keep_going, coverage=coverage)
 
 
 def _create_store(options: Mapping[str, Any], search: _SearchOptions, **fields: Any) -> SearchStore:

@@ -22,7 +22,8 @@ from raftstorm.harness.cli.app import EXIT_INTERRUPTED
 from raftstorm.harness.cli.batch_options import connect_workers, require_positive, workers_option
 from raftstorm.harness.cli.options import EXIT_CODES, debug_option, json_option
 from raftstorm.harness.cli.output import echo, echo_json
-from raftstorm.harness.errors import BadInput, CannotRun
+from raftstorm.harness.errors import BadInput, CannotRun, RaftstormError, warning
+from raftstorm.harness.nightly.change import cells_for_real_code, open_night_coverage
 from raftstorm.harness.nightly.config import NightlyConfig, check_budget, read_config, read_settings
 from raftstorm.harness.nightly.plan import PlannedRun, Shard, parse_shard, plan_runs
 from raftstorm.harness.nightly.retention import remove_expired, remove_unfinished
@@ -30,6 +31,7 @@ from raftstorm.harness.nightly.search_record import remove_older_records
 from raftstorm.harness.nightly.session import run_session
 from raftstorm.harness.nightly.shards import find_shards, merge_shards
 from raftstorm.harness.nightly.store import CONFIG_FILE, ROOT, NightlyStore, create_store, result_folders, resume_store
+from raftstorm.harness.node_coverage.node_coverage import NodeCoverage
 from raftstorm.harness.toml_file import read_toml
 from raftstorm.results.nightly.comparison import nightly_verdict
 from raftstorm.results.nightly.journal_entry import format_counts, run_id
@@ -95,8 +97,9 @@ def nightly(
 
     Each finished run is journaled immediately, so --resume can continue after any interruption.
 
-    Exit codes: 0 passed, 1 unexpected failure, 2 inconclusive (too few runs of a cell were checked, or its
-    expected failure or the canary was not found), 3 could not run, 130 interrupted before anything failed.
+    Exit codes: 0 passed, 1 unexpected failure, 2 inconclusive (too few runs of a cell were checked, its
+    expected failure or the canary was not found, or changed code of your own node did not run), 3 could not run,
+    130 interrupted before anything failed.
     """
     this_shard = parse_shard(shard)
     require_positive(jobs=jobs)
@@ -117,12 +120,15 @@ def nightly(
     else:
         store, config = _start(results, night, this_shard, cells=cells, budget_s=budget_s, seed=seed, cluster=cluster)
 
+    coverage = open_night_coverage(store.folder, config.cells, store.earlier_results())
+    if coverage and not store.manifest.cells:
+        config = _with_cells_for_real_code(config, coverage)
     for line in dict.fromkeys(line for cell in config.cells for line in cell.notice.splitlines()):
         echo(line, err=True)
     settings = config.settings
     planned = plan_runs(config.cells, store.manifest.seed, store.manifest.shard, store.runs)
     try:
-        interrupted = run_session(store, planned, budget_s or settings.budget_s, settings, cluster, jobs)
+        interrupted = run_session(store, planned, budget_s or settings.budget_s, settings, cluster, jobs, coverage)
     except CannotRun:
         echo(f"{format_counts(store.entries)}; continue with --resume", err=True)
         raise
@@ -137,6 +143,17 @@ def nightly(
         is_partial=bool(store.manifest.cells) or store.manifest.shard.of > 1,
     )
     _report_and_exit(store, config, result, planned, interrupted=interrupted, as_json=as_json)
+
+
+def _with_cells_for_real_code(config: NightlyConfig, coverage: NodeCoverage) -> NightlyConfig:
+    try:
+        added = cells_for_real_code(config.cells, coverage)
+    except RaftstormError as error:  # the summary says what has not run
+        echo(warning(f"the change needs real nodes. {error}"), err=True)
+        return config
+    for cell in added:
+        echo(f"adding the cell {cell.name}, because the simulator does not run all of the change", err=True)
+    return replace(config, cells=(*config.cells, *added))
 
 
 def _merge_and_exit(results: Path, path: str, directory: Path, *, as_json: bool) -> NoReturn:
@@ -157,8 +174,8 @@ def _report_and_exit(
     interrupted: bool,
     as_json: bool,
 ) -> NoReturn:
-    settings, folders = config.settings, result_folders(store.folder.parent, store.manifest.file)
-    result = result.after(read_results(path for path in folders if path < store.folder))
+    settings = config.settings
+    result = result.after(store.earlier_results())
     summary = _clean_up_and_write_outputs(store, config, result, planned)
     echo(summary, err=as_json)
     verdict = nightly_verdict(result, settings.expected)

@@ -6,13 +6,14 @@ the parts that differ.
 
 from __future__ import annotations
 
+import os
 import shlex
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any, Final, TypeVar
 
 import msgspec
 
@@ -40,6 +41,7 @@ from raftstorm.harness.search.search_limits import DEFAULT_MINUTES, SearchLimits
 from raftstorm.harness.search.search_store import SearchStore
 from raftstorm.harness.search.strategy import with_choices
 from raftstorm.harness.trials.trial import Trial, TrialOutcome, store_simulation, trial_runner
+from raftstorm.results.analysis.change_coverage import ChangeCoverage
 from raftstorm.results.analysis.expected_patterns import no_fault_warning
 from raftstorm.results.analysis.triggers import describe
 from raftstorm.results.storage.errors import StoreError
@@ -50,6 +52,8 @@ from raftstorm.results.views.contained import contained
 from raftstorm.results.views.survey_table import TITLE, SurveyTable
 
 T = TypeVar("T")
+
+REAL_SEARCH: Final = ("raftstorm", "explore", "--cluster", "docker", "--nemesis", "kill,power")
 
 
 class _Interruption(msgspec.Struct):
@@ -85,10 +89,17 @@ class Session(ABC):
     """True if nothing is left of the limits that the user has given."""
     errors: set[str] = field(default_factory=set, init=False)
     """A line for each part of the results that could not be shown."""
+    change: ChangeCoverage = field(default_factory=ChangeCoverage, init=False)
 
     @property
     def verdict(self) -> Verdict:
+        if self.explorer.totals.verdict is Verdict.VALID and self.change.gaps():
+            return Verdict.UNKNOWN
         return self.explorer.totals.verdict
+
+    @property
+    def _inconclusive_reason(self) -> str:
+        return self.explorer.totals.inconclusive_reason or "; ".join(self.change.gaps())
 
     @abstractmethod
     def _explore(self, progress: BatchProgress, max_runs: int | None) -> None: ...
@@ -126,6 +137,8 @@ class Session(ABC):
             self.has_used_its_limits = reached_a_limit and limits != SearchLimits()
             if progress.interrupted() and not reached_a_limit:
                 self.interrupted = _Interruption(self.seconds, budget_s, explorer.session_runs, max_runs)
+        if explorer.coverage:
+            self.change = explorer.coverage.report()
 
     def _part(self, what: str, items: Callable[[], Iterable[T]]) -> list[T]:
         """Returns the items, or as many as came before an error."""
@@ -150,6 +163,10 @@ class Session(ABC):
 
     def summary(self) -> Iterator[str]:
         yield from self._part("the verdict's details", self._verdict_summary) or [self.verdict.upper()]
+        yield from self.change.sentences()
+        if self.change.needs_real_nodes and self.experiment.simulated:
+            source = os.path.relpath(self.experiment.node_source or "")
+            yield f"hint: real nodes run it: {shlex.join([*REAL_SEARCH, '--node-source', source])}"
         yield from self._part("the hints", self._hints)
         yield from self._part("the expected failures", self._expected_summary)
         yield f"{', '.join(self._statistics())}, {self.seconds:.0f} s"
@@ -169,7 +186,7 @@ class Session(ABC):
     def _verdict_summary(self) -> Iterator[str]:
         totals = self.explorer.totals
         if self.verdict is Verdict.UNKNOWN:
-            yield self._with_example_of_unknown(f"UNKNOWN: {totals.inconclusive_reason}")
+            yield self._with_example_of_unknown(f"UNKNOWN: {self._inconclusive_reason}")
             return
         if self.verdict is Verdict.VALID:
             verdict = f"VALID, but {plural(totals.unknown, 'run')} unknown" if totals.unknown else "VALID"
@@ -216,7 +233,7 @@ class Session(ABC):
         totals = self.explorer.totals
         return {
             "verdict": self.verdict.value,
-            "reason": totals.inconclusive_reason if self.verdict is Verdict.UNKNOWN else None,
+            "reason": self._inconclusive_reason if self.verdict is Verdict.UNKNOWN else None,
             "search": str(self.store.folder),
             "seed": self.store.settings.first_seed,
             "runs": totals.runs,
@@ -224,6 +241,7 @@ class Session(ABC):
             "seconds": self.seconds,
             "interrupted": msgspec.to_builtins(self.interrupted),
             "faults": dict(sorted(totals.faults.items())),
+            "change": msgspec.to_builtins(self.change) if self.explorer.coverage else None,
             "bugs": [self._bug_json(bug) for bug in self._save_and_list_bugs()],
             "findings": self._part("the failing runs", lambda: map(self._failure_json, totals.failures)),
             "expected": self._part("the expected failures", lambda: map(self._expected_json, self._expected_counts())),
@@ -353,6 +371,7 @@ class RealSession(Session):
             on_view_error=self.errors.add,
             max_runs=max_runs,
             last_search=self.last_search,
+            tracing=self.explorer.coverage,
         )
 
     def _coverage_phrases(self) -> list[str]:

@@ -31,12 +31,12 @@ from raftstorm.harness.batch.journal import Journal
 from raftstorm.harness.batch.progress import BatchProgress
 from raftstorm.harness.errors import BadInput, CannotRun
 from raftstorm.harness.nightly.git_checkout import build, relocate, temporary_checkout, untracked_paths
-from raftstorm.harness.nightly.git_history import changed_files, commits_to_test, parents, subject_of
 from raftstorm.harness.nightly.journal_entries import START_FAILURES, source_error_entry
 from raftstorm.harness.nightly.matrix import min_duration_s
 from raftstorm.harness.nightly.plan import PlannedRun, seed_of
 from raftstorm.harness.nightly.runners import Runners
 from raftstorm.harness.nightly.shrinking import replay_of
+from raftstorm.harness.provenance.git_history import changed_files, commits_to_test, parents, subject_of
 from raftstorm.results.analysis.failure_signature import FailureGroup
 from raftstorm.results.analysis.rates import RISK, clean_runs_needed
 from raftstorm.results.nightly.comparison import CurrentFailure, Status
@@ -57,11 +57,14 @@ def bisect_failures(
     planned: Sequence[PlannedRun],
     runners: Runners,
     progress: BatchProgress,
+    base: str | None = None,
 ) -> None:
-    """Bisects each new failure as far as the budget allows. Every step is journaled, so a later session continues."""
+    """Bisects each new failure as far as the budget allows. Every step is journaled, so a later session continues.
+
+    Without an earlier night, as in a pull request, the range begins at the `base` of the change."""
     first_bad = [each.bad for each in result.bisections if each.is_finished and each.candidates]
     for failure in failures:
-        commit_range = _commit_range(failure)
+        commit_range = _commit_range(failure, base)
         template = _template(result, failure, planned) if commit_range else None
         if commit_range is None or template is None or template.source is None:
             continue
@@ -296,11 +299,13 @@ def narrow_range(
             yield good, bad
 
 
-def _commit_range(failure: CurrentFailure) -> tuple[str, str] | None:
+def _commit_range(failure: CurrentFailure, base: str | None) -> tuple[str, str] | None:
     """Returns the (good, bad) range that remains to be searched, if any."""
     if (state := failure.bisection) is not None:
         return None if state.is_finished else (state.good, state.bad)
     good, bad = failure.before, failure.since
+    if failure.status is Status.FOUND and base and bad.commit and bad.commit != base and bad.clean is not False:
+        return base, bad.commit
     if failure.status not in (Status.NEW, Status.BACK) or good is None or bad.clean is False:
         return None
     return (good.commit, bad.commit) if good.commit and bad.commit else None

@@ -23,6 +23,7 @@ from raftstorm.harness.nightly.plan import PlannedRun
 from raftstorm.harness.nightly.run_entries import entry_without_verdict, stored_entry, watch_load
 from raftstorm.harness.nightly.search_entries import FURTHER_RUNS
 from raftstorm.harness.nightly.search_run import execute_search, salvage_search
+from raftstorm.harness.node_coverage.tracing import Tracer, read_real_trace, simulate_with_trace
 from raftstorm.harness.options.experiment import changed_options, run_command
 from raftstorm.harness.options.plan import create_plan
 from raftstorm.harness.progress import Display, Progress, quiet_display
@@ -62,11 +63,11 @@ def simulate_run(run: PlannedRun) -> RunResult:
     started_s = time.monotonic()
     try:
         if run.experiment.scenario:
-            return _finish(run, _execute_stored(run, quiet_display(Progress())), started_s)
-        entry = _simulate(run)
+            return _finish(run, _simulate_scenarios(run), started_s)
+        result = _simulate(run)
     except Exception as error:
-        entry = _unexpected_error_entry(run, error)
-    return RunResult(msgspec.structs.replace(entry, seconds=round(time.monotonic() - started_s, 3)))
+        result = RunResult(_unexpected_error_entry(run, error))
+    return _with_duration(result, started_s)
 
 
 def _unexpected_error_entry(run: PlannedRun, error: Exception) -> JournalEntry:
@@ -80,7 +81,10 @@ def _unexpected_error_entry(run: PlannedRun, error: Exception) -> JournalEntry:
 
 
 def _finish(run: PlannedRun, result: RunResult, started_s: float) -> RunResult:
-    result = _keep_or_remove(run, result)
+    return _with_duration(_keep_or_remove(run, result), started_s)
+
+
+def _with_duration(result: RunResult, started_s: float) -> RunResult:
     return result._replace(entry=msgspec.structs.replace(result.entry, seconds=round(time.monotonic() - started_s, 3)))
 
 
@@ -103,7 +107,7 @@ def _execute_stored(run: PlannedRun, display: Display) -> RunResult:
     runs = None
     with watch_load() as was_overloaded:
         try:
-            plan = planner({})[0].with_request(command=run_command(run.experiment))
+            plan = planner({})[0].with_request(command=run_command(run.experiment), traces_node=run.is_traced)
             runs = ExperimentRuns(
                 plan, planner, {}, jobs=1, combines_clusters=False, create_display=lambda _: nullcontext(display)
             )
@@ -121,7 +125,10 @@ def _execute_stored(run: PlannedRun, display: Display) -> RunResult:
     if not run.keep_failing or run.schedule:
         entries = []
     entry = stored_entry(run, first.content)
-    return RunResult(entry, further=tuple(entries), was_interrupted=runs.was_interrupted)
+    trace = read_real_trace(RunFolder(run.folder))
+    if trace:  # tracing has slowed the nodes down
+        entry = msgspec.structs.replace(entry, figures={})
+    return RunResult(entry, further=tuple(entries), was_interrupted=runs.was_interrupted, trace=trace)
 
 
 def _further_entry(run: PlannedRun, position: int, record: RunRecord) -> JournalEntry:
@@ -139,12 +146,26 @@ def _is_worth_storing(run: PlannedRun, entry: JournalEntry) -> bool:
     return run.keep_failing and (has_new_failure or bool(entry.expected))
 
 
-def _simulate(run: PlannedRun) -> JournalEntry:
+def _simulate_scenarios(run: PlannedRun) -> RunResult:
+    display = quiet_display(Progress())
+    if not run.is_traced or run.experiment.node_source is None:
+        return _execute_stored(run, display)
+    tracer = Tracer(run.experiment.node_source)
+    with tracer.running():
+        result = _execute_stored(run, display)
+    return result._replace(trace=tracer.trace())
+
+
+def _simulate(run: PlannedRun) -> RunResult:
     from raftstorm.harness.simulation.simulate import simulate  # must be imported after the node source is loaded
 
-    entry = verdict_entry(run, verdict_in_memory(simulate(create_plan(run.experiment, run.script))))
-    if not _is_worth_storing(run, entry):
-        return entry
+    plan = create_plan(run.experiment, run.script)
+    simulated, trace = simulate_with_trace(plan) if run.is_traced else (simulate(plan), None)
+    entry = verdict_entry(run, verdict_in_memory(simulated))
+    return RunResult(_store(run, entry) if _is_worth_storing(run, entry) else entry, trace=trace)
+
+
+def _store(run: PlannedRun, entry: JournalEntry) -> JournalEntry:
     try:
         store_simulation(create_plan(run.experiment, run.script), create(run.folder.parent, run.folder.name))
     except StoreError as error:

@@ -25,9 +25,9 @@ import msgspec
 
 from raftstorm.harness.batch.progress import BatchProgress
 from raftstorm.harness.errors import BadInput, CannotRun, RaftstormError
-from raftstorm.harness.nightly.git_history import git, has_commit
 from raftstorm.harness.nightly.plan import PlannedRun
 from raftstorm.harness.options.experiment import Experiment
+from raftstorm.harness.provenance.git_history import git, has_commit
 from raftstorm.harness.provenance.run_description import executable_of, is_tracked, repository_root, runs_from_source
 from raftstorm.results.nightly.versions import SHORT
 from raftstorm.results.storage.store import RunFolder, make_folder, write_atomically

@@ -16,6 +16,7 @@ from raftstorm.checkers.servers import assertions
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.nightly.plan import PlannedRun
 from raftstorm.harness.nightly.shared_fixes import with_shared_evidence
+from raftstorm.harness.node_coverage.tracing import Trace
 from raftstorm.harness.options.experiment import run_command
 from raftstorm.harness.shrink.replay.confirmation import attempt_of
 from raftstorm.harness.trials import trial
@@ -51,6 +52,7 @@ class RunResult(NamedTuple):
     further: tuple[JournalEntry, ...] = ()
     """The entries of the other runs that a search has kept, or that played the scenarios after a violation."""
     was_interrupted: bool = False
+    trace: Trace | None = None
 
 
 def _why_unknown(verdict: Mapping[str, Any]) -> list[str]:

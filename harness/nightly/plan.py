@@ -15,9 +15,9 @@ from typing import Any, Final, Self
 import msgspec
 
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.nightly.git_history import ownership_problem
 from raftstorm.harness.nightly.matrix import Cell, Search
 from raftstorm.harness.options.experiment import Experiment
+from raftstorm.harness.provenance.git_history import ownership_problem
 from raftstorm.harness.provenance.run_description import (
     executable_of,
     identify_system,
@@ -63,6 +63,10 @@ class PlannedRun:
     is_repetition: bool = False
     has_chosen_seed: bool = False
     """True if its cell sets `seed`, which is usually one that is known to fail."""
+    may_change_seed: bool = False
+    """True if any seed would do, so that it can be aimed at a change to the node."""
+    is_traced: bool = False
+    """True to record which of the node's code it runs."""
 
     @property
     def seed(self) -> int:
@@ -98,7 +102,8 @@ class PlannedRun:
     def variant(self, suffix: str, **options: Any) -> Self:
         """Returns a copy with a distinct name and some experiment options replaced."""
         name = f"{self.experiment.name}-{suffix}"
-        return replace(self, experiment=msgspec.structs.replace(self.experiment, name=name, **options))
+        experiment = msgspec.structs.replace(self.experiment, name=name, **options)
+        return replace(self, experiment=experiment, may_change_seed=False, is_traced=False)
 
     def retry(self, reason: str) -> Self:
         return replace(self.variant("again"), retry_reason=reason)
@@ -149,6 +154,7 @@ def plan_runs(cells: Sequence[Cell], nightly_seed: int, shard: Shard, folder: Pa
             forms=cell.forms,
             options=cell.options,
             has_chosen_seed=cell.first_seed is not None,
+            may_change_seed=cell.first_seed is None and cell.expectation is None,
         )
 
     runs = [create(cell, number) for cell in cells for number in range(cell.runs)]

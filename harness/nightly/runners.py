@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import shutil
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
@@ -13,7 +13,7 @@ import msgspec
 from raftstorm.harness.batch.cluster_pool import ClusterPool
 from raftstorm.harness.batch.executors import ProcessExecutor, WorkerDied
 from raftstorm.harness.batch.machine_load import ClusterLimit
-from raftstorm.harness.batch.mailbox import Aborted
+from raftstorm.harness.batch.mailbox import Aborted, Order
 from raftstorm.harness.batch.pool import Pool
 from raftstorm.harness.batch.progress import BatchProgress
 from raftstorm.harness.errors import BadInput, OutOfCapacity, RaftstormError
@@ -24,6 +24,7 @@ from raftstorm.harness.nightly.plan import PlannedRun
 from raftstorm.harness.nightly.search_entries import FURTHER_RUNS
 from raftstorm.harness.nightly.search_record import save_record
 from raftstorm.harness.nightly.shrinking import options_of, replay_of, with_needs
+from raftstorm.harness.node_coverage.node_coverage import NodeCoverage
 from raftstorm.harness.options.experiment import run_command
 from raftstorm.results.nightly.journal_entry import JournalEntry
 from raftstorm.results.storage.errors import StoreError
@@ -47,20 +48,25 @@ class Runners:
         self,
         simulated: Pool[PlannedRun, RunResult],
         real: ClusterPool[PlannedRun, RunResult],
-        tick: Callable[[], object],
+        progress: BatchProgress,
         jobs: int | None,
+        coverage: NodeCoverage | None = None,
     ) -> None:
         self._simulated = simulated
         self._real = real
         self._jobs = jobs
-        self._tick = tick
+        self._progress = progress
+        self._coverage = coverage
 
     def run(self, runs: Iterable[PlannedRun], *, simulated: bool) -> Iterator[tuple[PlannedRun, JournalEntry]]:
         """Leaves out a run that was interrupted before it showed a failure, so that the next session repeats it."""
         batch = self._simulated.run(runs, self._tick) if simulated else self._run_real(runs)
         for run, result in batch:
+            if self._coverage and result.trace:
+                self._coverage.add(run.number, run.experiment, result.trace)
             if result.was_interrupted and not (result.entry.failures or result.further):
-                if not interrupt_count():  # this session goes on, so no other would repeat it
+                is_out_of_time = self._progress.time_left_s() <= 0
+                if not interrupt_count() and not is_out_of_time:  # this session goes on, so no other would repeat it
                     stopped = error_entry(run, "The run timed out, or was stopped by a signal to its worker.")
                     yield run, with_local_paths(run, stopped)
                 continue
@@ -69,6 +75,12 @@ class Runners:
                 further = [*_unpack_further_runs(run, result.further)]  # first, since the caller may remove `run`
             yield run, with_local_paths(run, result.entry)
             yield from further
+
+    def _tick(self) -> None:
+        """Ends the real runs when the budget is spent. A search has been given its time, and ends by itself."""
+        self._progress.refresh()
+        if self._progress.time_left_s() <= 0:
+            self._real.give(Order.ABORT, [job for job in self._real.jobs if not job.task.search])
 
     def _run_real(self, runs: Iterable[PlannedRun]) -> Iterator[tuple[PlannedRun, RunResult]]:
         for run, result in self._real.run(map(self._on_start, runs), self._tick):
@@ -90,14 +102,16 @@ class Runners:
 
 
 @contextmanager
-def open_runners(cluster: DaskCluster | None, progress: BatchProgress, jobs: int | None) -> Iterator[Runners]:
+def open_runners(
+    cluster: DaskCluster | None, progress: BatchProgress, jobs: int | None, coverage: NodeCoverage | None = None
+) -> Iterator[Runners]:
     executor = cluster.real_executor() if cluster else ProcessExecutor(jobs)
     limit = ClusterLimit(executor.capacity, executor.machines)
     with (
         cluster.simulation_executor() if cluster else ProcessExecutor(jobs) as simulator,
         ClusterPool(executor, execute_real_run, limit, progress.echo, _handle_error, is_brief=True) as real,
     ):
-        yield Runners(Pool(simulator, simulate_run, _handle_error), real, progress.refresh, jobs)
+        yield Runners(Pool(simulator, simulate_run, _handle_error), real, progress, jobs, coverage)
 
 
 def with_local_paths(run: PlannedRun, entry: JournalEntry) -> JournalEntry:

@@ -7,12 +7,13 @@
 
 A run that hit a harness error or an overloaded machine, or whose servers did not start, is retried once. A cell ends
 with the first run that shows the failure that it expects, or that shows that its system cannot start at all.
+A real run starts only if there is as much time as the earlier ones of its cell have needed.
 """
 
 from __future__ import annotations
 
-from collections import deque
-from collections.abc import Iterable, Iterator
+from collections import Counter, defaultdict, deque
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import replace
 from math import isfinite
 from typing import Final
@@ -28,6 +29,7 @@ from raftstorm.harness.nightly.runners import Runners
 from raftstorm.harness.nightly.search_entries import still_failing
 from raftstorm.harness.nightly.search_record import load_record
 from raftstorm.harness.nightly.store import NightlyStore
+from raftstorm.results.analysis.rates import ENOUGH_FAILURES
 from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome, run_id
 from raftstorm.results.storage.comments import remove_unless_commented
 
@@ -51,6 +53,10 @@ class _Findings:
         self.failures: set[tuple[str, ...]] = set()
         self.stored_failures: set[tuple[str, ...]] = set()
         """The failures for which the directory of a simulated run has been kept."""
+        self.certain_failures: set[tuple[str, ...]] = set()
+        """The unexpected failures that have occurred often enough to know their rate."""
+        self._occurrences: Counter[tuple[str, ...]] = Counter()
+        self._durations_s: defaultdict[str, list[float]] = defaultdict(list)
         for entry in entries:
             self.add(entry)
 
@@ -64,9 +70,18 @@ class _Findings:
             self._cells_that_started.add(entry.cell)
         if entry.expected:
             self._cells_with_expected_failure.add(entry.cell)
+        if not entry.simulated and entry.schedule is None and entry.searched is None:
+            self._durations_s[entry.cell].append(entry.seconds)
+        self._occurrences.update({group.primary.group_key for group in entry.groups if not group.primary.pattern})
+        self.certain_failures.update(key for key, count in self._occurrences.items() if count >= ENOUGH_FAILURES)
         self.failures |= _failure_keys(entry)
         if entry.run and entry.simulated:  # a stored real run is no substitute: it does not replay exactly
             self.stored_failures |= _failure_keys(entry)
+
+    def expected_duration_s(self, run: PlannedRun) -> float:
+        """The shortest run so far counts, since others may have waited for an image, or for a recovery."""
+        shortest_s = 0.0 if run.schedule or run.search else min(self._durations_s[run.cell], default=0.0)
+        return max(shortest_s, min_duration_s(run.experiment))
 
     def has_cell_ended(self, run: PlannedRun) -> bool:
         if run.canary:
@@ -84,8 +99,17 @@ class _Findings:
 
 class Scheduler:
     def __init__(
-        self, store: NightlyStore, runners: Runners, progress: BatchProgress, *, keep_valid: bool = False
+        self,
+        store: NightlyStore,
+        runners: Runners,
+        progress: BatchProgress,
+        *,
+        keep_valid: bool = False,
+        prepare: Callable[[PlannedRun], PlannedRun] = lambda run: run,
     ) -> None:
+        """`prepare` may change a run just before it starts."""
+        self._prepare = prepare
+        self._should_pause: Callable[[], bool] = lambda: False
         self._store = store
         self._runners = runners
         self._progress = progress
@@ -93,6 +117,18 @@ class Scheduler:
         self._findings = _Findings(store.entries)
         self._awaiting_retry: dict[tuple[str, int], JournalEntry] = {}
         """The first attempts of the runs that are queued again, by cell and number."""
+
+    @property
+    def certain_failures(self) -> frozenset[tuple[str, ...]]:
+        return frozenset(self._findings.certain_failures)
+
+    def run_until_failure(self, planned: Iterable[PlannedRun], reserve_s: float) -> bool:
+        """Like `run`, but stops as soon as another failure is certain. Returns True if one is."""
+        before = self.certain_failures
+        self._should_pause = lambda: self.certain_failures != before
+        self.run(planned, reserve_s)
+        self._should_pause = lambda: False
+        return self.certain_failures != before
 
     def run(self, planned: Iterable[PlannedRun], reserve_s: float = 0.0) -> None:
         """Executes the runs that are not in the journal yet, until only `reserve_s` of the budget is left."""
@@ -110,6 +146,8 @@ class Scheduler:
         self._run_queue(real, reserve_s + for_simulations_s)
         self._run_queue(deque(simulated), reserve_s)
         self._run_queue(real, reserve_s)
+        if self._should_pause():  # these runs are still missing from the journal, so the next call has them again
+            self._awaiting_retry.clear()
         if not self._progress.interrupted():  # after an interruption, the next session repeats these runs
             for entry in [*self._awaiting_retry.values()]:  # no retry took place, so the first attempt counts
                 self._record(entry)
@@ -140,11 +178,11 @@ class Scheduler:
 
     def _peek(self, queue: deque[PlannedRun], reserve_s: float) -> PlannedRun | None:
         """Returns the first queued run that is still needed and fits into the remaining time."""
-        if self._progress.interrupted():
+        if self._progress.interrupted() or self._should_pause():
             return None
         available_s = self._progress.time_left_s() - reserve_s
         for run in queue:
-            if not self._findings.has_cell_ended(run) and min_duration_s(run.experiment) <= available_s:
+            if not self._findings.has_cell_ended(run) and self._findings.expected_duration_s(run) <= available_s:
                 return run
         return None
 
@@ -159,7 +197,7 @@ class Scheduler:
             if not run.canary:
                 stored = frozenset(self._findings.stored_failures)
                 run = replace(run, keep_failing=True, keep_valid=self._keep_valid, stored_failures=stored)
-            yield run
+            yield self._prepare(run)
 
     def _queue_retry(self, queue: deque[PlannedRun], run: PlannedRun, entry: JournalEntry) -> None:
         self._awaiting_retry[run_id(entry)] = entry

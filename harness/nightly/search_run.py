@@ -16,7 +16,7 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from itertools import chain
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 import msgspec
 
@@ -34,7 +34,8 @@ from raftstorm.harness.nightly.matrix import Search
 from raftstorm.harness.nightly.plan import PlannedRun
 from raftstorm.harness.nightly.run_entries import entry_without_verdict, stored_entry, watch_load, with_recorded_version
 from raftstorm.harness.nightly.search_entries import FURTHER_RUNS, KeptRun, entry_of, kept_runs
-from raftstorm.harness.options.experiment import OPTIONS, option_flags
+from raftstorm.harness.node_coverage.tracing import Arcs, Trace, add_arcs
+from raftstorm.harness.options.experiment import OPTIONS, Experiment, option_flags
 from raftstorm.harness.options.loading import normalize
 from raftstorm.harness.options.plugin_selection import NONE
 from raftstorm.harness.progress import Display
@@ -56,13 +57,29 @@ from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.views.contained import contained
 from raftstorm.results.views.survey_table import SurveyTable
 
+TRACED_EVERY: Final = 4
+
+
+class _SomeRuns:
+    """Traces some runs of a search. Only the night knows what has changed."""
+
+    def __init__(self) -> None:
+        self.arcs: Arcs = {}
+
+    def should_trace_search_run(self, number: int) -> bool:
+        return not self.arcs or number % TRACED_EVERY == 0
+
+    def add(self, number: int, experiment: Experiment, trace: Trace) -> None:
+        add_arcs(self.arcs, trace.arcs.items())
+
 
 def execute_search(run: PlannedRun, search: Search, display: Display) -> RunResult:
     """If it does not return, it leaves its directory for `salvage_search`."""
     store = _create_store(run, search)
+    tracing = _SomeRuns() if run.is_traced else None
     with watch_load() as was_overloaded:
         try:
-            tested, was_interrupted = _search(run, search, store, display)
+            tested, was_interrupted = _search(run, search, store, display, tracing)
         except RaftstormError as error:
             _keep_first_run(run, store)
             return salvage_search(run, search, entry_without_verdict(run, error, was_overloaded=was_overloaded()))
@@ -73,7 +90,8 @@ def execute_search(run: PlannedRun, search: Search, display: Display) -> RunResu
         first, further = error_entry(run, f"the search cannot be read: {error}"), []
     page = _search_page(store)
     shutil.rmtree(store.folder, ignore_errors=True)
-    return RunResult(first, outcomes, page, tuple(further), was_interrupted)
+    trace = Trace(tracing.arcs, tracing.arcs) if tracing and tracing.arcs else None
+    return RunResult(first, outcomes, page, tuple(further), was_interrupted, trace)
 
 
 def salvage_search(run: PlannedRun, search: Search, entry: JournalEntry) -> RunResult:
@@ -100,13 +118,17 @@ def _create_store(run: PlannedRun, search: Search) -> SearchStore:
     return create_search(_search_folder(run), settings, search.record or (), reductions)
 
 
-def _search(run: PlannedRun, search: Search, store: SearchStore, display: Display) -> tuple[Mapping[str, Any], bool]:
+def _search(
+    run: PlannedRun, search: Search, store: SearchStore, display: Display, tracing: _SomeRuns | None
+) -> tuple[Mapping[str, Any], bool]:
     """Returns the version that was tested, and whether the search was interrupted. Raises RaftstormError."""
     space, _ = read_space(normalize(_given_options(run, search)))
     explorer = Explorer(space.plan.experiment, store, keep_going=not search.is_for_bisection)
     clusters = run_search.local_clusters(space.plan.backend, None, search.jobs)
     with show_progress("exploring", search.seconds, within=display) as progress:
-        tested = run_search.run_search(space, store, explorer, clusters, progress, on_view_error=display.echo)
+        tested = run_search.run_search(
+            space, store, explorer, clusters, progress, on_view_error=display.echo, tracing=tracing
+        )
     if explorer.journal_error and not explorer.totals.failures:
         raise CannotRun(explorer.journal_error)
     return tested or {}, progress.interrupted()

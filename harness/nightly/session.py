@@ -1,5 +1,7 @@
 """One invocation of `raftstorm nightly`: run the matrix, then investigate what failed or became slower.
 
+A failure that is certain is shrunk and bisected at once, since further seeds would only show it again.
+
 Further runs decide whether an earlier failure is fixed, or has come back. They are journaled as runs of their cells.
 
 A simulation is deterministic, so the seeds that failed are *replayed*: if one still fails, so does the nightly run.
@@ -14,14 +16,16 @@ but did not.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import dataclass, field, replace
+from functools import partial
 from math import inf
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from raftstorm.harness.batch.progress import BatchProgress, show_progress
 from raftstorm.harness.nightly.bisection import MAX_SEEDS, bisect_failures
+from raftstorm.harness.nightly.change import aimed, has_simulations
 from raftstorm.harness.nightly.config import NUMBERS, Settings
 from raftstorm.harness.nightly.confirm_performance_regression import run_pairs
 from raftstorm.harness.nightly.git_checkout import build, remove_abandoned_checkouts
@@ -30,7 +34,8 @@ from raftstorm.harness.nightly.runners import Runners, open_runners
 from raftstorm.harness.nightly.scheduler import Scheduler
 from raftstorm.harness.nightly.shared_fixes import share_fixes
 from raftstorm.harness.nightly.shrinking import find_short_schedule, record_shrink_error, replay_of, shrink_failures
-from raftstorm.harness.nightly.store import NightlyStore, result_folders
+from raftstorm.harness.nightly.store import NightlyStore
+from raftstorm.harness.node_coverage.node_coverage import NodeCoverage
 from raftstorm.results.analysis.failure_signature import FailureGroup
 from raftstorm.results.analysis.likeness import (
     may_be_same,
@@ -38,8 +43,8 @@ from raftstorm.results.analysis.likeness import (
 from raftstorm.results.analysis.rates import ENOUGH_FAILURES, clean_runs_needed
 from raftstorm.results.nightly.comparison import absent_periods, compare_results, groups_in
 from raftstorm.results.nightly.fix_detection import FailurePeriod, latest_period
-from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome, ShortSchedule, format_counts
-from raftstorm.results.nightly.reader import BISECTIONS, PAIRS, NightlyResult, not_reached, read_result, read_results
+from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome, ShortSchedule, format_counts, run_id
+from raftstorm.results.nightly.reader import BISECTIONS, PAIRS, NightlyResult, not_reached, read_result
 from raftstorm.results.nightly.reproductions import expected_groups
 from raftstorm.results.storage.store import RunFolder
 
@@ -49,6 +54,10 @@ if TYPE_CHECKING:
 
 INVESTIGATION_SHARE: Final = 0.2
 """The budget share reserved for replays, bisection, shrinking and paired runs. Unused time goes back to the matrix."""
+
+CLOSING_SHARE: Final = 0.07
+MAX_CLOSING_S: Final = 20.0
+"""Starting the command, removing the last cluster and writing the summaries must fit into the budget too."""
 
 MAX_REPLAYS: Final = 4
 """The number of failing seeds that are replayed for one failure."""
@@ -61,22 +70,29 @@ def run_session(
     settings: Settings,
     cluster: DaskCluster | None,
     jobs: int | None = None,
+    coverage: NodeCoverage | None = None,
 ) -> bool:
     """Works until the plan is complete or the budget is spent. Returns True if the user interrupted the session."""
     remove_abandoned_checkouts(store.folder.parent)
+    if budget_s is not None:
+        budget_s -= min(CLOSING_SHARE * budget_s, MAX_CLOSING_S)
     total = sum(not run.canary for run in planned)
     with (
         show_progress("running", budget_s, used_s=store.used_s()) as progress,
-        open_runners(cluster, progress, jobs) as runners,
+        open_runners(cluster, progress, jobs, coverage) as runners,
     ):
         progress.status = lambda: [f"{format_counts(store.entries)}; {total} planned"]
         progress.echo(f"nightly run with seed {store.manifest.seed}, in {store.folder}")
-        scheduler = Scheduler(store, runners, progress, keep_valid=settings.keep.valid != NUMBERS)
+        prepare = partial(aimed, coverage=coverage, has_simulations=has_simulations(planned, coverage))
+        scheduler = Scheduler(store, runners, progress, keep_valid=settings.keep.valid != NUMBERS, prepare=prepare)
         planned = _build_cells(planned, progress)
-        folders = result_folders(store.folder.parent, store.manifest.file)
-        earlier = read_results(path for path in folders if path < store.folder)
-        session = _Session(store, planned, earlier, settings.expected, scheduler, runners, progress)
+        base = coverage.base.commit if coverage and coverage.base else None
+        session = _Session(
+            store, planned, store.earlier_results(), settings.expected, scheduler, runners, progress, base
+        )
         session.run(investigation_s=INVESTIGATION_SHARE * (budget_s or 0.0))
+        if coverage:
+            coverage.report()
         return progress.interrupted()
 
 
@@ -89,12 +105,18 @@ class _Session:
     scheduler: Scheduler
     runners: Runners
     progress: BatchProgress
+    base: str | None = None
+    """The commit on which the change to the repository's own node is based."""
+    _shrunk: set[tuple[str, int]] = field(default_factory=set)
+    """The real runs that this session has tried to shrink."""
 
     def run(self, investigation_s: float) -> None:
         # A search avoids the bugs that it knows, so it must first learn which of them are still there.
         self._replay_short_schedules([run for run in self.planned if run.search and run.source_error is None])
         self.progress.begin("running")
-        self.scheduler.run(self.planned, reserve_s=investigation_s)
+        while self.scheduler.run_until_failure(self.planned, reserve_s=investigation_s):
+            self._investigate_certain_failures()
+            self.progress.begin("running")
         self.scheduler.run(plan_repetitions(read_result(self.store.folder), self.planned))
         self._investigate()
 
@@ -117,15 +139,27 @@ class _Session:
             if len(self.store.entries) == finished:
                 return
 
+    def _investigate_certain_failures(self) -> None:
+        certain = self.scheduler.certain_failures
+        self._shrink_and_bisect(lambda group: any(each.group_key in certain for each in group.symptoms))
+        self._build_current_commit()
+
     def _investigate(self) -> None:
         self.scheduler.run(plan_replays(read_result(self.store.folder), self.earlier, self.planned))
+        self._shrink_and_bisect(lambda group: True)
+        run_pairs(read_result(self.store.folder), self.earlier, self.planned, self.runners, self.progress)
+        self._build_current_commit()
+
+    def _shrink_and_bisect(self, is_due: Callable[[FailureGroup], bool]) -> None:
         self._replay_short_schedules(self.planned)
-        self._find_short_schedules()
+        self._find_short_schedules(is_due)
         result = read_result(self.store.folder)
         failures = compare_results(result, self.earlier, self.expected).failures
-        bisect_failures(result, failures, self.planned, self.runners, self.progress)
+        due = [failure for failure in failures if is_due(failure.group)]
+        bisect_failures(result, due, self.planned, self.runners, self.progress, self.base)
         shrink_failures(result, self.progress)
-        run_pairs(result, self.earlier, self.planned, self.runners, self.progress)
+
+    def _build_current_commit(self) -> None:
         if any((self.store.folder / name).exists() for name in (BISECTIONS, PAIRS)):
             # The build of an older commit may have replaced an image or a file outside its checkout. So the current
             # commit is built again, even if the time is up or the user has interrupted.
@@ -144,19 +178,23 @@ class _Session:
                     break
                 self.scheduler.run([replay_of(further_run(template, self.store.entries, templates), schedule)])
 
-    def _find_short_schedules(self) -> None:
+    def _find_short_schedules(self, is_due: Callable[[FailureGroup], bool]) -> None:
         result = read_result(self.store.folder)
         for failure in compare_results(result, self.earlier, self.expected).failures:
-            if failure.expected or self.progress.should_stop():
+            if failure.expected or not is_due(failure.group) or self.progress.should_stop():
                 continue
-            if entry := _real_run_to_shrink(failure.group, result):
+            entry = _real_run_to_shrink(failure.group, result)
+            if entry and run_id(entry) not in self._shrunk:
+                self._shrunk.add(run_id(entry))
                 self._shrink_real_run(entry, failure.group)
 
     def _shrink_real_run(self, entry: JournalEntry, group: FailureGroup) -> None:
         self.progress.begin(f"shrinking {group.title}")
         templates = {run.cell: run for run in self.planned}
         new_run = further_run(templates[entry.cell], self.store.entries, self.planned)
-        match find_short_schedule(RunFolder(self.store.folder / str(entry.run)), group, new_run, self.progress):
+        source = RunFolder(self.store.folder / str(entry.run))
+        run_s = 0.0 if entry.searched is not None else entry.seconds  # a search has had many runs
+        match find_short_schedule(source, group, new_run, self.progress, run_s):
             case str() as reason:
                 self.progress.echo(f"{group.title} was not shrunk: {reason}")
                 record_shrink_error(self.store.folder, entry, reason)

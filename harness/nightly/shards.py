@@ -15,11 +15,14 @@ from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nightly import search_record
 from raftstorm.harness.nightly.plan import Shard
 from raftstorm.harness.nightly.store import CONFIG_FILE, PLAN, RUNS, Manifest, NightlyStore, read_manifest
+from raftstorm.harness.node_coverage.node_coverage import COBERTURA
+from raftstorm.results.analysis.change_coverage import combine
 from raftstorm.results.nightly import artifacts, outputs
 from raftstorm.results.nightly.journal_entry import run_id
 from raftstorm.results.nightly.reader import (
     BISECTION_LINES,
     BISECTIONS,
+    CHANGE,
     ENTRY_LINES,
     JOURNAL,
     PAIRS,
@@ -73,6 +76,7 @@ def merge_shards(store: NightlyStore, shards: Mapping[Path, Manifest]) -> Nightl
         store.add(msgspec.structs.replace(entry, run=None))
     _merge_runs(store, results)
     _merge_investigations(store, results)
+    _merge_coverage(store, results)
     cells = {cell: pattern for plan in plans for cell, pattern in plan.cells.items()}
     for file in (file for folder in shards for file in _search_files(folder)):
         write_atomically(store.folder / file.name, file.read_bytes())
@@ -113,6 +117,16 @@ def _merge_investigations(store: NightlyStore, results: Sequence[NightlyResult])
         steps = [step for each in results for step in each.bisections]
         for step in sorted(steps, key=lambda step: (step.confirmed, -step.candidates)):  # the last one counts
             journal.append(step)
+
+
+def _merge_coverage(store: NightlyStore, results: Sequence[NightlyResult]) -> None:
+    """CI systems add up several Cobertura files themselves."""
+    if changes := [result.change for result in results if result.change]:
+        write_atomically(store.folder / CHANGE, msgspec.json.encode(combine(changes)))
+    for number, result in enumerate(results, start=1):
+        file = result.folder / COBERTURA
+        if file.is_file() and not file.is_symlink():
+            write_atomically(store.folder / f"{file.stem}-{number}{file.suffix}", file.read_bytes())
 
 
 def _search_files(folder: Path) -> list[Path]:

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, NamedTuple
+from functools import partial
+from typing import Any, Final, NamedTuple
 
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.harness.batch.cluster_pool import ClusterPool
 from raftstorm.harness.batch.executors import ProcessExecutor
 from raftstorm.harness.batch.machine_load import ClusterLimit
+from raftstorm.harness.batch.mailbox import Order
 from raftstorm.harness.batch.progress import BatchProgress, show_progress
 from raftstorm.harness.checking.stored_run import parse_options
 from raftstorm.harness.errors import RaftstormError
@@ -23,6 +25,8 @@ from raftstorm.harness.shrink.stored_plan import load_plan
 from raftstorm.results.storage.replay_command import explicit_options
 from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.views.contained import contained
+
+NO_TIME: Final = "the budget left too little time"
 
 
 class ShrinkResult(NamedTuple):
@@ -56,9 +60,15 @@ def shrink_in_worker(
             named["param"] = [*secrets]
         task = _ShrinkTask(parse_options(source.info()), source, target, named, 60 * minutes)
         with ClusterPool(ProcessExecutor(1), _shrink, ClusterLimit(1), progress.echo, _describe_error) as pool:
-            for _, result in pool.run([task], progress.refresh):
+            for _, result in pool.run([task], partial(_end_with_budget, pool, progress)):
                 return result
-    return "".join(errors) or "shrinking was interrupted"
+    return "".join(errors) or ("shrinking was interrupted" if progress.time_left_s() > 0 else NO_TIME)
+
+
+def _end_with_budget(pool: ClusterPool[_ShrinkTask, ShrinkResult | str], progress: BatchProgress) -> None:
+    progress.refresh()
+    if progress.time_left_s() <= 0:
+        pool.give(Order.ABORT)
 
 
 def _describe_error(task: _ShrinkTask, error: RaftstormError) -> ShrinkResult | str:

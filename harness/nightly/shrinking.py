@@ -19,7 +19,7 @@ from raftstorm.harness.batch.journal import Journal
 from raftstorm.harness.batch.progress import BatchProgress
 from raftstorm.harness.nightly.plan import PlannedRun
 from raftstorm.harness.nightly.run_entries import stored_entry
-from raftstorm.harness.nightly.shrink_task import shrink_in_worker
+from raftstorm.harness.nightly.shrink_task import NO_TIME, shrink_in_worker
 from raftstorm.harness.options.experiment import OPTIONS, Experiment
 from raftstorm.harness.shrink.real.recording import main_failure
 from raftstorm.harness.shrink.replay.attempts import journal_of
@@ -39,6 +39,8 @@ FOLDER: Final = "small"
 SCHEDULES: Final = "schedules"
 MAX_MINUTES_PER_RUN: Final = 2.0
 MAX_MINUTES_PER_REAL_RUN: Final = 15.0
+MIN_TRIALS: Final = 4
+"""Shrinking on real nodes repeats the failure, tries something smaller, and measures that twice."""
 CELL_OPTIONS: Final = NOT_REPLAYED | {"cluster", "services", "expected"}
 """The options that a short schedule never changes."""
 
@@ -64,7 +66,7 @@ def _shrink(folder: Path, entry: JournalEntry, progress: BatchProgress) -> Journ
     assert entry.run is not None
     target = RunFolder(folder / FOLDER / Path(entry.run).name)
     shutil.rmtree(target.path, ignore_errors=True)  # a killed session may have left part of it
-    minutes = min(MAX_MINUTES_PER_RUN, progress.time_left_s() / 60)
+    minutes = min(MAX_MINUTES_PER_RUN, progress.time_left_s() / 2 / 60)  # the result must still be stored
     shrunk = shrink_in_worker(RunFolder(folder / entry.run), target, minutes, progress)
     if isinstance(shrunk, str):
         return msgspec.structs.replace(entry, shrink_error=shrunk)
@@ -77,16 +79,19 @@ def _shrink(folder: Path, entry: JournalEntry, progress: BatchProgress) -> Journ
 
 
 def find_short_schedule(
-    source: RunFolder, group: FailureGroup, run: PlannedRun, progress: BatchProgress
+    source: RunFolder, group: FailureGroup, run: PlannedRun, progress: BatchProgress, run_s: float = 0.0
 ) -> JournalEntry | str:
     """Shrinks `source`, a run on real nodes with the failure `group`, and stores the result as the new `run`.
 
+    `run_s` is how long the source took.
     Returns the new run's entry, or a sentence that says why no schedule fails repeatably."""
     kept = main_failure(source).failure
     if kept.symptom not in {each.symptom for each in group.symptoms} and kept.kind != DELETED_VALUE:
         return "`raftstorm shrink` would keep another failure of its run"
     target = RunFolder(run.folder)
     minutes = min(MAX_MINUTES_PER_REAL_RUN, progress.time_left_s() / 2 / 60)  # the other half is left for bisection
+    if 60 * minutes < min(MIN_TRIALS * run_s, 60 * MAX_MINUTES_PER_REAL_RUN):
+        return NO_TIME
     secrets = secret_parameters(source.info().options, run.experiment.param)
     shrunk = shrink_in_worker(source, target, minutes, progress, secrets)
     if isinstance(shrunk, str):

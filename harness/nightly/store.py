@@ -30,7 +30,7 @@ from raftstorm.harness.provenance.stored_code import Origin, sign
 from raftstorm.harness.run.naming import MAX_SEED
 from raftstorm.harness.toml_file import read_toml
 from raftstorm.results.nightly.journal_entry import JournalEntry
-from raftstorm.results.nightly.reader import ENTRY_LINES, JOURNAL
+from raftstorm.results.nightly.reader import ENTRY_LINES, JOURNAL, NightlyResult, read_results
 from raftstorm.results.storage.migration.nights import FORMAT
 from raftstorm.results.storage.store import LATEST, point_latest, write_atomically
 
@@ -74,6 +74,11 @@ class NightlyStore:
     def add(self, entry: JournalEntry) -> None:
         self._journal.append(entry)
         self.entries.append(entry)
+
+    def earlier_results(self) -> list[NightlyResult]:
+        """Returns the earlier nights of the same configuration, oldest first."""
+        folders = result_folders(self.folder.parent, self.manifest.file)
+        return read_results(path for path in folders if path < self.folder)
 
     def used_s(self) -> float:
         """Returns the time that earlier sessions used, each from its start until its last run finished."""

@@ -90,6 +90,8 @@ class Request:
     """The command that the run records, if that is not the command line of this process."""
     keeps_sources: bool = False
     """Whether to store the code and the settings that a bug report quotes. They may contain passwords."""
+    traces_node: bool = False
+    """Whether real nodes record which of the `--node-source` they run."""
 
     @property
     def fault_keyword(self) -> str | None:
@@ -222,6 +224,7 @@ class Plan:
         experiment = self.experiment
         return {
             "source": experiment.node_source,
+            "traced": self.request.traces_node,
             "bug": experiment.bug,
             "small_files": self.faulty_disks,
             "config": experiment.node_config | experiment.node_setting_values,

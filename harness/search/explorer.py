@@ -10,6 +10,7 @@ from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.batch.executors import T
 from raftstorm.harness.batch.progress import BatchProgress
 from raftstorm.harness.errors import CannotRun
+from raftstorm.harness.node_coverage.node_coverage import NodeCoverage
 from raftstorm.harness.options.experiment import Experiment
 from raftstorm.harness.search.search_store import SearchStore
 from raftstorm.harness.search.strategy import Strategy
@@ -35,7 +36,11 @@ class SearchStrategy(Protocol):
 class Explorer:
     """Continues a stored search with the seeds that its journal does not contain yet."""
 
-    def __init__(self, experiment: Experiment, store: SearchStore, *, keep_going: bool) -> None:
+    def __init__(
+        self, experiment: Experiment, store: SearchStore, *, keep_going: bool, coverage: NodeCoverage | None = None
+    ) -> None:
+        self.coverage = coverage
+        """Set if the search tests a repository's own node."""
         self.totals = SearchTotals()
         self.session_runs = 0
         self.journal_error = ""
@@ -73,7 +78,7 @@ class Explorer:
                     yield trial, outcome
 
     def _simulator_strategy(self, finished: list[TrialOutcome]) -> SearchStrategy:
-        return Strategy(self._experiment, self._store.settings.varied, finished, coverage=True)
+        return Strategy(self._experiment, self._store.settings.varied, finished, coverage=True, node=self.coverage)
 
     @property
     def has_its_result(self) -> bool:

@@ -5,12 +5,14 @@ faults. So a search starts with small runs, as Hypothesis does, and larger ones 
 
 Runs are grouped into rounds, each as long as all earlier ones together. A run's focus depends only on its seed and on
 the outcomes of earlier rounds, so a search is the same with any number of workers, and after being resumed.
+The same holds for a run that is aimed at a change to the node. The first rounds are then shorter, to learn sooner.
 """
 
 from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from dataclasses import replace
 from itertools import groupby, takewhile
 from random import Random
 from typing import Any, Final, NamedTuple
@@ -19,6 +21,7 @@ import msgspec
 
 from raftstorm.harness.nemesis.commands import load_kinds
 from raftstorm.harness.nemesis.trigger import is_triggered
+from raftstorm.harness.node_coverage.node_coverage import NodeCoverage
 from raftstorm.harness.options.experiment import OPTIONS, Experiment
 from raftstorm.harness.plugins.node.trigger_steps import FOCUSES
 from raftstorm.harness.trials.trial import DEFAULTS, Trial, TrialOutcome, TrialRunner
@@ -49,6 +52,7 @@ FINAL_CHECKS_EVERY: Final = 4
 FOCUS_EVERY: Final = 3
 FOCUSES_PER_RUN: Final = 8
 FIRST_ROUND_RUNS: Final = 16
+FIRST_AIMED_ROUND_RUNS: Final = 4
 SHOWN_DEFAULTS: Final[Mapping[str, Any]] = {
     **DEFAULTS,
     "nodes": "3, later also 5",
@@ -86,8 +90,12 @@ class Strategy:
         finished: Iterable[TrialOutcome],
         *,
         coverage: bool = False,
+        node: NodeCoverage | None = None,
     ) -> None:
         self._experiment, self._varied, self._coverage = experiment, varied, coverage
+        self._node = node
+        self._has_aim = node is not None and bool(node.aim().places)
+        self._seeds: set[int] = set()
         self._exposure: defaultdict[int, Counter[str]] = defaultdict(Counter)
         """By round, the number of runs that reached each focus or tried to. Failed attempts count, so that the search
         does not keep trying what an implementation cannot do."""
@@ -102,16 +110,34 @@ class Strategy:
         tick: Callable[[], object],
     ) -> Iterator[tuple[Trial, TrialOutcome]]:
         """Runs a trial for each pair of a run number and a seed, until `should_stop` returns True."""
-        for _, same_round in groupby(runs, lambda run: self._round(run[0])):
+        for _, same_round in groupby(runs, lambda run: (self._round(run[0]), self._aimed_round_start(run[0]))):
             trials = (self.trial(*run) for run in takewhile(lambda _: not should_stop(), same_round))
             for trial, outcome in runner.run(trials, tick):
-                outcome = msgspec.structs.replace(outcome, choices=dict(trial.choices))
+                if self._node and outcome.trace:
+                    self._node.add(trial.number, trial.experiment, outcome.trace)
+                outcome = msgspec.structs.replace(outcome, choices=dict(trial.choices), trace=msgspec.UNSET)
                 self._record(outcome)
                 yield trial, outcome
             if should_stop():
                 return
 
     def trial(self, number: int, seed: int) -> Trial:
+        if self._node is None:
+            return self._trial_with_seed(number, seed)
+        aim = self._node.aim(before_number=self._aimed_round_start(number))
+        if aim.applies_to(number):
+            # A resumed search is offered the seed again that an aimed run has replaced.
+            seed = aim.choose_seed(seed, lambda each: self._trial_with_seed(number, each).experiment, self._seeds)
+        return replace(self._trial_with_seed(number, seed), is_traced=aim.should_trace(number))
+
+    def _aimed_round_start(self, number: int) -> int:
+        if not self._has_aim:
+            return 0
+        if number < FIRST_ROUND_RUNS:
+            return number - number % FIRST_AIMED_ROUND_RUNS
+        return number - number % FIRST_ROUND_RUNS
+
+    def _trial_with_seed(self, number: int, seed: int) -> Trial:
         rng = stream(seed, "search")
         sizes = [size for size in SIZES if size.first_run <= number]
         [size] = rng.choices(sizes, [size.weight for size in sizes])
@@ -132,4 +158,5 @@ class Strategy:
         return sorted(set(rng.choices(list(FOCUSES), weights, k=FOCUSES_PER_RUN)))
 
     def _record(self, outcome: TrialOutcome) -> None:
+        self._seeds.add(outcome.seed)
         self._exposure[self._round(outcome.number)].update({*outcome.windows, *outcome.choices.get("focus", ())})

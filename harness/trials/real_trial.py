@@ -25,6 +25,7 @@ from raftstorm.harness.episodes.table import Cell
 from raftstorm.harness.errors import FixedClock
 from raftstorm.harness.nemesis.clock import FAULT as CLOCK
 from raftstorm.harness.nemesis.program import Episode
+from raftstorm.harness.node_coverage.tracing import Trace, read_real_trace
 from raftstorm.harness.options.experiment import Experiment
 from raftstorm.harness.options.loading import override
 from raftstorm.harness.options.plan import Plan
@@ -87,6 +88,7 @@ class RealTrial:
     """Where a trial of the shrinker is stored. A run of the search itself has none."""
     ends_at: ObservedFailure | None = None
     """The main phase ends as soon as the history has an anomaly of this kind."""
+    is_traced: bool = False
 
     @property
     def episodes(self) -> list[Episode]:
@@ -104,6 +106,7 @@ class TrialResult(NamedTuple):
     outcome: TrialOutcome | None
     """None if the run was stopped without a verdict, because the search no longer needs it."""
     tested: Mapping[str, Any] | None = None
+    trace: Trace | None = None
 
 
 class _EarlyEnd:
@@ -145,7 +148,9 @@ def _execute(trial: RealTrial, display: Display, cache: dict[str, Any]) -> Trial
     shutil.rmtree(root / name, ignore_errors=True)  # it holds only the schedule, or an attempt that was killed
     folder = create(root, name)
     cluster_name = f"{name}-{token_hex(2)}"  # another search may have the same seed
-    plan = plan.with_request(cluster_name=cluster_name, keeps_sources=trial.is_for_shrinker)
+    plan = plan.with_request(
+        cluster_name=cluster_name, keeps_sources=trial.is_for_shrinker, traces_node=trial.is_traced
+    )
     target, early_end = trial.ends_at, None
     if target and target.failure.workload and repr(target) not in cache:
         early_end = _EarlyEnd(folder, target.failure, display.progress)
@@ -180,7 +185,7 @@ def _execute(trial: RealTrial, display: Display, cache: dict[str, Any]) -> Trial
         return TrialResult(None)
 
     outcome = msgspec.structs.replace(outcome, wall_s=round(time.monotonic() - started_s, 3))
-    result = TrialResult(outcome, folder.info().tested or None)
+    result = TrialResult(outcome, folder.info().tested or None, read_real_trace(folder))
     if is_unremarkable(outcome) and not outcome.expected:
         folder.discard()
     return result

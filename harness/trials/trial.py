@@ -25,6 +25,7 @@ from raftstorm.harness.batch.executors import Executor, WorkerDied
 from raftstorm.harness.batch.pool import Pool
 from raftstorm.harness.checking.verdict_json import serialize_anomalies
 from raftstorm.harness.errors import BadInput, RaftstormError
+from raftstorm.harness.node_coverage.tracing import Trace, simulate_with_trace
 from raftstorm.harness.options.experiment import Experiment, run_command
 from raftstorm.harness.options.plan import Plan, create_plan
 from raftstorm.harness.progress import Progress, quiet_display
@@ -65,6 +66,8 @@ class Trial:
     """True to collect the cluster states that the run reaches."""
     choices: Mapping[str, Any] = field(default_factory=dict)
     """The options of `experiment` that the search chose for this trial."""
+    is_traced: bool = False
+    """True to record which of the `--node-source` it runs."""
 
 
 class _Count(NamedTuple):
@@ -151,6 +154,8 @@ class TrialOutcome(msgspec.Struct, frozen=True, kw_only=True):
     fingerprint: Fingerprint | None = None
     """The test and the build of such a trial."""
     scenarios: tuple[Play, ...] = ()
+    trace: Trace | msgspec.UnsetType = msgspec.UNSET
+    """What the node has run, if the trial was traced. The search takes it out before it writes its journal."""
 
     @property
     def groups(self) -> list[FailureGroup]:
@@ -203,7 +208,11 @@ def _simulate(trial: Trial, seed: int) -> TrialOutcome:
 
     coverage = Coverage() if trial.coverage else None
     plan = create_plan(trial.experiment, trial.script)
-    simulated = simulate(plan, observer=coverage, track_windows=trial.script is None)
+    trace: Trace | msgspec.UnsetType = msgspec.UNSET
+    if trial.is_traced:
+        simulated, trace = simulate_with_trace(plan, observer=coverage, track_windows=trial.script is None)
+    else:
+        simulated = simulate(plan, observer=coverage, track_windows=trial.script is None)
     history = decode(b"".join(simulated.history))
     results = check_simulated(simulated, history)
     verdict, reasons = merge(result.verdict for result in results), unknown_reasons(results)
@@ -227,6 +236,7 @@ def _simulate(trial: Trial, seed: int) -> TrialOutcome:
         digest=simulated.digest,
         faults=dict(_count_effective_faults(history)),
         states=tuple((state, round(at / 1e9, 6)) for state, at in coverage.fingerprints()) if coverage else (),
+        trace=trace,
     )
 
 

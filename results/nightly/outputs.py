@@ -124,6 +124,7 @@ def _json(result: NightlyResult, comparison: Comparison) -> dict[str, Any]:
         "skipped_runs": result.skipped_runs(),
         "reproductions": result.reproductions(),
         "assertions": result.assertions,
+        "change": result.change,
         "found": comparison.failures,
         "missing": comparison.absent,
         "untested": comparison.untested,
@@ -150,6 +151,8 @@ def render_markdown(result: NightlyResult, comparison: Comparison) -> bytes:
     blocks = [f"## raftstorm nightly: {text_summary.headline(result, comparison)}", f"{format_counts(result.runs)}."]
     if gaps := result.coverage_gaps():
         blocks.append(f"**Not fully checked:** {escape('; '.join(gaps))}.")
+    if change := result.change_note():
+        blocks.append(f"**Change:** {escape(change)}")
     if uncovered := result.coverage_note(MAX_DETAILED):
         blocks.append(f"**Coverage:** {escape(uncovered)}")
     notes = [result.skipped_runs_note(), text_summary.tested(result.runs), *text_summary.git_problems(result)]

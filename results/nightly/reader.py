@@ -16,6 +16,7 @@ from raftstorm.checkers.promises import CATALOGUE, checked_in_any, never_checked
 from raftstorm.checkers.raft.catalog import INVARIANTS
 from raftstorm.checkers.raft.scenario_log import Ending, Play, best_known, describe_suspicion, suspected_in, tally
 from raftstorm.checkers.servers.assertions import describe_uncovered
+from raftstorm.results.analysis.change_coverage import ChangeCoverage
 from raftstorm.results.nightly.journal_entry import Bisection, JournalEntry, Outcome, is_checked, run_id
 from raftstorm.results.nightly.reproductions import Reproduction, find_reproduction
 from raftstorm.results.storage.errors import StoreError
@@ -31,6 +32,7 @@ NO_WORKLOAD: Final = "no run has checked a workload"
 SHRUNK: Final = "small.jsonl"
 """Entries for shrunk runs, which supersede their entries in the main journal."""
 BISECTIONS: Final = "bisect.jsonl"
+CHANGE: Final = "change.json"
 ENTRY_LINES: Final = LineFormat[JournalEntry](JournalEntry, nights.ENTRY_STEPS)
 BISECTION_LINES: Final = LineFormat[Bisection](Bisection, nights.BISECTION_STEPS)
 ENOUGH_RUNS: Final = 4
@@ -59,6 +61,8 @@ class NightlyResult:
     """How many planned runs of each cell the journal lacks."""
     is_partial: bool = False
     """True for a shard, or a selection of cells, which says nothing about the configuration's other cells."""
+    change: ChangeCoverage | None = None
+    """Set if the night has tested a repository's own node."""
 
     def after(self, earlier: Iterable[NightlyResult]) -> NightlyResult:
         plays = ((run.cell, play) for night in earlier for run in night.runs for play in run.scenarios)
@@ -94,6 +98,9 @@ class NightlyResult:
     def skipped_runs_note(self) -> str:
         cells = [f"{plural(count, 'run')} of {cell}" for cell, count in self.skipped_runs().items()]
         return f"Skipped, because the night ended first: {', '.join(cells)}." if cells else ""
+
+    def change_note(self) -> str:
+        return " ".join(self.change.sentences()) if self.change else ""
 
     def thin_cells(self) -> list[str]:
         """Returns the cells that have executed too few of their planned runs to pass."""
@@ -158,6 +165,7 @@ class NightlyResult:
         """Lists the reasons why this result cannot pass even if nothing failed."""
         gaps = ["the canary was not found"] if self.canary_found is False else []
         gaps += [f"shard {shard} is missing" for shard in self.missing_shards]
+        gaps += self.change.gaps() if self.change else []
         cells = self.by_cell()
         for cell, runs in cells.items():
             if not runs:
@@ -194,7 +202,17 @@ def read_result(folder: Path) -> NightlyResult:
         tuple(run for run in latest if run.canary),
         _read_optional(folder / PAIRS, ENTRY_LINES),
         _read_optional(folder / BISECTIONS, BISECTION_LINES),
+        change=_read_change(folder / CHANGE),
     )
+
+
+def _read_change(path: Path) -> ChangeCoverage | None:
+    try:
+        return msgspec.json.decode(path.read_bytes(), type=ChangeCoverage) if path.is_file() else None
+    except OSError as error:
+        raise StoreError(f"{path} cannot be read: {error.strerror}.") from error
+    except msgspec.MsgspecError as error:
+        raise StoreError(f"{path} is corrupt: {error}.") from error
 
 
 def read_results(folders: Iterable[Path]) -> list[NightlyResult]:

@@ -83,6 +83,8 @@ def render_text(result: NightlyResult, comparison: Comparison) -> str:
         if reasons := inconclusive_reasons(result):
             most_frequent, _ = reasons[0]
             lines.append(f"Reason: {most_frequent}")
+    if change := result.change_note():
+        lines.append(f"Change: {change}")
     if uncovered := result.coverage_note(MAX_OTHER_ROWS):
         lines.append(f"Coverage: {plain(uncovered, 400)}")
     if skipped := result.skipped_runs_note():

@@ -136,6 +136,8 @@ class Node:
     """The mount points of a compose service, each with whether its files survive a restart. A tmpfs's do not."""
     join_environment: dict[str, str] = field(default_factory=dict, compare=False, repr=False)
     """The client's `join_environment`, once the node has been emptied. `start_server` adds it to the server's."""
+    tracer_environment: dict[str, str] = field(default_factory=dict, compare=False, repr=False)
+    """The variables with which a bundled node records the code that it runs."""
 
     def seen_by(self, process: int) -> Node:
         """Returns the node as a workload's process reaches it."""

@@ -13,6 +13,7 @@ from typing import Final
 
 from raftstorm.checkers.units import NS
 from raftstorm.harness.errors import RaftstormError
+from raftstorm.harness.on_nodes.node_tracer import ARCS_FILE
 from raftstorm.harness.plugins.backend import Cluster, StampsLogs
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.system import System
@@ -90,9 +91,13 @@ async def _download(node: Node, system: System, folder: RunFolder, *, backend_ha
             save_log(folder.node_folder(node.name) / name, await node.control.read_file(path))
         except RaftstormError as error:
             log.warning("%s of %s was not collected: %s", name, node.name, error)
-    with suppress(RaftstormError):  # only a faulty disk has this log, and writes to it only when it fails
-        if content := await node.control.read_file(f"{node.layout.logs}/{DISK_LOG}"):
-            save_log(folder.node_folder(node.name) / DISK_LOG, content)
+    optional = [DISK_LOG]  # only a faulty disk has this log, and writes to it only when it fails
+    if node.tracer_environment:
+        optional.append(ARCS_FILE)
+    for name in optional:
+        with suppress(RaftstormError):
+            if content := await node.control.read_file(f"{node.layout.logs}/{name}"):
+                save_log(folder.node_folder(node.name) / name, content)
     return [f"nodes/{node.name}/{name}" for name in (*also_expected, *remote_paths)]
 
 

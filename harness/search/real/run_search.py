@@ -12,6 +12,7 @@ from raftstorm.harness.batch.progress import BatchProgress
 from raftstorm.harness.checking.time_budgets import available_cpus
 from raftstorm.harness.episodes.space import SearchSpace
 from raftstorm.harness.errors import BadInput, CannotRun
+from raftstorm.harness.node_coverage.tracing import RealRunTracing
 from raftstorm.harness.plugins.backend import Backend
 from raftstorm.harness.search.explorer import Explorer
 from raftstorm.harness.search.real.reduction import Reducer
@@ -59,11 +60,12 @@ def run_search(
     on_view_error: Callable[[str], object],
     max_runs: int | None = None,
     last_search: SearchStore | None = None,
+    tracing: RealRunTracing | None = None,
 ) -> Mapping[str, Any] | None:
     """Returns the version that the latest run recorded. The results are in `explorer` and in `store`.
 
     It begins with the reproducers of the `last_search`. Raises CannotRun or StoreError if no run was possible."""
-    with SearchTrials(store, progress, *clusters) as trials:
+    with SearchTrials(store, progress, *clusters, tracing) as trials:
         own_status = progress.status
         progress.status = lambda: [*trials.status(), *own_status()]
         if last_search:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Iterable
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
@@ -22,6 +23,7 @@ from raftstorm.harness.batch.machine_load import (
 from raftstorm.harness.batch.mailbox import Order
 from raftstorm.harness.batch.progress import BatchProgress
 from raftstorm.harness.errors import RaftstormError, warning
+from raftstorm.harness.node_coverage.tracing import RealRunTracing
 from raftstorm.harness.progress import MAIN
 from raftstorm.harness.search.real.summary import describe_run
 from raftstorm.harness.search.real.timing import calibration_failure, observed
@@ -44,8 +46,16 @@ is mostly waiting for a recovery, and so is about to show a failure."""
 class SearchTrials(RealTrials):
     """The trials of the search's reductions pass through it too, but the shrinker reports and stores those itself."""
 
-    def __init__(self, store: SearchStore, progress: BatchProgress, executor: Executor, limit: ClusterLimit) -> None:
+    def __init__(
+        self,
+        store: SearchStore,
+        progress: BatchProgress,
+        executor: Executor,
+        limit: ClusterLimit,
+        tracing: RealRunTracing | None = None,
+    ) -> None:
         super().__init__(progress, executor, limit)
+        self._tracing = tracing
         self.early_outcome: TrialOutcome | None = None
         """The timing of the first run, as soon as that is known. Other runs need not wait for the rest."""
         self._store = store
@@ -68,6 +78,9 @@ class SearchTrials(RealTrials):
 
     def _register(self, trial: RealTrial) -> RealTrial:
         self._hold_others([*self._running(), trial])
+        measures_timing = trial.calibrates or trial.is_for_shrinker
+        if self._tracing and not measures_timing and self._tracing.should_trace_search_run(trial.number):
+            trial = replace(trial, is_traced=True)
         return super()._register(trial)
 
     def _running(self) -> list[RealTrial]:
@@ -129,6 +142,8 @@ class SearchTrials(RealTrials):
 
     def _accept(self, trial: RealTrial, result: TrialResult) -> TrialOutcome | None:
         outcome = super()._accept(trial, result)
+        if self._tracing and result.trace:
+            self._tracing.add(trial.number, trial.experiment, result.trace)
         self._hold_others(self._running())
         building_s = self._building_s.pop(trial.number, 0.0)
         if trial.number in self._last_in_main_s:

@@ -33,6 +33,7 @@ from raftstorm.harness.systems.poll_sessions import PollSessions
 from raftstorm.harness.systems.raft.client import RaftSession
 from raftstorm.harness.systems.raft.membership import RaftMembership
 from raftstorm.harness.systems.raft.replacement import RaftReplacements
+from raftstorm.harness.systems.raft.tracing import tracer_environment, tracer_files
 from raftstorm.harness.world import World
 
 CONFIG: Final = "node.json"
@@ -100,6 +101,10 @@ class RaftSystem:
         self.check(options)
         changed = options.get("source") is not None
         code = deployed_files(_root(options)) if changed else {}
+        if options.get("traced"):
+            code |= tracer_files()
+            for node in nodes:
+                node.tracer_environment.update(tracer_environment(node.layout, PACKAGE))
         for node in nodes:
             layout = node.layout
             node.entry_point[:] = _entry_point(options)
@@ -115,7 +120,7 @@ class RaftSystem:
 
     async def start(self, node: Node) -> int:
         command = [node.layout.python, *(node.entry_point or ENTRY_POINT), "--config", config_path(node)]
-        return await start_server(node, command, environment=ENVIRONMENT)
+        return await start_server(node, command, environment=ENVIRONMENT | node.tracer_environment)
 
     async def pid(self, node: Node) -> int | None:
         return await server_pid(node)

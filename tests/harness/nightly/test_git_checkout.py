@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from raftstorm.harness.nightly.git_checkout import export_commit
-from raftstorm.harness.nightly.git_history import changing_commits
+from raftstorm.harness.provenance.git_history import changing_commits
 from tests.harness.nightly.repository import commit, create_repository
 
 pytestmark = pytest.mark.usefixtures("in_tmp_path")
