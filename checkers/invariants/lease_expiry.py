@@ -37,7 +37,7 @@ MAX_GAP_NS: Final = 2_000_000_000
 """A longer silence, between status polls or refusals, could hide a stall."""
 
 
-class _Period(NamedTuple):
+class CalmPeriod(NamedTuple):
     begin_ns: int
     end_ns: int
     leader: str
@@ -47,10 +47,10 @@ class _Streak(NamedTuple):
     """Consecutive refused acquires in one calm period. `holder` is the last grant or renewal before them."""
 
     holder: Operation
-    period: _Period
+    period: CalmPeriod
     refusals: list[Operation]
 
-    def is_continued_by(self, refusal: Operation, holder: Operation, period: _Period) -> bool:
+    def is_continued_by(self, refusal: Operation, holder: Operation, period: CalmPeriod) -> bool:
         gap_ns = refusal.invoke.time - self.refusals[-1].done_ns
         return holder is self.holder and period is self.period and gap_ns <= MAX_GAP_NS
 
@@ -65,7 +65,7 @@ class LeaseExpiry:
 
     def check(self, recording: Recording, budget: Budget) -> Result:
         findings = Findings()
-        periods = _calm_periods(recording)
+        periods = calm_periods(recording)
         streak_count = 0
         if periods:
             by_time = PeriodIndex(periods, attrgetter("begin_ns", "end_ns"))
@@ -121,7 +121,7 @@ class LeaseExpiry:
         findings.report("lease-expired-late", text, holder, first, last, key=key, token=token, lasted_s=lasted_s)
 
 
-def _streaks(requests: Sequence[Operation], periods: PeriodIndex[_Period]) -> list[_Streak]:
+def _streaks(requests: Sequence[Operation], periods: PeriodIndex[CalmPeriod]) -> list[_Streak]:
     """Groups the prompt refusals among the acquires and renewals of one lock into streaks."""
     grants = [op for op in requests if op.outcome is EventType.OK]
     latest_grant = PrefixMax(grants, order_by=lambda op: op.invoke.time, maximize=lambda op: op.done_ns)
@@ -151,17 +151,17 @@ def _disturbances(recording: Recording) -> list[FaultInterval]:
     return [fault for fault in injected_faults(recording.history.nemesis) if fault.effects != {Effect.SKEWS_CLOCK}]
 
 
-def _calm_periods(recording: Recording) -> list[_Period]:
+def calm_periods(recording: Recording) -> list[CalmPeriod]:
     faults = PeriodIndex(_disturbances(recording), attrgetter("from_ns", "until_ns"))
     groups = polled_groups(recording.statuses, recording.history.nemesis).values()
     leader_polls = sorted((state.time, state.node, state.term) for group in groups for state in group.leading_after())
-    periods: list[_Period] = []
+    periods: list[CalmPeriod] = []
     previous_ns, previous_leadership = 0, None
     for time_ns, node, term in leader_polls:
         continues = (node, term) == previous_leadership and time_ns - previous_ns <= MAX_GAP_NS
         if continues and not any(faults.overlapping(previous_ns, time_ns)):
             periods[-1] = periods[-1]._replace(end_ns=time_ns)
         else:
-            periods.append(_Period(time_ns, time_ns, node))
+            periods.append(CalmPeriod(time_ns, time_ns, node))
         previous_ns, previous_leadership = time_ns, (node, term)
     return [period for period in periods if period.end_ns > period.begin_ns]

@@ -147,6 +147,12 @@ class KeptLocks(Locks, Protocol):
 
 
 @runtime_checkable
+class ValuesWithTtl(Protocol):
+    async def write_for(self, key: str, value: Any, seconds: float) -> Response:
+        """Writes a register that becomes empty after at least `seconds`. Any later write replaces that time."""
+
+
+@runtime_checkable
 class Ids(Protocol):
     async def generate(self) -> Response:
         """Returns an id that has never been issued before."""
@@ -235,6 +241,7 @@ _DESCRIPTIONS: Final[dict[type, str]] = {
     Leases: "expiring locks",
     RenewableLeases: "renewable leases",
     KeptLocks: "renewable locks",
+    ValuesWithTtl: "values with a time to live",
     Ids: "unique ids",
     Transactions: "transactions",
     Claims: "unique name claims",

@@ -60,6 +60,10 @@ class RaftOperations(ABC):
     async def write(self, key: str, value: Any) -> Response:
         return _acknowledged(await self._command({"op": "write", "key": key, "value": value}), value)
 
+    async def write_for(self, key: str, value: Any, seconds: float) -> Response:
+        request = {"op": "write", "key": key, "value": value, "ttl_ms": round(seconds * 1000)}
+        return _acknowledged(await self._command(request), value)
+
     async def cas(self, key: str, expected: Any, new: Any) -> Response:
         response = await self._command({"op": "cas", "key": key, "expected": expected, "new": new})
         matched = response.get("matched")
