@@ -321,7 +321,7 @@ def _init_node() -> None:
         init_node.copy_node()
         echo(f"Wrote {node}/, a copy of the bundled Raft node. Its core is {node}/raft/raft.py.")
     _write_missing(init_node.FILES, [])
-    echo(init_node.NEXT_STEPS)
+    echo(init_node.NEXT_STEPS.format(gate_recipe=shlex.quote(str(examples_directory() / "ci" / "github-gate.yml"))))
 
 
 def _init_compose(compose: tuple[str, ...], services: str, client: str | None) -> None:

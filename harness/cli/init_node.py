@@ -1,4 +1,4 @@
-"""`raftstorm init` without a compose file: a copy of the bundled Raft node, and the nightly tests of that copy."""
+"""`raftstorm init` without a compose file: a copy of the bundled Raft node, and the tests of that copy."""
 
 from __future__ import annotations
 
@@ -42,12 +42,31 @@ cluster = "docker"
 nemesis = [["partition", "clock"], ["kill", "pause", "power"]]
 runs = 4
 """
-FILES: Final = {"night.toml": NIGHT, ".gitignore": "results/\n__pycache__/\n"}
+GATE: Final = """\
+# The test of a pull request: `raftstorm nightly gate.toml`. Its runs aim at what the branch has changed in node_image/.
+# It does not pass if a changed function never ran. For code that the simulator does not run, it adds real nodes.
+budget = "5m"
+
+[canary]
+bug = "ack-before-sync"
+
+[[cell]]
+name = "simulated"
+cluster = "sim"
+workload = "all"  # to test an operation of your own, add its file, as in "all,mcas.py:Mcas"
+runs = 120
+"""
+FILES: Final = {"night.toml": NIGHT, "gate.toml": GATE, ".gitignore": "results/\n__pycache__/\n"}
 NEXT_STEPS: Final = """
 Commit these files, so that a night can compare commits, and run a first night in the simulator:
   git init && git add . && git commit -m "Add the Raft node and its nightly tests"
   raftstorm nightly night.toml --cell simulated
-Then change the node, commit, and run it again. Without --cell, the night also runs the scenarios and Docker."""
+Then change the node, commit, and run it again. Without --cell, the night also runs the scenarios and Docker.
+
+To test a change in five minutes, make it on a branch, and run:
+  raftstorm nightly gate.toml
+To do that for each pull request on GitHub, copy the recipe:
+  mkdir -p .github/workflows && cp {gate_recipe} .github/workflows/gate.yml"""
 
 
 def copy_node() -> None:

@@ -16,10 +16,12 @@ from pathlib import Path, PurePosixPath
 from typing import Final, NamedTuple
 
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.plugins.node.bundle import ENTRY, python_files
+from raftstorm.harness.plugins.node.bundle import ENTRY, TOOLS, python_files
 from raftstorm.harness.provenance.git_history import git
 
 DOCKERFILE: Final = "Dockerfile"
+CLIENT: Final = "raftctl.py"
+_TESTS: Final = ("test_*.py", "*_test.py", "conftest.py")
 _BLOCKS: Final = ("body", "handlers", "orelse", "finalbody", "cases")
 _WHOLE_FILE: Final = range(1, 1 << 31)
 
@@ -57,15 +59,15 @@ def read_change(source: Path, commit: str) -> Change:
     names = {*differing.split("\0"), *untracked.split("\0")}
     statements = {}
     for name, content in python_files(source).items():
-        if name in names and not is_test(name):
+        if name in names and is_server_code(name):
             statements[name] = changed_statements(_content_in(source, commit, name) or b"", content)
     return Change(statements, has_dockerfile=DOCKERFILE in names and (source / DOCKERFILE).is_file())
 
 
-def is_test(name: str) -> bool:
-    """A node's unit tests are no part of the server."""
+def is_server_code(name: str) -> bool:
+    """A copy may also hold its unit tests, a command-line client, and the deliberate bugs and the faulty disk."""
     path = PurePosixPath(name)
-    return "tests" in path.parts or any(map(path.match, ("test_*.py", "*_test.py", "conftest.py")))
+    return path.parts[0] not in (*TOOLS, CLIENT) and "tests" not in path.parts and not any(map(path.match, _TESTS))
 
 
 def _content_in(source: Path, commit: str, name: str) -> bytes | None:

@@ -19,7 +19,7 @@ import msgspec
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.node_coverage.aim import Aim, Place, TracedRun, choices_of
 from raftstorm.harness.node_coverage.base_commit import MissingBase, find_base
-from raftstorm.harness.node_coverage.changed_code import Change, Statement, read_change
+from raftstorm.harness.node_coverage.changed_code import Change, Statement, is_server_code, read_change
 from raftstorm.harness.node_coverage.tracing import Arcs, Trace, add_arcs, create_coverage, trace_import
 from raftstorm.harness.options.experiment import Experiment
 from raftstorm.harness.provenance.node_copies import digest_of_node
@@ -170,7 +170,7 @@ class NodeCoverage:
             problem=self._problem,
         )
         write_atomically(self._folder / CHANGE, msgspec.json.encode(result))
-        files = sorted({*arcs, *(file for file, _ in self._changed)})
+        files = sorted(filter(is_server_code, {*arcs, *(file for file, _ in self._changed)}))
         paths = [str(self._source / file) for file in files]
         coverage.xml_report(paths, outfile=str(self._folder / COBERTURA), ignore_errors=True)
         return result

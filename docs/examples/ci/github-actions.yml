@@ -14,6 +14,7 @@ env:
   JOURNALS: |
     results/nights/2*/*.jsonl
     results/nights/2*/plan.json
+    results/nights/2*/change.json
   # A file at the top keeps the paths relative to the repository.
   ARTIFACT: |
     nightly-commit.txt

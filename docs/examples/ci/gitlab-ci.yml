@@ -20,6 +20,7 @@ nightly:
     paths:
       - results/nights/2*/*.jsonl
       - results/nights/2*/plan.json
+      - results/nights/2*/change.json
   script:
     - apt-get update && apt-get install -y --no-install-recommends docker-cli docker-buildx docker-compose glab
     - pip install "${RAFTSTORM_PACKAGE:?}"

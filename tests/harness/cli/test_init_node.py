@@ -19,7 +19,7 @@ def names():
 
 def test_the_node_is_copied():
     assert command_output("init")[0] == 0
-    assert names() == [".gitignore", "night.toml", "node_image"]
+    assert names() == [".gitignore", "gate.toml", "night.toml", "node_image"]
     assert deployed_files(Path("node_image")) == node_files(shipped_source())
     assert [*Path().rglob("__pycache__")] == []
 
