@@ -46,6 +46,7 @@ RULES = {
             "harness/search/real/summary.py": {"packets"},
             # A directory of node_image/:
             "harness/plugins/node/bundle.py": {"disk"},
+            "harness/node_coverage/changed_code.py": {"disk"},
             # A feature of a simulated Raft implementation:
             "checkers/raft/catalog.py": {"membership"},
             "harness/simulation/bundled/": {"membership"},

@@ -12,14 +12,14 @@ import msgspec
 from raftstorm.harness.nemesis.power import FAULT as POWER
 from raftstorm.harness.nightly.matrix import Cell, expand_cells
 from raftstorm.harness.nightly.plan import PlannedRun
-from raftstorm.harness.node_coverage.node_coverage import DOCKER, NodeCoverage, open_coverage
+from raftstorm.harness.node_coverage.node_coverage import NodeCoverage, builds_dockerfile, open_coverage
 from raftstorm.harness.options.experiment import Experiment
 from raftstorm.results.analysis.change_coverage import Base
 from raftstorm.results.nightly.reader import NightlyResult
 
 REAL_CELL: Final = "real-nodes"
 REAL_OPTIONS: Final = {"nemesis": "kill,power", "nodes": 3, "time-limit": 20.0}
-"""Three nodes leave room for tracing on two cores, and these runs fit into five minutes."""
+"""Without `cluster`, it uses Docker if there is one. Three nodes leave room for tracing on two cores, and these runs fit into five minutes."""
 REAL_RUNS: Final = 3
 
 
@@ -46,15 +46,13 @@ def cells_for_real_code(cells: Sequence[Cell], coverage: NodeCoverage) -> list[C
     if not coverage.needs_real_nodes or any(_tests_real_code(cell, coverage) for cell in own):
         return []
     options = {**REAL_OPTIONS, "node-source": own[0].experiment.node_source}
-    if coverage.has_new_dockerfile:
-        options["cluster"] = DOCKER
     name = f"{REAL_CELL}/added" if any(cell.name == REAL_CELL for cell in cells) else REAL_CELL
     return [*expand_cells(name, options, Path(), REAL_RUNS)]
 
 
 def _tests_real_code(cell: Cell, coverage: NodeCoverage) -> bool:
     experiment = cell.experiment
-    if coverage.has_new_dockerfile and experiment.cluster != DOCKER:
+    if coverage.has_new_dockerfile and not builds_dockerfile(experiment):
         return False
     return not experiment.simulated and not experiment.scenario and POWER.name in experiment.nemesis
 

@@ -16,12 +16,14 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from raftstorm.harness.backends.selection import load_backend
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.node_coverage.aim import Aim, Place, TracedRun, choices_of
 from raftstorm.harness.node_coverage.base_commit import MissingBase, find_base
 from raftstorm.harness.node_coverage.changed_code import Change, Statement, is_server_code, read_change
 from raftstorm.harness.node_coverage.tracing import Arcs, Trace, add_arcs, create_coverage, trace_import
 from raftstorm.harness.options.experiment import Experiment
+from raftstorm.harness.plugins.node.bundle import python_files
 from raftstorm.harness.provenance.node_copies import digest_of_node
 from raftstorm.harness.provenance.run_description import repository_root
 from raftstorm.results.analysis.change_coverage import Base, ChangeCoverage, ChangedLine, Execution
@@ -33,7 +35,6 @@ if TYPE_CHECKING:
 
 TRACES: Final = "traces.json"
 COBERTURA: Final = "coverage.xml"
-DOCKER: Final = "docker"
 
 
 class _Traces(msgspec.Struct, kw_only=True):
@@ -67,6 +68,10 @@ def open_coverage(folder: Path, node_source: str | None, earlier: Sequence[Base]
     except BadInput:  # its runs report that
         return None
     return NodeCoverage(folder, source, root, change, traces, problem)
+
+
+def builds_dockerfile(experiment: Experiment) -> bool:
+    return load_backend(experiment.cluster, experiment.compose).builds_dockerfile and experiment.image is None
 
 
 def _read_traces(folder: Path, digest: str) -> _Traces | None:
@@ -135,7 +140,7 @@ class NodeCoverage:
             entered=self._within(trace.arcs, is_whole_function=True),
         )
         self._traces.runs.append(run)
-        self._traces.has_used_docker |= experiment.cluster == DOCKER
+        self._traces.has_used_docker |= builds_dockerfile(experiment)
         add_arcs(self._traces.arcs, trace.arcs.items())
         write_atomically(self._folder / TRACES, msgspec.json.encode(self._traces))
 
@@ -170,7 +175,8 @@ class NodeCoverage:
             problem=self._problem,
         )
         write_atomically(self._folder / CHANGE, msgspec.json.encode(result))
-        files = sorted(filter(is_server_code, {*arcs, *(file for file, _ in self._changed)}))
+        measured = {*arcs, *(file for file, _ in self._changed)}  # other files may have run without being traced
+        files = [file for file in python_files(self._source) if file in measured and is_server_code(file)]
         paths = [str(self._source / file) for file in files]
         coverage.xml_report(paths, outfile=str(self._folder / COBERTURA), ignore_errors=True)
         return result

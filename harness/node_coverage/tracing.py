@@ -113,5 +113,5 @@ def create_coverage(source: Path) -> Coverage:
     from coverage import Coverage  # slow to import
 
     coverage = Coverage(data_file=None, config_file=False, branch=True, source_dirs=[str(source)])
-    coverage.set_option("run:disable_warnings", ["no-data-collected", "already-imported"])
+    coverage.set_option("run:disable_warnings", ["no-data-collected", "already-imported", "couldnt-parse"])
     return coverage

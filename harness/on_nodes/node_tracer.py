@@ -25,13 +25,16 @@ class Tracer:
         self._log = log
         self._written: dict[str, set[tuple[int, int]]] = {}
         self._lock = threading.Lock()
-        self._coverage = Coverage(data_file=None, config_file=False, branch=True, include=f"{source}/*", omit=__file__)
+        own = Path(__file__).resolve().parent
+        self._coverage = Coverage(
+            data_file=None, config_file=False, branch=True, include=f"{source}/*", omit=f"{own}/*"
+        )
         # The compiled tracer loads only if the node has the harness's version of Python.
         self._coverage.set_option("run:disable_warnings", ["no-ctracer", "no-data-collected"])
 
     def start(self) -> None:
+        threading.Thread(target=self._write_regularly, daemon=True).start()  # first, so that it is not traced itself
         self._coverage.start()
-        threading.Thread(target=self._write_regularly, daemon=True).start()
         atexit.register(self._write)
 
     def _write_regularly(self) -> None:

@@ -214,6 +214,8 @@ class Backend:
     """True if `Cluster.up` also starts the servers, so that the system neither installs nor starts them."""
     runs_on_workers: ClassVar[bool] = False
     """True if a Dask worker can execute its runs, because they need no files or credentials from this machine."""
+    builds_dockerfile: ClassVar[bool] = False
+    """True if it builds the Dockerfile in a copy of the bundled node."""
     simulated: ClassVar[bool] = False
     """True only for the simulator, which executes a plan in virtual time and creates no `Cluster`."""
     has_fixed_addresses = False

@@ -19,7 +19,7 @@ class DockerBackend(Backend):
         *("membership", "replacements", "limits", "shell", "shutdowns", "upgrades", "triggers"),
     )
     accepts: ClassVar[Collection[str]] = ("image", "tcpdump")
-    shares_clock = runs_on_workers = True
+    shares_clock = runs_on_workers = builds_dockerfile = True
 
     @classmethod
     def unavailable(cls) -> Mapping[str, str]:
