@@ -19,7 +19,8 @@ from raftstorm.results.nightly.reader import NightlyResult
 
 REAL_CELL: Final = "real-nodes"
 REAL_OPTIONS: Final = {"nemesis": "kill,power", "nodes": 3, "time-limit": 20.0}
-"""Without `cluster`, it uses Docker if there is one. Three nodes leave room for tracing on two cores, and these runs fit into five minutes."""
+"""Without `cluster`, it uses Docker if there is one. Three nodes leave room for tracing on two cores, and these runs
+fit into five minutes."""
 REAL_RUNS: Final = 3
 
 

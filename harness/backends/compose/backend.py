@@ -47,6 +47,7 @@ class ComposeBackend(DockerBackend):
     accepts = (*DockerBackend.accepts, "compose", "compose-override", "block-outbound", "services")
     provides_servers = True
     runs_on_workers = True
+    builds_dockerfile = False
 
     def __init__(self, options: Mapping[str, Any], system: System) -> None:
         super().__init__(options, system)
