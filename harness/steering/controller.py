@@ -723,7 +723,8 @@ class Controller:
             return None
         last_ok = max(last_ok, self._played_until_ns)  # a scenario sends few requests
         expected = max(GAP_NS, round(10 * NS / self._load)) if self._load else GAP_NS
-        if quiet_since is None and self._load != 0 and self._stats.waiting and now - last_ok > expected:
+        is_loaded = self._load != 0 and not self._closed  # after the main phase, clients pause between their steps
+        if quiet_since is None and is_loaded and self._stats.waiting and now - last_ok > expected:
             self._publish_outage(now)
             return last_ok
         return quiet_since
