@@ -93,7 +93,7 @@ class Play(msgspec.Struct, omit_defaults=True):
     begin: int = 0
     end: int = 0
     steps: list[Step] = []
-    """Those of the last attempt, or of all attempts after a violation or a suspicion."""
+    """Those of the last attempt at one variant, or of all attempts at it after a violation or a suspicion."""
     rules: list[str] = []
     """The ids of the invariants that it tests. If it has passed, each had an occasion to fail."""
     fields: list[str] = []
@@ -127,6 +127,16 @@ class Play(msgspec.Struct, omit_defaults=True):
     """If it was not reached, what the user can change, or that nothing is needed. It has the remedies of `lacks`."""
     has_error: bool = False
     """It was given up because of a mistake in its own code."""
+    situation: str = ""
+    """What the scenario is meant to bring about. It is recorded only with a violation or a suspicion."""
+    variant: str = ""
+    """The variant that was not reached, or in which it was violated or suspected."""
+    reached: list[str] = []
+    """The variants that have passed."""
+    is_up_to_chance: bool = False
+    """It was not reached because of its timing, which may be different next time."""
+    restarted_for: list[str] = []
+    """The invariants, listed under other scenarios, whose violation it got past by restarting the servers."""
     announced: Ending | None = None
     """The outcome that was shown when it ended, if the check of the whole run has found another."""
 
@@ -154,10 +164,22 @@ class Play(msgspec.Struct, omit_defaults=True):
             self, outcome=outcome, text=text, broken=broken, announced=None if announced is outcome else announced
         )
 
+    def purpose(self) -> str:
+        """Says what it tests and how, which is often the diagnosis of its violation."""
+        variant = f', in its variant "{self.variant}",' if self.variant else ""
+        text = f"{self.name}{variant} tests {quote_rules(self.rules) or 'no particular rule'}."
+        return f"{text} {self.situation}".rstrip()
+
     def line(self) -> str:
         line = f"{SYMBOLS[self.outcome]} {self.name} {self.outcome}"
+        if self.variant:
+            line += f' in its variant "{self.variant}"'
         if self.text:
             line += f": {self.text}"
+        if self.restarted_for:
+            line += f". It restarted the servers to get past the known violation of {quote_rules(self.restarted_for)}"
+        if self.reached:
+            line += ". Variants reached: " + "; ".join(self.reached)
         if self.advice and self.outcome is Ending.NOT_REACHED:
             line += f". {self.advice}"
         return line

@@ -22,6 +22,7 @@ from raftstorm.harness.backends.compose.images import dockerignore_advice
 from raftstorm.harness.backends.compose.ports import find_ports
 from raftstorm.harness.backends.compose.topology import infer_topology
 from raftstorm.harness.cli import init_node
+from raftstorm.harness.cli.five_nodes import with_five_nodes
 from raftstorm.harness.cli.manual import examples_directory
 from raftstorm.harness.cli.options import debug_option
 from raftstorm.harness.cli.output import echo
@@ -263,6 +264,13 @@ To test every night on GitHub, copy the recipe. `raftstorm docs nightly` has its
 FAILOVER: Final = """
     # Writes must resume within this time while any one node of a replicated role is away. `doctor` suggests a value.
     failover_timeout_s = 60  # remove this line if the system does not fail over"""
+FIVE_NODES: Final = """\
+Wrote {path}, with five nodes. If your system is Raft, some scenarios need that many:
+  raftstorm run raftstorm.toml --compose {quoted} --scenario all"""
+FIVE_NODES_COMMENT: Final = """\
+# {original} with two more nodes, written by `raftstorm init`.
+# Check any setting that counts the nodes.
+"""
 COMPOSE_FILES: Final = ("compose.yaml", "compose.yml", "docker-compose.yaml", "docker-compose.yml")
 ADVICE: Final = "Correct any wrong guess in the `services` line of raftstorm.toml."
 SERVICES_COMMENT: Final = '# These services or roles get faults. To choose where clients connect, write "NAME:PORT".'
@@ -357,7 +365,18 @@ def _init_compose(compose: tuple[str, ...], services: str, client: str | None) -
     _write_missing(files, notes)
     for advice in dockerignore_advice(project):
         echo(advice)
+    if not (ready or is_application or overrides):  # the system may be Raft
+        _write_five_nodes(Path(path), project.nodes)
     echo(NEXT_STEPS.format(verb="Check" if notes else "Fill in"))
+
+
+def _write_five_nodes(compose: Path, nodes: tuple[str, ...]) -> None:
+    target = compose.with_name(f"{compose.stem}-five{compose.suffix}")
+    text = with_five_nodes(compose.read_text(encoding="utf-8", errors="replace"), nodes)
+    if text is None or os.path.lexists(target):
+        return
+    _create(str(target), FIVE_NODES_COMMENT.format(original=plain(compose.name, 200)) + text)
+    echo(FIVE_NODES.format(path=target, quoted=shlex.quote(str(target))))
 
 
 def _write_missing(files: dict[str, str], notes_on_system: list[str]) -> None:

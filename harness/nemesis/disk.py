@@ -28,6 +28,7 @@ from raftstorm.harness.nemesis.fault_arguments import (
 from raftstorm.harness.nemesis.targets import MINORITY_WEIGHTS, WEIGHTS, choose_nodes, spares_quorum, target_variants
 from raftstorm.harness.plugins.fault import ClusterView, NoTarget, Variant, require
 from raftstorm.harness.plugins.node.capabilities import (
+    CallChoice,
     Capabilities,
     Corruption,
     DiskCalls,
@@ -50,6 +51,8 @@ class FaultyDisks:
     sync_s: float = 0.0
     file_kind: FileKind | None = None
     """The kind of file to corrupt. If None, each disk picks any of its files."""
+    choice: CallChoice | None = None
+    """Which single call is affected, if not simply the next."""
 
     @property
     def effects(self) -> Effects:
@@ -61,6 +64,8 @@ class FaultyDisks:
             details["sync_s"] = self.sync_s
         if self.file_kind is not None:
             details["file"] = self.file_kind
+        if self.choice is not None:
+            details |= {"other_than": list(self.choice.other_than), "within_s": self.choice.within_s}
         return details
 
     async def begin(self, fault: str, capabilities: Capabilities) -> Evidence:
@@ -73,7 +78,7 @@ class FaultyDisks:
             return await disks.fail(self.targets, DiskFailure(self.shape))
         if not isinstance(disks, DiskCalls):
             return Evidence.refused("only the faulty disk of a real node can affect a single call")
-        return await disks.disturb_call(self.targets, self.shape)
+        return await disks.disturb_call(self.targets, self.shape, self.choice)
 
     async def end(self, fault: str, capabilities: Capabilities) -> Evidence:
         return await require(capabilities.disks).repair(self.targets)
@@ -123,9 +128,9 @@ class DiskFault:
         return FaultyDisks(targets, shape, sync_s if shape == SLOW else 0.0)
 
     def from_schedule(self, details: Mapping[str, Any], view: ClusterView) -> FaultyDisks:
-        """Builds a scripted disk fault from `nodes` and `shape`, plus `sync_s` for a slow disk or an optional `file`
-        for a corruption."""
-        check_names(details, ["nodes", "shape", "sync_s", "file"], "a disk fault")
+        """Builds a scripted disk fault from `nodes` and `shape`, plus `sync_s` for a slow disk, an optional `file`
+        for a corruption, or optionally `other_than` and `within_s` for a single call."""
+        check_names(details, ["nodes", "shape", "sync_s", "file", "other_than", "within_s"], "a disk fault")
         shape = details.get("shape")
         if shape not in SHAPES:
             given = f"not {shape!r}" if shape else "and is missing"
@@ -142,10 +147,24 @@ class DiskFault:
             shape,
             positive_seconds(details, "sync_s") if shape == SLOW else 0.0,
             _parse_file_kind(details, shape),
+            _parse_choice(details, shape),
         )
 
     def to_schedule(self, value: Mapping[str, Any]) -> Mapping[str, Any]:
-        return node_details(value, "shape", "sync_s", "file")
+        return node_details(value, "shape", "sync_s", "file", "other_than", "within_s")
+
+
+def _parse_choice(details: Mapping[str, Any], shape: str) -> CallChoice | None:
+    if "other_than" not in details and "within_s" not in details:
+        return None
+    if shape not in CALL_ACTIONS:
+        raise BadInput(f"'other_than' and 'within_s' are only for the shapes {', '.join(CALL_ACTIONS)}")
+    points = details.get("other_than", [])
+    if not isinstance(points, list) or not all(isinstance(point, str) for point in points):
+        raise BadInput(f"'other_than' takes a list of crash points, not {points!r}")
+    if "within_s" not in details:
+        raise BadInput("'other_than' needs 'within_s', the longest wait for another call")
+    return CallChoice(tuple(points), positive_seconds(details, "within_s"))
 
 
 def _parse_file_kind(details: Mapping[str, Any], shape: str) -> FileKind | None:

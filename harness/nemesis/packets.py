@@ -92,7 +92,7 @@ def _random_impairment(shape: str, rng: Random) -> Impairment:
 _WEIGHTS: Final = {LOSSY: 2, DUPLICATING: 2, REORDERING: 2, SLOW: 3, CLOGGED: 2}
 _REAL_WEIGHTS: Final = {UNSTEADY: 2, CORRUPTING: 1, NARROW: 2}
 """Not scheduled in simulations, where loss, delay and reordering already have the same effects on the protocol."""
-_HOLD_LIMITS: Final = {"connection": 100, "port": 65535, "min_bytes": 1000}
+_HOLD_LIMITS: Final = {"connection": 100, "port": 65535, "min_bytes": 1000, "after_bytes": 10**9}
 """The largest values. The packet agent sees one packet at a time, so `min_bytes` must fit into one."""
 _SCOPE_WEIGHTS: Final = {EVERYWHERE: 2, NODE: 2, LINK: 2, GROUPS: 2}
 
@@ -157,7 +157,7 @@ def _parse_hold(details: Mapping[str, Any]) -> dict[str, Any]:
         if isinstance(value, bool) or not isinstance(value, int) or not 0 < value <= _HOLD_LIMITS[name]:
             raise BadInput(f"{name!r} takes a whole number from 1 to {_HOLD_LIMITS[name]}, not {value!r}")
     if hold and "connection" not in hold:
-        raise BadInput("'port' and 'min_bytes' select the connection to hold: add connection = 1")
+        raise BadInput("'port', 'min_bytes' and 'after_bytes' select the connection to hold: add connection = 1")
     return hold
 
 

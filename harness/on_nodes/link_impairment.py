@@ -33,11 +33,13 @@ class Impairment:
     """Only connections with this port at either end count for `connection`."""
     min_bytes: int = 0
     """A connection counts once it sends this much at a time, which heartbeats do not."""
+    after_bytes: int = 0
+    """This much of what counts passes first. Then each connection that counts is held, so no retry gets through."""
 
     @property
-    def hold(self) -> tuple[int, int, int]:
+    def hold(self) -> tuple[int, int, int, int]:
         """The fields that select the connection to hold."""
-        return self.connection, self.port, self.min_bytes
+        return self.connection, self.port, self.min_bytes, self.after_bytes
 
     def as_dict(self) -> dict[str, Any]:
         """Returns the fields that differ from their defaults."""
@@ -56,16 +58,22 @@ class ConnectionSelector:
     def __init__(self, impairment: Impairment = NO_IMPAIRMENT) -> None:
         self.impairment = impairment
         self._counted: list[Hashable] = []
+        self._passed_bytes = 0
 
     def observe(self, connection: Hashable, size: int, ports: tuple[int, ...] = ()) -> None:
         wanted = self.impairment
-        if len(self._counted) == wanted.connection or connection in self._counted:
+        has_selected = len(self._counted) == wanted.connection and not wanted.after_bytes
+        if has_selected or connection in self._counted:
             return
-        if size >= max(1, wanted.min_bytes) and wanted.port in (0, *ports):
+        if size < max(1, wanted.min_bytes) or wanted.port not in (0, *ports):
+            return
+        if self._passed_bytes < wanted.after_bytes:
+            self._passed_bytes += size
+        else:
             self._counted.append(connection)
 
     def holds(self, connection: Hashable) -> bool:
-        return len(self._counted) == self.impairment.connection > 0 and self._counted[-1] == connection
+        return self.impairment.connection > 0 and connection in self._counted[self.impairment.connection - 1 :]
 
     def following(self, impairment: Impairment) -> ConnectionSelector:
         """Returns the selector for a link's new impairment. It keeps its connection if other effects change."""
@@ -87,6 +95,7 @@ def combine(impairments: Iterable[Impairment]) -> Impairment:
         connection=holding.connection,
         port=holding.port,
         min_bytes=holding.min_bytes,
+        after_bytes=holding.after_bytes,
         loss=_any_of(one.loss for one in listed),
         duplicate=_any_of(one.duplicate for one in listed),
         corrupt=_any_of(one.corrupt for one in listed),

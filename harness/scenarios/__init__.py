@@ -9,7 +9,7 @@ states beside its steps with `stage.require`.
 
     catalog     lists our scenarios in the order in which they are played
     player      plays each one on a running cluster, repeats it as `attempts` says, and checks it
-    stage       has the verbs
+    stage/      has the verbs
     cluster     has what the verbs and the player share: polls (`observer`), `faults`, `links` and `requests`
     progress    requires that a connected majority serves, and that all nodes catch up afterwards
 

@@ -1,4 +1,4 @@
-"""Decides whether a scenario gets another attempt, and what its attempts add up to.
+"""Decides whether a scenario gets another attempt, and what its attempts add up to. Each variant has its own.
 
 after an attempt that           the scenario
 had a witness                   passes, unless a race may have hidden a mistake: then it takes a second witness
@@ -24,11 +24,13 @@ REPETITIONS: Final = 4
 @dataclass
 class Attempts:
     number: int = 0
-    """That of the next attempt, from 0. Many scenarios vary their steps with it."""
+    """That of the next attempt, from 0. It chooses among a scenario's `tries`."""
     is_patient: bool = False
     is_over: bool = False
     witness: Witness | None = None
     """It is set once the scenario has passed."""
+    miss: NotReached | None = None
+    """Why the latest attempt without a witness had none."""
     suspicion: Suspicious | None = None
     overload: Overload | None = None
     """It is set if the last repetition was spoilt too."""
@@ -51,8 +53,9 @@ class Attempts:
         if isinstance(reason, LostRace):
             self._allowed = min(self._allowed + 1, 2 * ATTEMPTS)
         has_timed_out = isinstance(reason, TimedOut)
+        is_final = reason.is_final and (self.number > 0 or not reason.may_be_chance)
         self.number += 1
-        is_hopeless = reason.is_final or (has_timed_out and self.is_patient)
+        is_hopeless = is_final or (has_timed_out and self.is_patient)
         self.is_over = is_hopeless or self.number >= self._allowed + self.was_lucky
         self.is_patient |= has_timed_out
 

@@ -8,13 +8,13 @@ from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
 from itertools import groupby
 from random import Random
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.overload import Overload
 from raftstorm.checkers.raft.member_changes import ChangeKind
 from raftstorm.checkers.raft.records import Poll
-from raftstorm.checkers.raft.scenario_log import Lack, NodeState, Step
+from raftstorm.checkers.raft.scenario_log import Lack, NodeState, Stall, Step
 from raftstorm.harness.nemesis.catch_up import MAX_RETRANSMISSION_S
 from raftstorm.harness.scenarios import needs
 from raftstorm.harness.scenarios.faults import DISK, KILL, POWER, Fault, Faults
@@ -40,6 +40,13 @@ MIN_STALL_S: Final = 0.15
 
 class ScenarioError(Exception):
     """A mistake in a scenario's own code."""
+
+
+class SnapshotRhythm(NamedTuple):
+    """How far beyond a snapshot's last index the next one ends, and how far the log grows until that is taken."""
+
+    period: int
+    due: int
 
 
 @dataclass
@@ -95,6 +102,8 @@ class Cluster:
     """Shows for how many seconds a required progress has been awaited, and its limit."""
     edit_sweep: Callable[[], AbstractContextManager[Sweep]]
     """Locks the steps of the current scenario, which other clusters may play too."""
+    restart_past: Callable[[Stall], Awaitable[bool]]
+    """Restarts the servers if a stall is a known bug, and returns False otherwise."""
     snapshot_index: Callable[[str, int], Awaitable[int]] | None
     """Returns the last index that a node's snapshot covers, if that is above the given one."""
     keeps_entry: Callable[[str, int], Awaitable[bool]]
@@ -136,10 +145,12 @@ class Cluster:
     """How many of the entries that its snapshot covers a leader is assumed to keep."""
     snapshot_span: int = 0
     """How far a log grows beyond `snapshot_index` until the next snapshot, or 0 if that is unknown."""
+    snapshot_rhythm: SnapshotRhythm | None = None
     above_heartbeat: int = 0
     """A number of bytes that an idle leader does not send at once."""
 
     # The current scenario
+    variant: str = ""
     attempt: Attempt = field(default_factory=Attempt)
     is_helping: bool = False
     """Another cluster has taken this scenario, and this one only plays some of its steps."""

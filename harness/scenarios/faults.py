@@ -16,6 +16,7 @@ from raftstorm.harness.nemesis.disk import FAILURES, DiskFault
 from raftstorm.harness.nemesis.fault_lifecycle import FaultLifecycle
 from raftstorm.harness.nemesis.nemesis import Nemesis
 from raftstorm.harness.plugins.fault import FaultKind
+from raftstorm.harness.plugins.node.capabilities import RESUME_WAIT_S
 from raftstorm.harness.scenarios.links import Link
 from raftstorm.harness.scenarios.not_reached import NotReached
 from raftstorm.harness.scenarios.observer import Observer
@@ -30,6 +31,11 @@ DISK: Final = "disk"
 MEMBERSHIP: Final = "membership"
 CLOCK: Final = "clock"
 KINDS: Final = (PARTITION, PACKETS, PAUSE, KILL, POWER, DISK, MEMBERSHIP, CLOCK)
+REPAIR_S: Final = 2 * RESUME_WAIT_S
+"""The repair of a disk waits for a server that has outlived the error to respond, and then to accept a write."""
+ONE_ERROR: Final = "eio"
+"""The shape of a disk fault that fails a single call."""
+_DISK_ERRORS: Final = (*FAILURES, ONE_ERROR)
 UNVERIFIED: Final = "a fault was not verified"
 
 
@@ -88,6 +94,12 @@ class Fault:
         return any(report["at_work"] for report in reports)
 
     @property
+    def failed_call(self) -> str:
+        """The crash point of the single disk call that it has failed, or "" if there was no such call."""
+        reports = evidence_with(self.result, "point").values() if self.result else ()
+        return next((str(report["point"]) for report in reports), "")
+
+    @property
     def affected_traffic(self) -> int | None:
         """How much a delay or a hold has caught, once it has been undone."""
         return affected_traffic(self.ending.evidence if self.ending else None)
@@ -118,7 +130,7 @@ class Faults:
         """Starts to inject a fault, with the details that a schedule would give."""
         command = Inject(kind, id=f"s{next(self._numbers)}", exact=details, once=True)
         lifecycle = self._nemesis.create(self.kinds[kind], command)
-        stops = details["nodes"] if kind in (PAUSE, KILL, POWER) or details.get("shape") in FAILURES else ()
+        stops = details["nodes"] if kind in (PAUSE, KILL, POWER) or details.get("shape") in _DISK_ERRORS else ()
         places = details.get("links") or [[node] for node in details.get("nodes", ())]
         task = self._nemesis.start(lifecycle)
         fault = Fault(kind, self._nemesis, lifecycle, task, stops, "torn" in details, places)
@@ -162,7 +174,8 @@ class Faults:
         """Heals these faults at the same time. With `seconds`, one that takes longer only ends the attempt."""
         for fault in faults:
             fault.lifecycle.give_up()
-        await self._observer.within(seconds or 2 * self._limit_s, lambda: all(fault.task.done() for fault in faults))
+        limit_s = seconds or REPAIR_S + 2 * self._limit_s
+        await self._observer.within(limit_s, lambda: all(fault.task.done() for fault in faults))
         for fault in faults:
             if not fault.task.done():
                 raise (NotReached if seconds else NotHealed)(f"the fault {fault.lifecycle.label} did not end in time")

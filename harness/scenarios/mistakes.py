@@ -26,12 +26,13 @@ _NO_MISTAKES: Final = (NotReached, NotHealed, Stalled, Stopped, CannotRun, Cance
 
 async def run_steps(scenario: Scenario, stage: Stage, cluster: Cluster) -> Witness:
     """Raises ScenarioError for a mistake in the steps."""
+    arguments = scenario.arguments(cluster.variant, cluster.attempt.number)
     try:
         if scenario.is_users:
             async with cluster.world.timeout(LIMIT_S):
-                witness = await interrupt_if_blocking(scenario.steps(stage), BLOCKING_LIMIT_S)
+                witness = await interrupt_if_blocking(scenario.steps(stage, **arguments), BLOCKING_LIMIT_S)
         else:
-            witness = await scenario.steps(stage)
+            witness = await scenario.steps(stage, **arguments)
     except (ScenarioError, *_NO_MISTAKES):
         raise
     except BaseException as error:  # also sys.exit() and pytest.fail()

@@ -23,11 +23,13 @@ PLAY_AGAIN: Final = "That depends on timing: play it with another seed, or with 
 class NotReached(Exception):
     """The situation did not come about. The text says what was missing, and `advice` what would help.
 
-    With `is_final`, the polls show that it cannot arise on this server, so there is no further attempt."""
+    With `is_final`, the polls show that it cannot arise on this server, so there is no further attempt.
+    With `may_be_chance` too, the first attempt is not enough to show that."""
 
-    def __init__(self, text: str, *, is_final: bool = False, advice: str = "") -> None:
+    def __init__(self, text: str, *, is_final: bool = False, may_be_chance: bool = False, advice: str = "") -> None:
         super().__init__(text)
         self.is_final = is_final
+        self.may_be_chance = may_be_chance
         self.advice = advice
 
     @property
@@ -51,9 +53,11 @@ class TimedOut(NotReached):
 class Unsupported(NotReached):
     """The set-up lacks something. `what` completes "needs", and `remedy` is a sentence that says how to provide it."""
 
-    def __init__(self, what: str, remedy: str = NOTHING_TO_CHANGE, *, because: str = "") -> None:
+    def __init__(
+        self, what: str, remedy: str = NOTHING_TO_CHANGE, *, because: str = "", may_be_chance: bool = False
+    ) -> None:
         text = f"needs {what}: {because}" if because else f"needs {what}"
-        super().__init__(text, is_final=True, advice=remedy)
+        super().__init__(text, is_final=True, may_be_chance=may_be_chance, advice=remedy)
         self.lacks = [] if because else [Lack(what, remedy)]
         """Scenarios with the same lack share a line, which would hide an observation of their own."""
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 from bisect import insort
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, nullcontext, suppress
+from copy import copy
 from typing import Any, Final, NoReturn
 
 from raftstorm.checkers.checker import Budget, Recording
@@ -26,6 +27,7 @@ from raftstorm.checkers.raft.scenario_log import (
     Ending,
     Play,
     ScenarioLog,
+    Stall,
     Step,
     describe,
     ended_by,
@@ -48,10 +50,10 @@ from raftstorm.harness.plugins.workload import Workload, WorkloadOptions
 from raftstorm.harness.scenarios import needs
 from raftstorm.harness.scenarios.attempts import ATTEMPTS, Attempts
 from raftstorm.harness.scenarios.cluster import MIN_STALL_S, Attempt, Cluster, ScenarioError
-from raftstorm.harness.scenarios.faults import CLOCK, Faults, NotHealed, NotRestarted
+from raftstorm.harness.scenarios.faults import CLOCK, KILL, Faults, NotHealed, NotRestarted
 from raftstorm.harness.scenarios.member_requests import MemberRequests
 from raftstorm.harness.scenarios.mistakes import run_steps
-from raftstorm.harness.scenarios.not_reached import NotReached, Suspicious, Unsupported
+from raftstorm.harness.scenarios.not_reached import LostRace, NotReached, Suspicious, TimedOut, Unsupported
 from raftstorm.harness.scenarios.observer import Observer, Stopped
 from raftstorm.harness.scenarios.options import scenario_workload, scenario_workloads, scenarios_of, slow_clocks
 from raftstorm.harness.scenarios.progress import Stalled, read_back
@@ -71,6 +73,8 @@ HISTORY_CHECK_S: Final = 5.0
 MIN_STEP_S: Final = 6.0
 """After a partition, TCP and a server's own back-off can each take seconds to try again."""
 ELECTIONS_PER_STEP: Final = 10
+MAX_RESTARTS: Final = 2
+"""How often a scenario restarts the servers to get past a known stall. Each has cost the whole recovery limit."""
 IDLE_MACHINE: Final = "Play it on a less busy machine, or with --jobs 1."
 
 
@@ -139,6 +143,8 @@ class ScenarioPlayer:
         self._reported_delay = SchedulingDelay()
         self._next_check_ns = 0
         self._first_step = 0
+        self._known_stalls: list[Stall] = []
+        """Those after which the current scenario has restarted the servers."""
 
         options = plan.experiment.workload_options(traits(parts.system))
         promised = [each for each in scenario_workloads(plan) if own_promise(each.name) not in self._withdrawn]
@@ -171,6 +177,7 @@ class ScenarioPlayer:
             narrate=self._narrate,
             on_long_wait=lambda waited_s, limit_s: self.on_long_wait(self._play, waited_s, limit_s),
             edit_sweep=self._edit_sweep,
+            restart_past=self._restart_past,
             snapshot_index=self._snapshot_index if has_snapshots or isinstance(parts.system, ReportsLog) else None,
             keeps_entry=lambda node, index: self._poller.keeps_entry(self._nodes[node], index),
             log_error=lambda: self._poller.log_error,
@@ -298,6 +305,7 @@ class ScenarioPlayer:
         cluster = self._cluster
         scenario = self._scenarios[play.name]
         self._play = play
+        self._known_stalls = []
         play.begin = self._world.now()
         play.rules = [rule for rule in scenario.rules if cluster.promises(rule)]
         play.is_users = scenario.is_users
@@ -329,11 +337,15 @@ class ScenarioPlayer:
 
     def _finish(self, play: Play) -> None:
         play.end = self._world.now()
-        play.progress = sorted(self._cluster.progress)
+        play.progress = sorted(self._cluster.progress.difference(play.restarted_for))
         play.text = mask(play.text, foreign=True)
         play.fields = sorted(reported_fields({"": {"": self._observer.polls}}))
+        if play.broken:  # the restarts have not got past it
+            play.restarted_for = []
         if play.outcome is not Ending.NOT_REACHED:
             play.advice = ""
+        if _has_finding(play):
+            play.situation = self._scenarios[play.name].situation
         if not play.is_unsupported:
             play.lacks = []
         self._exchange_lessons()
@@ -346,7 +358,7 @@ class ScenarioPlayer:
 
     async def _attempt_until_reached(self, play: Play) -> None:
         try:
-            attempts = await self._make_attempts(play)
+            attempts = await self._play_variants(play)
         except Stalled as stalled:
             play.stall = stalled.stall
             play.text = str(stalled)
@@ -358,16 +370,51 @@ class ScenarioPlayer:
             play.outcome = Ending.NOT_REACHED
             play.advice = IDLE_MACHINE if play.is_overloaded else "Nothing needs to change: that is not promised."
             raise
-        self._check(with_history=True)
         witness = attempts.witness
-        if not (self._tolerated or attempts.suspicion):
-            play.steps = play.steps[self._first_step :]
         if self._tolerated and not (witness or play.is_unsupported or play.has_error):  # the violation may be why
             self._end_at(self._tolerated[0])
         if witness:
             self._report_pass(play, witness)
         else:
             self._explain_miss(play, attempts)
+
+    async def _play_variants(self, play: Play) -> Attempts:
+        """Returns the attempts that decide the outcome: those at the first variant that was missed, or at the last.
+
+        The others are played after a miss too, since they may show a bug, unless the set-up lacks something."""
+        missed: list[tuple[Attempts, Play]] = []
+        polls: list[Poll] = []
+        for variant in self._scenarios[play.name].variants or [""]:
+            if not self._tolerated:  # a violation is listed with the steps of its own variant
+                play.steps = []
+            play.variant = self._cluster.variant = variant
+            attempts = await self._make_attempts(play)
+            self._check(with_history=True)
+            if attempts.suspicion:
+                return attempts
+            if not self._tolerated:
+                play.steps = play.steps[self._first_step :]
+            if play.has_error or (play.is_unsupported and not attempts.witness):
+                play.variant = "" if play.lacks else variant
+                play.is_complete &= not variant  # the other variants have not been played
+                return attempts
+            if not attempts.witness:
+                missed.append((attempts, copy(play)))
+                continue
+            polls += attempts.witness.polls
+            attempts.witness = attempts.witness._replace(polls=polls)
+            if variant:
+                play.reached.append(variant)
+
+        play.variant = ""
+        if missed:
+            attempts, then = missed[0]
+            play.variant = then.variant
+            play.steps = then.steps
+            play.is_complete = all(each.is_complete for _, each in missed)
+            assert attempts.miss is not None
+            self._note_miss(play, attempts.miss)
+        return attempts
 
     def _report_pass(self, play: Play, witness: Witness) -> None:
         play.outcome = Ending.PASSED
@@ -391,6 +438,9 @@ class ScenarioPlayer:
             play.is_unsupported = False
         elif attempts.was_lucky:
             play.text = f"it was reached only once, which may have been luck: later, {play.text}"
+        miss = attempts.miss
+        is_quiet = not (attempts.suspicion or attempts.overload or isinstance(miss, TimedOut))
+        play.is_up_to_chance = is_quiet and miss is not None and not miss.is_final
 
     def _report_suspicion(self, play: Play, suspicion: Suspicious) -> None:
         rule = suspicion.rule or next(iter(play.rules), RAFT_INVARIANTS)
@@ -415,7 +465,7 @@ class ScenarioPlayer:
             play.is_complete = False
             lessons = cluster.has_step_down, cluster.starts_alone, cluster.no_snapshots
             try:
-                attempts.add_witness(await self._attempt(play, is_patient=attempts.is_patient))
+                attempts.add_witness(await self._attempt_past_known_stall(play, is_patient=attempts.is_patient))
                 again = "play it again, since a race may have hidden a mistake"
             except ScenarioError as error:
                 play.text = str(error)
@@ -424,6 +474,7 @@ class ScenarioPlayer:
                 await self._clean_up()
                 break
             except NotReached as reason:
+                attempts.miss = reason
                 self._note_miss(play, reason)
                 cluster.snapshot_span = 0  # a wrong prediction may have been the reason
                 if overload := self._overload_behind(reason, began_ns):
@@ -456,6 +507,38 @@ class ScenarioPlayer:
         if isinstance(reason, Unsupported) and not has_played:
             return None
         return self._cluster.overload_since(began_ns)
+
+    async def _attempt_past_known_stall(self, play: Play, *, is_patient: bool) -> Witness:
+        try:
+            return await self._attempt(play, is_patient=is_patient)
+        except Stalled as stalled:
+            if not stalled.has_outlasted_restart and await self._restart_past(stalled.stall):
+                raise LostRace(f"{stalled}, as another scenario has shown") from None
+            if self._known_stalls and stalled.stall.rule not in play.rules:  # the restart has not got past that bug
+                raise Stalled(self._known_stalls[0]) from None
+            raise
+
+    async def _restart_past(self, stall: Stall) -> bool:
+        """Restarts all servers after a stall that another scenario has shown. Returns False if the stall must stand.
+
+        One bug would otherwise end every scenario that runs into it. A rule of the scenario's own is never excused."""
+        play = self._play
+        stage = self._stage
+        self._exchange_lessons()
+        is_known = stall.rule in self._listed and stall.rule not in play.rules
+        members = self._cluster.member_requests
+        can_restart = stage.has(KILL) and not (members and members.removable)
+        if not is_known or not can_restart or len(self._known_stalls) == MAX_RESTARTS:
+            return False
+        self._known_stalls.append(stall)
+        stage.say(f"restart all servers, because {stall.text}, as {self._listed[stall.rule]} has shown")
+        await stage.heal()
+        down = await self._cluster.faults.inject(KILL, nodes=stage.nodes)
+        await self._cluster.faults.undo(down)
+        await self._cluster.requests.disconnect(*stage.nodes)
+        if stall.rule not in play.restarted_for:
+            play.restarted_for.append(stall.rule)
+        return True
 
     async def _attempt(self, play: Play, *, is_patient: bool) -> Witness:
         stage = self._stage
@@ -503,6 +586,7 @@ class ScenarioPlayer:
 
         if needs.SNAPSHOTS in scenario.needs:  # find out before a node is left hundreds of entries behind
             await self._require_snapshots(play)
+            del play.steps[self._first_step :]
         if needs.MEMBER_CHANGES in needs.with_implied(scenario.needs):
             await stage.elect()
             if not await stage.within(stage.election_s, stage.all_vote):

@@ -27,13 +27,26 @@ MAX_FAILED_ELECTIONS: Final = 20
 
 
 class Stalled(Exception):
-    def __init__(self, stall: Stall) -> None:
+    def __init__(self, stall: Stall, *, has_outlasted_restart: bool = False) -> None:
         super().__init__(stall.text)
         self.stall = stall
+        self.has_outlasted_restart = has_outlasted_restart
 
 
 async def settle(cluster: Cluster) -> None:
     """Heals all faults, and waits until the nodes have caught up."""
+    try:
+        await _settle(cluster)
+    except Stalled as stalled:
+        if not await cluster.restart_past(stalled.stall):
+            raise
+        try:
+            await _settle(cluster)
+        except Stalled as again:
+            raise Stalled(again.stall, has_outlasted_restart=True) from None
+
+
+async def _settle(cluster: Cluster) -> None:
     await cluster.end_faults()
     latest = cluster.latest
     key = cluster.requests.new_key()

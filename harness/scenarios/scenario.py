@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import inspect
-from collections.abc import Callable, Coroutine, Sequence
+from collections.abc import Callable, Coroutine, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
 from raftstorm.checkers.raft.catalog import INVARIANTS, invariant_id
@@ -11,7 +11,6 @@ from raftstorm.checkers.raft.records import Poll
 from raftstorm.harness import plugins
 from raftstorm.harness.scenarios.needs import LACKS
 from raftstorm.harness.scenarios.requests import Request
-from raftstorm.harness.scenarios.stage import Stage
 
 OWN: Final = "own"
 """The family of the scenarios in a user's files."""
@@ -34,7 +33,9 @@ class Witness(NamedTuple):
     """The rules that could have failed, if the set-up has left only some of the scenario's."""
 
 
-Steps = Callable[[Stage], Coroutine[Any, Any, Witness]]
+Steps = Callable[..., Coroutine[Any, Any, Witness]]
+"""It takes the stage, and the keyword arguments of a variant and of an attempt."""
+Arguments = Mapping[str, Any]
 
 
 class Scenario(NamedTuple):
@@ -47,14 +48,35 @@ class Scenario(NamedTuple):
     family: str = OWN
     is_basic: bool = False
     """The later scenarios are skipped if it breaks its own rule. It comes before the measurement of elections."""
+    variants: Mapping[str, Arguments] = {}
+    tries: Mapping[str, Sequence[Any]] = {}
+
+    def arguments(self, variant: str, attempt: int) -> Arguments:
+        of_attempt = {name: values[attempt % len(values)] for name, values in self.tries.items()}
+        return {**self.variants.get(variant, {}), **of_attempt}
+
+    @property
+    def situation(self) -> str:
+        """The first paragraph of its docstring."""
+        paragraph = (inspect.getdoc(self.steps) or "").partition("\n\n")[0]
+        return " ".join(paragraph.split())
 
     @property
     def is_users(self) -> bool:
         return self.family == OWN
 
 
-def scenario(*rules: str, needs: Sequence[str] = ()) -> Callable[[Steps], Scenario]:
-    """Declares a scenario. `rules` are the titles or ids of the invariants that it tests."""
+def scenario(
+    *rules: str,
+    needs: Sequence[str] = (),
+    variants: Mapping[str, Arguments] | None = None,
+    tries: Mapping[str, Sequence[Any]] | None = None,
+) -> Callable[[Steps], Scenario]:
+    """Declares a scenario. `rules` are the titles or ids of the invariants that it tests.
+
+    `variants` has keyword arguments for the steps, by a name for each set. All are played, and all must be reached.
+    `tries` has values for further keyword arguments. The attempts take them in turn, until one reaches the situation.
+    """
     if not all(isinstance(rule, str) for rule in rules) or isinstance(needs, str):
         raise TypeError('write @scenario(), or for example @scenario("Log persistence", needs=["last_index"])')
     rule_ids = tuple(invariant_id(rule) for rule in rules)
@@ -69,6 +91,24 @@ def scenario(*rules: str, needs: Sequence[str] = ()) -> Callable[[Steps], Scenar
         name = steps.__name__.replace("_", "-")
         if not inspect.iscoroutinefunction(steps) or name in ("all", "none"):
             raise TypeError("a scenario is an `async def`, and has another name than all or none")
-        return Scenario(name, rule_ids, tuple(needs), steps)
+        declared = Scenario(name, rule_ids, tuple(needs), steps, variants=variants or {}, tries=tries or {})
+        _check_arguments(declared)
+        return declared
 
     return declare
+
+
+def _check_arguments(declared: Scenario) -> None:
+    """A mistake in them would otherwise show only once a cluster runs."""
+    variants, tries = declared.variants, declared.tries
+    if not isinstance(variants, Mapping) or not all(isinstance(each, Mapping) for each in variants.values()):
+        raise TypeError('write variants like {"at the end": {"offset": 0}, "beyond the end": {"offset": 1}}')
+    if not isinstance(tries, Mapping) or not all(each and isinstance(each, list | tuple) for each in tries.values()):
+        raise TypeError('write tries like {"share": (0.2, 0.5)}')
+    if not (variants or tries):
+        return
+    for variant in variants or [""]:
+        try:
+            inspect.signature(declared.steps).bind("stage", **declared.arguments(variant, 0))
+        except TypeError as error:
+            raise TypeError(f"the parameters of {declared.name} do not fit its variants and tries: {error}") from None

@@ -24,9 +24,18 @@ from raftstorm.checkers.servers.server_exits import FAILED_CALLS, READ_ONLY_FOR,
 from raftstorm.harness.errors import ControlError, DiskUnusable, HelperFailed, ServerEnded, StartFailed
 from raftstorm.harness.on_nodes import disk_client, files
 from raftstorm.harness.on_nodes.disk_client import PROBE
+from raftstorm.harness.on_nodes.server_launch import PID_FILE
 from raftstorm.harness.on_nodes.server_processes import GONE
 from raftstorm.harness.plugins.node import Node
-from raftstorm.harness.plugins.node.capabilities import Corruption, DiskFailure, Evidence, FileKind, Torn
+from raftstorm.harness.plugins.node.capabilities import (
+    RESUME_WAIT_S,
+    CallChoice,
+    Corruption,
+    DiskFailure,
+    Evidence,
+    FileKind,
+    Torn,
+)
 from raftstorm.harness.plugins.node.trigger_steps import Step
 from raftstorm.harness.plugins.system import System, traits
 from raftstorm.harness.shell.execution import (
@@ -53,8 +62,6 @@ REQUEST_TIMEOUT_S: Final = 30.0
 SYNC_TIMEOUT_S: Final = 60.0
 OPERATION_WAIT_S: Final = 3.0
 """How long a power fault waits for the targeted disk operation before it cuts the power anyway."""
-RESUME_WAIT_S: Final = 10
-"""How long a server that has outlived a disk error has to respond again, once the disk is repaired."""
 SEEDED_MARKER: Final = "disk-seeded"
 """A file in the state directory whose timestamp separates a disk's initial content from a managed server's writes."""
 STATUS: Final = {"do": "status"}
@@ -454,13 +461,33 @@ class ShellDisks(CorruptibleDisks):
     async def fail(self, names: Collection[str], failure: DiskFailure) -> Evidence:
         return await self._each(names, lambda node: self._fail(node, failure), failure)
 
-    async def disturb_call(self, names: Collection[str], outcome: str) -> Evidence:
-        return await self._each(names, lambda node: self._disturb_call(node, outcome), outcome)
+    async def disturb_call(self, names: Collection[str], outcome: str, choice: CallChoice | None = None) -> Evidence:
+        return await self._each(names, lambda node: self._disturb_call(node, outcome, choice), outcome)
 
     async def verify_healed(self) -> Evidence:
         return await self._each(self._nodes, self._verify, "verify")
 
-    async def _disturb_call(self, node: Node, outcome: str) -> Details:
+    async def _hold_chosen_call(self, node: Node, choice: CallChoice) -> None:
+        watch = {
+            "do": "watch",
+            "within_s": choice.within_s,
+            "call": None,
+            "path": None,
+            "among": [],
+            "not_among": [*map(read_crash_point, choice.other_than)],
+            "skip": 0,
+            "hold": True,
+            "stop_file": "",
+            "pid_file": f"{node.layout.state}/{PID_FILE}",
+        }
+        [held] = await request_disk(node, watch, timeout_s=choice.within_s + REQUEST_TIMEOUT_S)
+        if not held:
+            message = f"{node.name}: the server made no further kind of disk call within {choice.within_s:g} s"
+            raise FaultError(message, Done.NOTHING)
+
+    async def _disturb_call(self, node: Node, outcome: str, choice: CallChoice | None) -> Details:
+        if choice is not None:
+            await self._hold_chosen_call(node, choice)
         [disturbed] = await request_disk(node, {"do": "disturb", "outcome": outcome, "within_s": OPERATION_WAIT_S})
         if not disturbed:
             raise FaultError(

@@ -122,6 +122,12 @@ def _missing_from(play: Play, needs: Needs) -> str:
     return f"the scenario {play.name} lacked {join_and(missing)}" if missing else ""
 
 
+def is_missed_by_chance(needs: Needs, run: Witness) -> bool:
+    """Returns True if a run found nothing wrong, and only missed a situation that another run may well reach."""
+    plays = [play for play in run.scenarios if play.name in needs.scenarios and _missing_from(play, needs)]
+    return bool(plays) and all(play.is_up_to_chance for play in plays)
+
+
 def _missing_steps(needs: Needs, run: Witness) -> str:
     played = {play.name: play for play in run.scenarios}
     for name in needs.scenarios:

@@ -127,10 +127,12 @@ def report_blocks(folder: RunFolder, failure: Failure, used_forms: tuple[str, ..
         "# " + escape(f"{system}: {title} {triggers.describe(circumstance) if circumstance else ''}"),
         "Found by raftstorm, a test tool that sends requests to a system, injects faults, and checks the responses.",
         *([escape(f"This may be by design. {limit.text}")] if (limit := limit_of(anomaly)) else []),
+        *_section("Situation", [escape(play.purpose()) for play in plays if play.outcome is Ending.VIOLATED]),
         *_section("Setup", [_bullets(_setup(evidence))]),
         *_section("Steps", _script_steps(lines, evidence) if lines else steps),
         *_section("Expected behaviour", _expected(failure, verdict, evidence)),
         *_section("Observed behaviour", [*_observed(found, anomaly, is_informative), *_errors(anomaly, evidence)]),
+        *_section("The last status of each node", [_bullets(_last_states(plays))]),
         *_section("What the clients sent", () if lines else _sent(failure, anomaly)),
         *_section("Logs", [*_limited(_logs(anomaly, cause, evidence)), stacks]),
         *_section("Reproducing it", _reproduction(folder, evidence)),
@@ -251,6 +253,22 @@ def _scenario_steps(plays: Sequence[Play], anomaly: StoredAnomaly, evidence: Evi
     )
     if any(Effect.LOSES_UNSYNCED_DATA in fault.effects for fault in evidence.during(0, plays[-1].end)):
         yield _POWER_FAILURE
+
+
+def _last_states(plays: Sequence[Play]) -> Iterator[str]:
+    """Yields what each node had reported when a scenario was violated."""
+    marked = [step for play in plays[-1:] for step in play.steps if step.is_violation]
+    states = marked[0].nodes if marked else {}
+    for node, state in states.items():
+        if state is None:
+            yield f"{node} had reported nothing."
+            continue
+        facts = [f"commit index {state.commit}"]
+        if state.last_index is not None:
+            facts.append(f"a log up to index {state.last_index}")
+        if state.snapshot_index:
+            facts.append(f"a snapshot up to index {state.snapshot_index}")
+        yield f"{node} was {state.role or 'a member'} in term {state.term}, with {join_and(facts)}."
 
 
 def _script_steps(lines: Sequence[Line], evidence: Evidence) -> Iterator[str]:

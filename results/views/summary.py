@@ -19,6 +19,7 @@ from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.promises import FAILOVER, REPLICATION, Outcome, PromiseRecord
 from raftstorm.checkers.raft.scenario_log import (
     SUSPICION,
+    Ending,
     describe_suspicion,
     suspected_in,
     tally,
@@ -147,6 +148,8 @@ def _leading_fields(verdict: StoredVerdict, run: RunInfo, *, verbose: bool) -> l
     has_seen_one = violated_in(verdict.scenarios) or any(play.broken or play.tolerated for play in verdict.scenarios)
     if verdict.scenarios and verdict.anomalies and not has_seen_one:
         fields.append(Field("Note", OUTSIDE_SCENARIOS))
+    violated = [play for play in verdict.scenarios if play.outcome is Ending.VIOLATED and play.situation]
+    fields += [Field("Situation", plain(play.purpose(), 2000)) for play in violated]
     fields += _findings(verdict, verbose=verbose)
     for play in suspected_in(verdict.scenarios):
         fields.append(Field("Suspicion", plain(f"{describe_suspicion(play)}.", 2000)))

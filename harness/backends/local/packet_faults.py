@@ -124,7 +124,7 @@ def _mismatch(link: Link, expected: Impairment, seconds: float | None, reverse_i
     traffic = f"traffic from {link.source} to {link.target}"
     if expected.clogged:
         return "" if seconds is None else f"{traffic} arrives after {seconds:.3f} s"
-    if replace(expected, connection=0, min_bytes=0) == NO_IMPAIRMENT:
+    if replace(expected, connection=0, min_bytes=0, after_bytes=0) == NO_IMPAIRMENT:
         slow = (seconds is None or seconds > MAX_HEALTHY_S) and not reverse_impaired
         return f"{traffic} is still delayed: {seconds} s" if slow else ""
     if seconds is None:

@@ -249,6 +249,10 @@ class FileKind(StrEnum):
     SNAPSHOT = "snapshot"
 
 
+RESUME_WAIT_S: Final = 10
+"""How long a server that has outlived a disk error has to respond again, once the disk is repaired."""
+
+
 class Disks(Protocol):
     async def slow(self, names: Collection[str], sync_s: float) -> Evidence: ...
     async def fail(self, names: Collection[str], failure: DiskFailure) -> Evidence: ...
@@ -264,11 +268,18 @@ class Disks(Protocol):
     async def verify_healed(self) -> Evidence: ...
 
 
+class CallChoice(NamedTuple):
+    """Chooses the next call that is at none of some crash points, which are given as text."""
+
+    other_than: tuple[str, ...]
+    within_s: float
+
+
 @runtime_checkable
 class DiskCalls(Protocol):
     """An optional part of `Disks`, for disks that see each of the server's calls."""
 
-    async def disturb_call(self, names: Collection[str], outcome: str) -> Evidence:
+    async def disturb_call(self, names: Collection[str], outcome: str, choice: CallChoice | None = None) -> Evidence:
         """Applies one of `CALL_ACTIONS` to the call that a trigger holds, or else to the next change or sync.
 
         A stall lasts until the disk is repaired."""

@@ -11,15 +11,19 @@ STOP_NS: Final = 40_000_000
 """A commit index has stopped if it stays the same for this long, just after it rose by several entries at once."""
 
 
-@scenario("Current-term commit rule", needs=["commit", "last_index", "last_term", "packets"])
-async def figure_8(stage: Stage) -> Witness:
+@scenario(
+    "Current-term commit rule",
+    needs=["commit", "last_index", "last_term", "packets"],
+    tries={"entries": ((90, 120), (2, 4))},
+)
+async def figure_8(stage: Stage, entries: tuple[int, int]) -> Witness:
     """A leader copies entries of an earlier term to a majority, before any of its own term (5.4.2).
 
     If a new leader appends an entry at once, the old ones must fill a whole batch. But one that steps back through a
     follower's log entry by entry may lose its office before it has copied so many. So the attempts try both."""
     leader = await stage.elect()
     followers, _ = stage.halves(leader)
-    count = stage.rng.randint(2, 4) if stage.attempt % 2 else stage.rng.randint(90, 120)
+    count = stage.rng.randint(*entries)
     await stage.connect_clients(leader, count)
     await stage.delay([leader], followers, share=0.3)
     old = await stage.append(leader, count)
@@ -90,8 +94,12 @@ def _stop_at_old_entry(stage: Stage, old: Poll, since: int) -> Poll | None:
     return None
 
 
-@scenario("Follower commit bound", needs=["last_index", "packets", "kill", "status without a majority"])
-async def follower_commit_bound(stage: Stage) -> Witness:
+@scenario(
+    "Follower commit bound",
+    needs=["last_index", "packets", "kill", "status without a majority"],
+    tries={"is_paused": (False, True, True)},
+)
+async def follower_commit_bound(stage: Stage, is_paused: bool) -> Witness:
     """An append ends before a follower's stale entries, and has a commit index beyond them (figure 2, step 5).
 
     The leader must back up by more than a batch. Some go back to the follower's commit index, which a restart resets,
@@ -105,7 +113,7 @@ async def follower_commit_bound(stage: Stage) -> Witness:
     restarted = stage[follower]
     committed = stage[leader]
     pause = None
-    if stage.attempt and stage.has("pause"):  # it will wake up to many appends, and reject them all at once
+    if is_paused and stage.has("pause"):  # it will wake up to many appends, and reject them all at once
         pause = await stage.pause(follower)
     await stage.delay(stage.nodes, [follower])
     await stage.connect(stage.nodes)
@@ -122,7 +130,7 @@ async def follower_commit_bound(stage: Stage) -> Witness:
     if not advances:
         reason = f"the leader never backed up so far that an append ended before the stale entries of {follower}"
         advice = "Play it with rare snapshots. If the leader still finds the place at once, nothing needs to change."
-        raise NotReached(reason, is_final=stage.attempt > 0, advice=advice)
+        raise NotReached(reason, is_final=True, may_be_chance=True, advice=advice)
     before, after = advances[0]
     stage.require(committed.is_leader and committed.reached > stale.reached, "the leader had committed nothing later")
     stage.require(after.end == stale.end, f"{follower} had lost its stale entries before it accepted an append")

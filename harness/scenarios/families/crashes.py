@@ -19,28 +19,29 @@ def _crashed(stage: Stage) -> str:
     return "lost power" if stage.has("power") else "was killed (which loses no unsynced data)"
 
 
-@scenario("Log persistence", needs=["crashes", "reads"])
-async def crash_after_acknowledgement(stage: Stage) -> Witness:
+@scenario("Log persistence", needs=["crashes", "reads"], tries={"sync_share": (1 / 4, 1 / 16, 1 / 36)})
+async def crash_after_acknowledgement(stage: Stage, sync_share: float) -> Witness:
     """A bare majority commits an entry. A follower crashes, and then has the only copy in the next majority."""
     leader = await stage.elect()
     near, far = stage.halves(leader)
-    return await _crash_with_deciding_copy(stage, near[0], leader, near, far)
+    return await _crash_with_deciding_copy(stage, near[0], leader, near, far, sync_share)
 
 
-@scenario("Log persistence", needs=["crashes", "reads"])
-async def crash_after_commit(stage: Stage) -> Witness:
+@scenario("Log persistence", needs=["crashes", "reads"], tries={"sync_share": (1 / 4, 1 / 16, 1 / 36)})
+async def crash_after_commit(stage: Stage, sync_share: float) -> Witness:
     """A bare majority commits an entry. The leader crashes, and then has the only copy in the next majority."""
     leader = await stage.elect()
     near, far = stage.halves(leader)
-    return await _crash_with_deciding_copy(stage, leader, leader, near, far)
+    return await _crash_with_deciding_copy(stage, leader, leader, near, far, sync_share)
 
 
-async def _crash_with_deciding_copy(stage: Stage, victim: str, leader: str, near: list[str], far: list[str]) -> Witness:
+async def _crash_with_deciding_copy(
+    stage: Stage, victim: str, leader: str, near: list[str], far: list[str], sync_share: float
+) -> Witness:
     await stage.connect([leader, *near])
     slow_disks = []
     if stage.has("disk"):  # a sync that follows the acknowledgement is then still in progress
-        sync_s = stage.election_s / (4 * (1 + stage.attempt) ** 2)
-        slow_disks.append(await stage.slow_disk(victim, sync_s))
+        slow_disks.append(await stage.slow_disk(victim, sync_share * stage.election_s))
     await stage.refresh(victim)
     before = stage[victim]
     write = stage.write(leader)
@@ -146,22 +147,22 @@ async def crash_around_truncation(stage: Stage) -> Witness:
     return Witness(old_leader, text, [stale, before, after], may_be_luck=not stage.shows_snapshots)
 
 
-@scenario("Log recovery", needs=["last_index", "crashes", "snapshots"])
-async def crash_around_snapshot(stage: Stage) -> Witness:
+@scenario("Log recovery", needs=["last_index", "crashes", "snapshots"], tries={"is_needed": (False, True, True)})
+async def crash_around_snapshot(stage: Stage, is_needed: bool) -> Witness:
     """A former leader crashes just after it has installed a snapshot."""
     stale, new_leader = await stage.diverge(stale=2, committed=1)
     old_leader = stale.node
     index = await stage.compact(stage.others(old_leader), stale.end)
     await stage.heal()
     installed = await stage.installed(old_leader, index)
-    if stage.attempt:  # it may lose a snapshot that it has not acknowledged, so a commit now depends on its copy
+    if is_needed:  # it may lose a snapshot that it has not acknowledged, so a commit now depends on its copy
         partners = stage.others(old_leader, new_leader)[: stage.quorum - 2]
         majority = [old_leader, new_leader, *partners]
         await stage.connect(majority)
         await stage.commit(*majority)
     before, after = await _crash_at_rest(stage, old_leader)
 
-    if after.end < before.end and not stage.attempt:
+    if after.end < before.end and not is_needed:
         raise NotReached(f"{old_leader} lost a snapshot that it may not have acknowledged")
     if (before.snapshot_index or 0) > (installed.snapshot_index or installed.reached):
         raise NotReached(f"{old_leader} had taken a snapshot of its own before it crashed")

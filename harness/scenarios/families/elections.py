@@ -13,28 +13,30 @@ RACES: Final = 4
 REPORT_VOTE: Final = "Report that in status(), if the server shows it."
 
 
-@scenario("Election restriction", needs=["pause"])
-async def short_log_campaigns(stage: Stage) -> Witness:
+@scenario("Election restriction", needs=["pause"], tries={"restarts_voters": (False, True, True)})
+async def short_log_campaigns(stage: Stage, restarts_voters: bool) -> Witness:
     """A node that lacks a committed entry asks for the votes of those that have it (5.4.1)."""
     leader = await stage.elect()
     candidate = stage.others(leader)[0]
     majority = stage.others(candidate)
     await stage.connect(majority)
     leader = await stage.commit(*majority, count=2, one_by_one=True)
-    return await _ask_for_votes(stage, candidate, leader, "lacked a committed entry")
+    return await _ask_for_votes(stage, candidate, leader, "lacked a committed entry", restarts_voters)
 
 
-@scenario("Election restriction", needs=["last_index", "pause"])
-async def old_log_campaigns(stage: Stage) -> Witness:
+@scenario("Election restriction", needs=["last_index", "pause"], tries={"restarts_voters": (False, True, True)})
+async def old_log_campaigns(stage: Stage, restarts_voters: bool) -> Witness:
     """A former leader campaigns with a longer log than the voters', but of an older term (5.4.1)."""
     stale_entries = stage.rng.randint(10, 20)
     stale, leader = await stage.diverge(stale=stale_entries, committed=2)
     if stage[leader].end >= stale.end:
         raise NotReached(f"the stale log of {stale.node} was not the longer one")
-    return await _ask_for_votes(stage, stale.node, leader, "had a longer but older log")
+    return await _ask_for_votes(stage, stale.node, leader, "had a longer but older log", restarts_voters)
 
 
-async def _ask_for_votes(stage: Stage, candidate: str, leader: str, how_its_log_was: str) -> Witness:
+async def _ask_for_votes(
+    stage: Stage, candidate: str, leader: str, how_its_log_was: str, restarts_voters: bool
+) -> Witness:
     """Lets a node that was cut off during a commit ask a bare majority."""
     voters = stage.others(leader, candidate)[: stage.quorum - 1]
     voter = voters[0]
@@ -59,7 +61,7 @@ async def _ask_for_votes(stage: Stage, candidate: str, leader: str, how_its_log_
     await stage.glance()
     if stage.has_pre_vote:
         if stage[candidate].campaigns and stage[candidate].term > asking.term:
-            await _break_tie(stage, candidate, voters)
+            await _break_tie(stage, candidate, voters, restarts_voters)
         await stage.elect(candidate, *voters)  # a refusal leaves no trace, but an election shows that the link works
     await stage.look()
 
@@ -113,10 +115,10 @@ async def _learn_term(stage: Stage, candidate: str, leader: str, voters: list[st
     await stage.drop_messages(*voters)  # its response to their pre-votes would reach them before its own request
 
 
-async def _break_tie(stage: Stage, candidate: str, voters: list[str]) -> None:
+async def _break_tie(stage: Stage, candidate: str, voters: list[str], restarts_voters: bool) -> None:
     """Helps a candidate that has passed the pre-vote at the same time as a voter, so that the harm can show."""
     group = [candidate, *voters]
-    if stage.attempt and stage.has("kill"):  # a restart resets the voters' timers, and loses their own pre-votes
+    if restarts_voters and stage.has("kill"):  # that resets their timers, and loses their own pre-votes
         down = await stage.kill(*voters)
         await stage.undo(down)
         if await stage.within(3 * stage.election_s, lambda: stage.leader_among(*group)):

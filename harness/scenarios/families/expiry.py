@@ -80,7 +80,7 @@ async def lock_expires_without_follower(stage: Stage) -> Witness:
     caught_up = next((poll for poll in stage.after(behind) if poll.reached > behind.reached), stage[follower])
     if stage.now() - caught_up.polled > EARLY_SHARE * stage.lock_ttl_s * 1e9:
         reason = f"{follower} led only when the first grant might have expired on it too"
-        raise LostRace(reason, is_final=stage.attempt > 0, advice=LONGER_TTL)
+        raise LostRace(reason, is_final=True, may_be_chance=True, advice=LONGER_TTL)
     text = f"{follower} was cut off while a lock expired and was granted again"
     text += ", and then caught up, led, and refused a release with the first token"
     return Witness(follower, text, [behind, stage[follower]])

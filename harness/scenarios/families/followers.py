@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from itertools import cycle, islice
+from math import ceil
 from typing import Final
 
 from raftstorm.scenarios import NotReached, Poll, Request, Stage, Unsupported, Witness, scenario
@@ -56,23 +57,45 @@ async def restarted_follower_is_read(stage: Stage) -> Witness:
     return await _served_no_old_value(stage, behind, reads, "after a restart, before it had heard from a leader")
 
 
-@scenario("Read freshness", "Monotonic reads", needs=["packets", "snapshots", "follower reads"])
-async def follower_is_read_during_snapshot(stage: Stage) -> Witness:
-    """A follower gets reads until it has installed the snapshot that it needs."""
+@scenario(
+    "Read freshness",
+    "Monotonic reads",
+    needs=["packets", "snapshots", "follower reads"],
+    tries={"share": (0.5, 0.05, 0)},
+)
+async def follower_is_read_during_snapshot(stage: Stage, share: float) -> Witness:
+    """A follower gets reads until it has installed the snapshot that it needs.
+
+    This share of the snapshot passes, and the rest is held for a while. Where that is impossible, it is delayed."""
+    passed_bytes = ceil(share * await stage.enlarge_snapshots())
+    min_bytes = await stage.size_above_heartbeat() if share and stage.has("real nodes") else 0
     leader = await stage.elect()
     follower = stage.others(leader)[0]
     majority = stage.others(follower)
-    # If no poll has shown the transfer, its chunks are large, and it can afford the longest delay.
-    slow = await stage.slow_down_snapshots(follower, round_trips=1 if stage.attempt else 0)
     await stage.connect(majority)
     leader = await stage.elect(*majority)
     index = await stage.compact(majority, stage[leader].end)
     leader = await stage.elect(*majority)
     writes = await _write_for_each_mode(stage, leader, 3 * ROUNDS)
+    if min_bytes:
+        holds = [await stage.hold_connection(node, follower, min_bytes, after_bytes=passed_bytes) for node in majority]
+    else:
+        holds = [await stage.delay(majority, [follower], share=0.4)]
     await stage.connect(stage.nodes)
     await stage.follow(follower)
-    reads = await _keep_reading(stage, follower, writes, lambda: stage[follower].reached >= index)
-    await stage.installed(follower, index, seconds=slow.limit_s)
+
+    def is_installed() -> bool:
+        return stage[follower].reached >= index
+
+    # A read that waits keeps its client, so each phase has writes and clients of its own.
+    half = len(writes) // 2
+    until = stage.now() + 2 * stage.election_s * 1e9
+    reads = await _keep_reading(stage, follower, writes[:half], lambda: is_installed() or stage.now() > until)
+    await stage.undo(*holds)
+    reads += await _keep_reading(stage, follower, writes[half:], is_installed)
+    await stage.installed(follower, index, seconds=stage.step_s + stage.recovery_s)
+    if min_bytes and not any(hold.affected_traffic for hold in holds):
+        raise NotReached(f"no part of the snapshot for {follower} was held")
     behind = [poll for poll in stage.since(reads[0].sent, follower) if poll.role == "follower" and poll.reached < index]
     return await _served_no_old_value(stage, behind, reads, "while it was waiting for a snapshot")
 
@@ -122,14 +145,14 @@ async def _served_no_old_value(stage: Stage, behind: list[Poll], reads: list[Req
     return Witness(follower, text, [behind[0], behind[-1]], rules=rules)
 
 
-@scenario("At-most-once execution", "Definite failures", needs=["pause", "reads"])
-async def forwarded_write_loses_leader(stage: Stage) -> Witness:
+@scenario("At-most-once execution", "Definite failures", needs=["pause", "reads"], tries={"keys_exist": (True, False)})
+async def forwarded_write_loses_leader(stage: Stage, keys_exist: bool) -> Witness:
     """A follower has forwarded a write that took effect, and loses its leader before it gets the response.
 
     It may send the write again when it has a new leader, or after a timeout. So it gets one soon, and then late."""
-    soon = await _lose_responses(stage, alone_s=0)
+    soon = await _lose_responses(stage, keys_exist, alone_s=0)
     await stage.settle()
-    late = await _lose_responses(stage, alone_s=3 * stage.election_s)
+    late = await _lose_responses(stage, keys_exist, alone_s=3 * stage.election_s)
     if soon and late:
         return late
     if soon:
@@ -139,12 +162,12 @@ async def forwarded_write_loses_leader(stage: Stage) -> Witness:
     raise NotReached("no write took effect while a follower was still waiting for its response")
 
 
-async def _lose_responses(stage: Stage, alone_s: float) -> Witness | None:
+async def _lose_responses(stage: Stage, keys_exist: bool, alone_s: float) -> Witness | None:
     old_leader = await stage.elect()
     followers = stage.others(old_leader)
     follower = followers[0]
     before = stage[follower]
-    writes = await _forward_without_responses(stage, follower, old_leader)
+    writes = await _forward_without_responses(stage, follower, old_leader, keys_exist)
     pause = await stage.pause(follower)
     checks = {write: stage.read(old_leader, write.key) for write in writes if not write.done()}
     await stage.responses(old_leader, list(checks.values()))
@@ -168,7 +191,7 @@ async def _lose_responses(stage: Stage, alone_s: float) -> Witness | None:
     return Witness(follower, text, [before, stage[follower]], applied, rules=rules)
 
 
-async def _forward_without_responses(stage: Stage, follower: str, leader: str) -> list[Request]:
+async def _forward_without_responses(stage: Stage, follower: str, leader: str, keys_exist: bool) -> list[Request]:
     """Keeps sending a follower writes while the link from its leader is being cut. Returns the writes."""
     writes = [stage.write(follower) for _ in range(ROUNDS)]
     await stage.responses(leader, writes)
@@ -177,7 +200,7 @@ async def _forward_without_responses(stage: Stage, follower: str, leader: str) -
 
     cut = stage.begin_connect(stage.others(leader), stage.others(follower), one_way=[(follower, leader)])
     existing_keys = []
-    if stage.attempt % 2 == 0:  # a client may need several requests to create a key, and only the first gets through
+    if keys_exist:  # a client may need several requests to create a key, and only the first gets through
         existing_keys = [write.key for write in writes if write.is_ok]
         await stage.within(stage.recovery_s, cut.is_in_place)
     while True:

@@ -96,7 +96,9 @@ async def _overtake_append(stage: Stage) -> tuple[Fault, Poll, str]:
     latest_leader = await stage.commit()
     leading = stage[latest_leader]
     if leading.term != term:
-        raise NotReached(f"{leader} lost its leadership while one connection was held", is_final=stage.attempt > 0)
+        raise NotReached(
+            f"{leader} lost its leadership while one connection was held", is_final=True, may_be_chance=True
+        )
     await _catch_up_in_spite_of_hold(stage, leading, follower)
     return hold, leading, follower
 

@@ -220,7 +220,7 @@ async def _prepare_challenge(stage: Stage, leading: Poll) -> Challenge:
     await stage.within(3 * stage.election_s, lambda: all(stage[node].campaigns for node in outsiders))
     if any(stage[node].term > leading.term for node in (leader, *voters)):
         reason = f"the voters did not ignore a candidate while they had a leader, so term {leading.term} ended"
-        raise NotReached(reason, is_final=stage.attempt > 0)
+        raise NotReached(reason, is_final=True, may_be_chance=True)
     candidate = _equal_candidate(stage, outsiders, voters).node
     rivals = [node for node in outsiders if node != candidate]
     if rivals:  # they would split the votes
@@ -249,9 +249,8 @@ async def _require_lease(
     served = [probe.sent for probe in probes if probe.is_ok]
     if not served:
         reason = f"{leader} served no read once it was cut off"
-        if stage.attempt:
-            raise Unsupported("a leader with a lease", "Nothing needs to change if there is none.", because=reason)
-        raise NotReached(reason)
+        remedy = "Nothing needs to change if there is none."
+        raise Unsupported("a leader with a lease", remedy, because=reason, may_be_chance=True)
 
     lease_end = max(served)
     lease_s = (lease_end - since) / 1e9

@@ -71,8 +71,12 @@ async def change_is_overwritten(stage: Stage) -> Witness:
     return Witness(old_leader, text, [stale, *agreed], may_be_luck=may_have_installed)
 
 
-@scenario("Snapshot configuration accuracy", needs=["member changes", "last_index", "packets", "kill", "snapshots"])
-async def snapshot_during_change(stage: Stage) -> Witness:
+@scenario(
+    "Snapshot configuration accuracy",
+    needs=["member changes", "last_index", "packets", "kill", "snapshots"],
+    tries={"share": (0.08, 0.08, 0.4), "is_slow": (False, True)},
+)
+async def snapshot_during_change(stage: Stage, share: float, is_slow: bool) -> Witness:
     """A leader takes a snapshot while a removal is uncommitted. It loses that entry, and restarts (canonical/raft 250).
 
     The writes that make the snapshot due have reached its followers, and their responses arrive only after the cut."""
@@ -82,10 +86,9 @@ async def snapshot_during_change(stage: Stage) -> Witness:
     await stage.allow_removal(target)
     await stage.connect_clients(old_leader, SNAPSHOT_WRITES)
     # A leader may send only a few messages without a response, but few writes need an exact prediction.
-    share = 0.4 if stage.attempt % 3 == 2 else 0.08
     entries_left = await stage.approach_snapshot(old_leader, share)
     earlier_snapshot = await stage.snapshot_index(old_leader)
-    for _ in range(1 + stage.attempt % 2):  # a leader would step down during one gap of twice this length
+    for _ in range(2 if is_slow else 1):  # a leader would step down during one gap of twice this length
         await stage.delay(followers, [old_leader], share=0.5)
         await stage.sleep(stage.delay_s(0.5))
     await stage.refresh(old_leader)
@@ -100,7 +103,7 @@ async def snapshot_during_change(stage: Stage) -> Witness:
         removal = stage.ask_to_remove(old_leader, target)
         with stage.polling_closely(old_leader):
             await stage.finish(writes, 2 * stage.election_s)
-    if stage.attempt % 2:  # the successor's first commit may compact the entry that is to replace the removal
+    if is_slow:  # the successor's first commit may compact the entry that is to replace the removal
         await stage.elect(*followers)
         has_committed = stage[old_leader].reached > before.reached
         is_in_time = has_committed and await stage.snapshot_index(old_leader) > earlier_snapshot
@@ -129,8 +132,12 @@ async def snapshot_during_change(stage: Stage) -> Witness:
     return Witness(old_leader, text, [before, stale, *agreed])
 
 
-@scenario("Configuration restore from snapshots", needs=["member changes", "last_index", "snapshots"])
-async def snapshot_replaces_change(stage: Stage) -> Witness:
+@scenario(
+    "Configuration restore from snapshots",
+    needs=["member changes", "last_index", "snapshots"],
+    tries={"has_one_key": (True, False, False)},
+)
+async def snapshot_replaces_change(stage: Stage, has_one_key: bool) -> Witness:
     """A former leader gets a snapshot that ends before its uncommitted removal (openraft 1808)."""
     old_leader = await stage.commit()
     followers = stage.others(old_leader)
@@ -144,7 +151,7 @@ async def snapshot_replaces_change(stage: Stage) -> Witness:
     last_write = before.end + count
     async with stage.cutting(followers):
         for _ in range(count):
-            stage.write(old_leader, stage.new_key() if stage.attempt else key)  # a server may lock each key
+            stage.write(old_leader, key if has_one_key else stage.new_key())  # a server may lock each key
         await stage.within(stage.election_s / 2, lambda: stage[old_leader].end >= last_write)
         written = stage[old_leader]
         removal = stage.ask_to_remove(old_leader, target)
@@ -167,14 +174,78 @@ async def snapshot_replaces_change(stage: Stage) -> Witness:
     return Witness(old_leader, text, [before, stale, *agreed])
 
 
-@scenario("Membership change persistence", needs=["member changes", "crashes"])
-async def change_survives_restart(stage: Stage) -> Witness:
+@scenario(
+    "Membership change persistence",
+    needs=["member changes", "crashes"],
+    variants={"at the commit index": {"is_last": True}, "just below the commit index": {"is_last": False}},
+)
+async def change_survives_restart(stage: Stage, is_last: bool) -> Witness:
     """All members crash just after a removal."""
     leader = await stage.commit()
     removed = stage.others(leader)[0]
     await stage.remove(removed)
     leader = await stage.elect()
-    return await _crash_all_members(stage, removed, stage[leader], "the removal")
+    changed = stage[leader]
+    if not is_last:
+        await stage.commit()
+    return await _crash_all_members(stage, removed, changed, "the removal")
+
+
+@scenario("Agreement on the members", needs=["member changes", "last_index", "follower logs", "packets"])
+async def change_commits_unnoticed(stage: Stage) -> Witness:
+    """A leader commits a change, and its term ends while that entry is just above its followers' commit index."""
+    leader = await stage.commit()
+    followers = stage.others(leader)
+    target, *staying = followers
+    await stage.allow_removal(target)
+    await stage.delay(followers, [leader], share=0.5)
+    await stage.equal_logs()
+    await stage.glance()
+    before = stage[leader]
+    stage.ask_to_remove(leader, target)
+    await stage.wait(lambda: all(stage[node].end > before.end for node in staying), "no follower got the change")
+    async with stage.cutting(one_way=product(followers, [leader])):
+        await stage.within(stage.election_s, lambda: stage[leader].reached > before.end)
+    await stage.glance()
+    committed = stage[leader]
+    unaware = stage[staying[0]]
+    if committed.reached <= before.end or unaware.reached > before.end:
+        raise LostRace(f"{leader} did not commit the change without telling {unaware.node}")
+
+    await stage.connect()
+    await stage.depose(leader)
+    agreed = await _agree(stage, unaware)
+    stage.require(stage[unaware.node].term > before.term, f"term {before.term} did not end")
+    text = f"{unaware.node} learnt only in a later term that {leader} had committed a change to remove {target}"
+    return Witness(unaware.node, text, [committed, unaware, *agreed])
+
+
+@scenario(
+    "Snapshot configuration accuracy",
+    needs=["member changes", "snapshots", "crashes"],
+    variants={"just before its end": {"offset": -1}, "at its end": {"offset": 0}, "just after it": {"offset": 1}},
+    tries={"entries": (1, 2)},
+)
+async def change_meets_snapshot(stage: Stage, offset: int, entries: int) -> Witness:
+    """A follower crashes when a removal is the last entry of its snapshot, or next to that.
+
+    A change takes two entries if it goes through a joint configuration."""
+    leader = await stage.commit()
+    follower, removed, *_ = stage.others(leader)
+    expected = await stage.expect_snapshot(follower, entries_left=entries - offset)
+    await stage.remove(removed)
+    await stage.equal_logs()
+    await stage.glance()
+    changed = stage[follower]
+    index = await stage.reach_snapshot(follower, after=expected.after)
+    if changed.end != index + offset:
+        raise LostRace(f"the removal was entry {changed.end}, and the snapshot of {follower} ended at {index}")
+    crash = await stage.crash(follower)
+    stage.write(leader)  # with the shorter log, the follower cannot win, and repair its configuration as the leader
+    await stage.undo(crash)
+    agreed = await _agree(stage, changed)
+    text = f"{follower} had the removal of {removed} as entry {changed.end} and a snapshot up to {index}"
+    return Witness(follower, f"{text}, crashed, and came back without {removed}", [changed, *agreed])
 
 
 @scenario("Membership change persistence", needs=["member changes", "snapshots", "crashes"])
@@ -292,9 +363,11 @@ async def two_changes_at_once(stage: Stage) -> Witness:
 
 
 @scenario(
-    "Overlap of majorities across terms", needs=["member changes", "five nodes", "last_index", "last_term", "packets"]
+    "Overlap of majorities across terms",
+    needs=["member changes", "five nodes", "last_index", "last_term", "packets"],
+    tries={"share": (0.25, 0.5, 0.3)},
 )
-async def change_before_first_commit(stage: Stage) -> Witness:
+async def change_before_first_commit(stage: Stage, share: float) -> Witness:
     """Two leaders each remove another of four voters, the second before it has committed an entry of its term.
 
     Then the two configurations have disjoint majorities. This is the dissertation's erratum of 2015."""
@@ -315,8 +388,7 @@ async def change_before_first_commit(stage: Stage) -> Witness:
     await stage.allow_removal(old_leader)
     await stage.connect(pair)
     # The delay must outlast the start of a cut, but not a vote's timeout. So attempts try a longer and a shorter one.
-    shares = (0.25, 0.5, 0.3)
-    delay = await stage.delay(pair, [shared_voter], share=shares[stage.attempt % len(shares)])
+    delay = await stage.delay(pair, [shared_voter], share)
     await stage.connect([*pair, shared_voter])
     new_leader = await stage.elect(*pair)
     first = stage[new_leader]

@@ -97,8 +97,10 @@ async def learner_gets_entry(stage: Stage) -> Witness:
     return Witness(leader, text, [before, stage[leader], stage[learner]])
 
 
-@scenario("Quorum of voters only", needs=["member changes", "last_index", "packets"])
-async def leader_stores_own_removal(stage: Stage) -> Witness:
+@scenario(
+    "Quorum of voters only", needs=["member changes", "last_index", "packets"], tries={"share": (0.2, 0.05, 0.0125)}
+)
+async def leader_stores_own_removal(stage: Stage, share: float) -> Witness:
     """A leader would have a majority for its own removal if its own copy counted (dissertation, 4.2.2)."""
     quorum = stage.commit_quorum(len(stage.nodes) - 1)
     if quorum == 1:  # any follower's copy is enough
@@ -106,8 +108,7 @@ async def leader_stores_own_removal(stage: Stage) -> Witness:
     leader = await stage.commit()
     too_few = stage.others(leader)[: quorum - 1]
     await stage.allow_removal(leader)
-    share = 0.2 / 4**stage.attempt  # an append may time out within a heartbeat
-    delay = await stage.delay(too_few, [leader], share)
+    delay = await stage.delay(too_few, [leader], share)  # an append may time out within a heartbeat
     await stage.connect([leader, *too_few])
     began = stage.now()
     stage.count_as_removed(leader)

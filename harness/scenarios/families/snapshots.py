@@ -5,7 +5,7 @@ from __future__ import annotations
 from math import ceil
 from typing import Final, NamedTuple
 
-from raftstorm.scenarios import LostRace, NotReached, Poll, Stage, Witness, scenario
+from raftstorm.scenarios import Fault, LostRace, NotReached, Poll, Stage, Witness, scenario
 
 DISCARD_S: Final = 3.6
 """After this long, the polls prove that a node has kept a log which its snapshot has replaced."""
@@ -36,10 +36,10 @@ async def short_stale_log_gets_snapshot(stage: Stage) -> Witness:
     return Witness(old_leader, text, [stale, installed])
 
 
-@scenario("Log discard on snapshot install", needs=["last_index", "snapshots"])
-async def long_stale_log_gets_snapshot(stage: Stage) -> Witness:
+@scenario("Log discard on snapshot install", needs=["last_index", "snapshots"], tries={"factor": (1, 1, 2)})
+async def long_stale_log_gets_snapshot(stage: Stage, factor: int) -> Witness:
     """A former leader gets a snapshot that ends in the middle of its stale entries (figure 13, step 7)."""
-    stale_entries = stage.rng.randint(70, 90) * (1 + stage.attempt // 2)
+    stale_entries = stage.rng.randint(70, 90) * factor
     stale, _ = await stage.diverge(stale=stale_entries, committed=1)
     old_leader = stale.node
     index = await stage.compact(stage.others(old_leader), stale.reached)
@@ -69,8 +69,8 @@ def _require_no_entries_first(stage: Stage, stale: Poll, installed: Poll) -> Non
     stage.require(not got_entries, f"{stale.node} got entries before the snapshot")
 
 
-@scenario("Follower catch-up", needs=["last_index", "kill", "snapshots"])
-async def stale_log_follows_snapshot(stage: Stage) -> Witness:
+@scenario("Follower catch-up", needs=["last_index", "kill", "snapshots"], tries={"interval_s": (0.1, 0.3, 0.5)})
+async def stale_log_follows_snapshot(stage: Stage, interval_s: float) -> Witness:
     """A former leader restarts with a snapshot that only stale entries follow (MicroRaft 54).
 
     The last entry that it shares with the new leader is then the snapshot's, and is not in its log."""
@@ -81,7 +81,7 @@ async def stale_log_follows_snapshot(stage: Stage) -> Witness:
     earlier_snapshot = await stage.snapshot_index(old_leader)
     for _ in range(2 * entries_left):
         await stage.commit(old_leader)
-        await stage.sleep(0.1 + 0.2 * stage.attempt)  # many servers look only now and then whether a snapshot is due
+        await stage.sleep(interval_s)  # many servers look only now and then whether a snapshot is due
         if await stage.snapshot_index(old_leader) > earlier_snapshot:
             break
     else:
@@ -107,14 +107,14 @@ async def stale_log_follows_snapshot(stage: Stage) -> Witness:
     stage.require(stage.must_catch_up(old_leader), f"{old_leader} does not promise to catch up")
     reason = f"the snapshot of {old_leader} is known to cover entry {covered}, but its log went on to {before.end}"
     advice = "If the server keeps older entries in its log, report snapshot_index in its status."
-    stage.require(covered >= before.end, NotReached(reason, is_final=stage.attempt > 0, advice=advice))
+    stage.require(covered >= before.end, NotReached(reason, is_final=True, may_be_chance=True, advice=advice))
     text = f"{old_leader} took a snapshot when its log ended at entry {before.end}"
     text += f", appended up to {stale.end} while it was cut off, restarted, and caught up"
     return Witness(old_leader, text, [before, stale, stage[old_leader]])
 
 
-@scenario("Catch-up by snapshot", needs=["packets", "pause", "snapshots"])
-async def snapshot_loses_leader(stage: Stage) -> Witness:
+@scenario("Catch-up by snapshot", needs=["packets", "pause", "snapshots"], tries={"waits": (True, False, False)})
+async def snapshot_loses_leader(stage: Stage, waits: bool) -> Witness:
     """A node that needs a snapshot loses the leader, and gets a later snapshot from the next one (figure 13)."""
     receiver = await stage.elect()
     majority = stage.others(receiver)
@@ -124,7 +124,7 @@ async def snapshot_loses_leader(stage: Stage) -> Witness:
     await stage.connect(stage.nodes)
     sender = await stage.follow(receiver)
     sending = stage[sender]
-    if not stage.attempt:
+    if waits:
         await stage.sleep(stage.rng.uniform(0, 0.4) * stage.election_s)
     pause = await stage.pause(sender)  # that is quicker than a partition
     await stage.connect()
@@ -145,88 +145,80 @@ async def snapshot_loses_leader(stage: Stage) -> Witness:
     return Witness(receiver, text, [sending, waiting, installed])
 
 
-# No status shows a chunk. So one transfer on a slow link is timed, and the next is interrupted a little sooner.
+# No status shows a chunk. So a part of the snapshot's bytes passes, and the rest is held. Some servers compress it, and
+# some take long to reconnect, so later attempts let less pass and wait longer.
+
+HELD_TRANSFER: Final = {"share": (0.5, 0.05, 0.002), "elections": (0.5, 2, 5)}
 
 
 class Transfer(NamedTuple):
-    receiver: str
+    sending: Poll
+    waiting: Poll
     snapshot_index: int
     """Only the snapshot can bring the receiver this far."""
-    limit_s: float
-    """How long it may take."""
-    progress: str
+    hold: Fault
+    passed_bytes: int
 
 
-async def _begin_transfer(stage: Stage, receiver: str) -> int:
-    """Lets a node fall behind the others' snapshots, and come back. Returns an index that those cover."""
-    senders = stage.others(receiver)
-    down = await stage.kill(receiver)
-    leader = await stage.elect(*senders)
-    index = await stage.compact(senders, stage[leader].end)
-    await stage.undo(down)
-    await stage.follow(receiver)
-    return index
-
-
-async def _time_transfer(stage: Stage, receiver: str, limit_s: float) -> float:
-    index = await _begin_transfer(stage, receiver)
-    began = stage.now()
-    installed = await stage.installed(receiver, index, seconds=limit_s)
-    return (installed.polled - began) / 1e9
-
-
-async def _send_most_of_snapshot(stage: Stage, *, round_trips_left: float) -> Transfer:
-    await stage.add_keys()
+async def _hold_transfer(stage: Stage, share: float, elections: float) -> Transfer:
+    min_bytes = await stage.size_above_heartbeat()
+    passed_bytes = ceil(share * await stage.enlarge_snapshots())
     leader = await stage.elect()
     receiver = stage.others(leader)[0]
-    slow = await stage.slow_down_snapshots(receiver)
-    whole_s = await _time_transfer(stage, receiver, slow.limit_s)
-    # If the chunks are large, each may take longer. But a sender may give up then, so only one attempt tries that.
-    if whole_s < 1 and slow.round_trip_s < stage.delay_s(0.4) and not stage.attempt:
-        round_trips = max(1, ceil(whole_s / slow.round_trip_s))
-        await stage.undo(slow.delay)
-        slow = await stage.slow_down_snapshots(receiver, round_trips=round_trips)
-        whole_s = await _time_transfer(stage, receiver, slow.limit_s)
-
-    # A leader may take long to reconnect. But its last chunk takes a round trip, and of many, the last few may vary.
-    part_s = whole_s - max(round_trips_left * slow.round_trip_s, 0.1 * whole_s)
-    if part_s <= 0:
-        advice = "Give the server a `safe` parameter for small chunks, or set max_value_bytes in your client."
-        raise NotReached(f"a snapshot took only {max(0, whole_s):.2f} s on a slow link", is_final=True, advice=advice)
-    index = await _begin_transfer(stage, receiver)
-    await stage.sleep(part_s)
-    progress = f"after {part_s:.2f} s of a wait for a snapshot that had taken {whole_s:.2f} s before"
-    return Transfer(receiver, index, slow.limit_s, progress)
-
-
-@scenario("Snapshot accuracy", needs=["packets", "kill", "snapshots"])
-async def snapshot_receiver_restarts(stage: Stage) -> Witness:
-    """A follower restarts between two chunks of a snapshot (figure 13, steps 2 to 4)."""
-    round_trips_left = 0.7 * (1 + stage.attempt / 2)
-    receiver, index, limit_s, progress = await _send_most_of_snapshot(stage, round_trips_left=round_trips_left)
-    waiting = stage[receiver]
+    senders = stage.others(receiver)
     down = await stage.kill(receiver)
-    if stage[receiver].reached >= index:
-        raise NotReached(f"{receiver} had its snapshot before it could be stopped")
+    index = await stage.compact(senders, stage[leader].end)
+    leader = await stage.elect(*senders)
+    sending = stage[leader]
+    hold = await stage.hold_connection(leader, receiver, min_bytes, after_bytes=passed_bytes)
     await stage.undo(down)
-    installed = await stage.installed(receiver, index, seconds=limit_s)
-    return Witness(receiver, f"{receiver} was killed {progress}", [waiting, installed], may_be_luck=True)
+    await stage.sleep(elections * stage.election_s)
 
-
-@scenario("Catch-up by snapshot", needs=["packets", "kill", "snapshots"])
-async def snapshot_sender_is_lost(stage: Stage) -> Witness:
-    """A leader is killed between two chunks, and the next one sends the rest or begins again."""
-    round_trips_left = 1 + 0.7 * (1 + stage.attempt / 2)  # what it has sent by then still arrives
-    receiver, index, limit_s, progress = await _send_most_of_snapshot(stage, round_trips_left=round_trips_left)
     waiting = stage[receiver]
-    sender = await stage.follow(receiver)
+    if waiting.term != sending.term:
+        raise LostRace(f"term {sending.term} ended while {receiver} was waiting for its snapshot")
+    if waiting.reached >= index:
+        advice = "Give the server a `safe` parameter for small chunks, or set max_value_bytes in your client."
+        reason = f"{receiver} had the whole snapshot before a connection could be held"
+        raise NotReached(reason, advice=advice)
+    return Transfer(sending, waiting, index, hold, passed_bytes)
+
+
+async def _release(stage: Stage, transfer: Transfer) -> None:
+    await stage.undo(transfer.hold)
+    reason = f"{transfer.sending.node} had not yet sent {transfer.passed_bytes} bytes"
+    stage.require(transfer.hold.affected_traffic, reason)
+
+
+@scenario("Snapshot accuracy", needs=["packets", "kill", "snapshots", "real nodes"], tries=HELD_TRANSFER)
+async def snapshot_receiver_restarts(stage: Stage, share: float, elections: float) -> Witness:
+    """A follower restarts between two chunks of a snapshot (figure 13, steps 2 to 4)."""
+    transfer = await _hold_transfer(stage, share, elections)
+    receiver = transfer.waiting.node
+    down = await stage.kill(receiver)
+    await _release(stage, transfer)
+    await stage.undo(down)
+    installed = await stage.installed(receiver, transfer.snapshot_index, seconds=stage.step_s + stage.recovery_s)
+
+    stage.require(installed.term == transfer.sending.term, "the snapshot was sent again only in a later term")
+    text = f"{receiver} needed a snapshot, and was killed when {transfer.passed_bytes} bytes or more had passed"
+    return Witness(receiver, f"{text} and the rest was held", [transfer.waiting, installed], may_be_luck=True)
+
+
+@scenario("Catch-up by snapshot", needs=["packets", "kill", "snapshots", "real nodes"], tries=HELD_TRANSFER)
+async def snapshot_sender_is_lost(stage: Stage, share: float, elections: float) -> Witness:
+    """A leader is killed between two chunks, and the next one sends the rest or begins again."""
+    transfer = await _hold_transfer(stage, share, elections)
+    sender = transfer.sending.node
+    receiver = transfer.waiting.node
     down = await stage.kill(sender)
     await stage.elect(*stage.others(sender))
+    await stage.follow(receiver)
+    await _release(stage, transfer)
     await stage.undo(down)
     await stage.settle()
-    installed = await stage.installed(receiver, index, seconds=limit_s)
+    installed = await stage.installed(receiver, transfer.snapshot_index)
 
-    if any(poll.reached >= index and poll.term == waiting.term for poll in [waiting, *stage.after(waiting)]):
-        raise NotReached(f"{sender} had sent the whole snapshot before it was killed")
-    text = f"the leader {sender} was killed {progress}, and {receiver} got one in a later term"
-    return Witness(receiver, text, [waiting, installed], may_be_luck=True)
+    text = f"the leader {sender} was killed when {transfer.passed_bytes} bytes or more had passed and the rest was held"
+    text += f", and {receiver} got its snapshot in a later term"
+    return Witness(receiver, text, [transfer.waiting, installed], may_be_luck=True)

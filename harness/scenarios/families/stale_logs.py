@@ -5,8 +5,10 @@ from __future__ import annotations
 from raftstorm.scenarios import NotReached, Poll, Stage, Witness, scenario
 
 
-@scenario("Truncation of conflicts only", needs=["last_index", "packets", "pause"])
-async def deposed_leader_appends(stage: Stage) -> Witness:
+@scenario(
+    "Truncation of conflicts only", needs=["last_index", "packets", "pause"], tries={"cuts_first": (True, False, False)}
+)
+async def deposed_leader_appends(stage: Stage, cuts_first: bool) -> Witness:
     """A deposed leader's entries reach a follower that has committed others (figure 2, AppendEntries, step 1)."""
     old_leader = await stage.elect()
     followers = stage.others(old_leader)
@@ -15,7 +17,7 @@ async def deposed_leader_appends(stage: Stage) -> Witness:
     count = stage.rng.randint(6, 9)
     await stage.connect_clients(old_leader, count)
     hold = await stage.hold([old_leader], [follower])
-    if not stage.attempt:  # a leader that steps down quickly needs its writes sooner
+    if cuts_first:  # a leader that steps down quickly needs its writes sooner
         await stage.connect(followers, one_way=held_link)
     stale = await stage.append(old_leader, count, followers, one_way=held_link)
     await stage.glance()

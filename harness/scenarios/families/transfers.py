@@ -56,8 +56,8 @@ async def transfer_during_writes(stage: Stage) -> Witness:
     return Witness(target, f"{text}, and no refused one ({refused}) took effect", [before, asked, leading])
 
 
-@scenario("Read freshness", needs=["transfer", "packets", "reads"])
-async def read_after_transfer(stage: Stage) -> Witness:
+@scenario("Read freshness", needs=["transfer", "packets", "reads"], tries={"share": (0.3, 0.6, 0.6)})
+async def read_after_transfer(stage: Stage, share: float) -> Witness:
     """The old leader gets a read of the new one's write, before it has heard of the new term (6.4.1)."""
     old_leader = await stage.elect()
     followers = stage.others(old_leader)
@@ -65,7 +65,7 @@ async def read_after_transfer(stage: Stage) -> Witness:
     await stage.connect_clients(old_leader, 2)
     await stage.connect_clients(target, 2)
     # The delay uses up as much of the lease, so it is long only once the old leader has heard of the new term too soon.
-    await stage.delay(followers, [old_leader], share=0.6 if stage.attempt else 0.3)
+    await stage.delay(followers, [old_leader], share)
     with stage.transferring(old_leader, target) as errors:
         asked, leading = await _hand_over(stage, old_leader, target, errors)
 

@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 from itertools import product
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
-from raftstorm.scenarios import Fault, NotReached, Poll, Stage, Unsupported, Witness, names, scenario
+from raftstorm.scenarios import Fault, LostRace, NotReached, Poll, Stage, Unsupported, Witness, names, scenario
+
+WAYS_IN: Final = {"is_awake": (False, True, True)}
+"""Some servers ignore the pre-votes of nodes that were paused. Those of nodes that are awake take a quick pause."""
 
 
 class Ballot(NamedTuple):
@@ -19,10 +22,46 @@ class Ballot(NamedTuple):
     """They keep the absent nodes in their term, if there is no pre-vote to do that."""
 
 
-async def _open_ballot(stage: Stage) -> Ballot:
+async def _catch_campaign(stage: Stage, group: list[str], one_way: list[tuple[str, str]]) -> tuple[Poll, Fault]:
+    """Lets one of these nodes pass its pre-vote, and pauses the others while its request is on a slow link.
+
+    Returns the candidate's status, and that pause."""
+    term = max(stage[node].term for node in group)
+    delay = await stage.delay(group, group, share=0.2)
+    await stage.connect(group, one_way=one_way)
+    candidates = await stage.wait(lambda: [node for node in group if stage[node].term > term], "no node began a term")
+    asking = stage[candidates[0]]
+    voters = [node for node in group if node != asking.node]
+    pause = await stage.pause(*voters)
+    await stage.sleep(2 * stage.delay_s(0.2))
+    await stage.undo(delay)
+    await stage.refresh(asking.node)
+    if not stage[asking.node].campaigns or any(stage[voter].term > term for voter in voters):
+        raise LostRace(f"{names(voters)} were in term {asking.term} before they could be paused")
+    stage.say(f"{asking.node} campaigns in term {asking.term}")
+    return asking, pause
+
+
+async def _open_ballot_while_awake(stage: Stage) -> Ballot:
+    old_leader = await stage.elect()
+    await stage.equal_logs()
+    majority = stage.others(old_leader)[: stage.quorum]
+    asking, pause = await _catch_campaign(stage, majority, one_way=[])
+    voters = list(pause.stops)
+    await stage.connect(one_way=product(voters, [asking.node]))
+    return Ballot(asking, voters, stage.others(*majority), pause, [])
+
+
+def _can_stay_awake(stage: Stage) -> bool:
+    return stage.has_pre_vote and stage.has("packets")
+
+
+async def _open_ballot(stage: Stage, is_awake: bool) -> Ballot:
     """The candidate is never the former leader, whose late heartbeats would make the voters ignore candidates.
 
     A voter that wakes up may first begin an election of its own, so the candidate goes one term further."""
+    if is_awake and _can_stay_awake(stage):
+        return await _open_ballot_while_awake(stage)
     old_leader = await stage.elect()
     await stage.equal_logs()
     candidate = stage.others(old_leader)[0]
@@ -50,13 +89,20 @@ async def _open_ballot(stage: Stage) -> Ballot:
     return Ballot(asking, voters, absent, voters_pause, absent_pauses)
 
 
-@scenario("Election quorum", needs=["pause"])
-async def late_vote(stage: Stage) -> Witness:
+@scenario("Election quorum", needs=["pause"], tries=WAYS_IN)
+async def late_vote(stage: Stage, is_awake: bool) -> Witness:
     """A vote is granted when its candidate campaigns in a later term already (5.1)."""
-    first, voters, absent, voters_pause, absent_pauses = await _open_ballot(stage)
+    first, voters, absent, voters_pause, absent_pauses = await _open_ballot(stage, is_awake)
     candidate = first.node
     paused_term = max(stage[voter].term for voter in voters)
-    if stage.has_pre_vote:
+    if is_awake and _can_stay_awake(stage):
+        for node in absent:
+            await stage.lose_leader(node, [node])
+        second, pause = await _catch_campaign(stage, [candidate, *absent], list(product(voters, [candidate])))
+        absent_pauses = [pause]
+        if second.node != candidate:
+            raise LostRace(f"{second.node} began the next term instead of {candidate}")
+    elif stage.has_pre_vote:
         await stage.respond_once(candidate, absent, product(voters, [candidate]))
     else:  # the voters must still be in an older term when they are polled
         await stage.campaign(candidate, above=first.term + 2)
@@ -79,10 +125,12 @@ async def late_vote(stage: Stage) -> Witness:
     return Witness(candidate, text, [first, later, *votes])
 
 
-@scenario("Term persistence", "Vote persistence", needs=["crashes", "pause", "status without a majority"])
-async def crash_after_vote(stage: Stage) -> Witness:
+@scenario(
+    "Term persistence", "Vote persistence", needs=["crashes", "pause", "status without a majority"], tries=WAYS_IN
+)
+async def crash_after_vote(stage: Stage, is_awake: bool) -> Witness:
     """Voters crash before any entry of the new term can reach them. Without `vote`, a second candidate then asks."""
-    asking, voters, absent, voters_pause, absent_pauses = await _open_ballot(stage)
+    asking, voters, absent, voters_pause, absent_pauses = await _open_ballot(stage, is_awake)
     voter = voters[0]
     await stage.undo(voters_pause)
     before = await stage.see(voter, lambda poll: poll.term >= asking.term, f"the request did not reach {voter}")
@@ -185,7 +233,7 @@ async def crash_after_election(stage: Stage) -> Witness:
         is_logged = max(before.end, after.end) > old_end
     if is_logged:
         reason = f"{winner} had an entry of term {before.term}, from which it could have restored that term"
-        raise NotReached(reason, is_final=stage.attempt > 0)
+        raise NotReached(reason, is_final=True, may_be_chance=True)
     text = f"{winner} won term {before.term}, crashed before any write, and came back in that term"
     return Witness(winner, text, [before, after])
 
@@ -202,10 +250,10 @@ async def acknowledgement_after_restart(stage: Stage) -> Witness:
     return await _restart_before_responses(stage, before, followers, pause, "its earlier appends")
 
 
-@scenario("Crash freedom", needs=["pause", "kill", "status without a majority"])
-async def vote_after_restart(stage: Stage) -> Witness:
+@scenario("Crash freedom", needs=["pause", "kill", "status without a majority"], tries=WAYS_IN)
+async def vote_after_restart(stage: Stage, is_awake: bool) -> Witness:
     """A former candidate gets votes of its own term, for which it has no state."""
-    ballot = await _open_ballot(stage)
+    ballot = await _open_ballot(stage, is_awake)
     what = "its earlier vote request"
     return await _restart_before_responses(stage, ballot.asking, ballot.voters, ballot.voters_pause, what)
 

@@ -10,6 +10,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping, Sequence
 from enum import StrEnum
+from itertools import takewhile
 from pathlib import Path
 from typing import Annotated, Any, Final
 
@@ -25,7 +26,7 @@ from raftstorm.harness.provenance.fingerprint import Fingerprint, fingerprint_of
 from raftstorm.harness.provenance.stored_code import IMAGES_SIGNATURE, trusted_images
 from raftstorm.harness.trials.witnesses import needs_of, witness_of
 from raftstorm.results.analysis.failure_signature import Harm, ObservedFailure, harm_of
-from raftstorm.results.analysis.fix_evidence import Fix, Needs, Witness, missing_evidence
+from raftstorm.results.analysis.fix_evidence import Fix, Needs, Witness, is_missed_by_chance, missing_evidence
 from raftstorm.results.analysis.likeness import (
     Likeness,
     Repeats,
@@ -47,6 +48,8 @@ MAX_CONTROL_RUNS: Final = 15
 MAX_RUNS: Final = 40
 MAX_UNCOUNTED: Final = 3
 """A command gives up after this many runs in a row that do not count."""
+MAX_UNLUCKY: Final = 12
+"""The same, if their scenario was only missed by chance."""
 
 
 class Baseline(Needs, frozen=True, kw_only=True):
@@ -77,8 +80,13 @@ class Attempt(Witness, frozen=True, kw_only=True):
     def obstacle(self, baseline: Baseline) -> str:
         return missing_evidence(baseline, self)
 
+    def is_unlucky(self, baseline: Baseline) -> bool:
+        return not self.sightings and is_missed_by_chance(baseline, self)
+
     def may_hide(self, baseline: Baseline) -> bool:
         """Returns True if the run does not count for a reason that the bug itself may have caused."""
+        if self.is_unlucky(baseline):
+            return False
         return self.promises is not None and bool(missing_evidence(replace(baseline, faults={}), self))
 
     def ended_at_other_rule(self, baseline: Baseline) -> bool:
@@ -253,8 +261,10 @@ def confirmed_fix(needs: Needs, attempts: Sequence[Attempt]) -> Fix | None:
 
 def runs_wanted(baseline: Baseline, attempts: Sequence[Attempt], result: Answer, min_runs: int = 1) -> int:
     """Returns how many more runs of the new build may lead to an answer."""
-    uncounted = [each for each in attempts[-MAX_UNCOUNTED:] if each.obstacle(baseline)]
-    if result.conclusion is not Conclusion.NOTHING or len(uncounted) == MAX_UNCOUNTED:
+    uncounted = list(takewhile(lambda each: each.obstacle(baseline), reversed(attempts)))
+    unlucky = sum(each.is_unlucky(baseline) for each in uncounted)
+    is_hopeless = unlucky >= MAX_UNLUCKY or len(uncounted) - unlucky >= MAX_UNCOUNTED
+    if result.conclusion is not Conclusion.NOTHING or is_hopeless:
         return 0
     if result.before.failed and not result.changes:  # it is expected to recur
         min_runs = max(min_runs, MEASURED_RUNS)

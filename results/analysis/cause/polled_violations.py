@@ -10,6 +10,7 @@ import msgspec
 
 from raftstorm.checkers.counterexample import join_and
 from raftstorm.checkers.raft.records import ORDER, POLLS
+from raftstorm.checkers.raft.scenario_log import NO_PROGRESS
 from raftstorm.results.analysis.cause.consequences import HAZARDS, may_lead_to
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.related_faults import Related
@@ -86,10 +87,11 @@ def polls_of(anomaly: StoredAnomaly) -> list[Poll]:
 
 
 def poll_events(violation: StoredAnomaly) -> list[Claim]:
+    """A node that makes no progress is seldom the cause of that, so the others' last reports are cited too."""
     return [
         Claim(text=_describe(poll, violation), fact=POLLED, node=poll.node, time=poll.polled)
         for poll in polls_of(violation)
-        if poll.contradicts
+        if poll.contradicts or violation.kind == NO_PROGRESS
     ]
 
 
@@ -103,9 +105,9 @@ def _describe(poll: Poll, violation: StoredAnomaly) -> str:
         snapshot = f"a snapshot up to index {poll.snapshot_index}" if poll.snapshot_index else "a snapshot"
         return f"{text}, with {snapshot} and a log up to entry {poll.last_index} of term {poll.last_term}"
     commit = [] if poll.commit is None else [f"commit index {poll.commit}"]
-    if poll.has_compacted(index):
+    if poll.has_compacted(index) or (violation.kind == NO_PROGRESS and poll.snapshot_index):
         commit.append(f"a snapshot up to index {poll.snapshot_index}")
-    if entry := poll.entry(index):
+    if violation.kind != NO_PROGRESS and (entry := poll.entry(index)):
         content = f" (content {plain(entry[1], 40)})" if entry[1] else ""
         return f"{text}, with {join_and([*commit, f'entry {index} of term {entry[0]}{content}'])}"
     end = [] if poll.last_index is None else [f"a log up to index {poll.last_index}"]

@@ -45,6 +45,11 @@ MISTAKES = {
     "stuck-after-disk-error": "A node keeps running after an error, but handles no more messages",
     "gap-after-disk-error": "A node goes on after an error, and leaves a gap in its file (Open vSwitch 4.0.0)",
     "ignore-failed-vote": "A node votes although it could not store that (SOFAJRaft 1243)",
+    "heartbeats-at-snapshot": "A follower whose next index is the snapshot's last one gets only empty appends",
+    "install-clears-vote": "Loading a snapshot clears the vote",
+    "install-resets-term": "Loading a snapshot sets the term to that of the snapshot",
+    "compaction-drops-vote": "The files that a compaction leaves have no vote",
+    "failed-install-is-final": "After a failed load of a snapshot, the follower gets only empty appends",
     "lead-without-quorum": "A leader that hears nobody keeps a majority from electing another (openraft 2080)",
 }
 
@@ -61,6 +66,7 @@ class LibraryRaft(VariedRaft):
         self.leader, self.is_stuck, self.has_restarted = None, False, bool(records)
         self.forwarded, self.sent_on, self.applying, self.sender, self.busy_s = {}, 0, [], None, 0
         self.pre_voted_term, self.restored_base = None, self.base
+        self.given_up, self.compacted_term = set(), None
         if "lead-without-quorum" in self.bug:
             self.has = self.has - {"step-down"}
 
@@ -76,6 +82,9 @@ class LibraryRaft(VariedRaft):
             record = [*self._stored, *record[2:]]
         if "term-before-vote" in self.bug and record[0] > self._stored[0]:
             self._disk([record[0], self._stored[1], self.last + 1, [], None], True)
+        if "compaction-drops-vote" in self.bug and (record[4] or self.compacted_term == self.term):
+            self.compacted_term = self.term
+            record = [record[0], None, *record[2:]]
         self._stored = record[:2]
         try:
             self._disk([*record[:5], "gap"] if self.is_failing else record, sync or self.is_failing)
@@ -106,6 +115,13 @@ class LibraryRaft(VariedRaft):
         if hasattr(self, "leader"):
             self._begin("install" if index > self.applied else "compaction")
         super().compact(index, snapshot, log, save)
+
+    def install(self, index, term, snapshot):
+        super().install(index, term, snapshot)
+        if "install-clears-vote" in self.bug:
+            self.vote = None
+        if "install-resets-term" in self.bug:
+            self.term = term
 
     def send(self, peer, kind, **fields):
         if not self.is_stuck:
@@ -165,7 +181,9 @@ class LibraryRaft(VariedRaft):
 
     def replicate(self, peer):
         at = self.next[peer]
-        if at <= self.base and "whole-snapshot" in self.has:
+        if (peer, self.term) in self.given_up or (at == self.base and "heartbeats-at-snapshot" in self.bug):
+            self.send(peer, "append", previous=[self.last + 1, -1], entries=[], commit=0)
+        elif at <= self.base and "whole-snapshot" in self.has:
             self.send(peer, "install", last=[self.base, self.log[0][0]], offset=0, data=self.snapshot, done=True)
         elif at <= self.last or "no-heartbeats" not in self.bug:
             super().replicate(peer)
@@ -188,6 +206,10 @@ class LibraryRaft(VariedRaft):
 
     def on_appended(self, peer, is_current, message):
         is_mine = message["asked"] == self.term
+        if is_mine and "failed" in message and "failed-install-is-final" in self.bug:
+            self.given_up.add((peer, self.term))
+        if is_mine and self.role == "leader" and self.next[peer] == self.base and "heartbeats-at-snapshot" in self.bug:
+            message = message | {"hint": self.base, "rejected": self.base, "term_begins": self.base}
         if is_mine and "ack-without-role-check" in self.bug and message.get("match") is not None:
             self.next[peer] = self.next[peer]
         if is_mine and self.role == "leader" and "rejection-below-match" in self.bug and "rejected" in message:
@@ -203,7 +225,17 @@ class LibraryRaft(VariedRaft):
         if "wait-for-old-sender" in self.bug and self.incoming[1] and self.sender != (peer, message["term"]):
             return self.follows(is_current)
         self.sender = peer, message["term"]
+        if is_current and message["done"] and "outlives-failed-install" in self.has and not self._download():
+            self.incoming = [None, ""]
+            return self.send(peer, "appended", index=index, offset=0, failed=True, asked=message["term"])
         return super().on_install(peer, is_current, message)
+
+    def _download(self):
+        try:
+            self._disk([self.term, self.vote, self.last + 1, [], None, "download"], True)
+        except OSError:
+            return False
+        return True
 
     # Clients
 

@@ -55,6 +55,12 @@ CLAIMS = {
     "late-acknowledgement": ["keep-match", "count-old-acks", "commit-alone"],
     "deposed-leader-is-asked": ["local-reads"],
     "late-response-to-read": ["late-response-confirms-read", "local-reads", "lease-from-response"],
+    "read-follows-waiting-read": ["read-joins-round"],
+    "earlier-term-confirms-read": ["old-term-confirms-read"],
+    "follower-meets-snapshot": ["heartbeats-at-snapshot"],
+    "candidate-meets-snapshot": ["campaign-with-term-zero"],
+    "vote-survives-snapshot": ["install-clears-vote", "install-resets-term"],
+    "vote-survives-compaction": ["compaction-drops-vote"],
     "deposed-leader-appends": ["accept-old-appends"],
     "short-stale-log": ["keep-conflicts", "answer-on-append"],
     "long-stale-log": ["no-previous-check", "apply-before-commit"],
@@ -91,6 +97,10 @@ CLAIMS = {
     "crash-at-each-compaction-step": ["unfinished-compaction"],
     "crash-at-each-truncation-step": ["unfinished-truncation"],
     "crash-at-each-vote-step": ["unfinished-vote"],
+    "error-at-each-install-step": ["failed-install-is-final"],
+    "error-at-each-compaction-step": ["gap-after-disk-error"],
+    "error-at-each-truncation-step": ["stuck-after-disk-error"],
+    "error-at-each-vote-step": ["stuck-after-disk-error"],
     "leader-cannot-store": ["leader-ignores-disk-error"],
     "follower-cannot-store": ["follower-ignores-disk-error", "stuck-after-disk-error", "gap-after-disk-error"],
     "voter-cannot-store": ["ignore-failed-vote"],
@@ -101,14 +111,19 @@ CLAIMS = {
     **MEMBER_CLAIMS,
 }
 """The others need slow disks, sessions or a membership fault, and are tested on the bundled node."""
+PROCEDURES = ("install", "compaction", "truncation", "vote")
 REQUIRED = {
     "read-before-own-commit": ["heartbeat-reads"],
     "late-response-confirms-read": ["heartbeat-reads"],
+    "read-joins-round": ["heartbeat-reads"],
+    "old-term-confirms-read": ["heartbeat-reads", "rounds-by-term"],
+    "failed-install-is-final": ["outlives-failed-install"],
     "follower-reads-before-apply": ["forwards", "slow-apply"],
     "forwarded-write-loses-leader": ["forwards"],
     "install-old-snapshot": ["whole-snapshot"],
     "lead-without-quorum": ["pre-vote", "sticky", "step-down", "promises-failover"],
-    **{f"crash-at-each-{name}-step": ["several-files"] for name in ("install", "compaction", "truncation", "vote")},
+    **{f"crash-at-each-{name}-step": ["several-files"] for name in PROCEDURES},
+    **{f"error-at-each-{name}-step": ["several-files", "disks"] for name in PROCEDURES},
     "leader-dies-after-pre-votes": ["pre-vote"],
     **{f"{role}-cannot-store": ["disks"] for role in ("leader", "follower", "voter")},
     **{mistake: ["leases"] for mistake in lease_raft.MISTAKES if not mistake.startswith("lock")},
@@ -147,6 +162,9 @@ def sample(scenario, seed):
     variations += member_variations(rng) if scenario in MEMBER_CLAIMS else []
     if scenario in WITH_CLOCKS and rng.random() < 0.6:
         variations.append("leases")
+    variations += [
+        name for name in ("prompt-pre-votes", "rounds-by-term", "outlives-failed-install") if rng.random() < 0.3
+    ]
     return nodes, variations, left_out
 
 

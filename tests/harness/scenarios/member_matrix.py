@@ -7,6 +7,11 @@ MEMBER_CLAIMS = {
     "snapshot-during-change": ["snapshot-has-newest-members"],
     "snapshot-replaces-change": ["install-keeps-later-members"],
     "change-survives-restart": ["restart-forgets-members"],
+    "change-commits-unnoticed": ["skip-inherited-change"],
+    "change-meets-snapshot": ["snapshot-lacks-own-change"],
+    "vote-survives-change": ["change-clears-vote"],
+    "removed-leader-is-read": ["one-voter-reads-locally"],
+    "last-voter-is-read": ["last-voter-waits"],
     "change-survives-compaction": ["restore-forgets-members"],
     "change-arrives-in-snapshot": ["install-keeps-members"],
     "two-changes-at-once": ["overlapping-changes"],
@@ -30,6 +35,9 @@ MEMBER_REQUIRED = {
     ),
     **dict.fromkeys(("snapshot-has-newest-members", "install-keeps-later-members"), ("on-append",)),
     **dict.fromkeys(("learners-confirm-reads", "removed-nodes-confirm-reads"), ("heartbeat-reads",)),
+    "one-voter-reads-locally": ("heartbeat-reads", "on-append"),
+    "skip-inherited-change": ("on-apply",),
+    "last-voter-waits": ("heartbeat-reads",),
     **dict.fromkeys(("keep-removed-match", "joiner-gives-up", "skip-silent-members"), ("rejoins-empty",)),
 }
 """The variations without which a mistake cannot be made, or does no harm."""

@@ -18,6 +18,11 @@ MISTAKES = {
     "install-keeps-members": "An installed snapshot does not replace the configuration",
     "snapshot-has-newest-members": "A snapshot has the latest configuration, committed or not (canonical/raft 250)",
     "install-keeps-later-members": "A configuration beyond an installed snapshot stays in force (openraft 1808)",
+    "snapshot-lacks-own-change": "A snapshot that ends with a change has the configuration before it",
+    "skip-inherited-change": "A change that is applied in a later term than its own has no effect",
+    "change-clears-vote": "A new configuration resets the vote",
+    "one-voter-reads-locally": "A leader confirms no read if there is one voter, although that is another node",
+    "last-voter-waits": "A read waits for a response although there is no other voter",
     "learners-confirm-reads": "A learner's response confirms a read",
     "removed-nodes-confirm-reads": "A leader goes on sending heartbeats to a removed node, which confirms reads",
     "overlapping-changes": "A change is accepted before the last one is committed",
@@ -46,6 +51,7 @@ class MemberRaft(LibraryRaft):
         self.exit, self.first = config["exit"], _configuration(() if config["joins"] else config["members"])
         self.pinned = self.first if records and "restart-forgets-members" in config["bug"] else None
         self.responses, self.elected_s, self.was_member, self.started_s = [], 0, False, now()
+        self.last_change = None, None
         super().__init__(config, records, write, send, now, rng)
         if "restore-forgets-members" in self.bug and self.base and not self._changes(self.base):
             self.pinned = self.first
@@ -80,6 +86,15 @@ class MemberRaft(LibraryRaft):
             self.pinned = before
         if any(command["key"] == KEY for _, command in entries):
             self.pinned = None
+            self.vote = None if "change-clears-vote" in self.bug else self.vote
+
+    def execute(self, op, key, **fields):
+        is_change = (op, key) == ("write", KEY)
+        if is_change:
+            self.last_change = self.applied, self.data.get(KEY, self.first)
+        if is_change and "skip-inherited-change" in self.bug and self.term_at(self.applied) < self.term:
+            return {}
+        return super().execute(op, key, **fields)
 
     def install(self, index, term, snapshot):
         before = self.members
@@ -92,6 +107,8 @@ class MemberRaft(LibraryRaft):
     def compact(self, index, snapshot, log, save=True):
         if "snapshot-has-newest-members" in self.bug and index <= self.applied and self._changes(index):
             snapshot = json.dumps(json.loads(snapshot) | {KEY: self.members}, sort_keys=True)
+        if "snapshot-lacks-own-change" in self.bug and self.last_change[0] == index:
+            snapshot = json.dumps(json.loads(snapshot) | {KEY: self.last_change[1]}, sort_keys=True)
         super().compact(index, snapshot, log, save)
 
     # Elections
@@ -102,9 +119,14 @@ class MemberRaft(LibraryRaft):
             self.reset_timer()
         if self.role == "candidate":
             self.count_votes()
+        if self.role == "pre-candidate" and self._has_votes():  # it is the only voter
+            self._campaign()
         super().tick()
         self.shown = [self.shown[-1], self.members]
         self._finish_change()
+
+    def _hears_majority(self):
+        return super()._hears_majority() or self._is_majority(self._heard())
 
     def _may_be_needed(self):
         """A node whose removal is not committed may have the only complete log (dissertation, 4.2.2)."""
@@ -155,6 +177,9 @@ class MemberRaft(LibraryRaft):
 
     def _is_confirmed(self, heartbeat):
         responded = [self.name, *(peer for peer in self.peers if self.confirmed[peer] >= heartbeat)]
+        is_alone = len(self.members["voters"]) == 1 and not self.members["outgoing"]
+        if is_alone and self.bug & {"one-voter-reads-locally", "last-voter-waits"}:
+            return "one-voter-reads-locally" in self.bug
         extra = self.members["learners"] if "learners-confirm-reads" in self.bug else ()
         return self._is_majority(responded, self._removed() if "removed-nodes-confirm-reads" in self.bug else extra)
 

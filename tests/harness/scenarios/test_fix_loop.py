@@ -21,8 +21,10 @@ from raftstorm.harness.search.real import reduction
 from raftstorm.harness.search.real.scenario_runs import PER_RUN, SHARE, plan_scenario_run
 from raftstorm.harness.trials.space import read_space
 from raftstorm.harness.trials.trial import TrialOutcome
+from raftstorm.scenarios import NotReached, Stage
 from tests.command import command_output
 from tests.harness.scenarios import lease_textbook
+from tests.harness.scenarios.matrix import options
 from tests.harness.scenarios.test_command import CLUSTER, SYSTEM, outcomes
 from tests.sampling import slow_after
 
@@ -94,8 +96,8 @@ def test_a_search_plays_every_scenario_first_and_then_gives_them_their_share():
 
 def test_a_search_gives_the_scenarios_about_locks_their_workload():
     with lease_textbook.with_clocks():
-        options = {"system": lease_textbook.__file__, "cluster": "local", "scenario": ["expiry"]}
-        trial = plan_scenario_run(read_space(options)[0], 0, 0, [], [])
+        given = {"system": lease_textbook.__file__, "cluster": "local", "scenario": ["expiry"]}
+        trial = plan_scenario_run(read_space(given)[0], 0, 0, [], [])
     assert "leases" in trial.choices["workload"]
 
 
@@ -108,9 +110,9 @@ def test_the_first_pass_takes_about_half_of_a_search_of_five_minutes(run_s, runs
     assert len(finished) == runs
 
 
-@pytest.mark.parametrize("options", [{"scenario": ["none"]}, {"nemesis": ["kill"]}, {"nodes": 2}])
-def test_a_search_can_do_without_scenarios(options):
-    assert read_space({"system": SYSTEM[1], "cluster": "local", **options})[0].scenarios == ()
+@pytest.mark.parametrize("given", [{"scenario": ["none"]}, {"nemesis": ["kill"]}, {"nodes": 2}])
+def test_a_search_can_do_without_scenarios(given):
+    assert read_space({"system": SYSTEM[1], "cluster": "local", **given})[0].scenarios == ()
 
 
 @pytest.mark.parametrize(("expected", "result"), [([], "failure"), (["Current-term commit rule"], "skipped")])
@@ -232,3 +234,41 @@ def test_a_bisection_without_a_short_schedule_plays_only_the_violated_scenario()
     template = PlannedRun(cell="raft", number=0, experiment=experiment, tested=Mock())
     run, _ = _probe(Mock(by_cell=lambda: {"raft": [entry]}), Mock(), template, risk=0.01)
     assert run.experiment.scenario == ("figure-8",)
+
+
+TEN_FAMILIES = [
+    ("crash-after-vote", "forget-vote"),
+    ("minority-commits-nothing", "commit-alone"),
+    ("two-candidates", "vote-twice"),
+    ("figure-8", "commit-old-terms"),
+    ("deposed-leader-is-asked", "local-reads"),
+    ("long-stale-log", "no-previous-check"),
+    ("short-stale-log-gets-snapshot", "merge-snapshot"),
+    ("crash-after-commit", "never-sync"),
+    ("follower-meets-snapshot", "heartbeats-at-snapshot"),
+    ("vote-survives-snapshot", "install-clears-vote"),
+]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("scenario", "mistake"), TEN_FAMILIES)
+def test_one_command_confirms_a_fix(scenario, mistake):
+    out = command_output("run", *options(3, [], [], mistake), f"--scenario={scenario}", "--json")[1]
+    [reproducer] = json.loads(out)["reproducers"]
+    code, out = answer(reproducer, "mistake=none")
+    assert (code, "Gone: " in out) == (0, True), out
+
+
+@pytest.mark.slow
+def test_a_fix_is_confirmed_although_its_scenario_is_often_missed(monkeypatch):
+    async def elect(stage, *among, elect=Stage.elect):
+        if not among and runs.setdefault(stage, len(runs)) % 5 != 4:
+            raise NotReached("the timers were unlucky")
+        return await elect(stage, *among)
+
+    runs = {}
+    out = command_output("run", *CLUSTER, "--scenario=figure-8", "--param=mistake=commit-old-terms", "--json")[1]
+    [reproducer] = json.loads(out)["reproducers"]
+    monkeypatch.setattr(Stage, "elect", elect)
+    out = answer(reproducer, "mistake=none")[1]
+    assert "Gone: " in out, out

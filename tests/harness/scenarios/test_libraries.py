@@ -97,14 +97,18 @@ def test_a_vote_that_is_stored_after_its_term_is_suspected():
 
 
 @pytest.mark.parametrize("scenario", ["snapshot-receiver-restarts", "snapshot-sender-is-lost"])
-def test_a_large_snapshot_of_small_chunks_is_waited_for(scenario, monkeypatch):
-    """A hundred round trips with the longest delay would take longer than any wait."""
+def test_a_large_snapshot_of_small_chunks_is_held_halfway(scenario, monkeypatch):
+    """It has a hundred chunks of 4 kB."""
+
+    def send(raft, peer, kind, send=LibraryRaft.send, **fields):
+        send(raft, peer, kind, padding="x" * (4000 if kind == "install" else 0), **fields)
 
     def write_large_values(requests, node):
         return [SimpleNamespace(invocation=SimpleNamespace(value=400_000), done=lambda: True, is_ok=True)]
 
     monkeypatch.setattr(Requests, "write_large_values", write_large_values)
     monkeypatch.setattr("benchmarks.raft_invariants.textbook.CHUNKS", 100)
+    monkeypatch.setattr(LibraryRaft, "send", send)
     played = play(scenario, 1, "none", (3, ["eager"], []))
     assert played.outcome is Ending.PASSED, played.text
 

@@ -78,7 +78,8 @@ NEVER_PASS = {
     "follower-commit-bound": "never backed up so far",
     "short-stale-log-gets-snapshot": "needs delete()",
     "stale-log-follows-snapshot": "is known to cover entry",
-    "snapshot-sender-is-lost": "a snapshot took only",
+    "candidate-meets-snapshot": "is known to cover entry",
+    "removed-leader-is-read": "no longer led when",
     "node-is-added-while-down": "did not make",
     **{name: "needs real nodes" for name, each in SCENARIOS.items() if "real nodes" in each.needs},
     "slow-clock-leads": "needs --drift",
@@ -89,7 +90,6 @@ SEEDS = {
     "crash-during-vote": 3,
     "crash-after-acknowledgement": 3,
     "deposed-during-sync": 2,
-    "snapshot-receiver-restarts": 2,
     "removed-node-confirms-read": 2,
     "voter-restarts-during-lease": 2,
 }

@@ -70,6 +70,22 @@ def test_a_scenario_that_a_listed_failure_ends_names_it():
     assert summary.count("✗ INVALID") == 1
 
 
+def test_a_restart_gets_a_scenario_past_a_listed_stall(monkeypatch):
+    def on_append(raft, peer, is_current, message, on_append=VariedRaft.on_append):
+        """A former leader that has lost entries accepts no more until it restarts."""
+        if getattr(raft, "has_truncated", False):
+            return raft.follows(is_current)
+        end, term = raft.last, raft.log[-1][0]
+        on_append(raft, peer, is_current, message)
+        raft.has_truncated = end > raft.base and raft.term_at(end) != term
+        return None
+
+    monkeypatch.setattr(VariedRaft, "on_append", on_append)
+    verdict, summary = run("old-log-campaigns,short-stale-log", "none", "--runs=1", "--jobs=1")
+    assert outcomes(verdict) == ["violated", "passed"]
+    assert 'It restarted the servers to get past the known violation of "Follower catch-up"' in summary
+
+
 def test_a_scenario_that_was_shown_as_violated_is_counted_as_that():
     plays = [Play(name, Ending.VIOLATED, rules=[rule], broken="a") for name, rule in ("xb", "yc", "za")]
     assert best_known(plays) == plays

@@ -6,6 +6,8 @@ from collections import deque
 from benchmarks.raft_invariants.textbook import Raft
 
 LEASE_S, QUORUM_S, TRANSFER_S = 0.3, 0.6, 0.6
+PRE_VOTE_S = 0.15
+"""With `prompt-pre-votes`, a request for a pre-vote times out after this long."""
 NO_OP = {"op": "read", "key": ""}
 MISTAKES = {
     "append-clears-vote": "An accepted append resets votedFor",
@@ -14,6 +16,9 @@ MISTAKES = {
     "count-old-acks": "An acknowledgement of an earlier term counts",
     "read-before-own-commit": "A new leader serves reads before it has committed an entry",
     "late-response-confirms-read": "Any response that arrives after a read confirms it",
+    "read-joins-round": "A read shares the round of heartbeats that an earlier read is waiting for",
+    "old-term-confirms-read": "A response of an earlier term confirms a read",
+    "campaign-with-term-zero": "A candidate whose whole log is in its snapshot asks with last term 0",
     "replaced-entries-return": "A truncation is not stored",
     "rewrite-term": "The term is rewritten in place, so a crash in that sync loses it",
     "rewrite-log": "A truncation rewrites the log in place",
@@ -73,6 +78,10 @@ class VariedRaft(Raft):
                 index = self.message["previous"][0]
                 own = (at for at in range(self.base + 1, index + 1) if self.term_at(at) == self.term_at(index))
                 fields |= {"rejected": index, "term_begins": min(next(own, index), self.last + 1)}
+        if kind in ("request_vote", "pre_vote") and "campaign-with-term-zero" in self.bug and len(self.log) == 1:
+            fields["last"] = [0, self.last]
+        if kind == "pre_voted":
+            fields["was_waiting"] = self.now() > self.message["asked_s"] + PRE_VOTE_S
         super().send(peer, kind, **{"round": self.round, **fields})
 
     # Elections
@@ -84,15 +93,21 @@ class VariedRaft(Raft):
             self.role, self.votes = "pre-candidate", {self.name}
             self.reset_timer()
             for peer in self.peers:
-                self.send(peer, "pre_vote", last=[self.log[-1][0], self.last])
+                self.send(peer, "pre_vote", last=[self.log[-1][0], self.last], asked_s=self.now())
         else:
             super().tick()
         self._serve_reads()
         if "late-status" in self.has:
             self.published.append(super().status())
 
+    def _heard(self):
+        return [self.name, *(peer for peer, heard_s in self.responded_s.items() if heard_s >= self.now() - QUORUM_S)]
+
+    def _hears_majority(self):
+        return len(self._heard()) >= self.majority
+
     def _give_up_in_time(self):
-        if "step-down" in self.has and sorted(self.responded_s.values())[1 - self.majority] < self.now() - QUORUM_S:
+        if "step-down" in self.has and not self._hears_majority():
             self.role = "follower"
             self.reset_timer()
         elif self.transfer and self.now() > self.transfer[1] and "never-give-up-transfer" not in self.bug:
@@ -113,6 +128,8 @@ class VariedRaft(Raft):
         if kind == "pre_vote":
             granted = not has_leader and message["term"] >= self.term and self._is_fit(message)
             self.send(message["from"], "pre_voted", granted=granted, asked=message["term"])
+        elif kind == "pre_voted" and "prompt-pre-votes" in self.has and self.message["was_waiting"]:
+            pass
         elif not (kind == "request_vote" and has_leader and "sticky" in self.has and "transfer" not in message):
             super().receive(message)
         self._serve_reads()
@@ -141,6 +158,8 @@ class VariedRaft(Raft):
         self.role, self.next, self.offsets = "leader", dict.fromkeys(self.peers, self.last + 1), {}
         self.match = self.match if "keep-match" in self.bug else dict.fromkeys(self.peers, 0)
         self.responded_s, self.confirmed = dict.fromkeys(self.peers, self.now()), dict.fromkeys(self.peers, 0)
+        if "rounds-by-term" in self.has:
+            self.round = 0
         is_stuck = self.transfer and self.bug & {"keep-transfer", "never-give-up-transfer"}
         self.transfer = (self.transfer[0], float("inf")) if is_stuck else None
         if "first-entry" in self.has:
@@ -180,6 +199,8 @@ class VariedRaft(Raft):
 
     def on_appended(self, peer, is_current, message):
         is_old = message["asked"] != self.term
+        if self.role == "leader" and is_old and "old-term-confirms-read" in self.bug:
+            self.confirmed[peer] = message["round"]
         if self.role != "leader" or (is_old and not (message.get("match") and "count-old-acks" in self.bug)):
             return
         before = self.next[peer], dict(self.offsets)
@@ -216,7 +237,8 @@ class VariedRaft(Raft):
         if op != "read" and self.transfer:
             return respond({"error": "transferring"})
         if op == "read" and "heartbeat-reads" in self.has and "local-reads" not in self.bug:
-            self.round += 1
+            if not (self.reads and "read-joins-round" in self.bug):
+                self.round += 1
             self.reads.append((self.term, self.round, request, respond))
             if self.log[-1][0] != self.term:
                 self.store(entries=[[self.term, NO_OP]])

@@ -34,6 +34,7 @@ class Links:
     def __init__(self):
         self.faults, self.queues, self.servers = {}, defaultdict(deque), {}
         self.held = defaultdict(list)
+        self.passed = defaultdict(int)
 
     def _on(self, link):
         return [impairment for links, impairment in self.faults.values() if link in links]
@@ -42,7 +43,10 @@ class Links:
         for fault, (links, hold) in self.faults.items():
             if link in links and hold and hold.connection:
                 is_held = any(each[0] == link for each in self.held[fault])
-                if not self.overtakes if is_held else len(text) >= hold.min_bytes:
+                counts = len(text) >= hold.min_bytes and (hold.after_bytes or not is_held)
+                if counts and self.passed[fault, link] < hold.after_bytes:
+                    self.passed[fault, link] += len(text)
+                elif counts or (is_held and not self.overtakes):
                     self.held[fault].append((link, text, self.servers.get(link[1])))
                     return True
         return False
@@ -125,6 +129,18 @@ class Disks:
             self._links.servers[name].machine.disk["fails"] = True
         return await self._links.verify_healed()
 
+    async def disturb_call(self, names, outcome, choice):
+        [name] = names
+        server = self._links.servers[name]
+        server.spared_calls, server.failed_call = choice.other_than, None
+        deadline_s = time.monotonic() + choice.within_s
+        while server.failed_call is None and time.monotonic() < deadline_s:  # noqa: ASYNC110
+            await asyncio.sleep(0.01)
+        server.spared_calls = None
+        if server.failed_call is None:
+            return Evidence.refused("there was no such call")
+        return Evidence(effective=True, details={name: {"point": server.failed_call}})
+
     async def repair(self, names):
         for name in names:
             self._links.servers[name].machine.disk.pop("fails", None)
@@ -137,6 +153,7 @@ class Server:
         self.records = machine.disk.setdefault("log", [])
         self.synced, self.fails_in_sync, self.has_power = len(self.records), False, True
         self.calls_left, self.has_gap = None, False
+        self.spared_calls, self.failed_call = None, None
         records, rng = [*map(json.loads, self.records)], Random(f"{name} {machine.pid}")
         self.crash_s, own = config.get("crash_s", 0), {**config, "node": name, "torn": machine.disk.pop("torn", None)}
         self.raft = config.get("class", Raft)(own, records, self.write, self.send, time.monotonic, rng)
@@ -148,7 +165,17 @@ class Server:
             self.has_power = self.calls_left > 0
             self.calls_left -= self.has_power
 
+    def _fail_once(self, record):
+        """Each kind of record stands for a distinct call."""
+        _, _, _, entries, snapshot, *step = record
+        kind = "snapshot" if snapshot else "entries" if entries else "term"
+        call = f"write {step[0] if step else kind}"
+        if self.spared_calls is not None and call not in self.spared_calls:
+            self.spared_calls, self.failed_call = None, call
+            raise OSError("Input/output error")
+
     def write(self, record, sync):
+        self._fail_once(record)
         if self.machine.disk.get("fails"):
             self.has_gap = True
             raise OSError("Input/output error")

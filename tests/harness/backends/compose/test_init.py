@@ -8,6 +8,7 @@ from runpy import run_path
 
 import pytest
 
+from raftstorm.harness.backends.compose import read_project
 from raftstorm.harness.backends.compose.cli import compose_command, discover_overrides, resolve
 from raftstorm.harness.backends.compose.project import parse_project
 from raftstorm.harness.backends.compose.topology import infer_topology
@@ -131,3 +132,14 @@ def test_a_database_gets_a_subclass_without_the_forms_that_are_known_to_fail(ini
     declared = DeclaredPorts(client.client_ports, protocol=client.protocol_ports)
     [node] = infer_topology(parse_project("c.yml", {"name": "app", "services": {"db": {"image": image}}}, []), declared)
     assert (client.__base__.__name__, node.client_ports[0], len(client.excluded_forms)) == (base, port, 1)
+
+
+@pytest.mark.processes
+@pytest.mark.usefixtures("compose_installed")
+def test_three_alike_services_get_a_file_with_five(capsys):
+    services = series("kv", 3, expose=[80], environment={"PEERS": "kv1,kv2,kv3"})
+    Path("c.yml").write_text(json.dumps({"services": services}))
+    assert command("init", "--compose", "c.yml") == 0
+    assert "raftstorm run raftstorm.toml --compose c-five.yml --scenario all" in capsys.readouterr().out
+    selected = tomllib.loads(Path("raftstorm.toml").read_text())["services"]
+    assert read_project("c-five.yml", selected).nodes == ("kv1", "kv2", "kv3", "kv4", "kv5")
