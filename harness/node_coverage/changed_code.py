@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import ast
 import os
-from collections.abc import Iterator, Sequence
+from collections.abc import Container, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from difflib import SequenceMatcher
@@ -48,6 +48,8 @@ class Change(NamedTuple):
     statements: dict[str, list[Statement]]
     """By file, relative to the node's directory."""
     has_dockerfile: bool = False
+    unused: frozenset[str] = frozenset()
+    """The changed files that no other imports. No run loads them, so only their functions are among `statements`."""
 
 
 def read_change(source: Path, commit: str) -> Change:
@@ -57,11 +59,32 @@ def read_change(source: Path, commit: str) -> Change:
     differing = git(source, "diff", "--name-only", "--no-renames", "--relative", "-z", commit, "--", ".")
     untracked = git(source, "ls-files", "--others", "--exclude-standard", "-z")
     names = {*differing.split("\0"), *untracked.split("\0")}
+    files = {name: content for name, content in python_files(source).items() if is_server_code(name)}
+    changed = [name for name in files if name in names]
+    imported = _imported_names(files.values()) if changed else set()
+    unused = frozenset(name for name in changed if not _is_used(name, imported))
     statements = {}
-    for name, content in python_files(source).items():
-        if name in names and is_server_code(name):
-            statements[name] = changed_statements(_content_in(source, commit, name) or b"", content)
-    return Change(statements, has_dockerfile=DOCKERFILE in names and (source / DOCKERFILE).is_file())
+    for name in changed:
+        found = changed_statements(_content_in(source, commit, name) or b"", files[name])
+        statements[name] = [each for each in found if each.scope.name or name not in unused]
+    return Change(statements, DOCKERFILE in names and (source / DOCKERFILE).is_file(), unused)
+
+
+def _imported_names(contents: Iterable[bytes]) -> set[str]:
+    names = set()
+    for content in contents:
+        with suppress(SyntaxError, ValueError):
+            for node in ast.walk(ast.parse(content)):
+                if isinstance(node, ast.alias):
+                    names.update(node.name.split("."))
+                elif isinstance(node, ast.ImportFrom) and node.module:
+                    names.update(node.module.split("."))
+    return names
+
+
+def _is_used(name: str, imported: Container[str]) -> bool:
+    path = PurePosixPath(name)
+    return path.stem in imported or path.stem in ("__init__", "__main__")
 
 
 def is_server_code(name: str) -> bool:

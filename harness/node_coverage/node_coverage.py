@@ -89,6 +89,7 @@ class NodeCoverage:
         self._traces = traces
         self._problem = problem
         self.has_new_dockerfile = change.has_dockerfile
+        self._unused = change.unused
         self._changed = dict(_executable(change, source))
 
     @property
@@ -127,7 +128,7 @@ class NodeCoverage:
 
     def _is_simulated(self, place: Place) -> bool:
         file, _ = place
-        return file in self._traces.imported
+        return file in self._traces.imported or file in self._unused  # real nodes would not load that either
 
     # Adding runs
 

@@ -165,8 +165,8 @@ def brief_text(anomaly: StoredAnomaly) -> str:
 def amount_of(anomaly: StoredAnomaly, verdict: StoredVerdict, cause: Cause | None) -> str:
     """Returns a suffix such as " (one of 40)". A verdict lists few anomalies, so the checker or cause counts them."""
     for result in verdict.checkers:
-        count = result.counts.get(anomaly.kind, 0)
-        if result.checker == anomaly.checker and count > 1:
+        count = result.count_of(anomaly.kind) if result.checker == anomaly.checker else 0
+        if count > 1:
             text_has_count = result.checker.endswith(QUEUE_CHECKER) and anomaly.kind == "lost"
             return "" if text_has_count else f" (one of {count:,})"
     burst = next((claim for claim in cause.claims if claim.count), None) if cause else None

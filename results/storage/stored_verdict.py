@@ -65,8 +65,11 @@ class CheckerResult(Struct):
     @property
     def counts(self) -> dict[str, int]:
         """How many anomalies of each kind the checker found, if it counts more than it lists."""
-        found = mapping(self.details.get("findings"))  # it also has the kinds that are allowed
-        return {anomaly.kind: whole(found.get(anomaly.kind)) or 0 for anomaly in self.anomalies}
+        return {anomaly.kind: self.count_of(anomaly.kind) for anomaly in self.anomalies}
+
+    def count_of(self, kind: str) -> int:
+        """A kind that the checker has found may also be one that is allowed."""
+        return whole(mapping(self.details.get("findings")).get(kind)) or 0
 
     @property
     def outcome(self) -> str:

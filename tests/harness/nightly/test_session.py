@@ -114,12 +114,12 @@ def test_a_bisection_that_runs_out_of_time_continues_on_later_nights(project: Pr
 
     monkeypatch.setattr(session, "show_progress", show_progress)
     commits = [project.commit({"logs-match": (1, 0)} if number >= 5 else {}) for number in range(8)]
-    assert project.night() == ["NEW 4 of 4"]
+    assert project.night() == ["NEW 3 of 3"], "the bisection comes before the fourth seed"
     assert re.search(rf"8 candidate commits in \w+\.\.{commits[-1][:7]}; the next night continues", project.summary)
     while "first bad commit" not in project.summary:
         assert project.nights < 9
         project.commit({"logs-match": (1, 0)})
-        assert project.night() == ["KNOWN 4 of 4"]
+        assert project.night() == ["KNOWN 3 of 3"]
     assert f"first bad commit: {commits[5][:7]}" in project.summary
     assert max(Counter(project.probed).values()) == 4, "no run is repeated"
 
