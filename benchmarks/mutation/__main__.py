@@ -1,11 +1,12 @@
 """Runs the default search on a seeded sample of mutants, and prints the mutation score.
 
-    python -m benchmarks.mutation JOURNAL [--seed 1] [--size 100] [--runs 20] [--labels FILE]
+    python -m benchmarks.mutation JOURNAL [--seed 1] [--size 100] [--runs 20] [--labels FILE] [--aimed]
 
 Each result is appended to JOURNAL, so the same command resumes an interrupted benchmark. A mutant first gets one short
 run without faults, and then up to `--runs` runs of `raftstorm explore`. Mutants use different seeds, all within the
 first 500. FILE classifies the survivors, like survivors.toml; those without a label count as misses. Resuming with more
-runs extends the search of the survivors, except those labelled as harmless.
+runs extends the search of the survivors, except those labelled as harmless. `--aimed` takes each mutant as a pull
+request, and aims its runs at the changed line.
 """
 
 from __future__ import annotations
@@ -48,6 +49,7 @@ def summarize(results: Sequence[MutantResult], labels: Mapping[str, Mapping[str,
             *(f"{count:4} {name}" for name, count in sorted(counts.items())),
             f"Detected {detected} of {relevant} behaviour-changing mutants, "
             f"and {detected - trivial} of the {relevant - trivial} that pass a run without faults.",
+            f"{sum(result.runs for result in results if result.status != 'survived')} search runs to detect them",
             f"{sum(result.cpu_s for result in results) / 60:.1f} CPU minutes",
         ]
     )
@@ -60,6 +62,7 @@ def main() -> int:
     parser.add_argument("--size", type=int, default=100)
     parser.add_argument("--runs", type=int, default=20)
     parser.add_argument("--labels", type=Path)
+    parser.add_argument("--aimed", action="store_true")
     options = parser.parse_args()
     labels = {} if options.labels is None else tomllib.loads(options.labels.read_text())
     root = shipped_source()
@@ -73,7 +76,7 @@ def main() -> int:
                 classify(earlier, labels) not in (*HARMLESS, *DETECTED) and earlier.runs < options.runs
             ):
                 seeds = [1 + (number * SEED_STRIDE + run) % SEEDS for run in range(options.runs)]
-                results[mutant] = search_mutant(root, mutant, seeds, earlier)
+                results[mutant] = search_mutant(root, mutant, seeds, earlier, is_aimed=options.aimed)
                 journal.append(results[mutant])
             result = results[mutant]
             print(f"{number + 1:4} {result.status:8} run {result.runs:2}  {mutant.name}  {result.rule}", flush=True)

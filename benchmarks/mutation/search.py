@@ -18,14 +18,17 @@ import msgspec
 from benchmarks.mutation.mutants import Mutant
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.errors import BadInput
+from raftstorm.harness.node_coverage.node_coverage import NodeCoverage, open_coverage
 from raftstorm.harness.node_loader import load_node_source
 from raftstorm.harness.options.experiment import Experiment
+from raftstorm.harness.provenance.git_history import git
 from raftstorm.harness.run.planning import build_experiment
 from raftstorm.harness.trials.trial import DEFAULTS, Trial, TrialOutcome, run_trial
 from raftstorm.results.analysis.failure_signature import Failure, ObservedFailure
 
 RUN_CPU_LIMIT_S: Final = 25.0
 """About ten times the cost of an average run."""
+TRACING_FACTOR: Final = 4
 MEMORY_LIMIT_BYTES: Final = 4 << 30
 FAULT_FREE: Final = {"seed": 1, "nemesis": "none", "final-restart": False, "time-limit": 3.0}
 
@@ -45,12 +48,14 @@ class MutantResult(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 def search_mutant(
-    root: Path, mutant: Mutant, seeds: Sequence[int], earlier: MutantResult | None = None
+    root: Path, mutant: Mutant, seeds: Sequence[int], earlier: MutantResult | None = None, *, is_aimed: bool = False
 ) -> MutantResult:
-    """Stops at the first finding. Skips the seeds that the mutant has survived `earlier`."""
+    """Stops at the first finding. Skips the seeds that the mutant has survived `earlier`.
+
+    With `is_aimed`, the mutant is an uncommitted change, at which the runs are aimed as those of a gate are."""
     if earlier is None:
-        return _search(root, mutant, seeds)
-    result = _search(root, mutant, seeds[earlier.runs :])
+        return _search(root, mutant, seeds, is_aimed)
+    result = _search(root, mutant, seeds[earlier.runs :], is_aimed)
     return msgspec.structs.replace(
         result,
         runs=earlier.runs + result.runs,
@@ -59,10 +64,12 @@ def search_mutant(
     )
 
 
-def _search(root: Path, mutant: Mutant, seeds: Sequence[int]) -> MutantResult:
+def _search(root: Path, mutant: Mutant, seeds: Sequence[int], is_aimed: bool) -> MutantResult:
     experiments = [build_experiment(DEFAULTS, options) for options in (FAULT_FREE, *({"seed": n} for n in seeds))]
     with tempfile.TemporaryDirectory() as directory:
         source = shutil.copytree(root, Path(directory, "node"), ignore=shutil.ignore_patterns("__pycache__"))
+        if is_aimed:
+            _commit(source)
         (source / mutant.file).write_text(mutant.apply((root / mutant.file).read_text()))
         before = os.times()
         outcomes = [*_run_in_child(source, experiments)]
@@ -75,6 +82,21 @@ def _search(root: Path, mutant: Mutant, seeds: Sequence[int]) -> MutantResult:
     if len(outcomes) < len(experiments):
         return MutantResult(mutant, "hang", len(outcomes), cpu_s, experiments[len(outcomes)].seed)
     return MutantResult(mutant, "survived", len(seeds), cpu_s, inconclusive=reasons)
+
+
+def _commit(source: Path) -> None:
+    git(source.parent, "init")
+    git(source, "add", ".")
+    git(
+        source,
+        "-c",
+        "user.name=benchmark",
+        "-c",
+        "user.email=benchmark@example.org",
+        "commit",
+        "--no-gpg-sign",
+        "-mnode",
+    )
 
 
 def _run_in_child(source: Path, experiments: Sequence[Experiment]) -> Iterator[TrialOutcome]:
@@ -95,14 +117,29 @@ def _run_in_child(source: Path, experiments: Sequence[Experiment]) -> Iterator[T
 
 def _run_until_finding(source: Path, experiments: Sequence[Experiment], results: Connection) -> None:
     resource.setrlimit(resource.RLIMIT_AS, (MEMORY_LIMIT_BYTES, MEMORY_LIMIT_BYTES))
+    coverage = open_coverage(source.parent, str(source))
     load_node_source(str(source))
-    for experiment in experiments:
-        signal.setitimer(signal.ITIMER_PROF, RUN_CPU_LIMIT_S)  # its default action ends the process
+    for number, experiment in enumerate(experiments, start=-1):  # the run without faults is not a search run
+        trial = _aimed(experiment, number, source, coverage) if coverage and number >= 0 else Trial(experiment)
+        limit_s = RUN_CPU_LIMIT_S * (TRACING_FACTOR if trial.is_traced else 1)
+        signal.setitimer(signal.ITIMER_PROF, limit_s)  # its default action ends the process
         try:
-            outcome = run_trial(Trial(experiment))
+            outcome = run_trial(trial)
         except BadInput as error:  # the mutant refuses valid settings, which also ends `raftstorm explore`
             refusal = ObservedFailure(Failure("", "", "settings", "refused"), str(error))
             outcome = TrialOutcome(seed=experiment.seed or 0, verdict=Verdict.INVALID, findings=(refusal,))
-        results.send(outcome)
+        if coverage and outcome.trace:
+            coverage.add(number, trial.experiment, outcome.trace)
+        results.send(msgspec.structs.replace(outcome, trace=msgspec.UNSET))
         if outcome.findings:
             return
+
+
+def _aimed(experiment: Experiment, number: int, source: Path, coverage: NodeCoverage) -> Trial:
+    def experiment_with(seed: int) -> Experiment:
+        return msgspec.structs.replace(experiment, seed=seed, node_source=str(source))
+
+    aim, seed = coverage.aim(), experiment.seed or 0
+    if aim.applies_to(number):
+        seed = aim.choose_seed(seed, experiment_with)
+    return Trial(experiment_with(seed), is_traced=aim.should_trace(number))

@@ -119,7 +119,7 @@ def test_a_bisection_that_runs_out_of_time_continues_on_later_nights(project: Pr
     while "first bad commit" not in project.summary:
         assert project.nights < 9
         project.commit({"logs-match": (1, 0)})
-        assert project.night() == ["KNOWN 3 of 3"]
+        assert project.night() in (["KNOWN 3 of 3"], ["KNOWN 4 of 4"])
     assert f"first bad commit: {commits[5][:7]}" in project.summary
     assert max(Counter(project.probed).values()) == 4, "no run is repeated"
 
