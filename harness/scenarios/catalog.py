@@ -140,6 +140,7 @@ _LEAVING_TRACES: Final = (
     members.node_is_added_while_down,
     members.removal_loses_leader,
     member_reads.removed_leader_is_read,
+    member_reads.leader_leaves_last_voter,
     member_reads.last_voter_is_read,
 )
 _LONG: Final = (

@@ -188,6 +188,7 @@ class Cluster:
             needs.FOLLOWER_READS: bool(self.requests.fresh_modes),
             needs.LEARNERS: ChangeKind.PROMOTE in changes,
             needs.STATUS_WITHOUT_MAJORITY: self.starts_alone is not False,
+            needs.LONE_VOTER: self.member_requests is None or not self.member_requests.rejoins_empty,
             needs.MEMBER_CHANGES: bool(changes),
             needs.READS: self.checks_reads,
             needs.REAL_NODES: self.is_real,

@@ -17,6 +17,7 @@ FOLLOWER_LOGS: Final = "follower logs"
 FOLLOWER_READS: Final = "follower reads"
 LEARNERS: Final = "learners"
 STATUS_WITHOUT_MAJORITY: Final = "status without a majority"
+LONE_VOTER: Final = "lone voter"
 MEMBER_CHANGES: Final = "member changes"
 READS: Final = "reads"
 REAL_NODES: Final = "real nodes"
@@ -45,6 +46,10 @@ LACKS: Final[Mapping[str, Lack]] = {
         "Nothing needs to change, unless status() can read the state of such a server in another way.",
     ),
     MEMBER_CHANGES: Lack("add_member() and remove_member()", _ADD_METHODS),
+    LONE_VOTER: Lack(
+        "removed nodes that return with their data",
+        "Nothing needs to change: a lone voter would lose its majority to an empty node that cannot join.",
+    ),
     READS: Lack("the promise of linearizable reads", _PROMISE_READS),
     REAL_NODES: Lack(REAL_NODES, "Play it in containers, as local processes or over SSH."),
     SLOW_CLOCK: Lack(

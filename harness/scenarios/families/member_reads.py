@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 from itertools import product
+from typing import Final
 
 from raftstorm.scenarios import NotReached, Stage, Unsupported, Witness, names, scenario
+
+DELAYS: Final = {"elections": (1.5, 2.5, 2)}
 
 
 async def _shrink_to_pair(stage: Stage) -> None:
@@ -13,16 +16,20 @@ async def _shrink_to_pair(stage: Stage) -> None:
         await stage.remove(stage.others(leader)[0])
 
 
-@scenario(
-    "Leadership check before reads",
-    needs=["member changes", "packets", "reads"],
-    variants={"one voter remains": {"is_pair": True}, "several voters remain": {"is_pair": False}},
-    tries={"elections": (1.5, 2.5, 2)},
-)
-async def removed_leader_is_read(stage: Stage, is_pair: bool, elections: float) -> Witness:
+@scenario("Leadership check before reads", needs=["member changes", "packets", "reads"], tries=DELAYS)
+async def removed_leader_is_read(stage: Stage, elections: float) -> Witness:
     """A leader that is removing itself gets reads, after the remaining voters have elected another and committed."""
-    if is_pair:
-        await _shrink_to_pair(stage)
+    return await _read_during_own_removal(stage, elections)
+
+
+@scenario("Leadership check before reads", needs=["member changes", "lone voter", "packets", "reads"], tries=DELAYS)
+async def leader_leaves_last_voter(stage: Stage, elections: float) -> Witness:
+    """A leader gets reads while it removes itself, after the only other voter has elected itself and committed."""
+    await _shrink_to_pair(stage)
+    return await _read_during_own_removal(stage, elections)
+
+
+async def _read_during_own_removal(stage: Stage, elections: float) -> Witness:
     key = stage.new_key()
     old_leader = await stage.commit(key=key)
     voters = stage.others(old_leader)
@@ -59,7 +66,7 @@ async def removed_leader_is_read(stage: Stage, is_pair: bool, elections: float) 
     return Witness(successor, f"{text}, after {successor} had changed the value", [before, stage[successor], asked])
 
 
-@scenario("Request liveness", needs=["member changes", "reads"])
+@scenario("Request liveness", needs=["member changes", "lone voter", "reads"])
 async def last_voter_is_read(stage: Stage) -> Witness:
     """A leader gets reads while its last follower is removed, and afterwards, when nobody can confirm them."""
     await _shrink_to_pair(stage)

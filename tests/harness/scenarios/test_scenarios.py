@@ -79,7 +79,6 @@ NEVER_PASS = {
     "short-stale-log-gets-snapshot": "needs delete()",
     "stale-log-follows-snapshot": "is known to cover entry",
     "candidate-meets-snapshot": "is known to cover entry",
-    "removed-leader-is-read": "no longer led when",
     "node-is-added-while-down": "did not make",
     **{name: "needs real nodes" for name, each in SCENARIOS.items() if "real nodes" in each.needs},
     "slow-clock-leads": "needs --drift",

@@ -13,6 +13,7 @@ from raftstorm.harness.scenarios.catalog import SCENARIOS
 from raftstorm.scenarios import NotReached, Witness, scenario
 from tests.command import command_output
 from tests.harness.scenarios.matrix import options, play
+from tests.harness.scenarios.member_matrix import MEMBER_CLAIMS
 from tests.harness.scenarios.virtual_textbook import Disks
 from tests.sampling import slow_after
 
@@ -27,7 +28,7 @@ TRIGGERS = [
     ("error-at-each-install-step", "failed-install-is-final", ""),
     ("earlier-term-confirms-read", "old-term-confirms-read", ""),
     ("change-meets-snapshot", "snapshot-lacks-own-change", "at its end"),
-    ("removed-leader-is-read", "one-voter-reads-locally", "one voter remains"),
+    ("leader-leaves-last-voter", "one-voter-reads-locally", ""),
 ]
 
 
@@ -83,7 +84,7 @@ def test_no_built_in_scenario_has_a_hidden_parameter():
 @pytest.mark.parametrize("case", slow_after(1, TRIGGERS), ids=str)
 def test_a_bug_of_a_real_library_shows_in_its_variant(case):
     name, mistake, variant = case
-    combination = 3, ["eager", "on-append"] if "change" in name or "removed" in name else ["eager"], []
+    combination = 3, ["eager", "on-append"] if name in MEMBER_CLAIMS else ["eager"], []
     correct, wrong = (play(name, 1, each, combination) for each in ("none", mistake))
     assert correct.outcome is Ending.PASSED, correct.line()
     assert (wrong.outcome, wrong.variant) == (Ending.VIOLATED, variant), wrong.line()
@@ -138,3 +139,10 @@ def test_a_server_that_ignores_late_pre_votes_reaches_the_ballot(case):
     combination = 3, ["pre-vote", "prompt-pre-votes", "step-down", "sticky"], []
     correct, wrong = (play(name, 1, each, combination) for each in ("none", mistake))
     assert (correct.outcome, wrong.outcome) == (Ending.PASSED, Ending.VIOLATED), (correct.line(), wrong.line())
+
+
+@pytest.mark.heavy
+@pytest.mark.parametrize("name", ["leader-leaves-last-voter", "last-voter-is-read"])
+def test_a_cluster_whose_nodes_return_empty_keeps_several_voters(name):
+    played = play(name, 1, "none", (3, ["on-append", "rejoins-empty"], []))
+    assert played.text == "needs removed nodes that return with their data"
