@@ -139,16 +139,26 @@ class _Key:
             acknowledged = [write for write in sources if write.operation.outcome is EventType.OK]
             first_seen_ns = min(each.operation.done_ns for each in self.observations if each.value == seen.value)
             since_ns = max(period.begin_ns, first_seen_ns, *(write.operation.done_ns for write in acknowledged))
-            # An indeterminate write may take effect at any later time, and renew the value.
-            lifetimes = 1 + len(sources) - max(1, len(acknowledged))
-            lasted_s = (begin_ns - since_ns) / NS
-            if lasted_s > lifetimes * expiry_limit_s(ttl_s, share):
+            # An indeterminate write may take effect at any later time, and give the value another life.
+            lives = 1 + len(sources) - max(1, len(acknowledged))
+            if self._lives_outlasted(seen, since_ns, expiry_limit_s(ttl_s, share)) >= lives:
+                lasted_s = (begin_ns - since_ns) / NS
                 text = (
                     f"{seen} still saw the value to which {sources[-1]} had given a TTL of {ttl_s:g} s, although "
                     f"{period.leader} had been leader without a fault for {lasted_s:.1f} s of its life"
                 )
                 self._report("value-expired-late", text, sources[-1], seen)
                 return
+
+    def _lives_outlasted(self, last: _Access, since_ns: int, limit_s: float) -> int:
+        """Counts the observations of a value, up to the last, that each came a whole limit after the one before."""
+        count = 0
+        for seen in sorted(self.observations, key=lambda each: each.operation.done_ns):
+            begin_ns, end_ns = seen.operation.span_ns
+            if seen.value == last.value and end_ns <= last.operation.done_ns and begin_ns > since_ns + limit_s * NS:
+                count += 1
+                since_ns = end_ns
+        return count
 
     def _begun_before(self, seen: _Access) -> list[_Access]:
         others = (write for write in self.writes if write.operation is not seen.operation)

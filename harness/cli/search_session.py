@@ -138,7 +138,7 @@ class Session(ABC):
             if progress.interrupted() and not reached_a_limit:
                 self.interrupted = _Interruption(self.seconds, budget_s, explorer.session_runs, max_runs)
         if explorer.coverage:
-            self.change = explorer.coverage.report()
+            self.change = explorer.coverage.report(self.errors.add)
 
     def _part(self, what: str, items: Callable[[], Iterable[T]]) -> list[T]:
         """Returns the items, or as many as came before an error."""
@@ -163,7 +163,8 @@ class Session(ABC):
 
     def summary(self) -> Iterator[str]:
         yield from self._part("the verdict's details", self._verdict_summary) or [self.verdict.upper()]
-        yield from self.change.sentences()
+        if self.explorer.coverage:
+            yield from self.change.sentences()
         if self.change.needs_real_nodes and self.experiment.simulated:
             source = os.path.relpath(self.experiment.node_source or "")
             yield f"hint: real nodes run it: {shlex.join([*REAL_SEARCH, '--node-source', source])}"

@@ -40,7 +40,7 @@ from raftstorm.harness.provenance.git_history import changed_files, commits_to_t
 from raftstorm.results.analysis.failure_signature import FailureGroup
 from raftstorm.results.analysis.rates import RISK, clean_runs_needed
 from raftstorm.results.nightly.comparison import CurrentFailure, Status
-from raftstorm.results.nightly.journal_entry import BUILD, Bisection, JournalEntry, Outcome
+from raftstorm.results.nightly.journal_entry import BUILD, Bisection, JournalEntry, Outcome, fair_sample
 from raftstorm.results.nightly.reader import BISECTION_LINES, BISECTIONS, NightlyResult
 from raftstorm.results.nightly.versions import SHORT, commits_between
 
@@ -341,7 +341,8 @@ def _probe(
     if not (run.search or run.is_simulated) and (violated := violated_in(failing[0].scenarios)):
         run = run.variant("alone", scenario=violated)  # another scenario could end the run first, or make it pass
     if run.is_simulated:
-        count = min(max(clean_runs_needed(len(seeds), len(entries)), MIN_SEEDS), MAX_SEEDS)
+        fair_failing, fair_runs = fair_sample(failing, entries)
+        count = min(max(clean_runs_needed(len(fair_failing), len(fair_runs)), MIN_SEEDS), MAX_SEEDS)
     else:
         count = clean_runs_needed(len(seeds), len(entries), risk)
     seeds += [seed_of(f"{run.cell}/bisect", number, seeds[0]) for number in range(2 * count)]

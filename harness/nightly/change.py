@@ -35,6 +35,8 @@ def _earlier_bases(earlier: Sequence[NightlyResult]) -> Iterator[Base]:
     for position, night in enumerate(reversed(earlier)):
         if night.change and night.change.base and night.change.gaps():
             yield Base(night.change.base.commit, "the commit before the untested code")
+        elif all(run.build_failed for run in night.runs):
+            continue
         elif commit := next((run.tested.commit for run in night.runs if run.tested.commit), None):
             yield Base(commit, "an earlier night" if position else "the previous night")
 
@@ -76,5 +78,5 @@ def aimed(run: PlannedRun, coverage: NodeCoverage | None, *, has_simulations: bo
 
     aim = coverage.aim()
     if run.may_change_seed and run.script is None and not run.experiment.scenario and aim.applies_to(run.number):
-        run = replace(run, experiment=experiment_with(aim.choose_seed(run.seed, experiment_with)))
+        run = replace(run, experiment=experiment_with(aim.choose_seed(run.seed, experiment_with)), is_aimed=True)
     return replace(run, is_traced=aim.should_trace(run.number))

@@ -220,6 +220,7 @@ def _entry(run: PlannedRun, outcome: Outcome, *reasons: str) -> JournalEntry:
         forms=tuple(sorted(run.forms)),
         options=run.options,
         is_repetition=run.is_repetition,
+        is_aimed=run.is_aimed,
         tries=1 + len(retry),
         command=run_command(run.experiment),
         schedule=run.schedule,

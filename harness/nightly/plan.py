@@ -65,6 +65,7 @@ class PlannedRun:
     """True if its cell sets `seed`, which is usually one that is known to fail."""
     may_change_seed: bool = False
     """True if any seed would do, so that it can be aimed at a change to the node."""
+    is_aimed: bool = False
     is_traced: bool = False
     """True to record which of the node's code it runs."""
 

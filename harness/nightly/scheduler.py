@@ -146,8 +146,6 @@ class Scheduler:
         self._run_queue(real, reserve_s + for_simulations_s)
         self._run_queue(deque(simulated), reserve_s)
         self._run_queue(real, reserve_s)
-        if self._should_pause():  # these runs are still missing from the journal, so the next call has them again
-            self._awaiting_retry.clear()
         if not self._progress.interrupted():  # after an interruption, the next session repeats these runs
             for entry in [*self._awaiting_retry.values()]:  # no retry took place, so the first attempt counts
                 self._record(entry)
@@ -178,10 +176,13 @@ class Scheduler:
 
     def _peek(self, queue: deque[PlannedRun], reserve_s: float) -> PlannedRun | None:
         """Returns the first queued run that is still needed and fits into the remaining time."""
-        if self._progress.interrupted() or self._should_pause():
+        if self._progress.interrupted():
             return None
         available_s = self._progress.time_left_s() - reserve_s
+        is_pausing = self._should_pause()
         for run in queue:
+            if is_pausing and run.retry_reason is None:  # a retry finishes a run that has begun
+                continue
             if not self._findings.has_cell_ended(run) and self._findings.expected_duration_s(run) <= available_s:
                 return run
         return None

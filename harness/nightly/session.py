@@ -92,7 +92,7 @@ def run_session(
         )
         session.run(investigation_s=INVESTIGATION_SHARE * (budget_s or 0.0))
         if coverage:
-            coverage.report()
+            coverage.report(progress.echo)
         return progress.interrupted()
 
 

@@ -10,9 +10,8 @@ Each run aims at one line that not every run reaches. If no run has reached that
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Collection, Container, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
-from itertools import islice
 from statistics import correlation
 from typing import Final
 
@@ -34,6 +33,8 @@ ENOUGH_RUNS: Final = 3
 """This many runs that have reached a line show which of their choices matter."""
 MAX_LEARNING_RUNS: Final = 16
 TRACED_EVERY: Final = 16
+MAX_TRACED_RUNS: Final = 200
+"""A function that no workload enters must not slow a whole night down."""
 CONTRAST: Final = 3
 """Correlations are raised to this power, so that many that are weak, and due to chance, do not outweigh one."""
 
@@ -55,6 +56,8 @@ class Aim:
     runs: Sequence[TracedRun]
 
     def should_trace(self, number: int) -> bool:
+        if len(self.runs) >= MAX_TRACED_RUNS:
+            return False
         entered = {place for run in self.runs for place in run.entered}
         if number % TRACED_EVERY == 0 or not entered.issuperset(self.places):
             return True
@@ -64,12 +67,11 @@ class Aim:
     def applies_to(self, number: int) -> bool:
         return number % UNAIMED_EVERY != 1 and bool(self._targets())
 
-    def choose_seed(self, seed: int, experiment_with: Callable[[int], Experiment], used: Container[int] = ()) -> int:
+    def choose_seed(self, seed: int, experiment_with: Callable[[int], Experiment]) -> int:
         """Derives seeds from one, and returns that which is most likely to reach a changed line."""
         rng = stream(seed, "aim")
         reached = rng.choice(self._targets())
-        derived = iter(lambda: rng.randrange(MAX_SEED), None)
-        candidates = [*islice((each for each in derived if each not in used), CANDIDATES)]
+        candidates = [rng.randrange(MAX_SEED) for _ in range(CANDIDATES)]
         choices = choices_of([experiment_with(each) for each in candidates])
         weights = self._correlations(reached) if any(reached) else self._novelty(choices)
         scores = [sum(weights.get(choice, 0.0) for choice in sorted(each)) for each in choices]

@@ -23,7 +23,7 @@ MAIN_BRANCHES: Final = ("origin/HEAD", "origin/main", "origin/master", "main", "
 
 
 class MissingBase(Exception):
-    """CI is testing a pull request, but the clone lacks the commit on which that is based."""
+    """The clone lacks the commit on which the change is based."""
 
 
 def find_base(source: Path, earlier: Sequence[Base] = ()) -> Base | None:
@@ -67,6 +67,10 @@ def _last(source: Path) -> Base | None:
         return Base(_ask(source, "rev-parse", "HEAD"), "the last commit")
     if parent := _ask(source, "rev-parse", "--verify", "HEAD^"):
         return Base(parent, "the commit before the last")
+    if _ask(source, "rev-parse", "--is-shallow-repository") == "true":
+        raise MissingBase(
+            "the clone is shallow, so the change is unknown: fetch the history, as with `git fetch --unshallow`"
+        )
     return None
 
 

@@ -2,20 +2,21 @@
 
 Syntax trees are compared instead of text, so comments, docstrings and formatting are no change. A statement that has
 moved into another block is one. A deleted statement cannot run, so its neighbour in the same function stands for it.
+If it has none, a statement outside any function does, so that at least its file must be loaded.
 """
 
 from __future__ import annotations
 
 import ast
 import os
-from collections.abc import Container, Iterable, Iterator, Sequence
+from collections.abc import Collection, Container, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from difflib import SequenceMatcher
 from pathlib import Path, PurePosixPath
 from typing import Final, NamedTuple
 
-from raftstorm.harness.errors import BadInput
+from raftstorm.harness.backends.docker.image.context import copy_context
 from raftstorm.harness.plugins.node.bundle import ENTRY, TOOLS, python_files
 from raftstorm.harness.provenance.git_history import git
 
@@ -31,6 +32,11 @@ class Scope(NamedTuple):
 
     name: str
     lines: range
+    """Defining a function of one line also runs that line. It has the negative number that stands for its call."""
+
+    @property
+    def is_one_line(self) -> bool:
+        return self.lines.start < 0
 
 
 @dataclass(frozen=True)
@@ -48,26 +54,53 @@ class Change(NamedTuple):
     statements: dict[str, list[Statement]]
     """By file, relative to the node's directory."""
     has_dockerfile: bool = False
+    """True if the Dockerfile has changed, or a file that it may copy."""
     unused: frozenset[str] = frozenset()
     """The changed files that no other imports. No run loads them, so only their functions are among `statements`."""
 
 
-def read_change(source: Path, commit: str) -> Change:
-    """Includes what is not committed. A commit without the node gives no change. Raises BadInput."""
-    if _content_in(source, commit, ENTRY) is None:
-        return Change({})
-    differing = git(source, "diff", "--name-only", "--no-renames", "--relative", "-z", commit, "--", ".")
-    untracked = git(source, "ls-files", "--others", "--exclude-standard", "-z")
-    names = {*differing.split("\0"), *untracked.split("\0")}
+def read_change(source: Path, commit: str) -> Change | None:
+    """Includes what is not committed. Returns None if the commit lacks the node. Raises BadInput."""
+    old_paths = _differing_files(source, commit)
+    is_new = ENTRY in old_paths and old_paths[ENTRY] is None
+    if is_new or not git(source, "ls-files", ENTRY):
+        return None
     files = {name: content for name, content in python_files(source).items() if is_server_code(name)}
-    changed = [name for name in files if name in names]
-    imported = _imported_names(files.values()) if changed else set()
-    unused = frozenset(name for name in changed if not _is_used(name, imported))
+    imported = _imported_names(files.values()) if old_paths else set()
+    unused = frozenset(name for name in old_paths if not _is_used(name, imported))
     statements = {}
-    for name in changed:
-        found = changed_statements(_content_in(source, commit, name) or b"", files[name])
-        statements[name] = [each for each in found if each.scope.name or name not in unused]
-    return Change(statements, DOCKERFILE in names and (source / DOCKERFILE).is_file(), unused)
+    for name, old_path in old_paths.items():
+        if name in files:
+            old_content = os.fsencode(git(source, "cat-file", "blob", f"{commit}:{old_path}")) if old_path else b""
+            found = changed_statements(old_content, files[name])
+            statements[name] = [each for each in found if each.scope.name or name not in unused]
+    is_import_broken = any(name.endswith(".py") and not (source / name).exists() for name in old_paths.keys() - unused)
+    if is_import_broken and not statements.get(ENTRY):  # only starting the server shows whether that matters
+        statements[ENTRY] = _statements(files[ENTRY])[:1]
+    return Change(statements, _changes_image(source, old_paths), unused)
+
+
+def _differing_files(source: Path, commit: str) -> dict[str, str | None]:
+    """Maps each file that differs to its path in the commit, from the top of the repository. A new one has none."""
+    directory = git(source, "rev-parse", "--show-prefix").rstrip("\n")
+    untracked = git(source, "ls-files", "--others", "--exclude-standard", "--full-name", "-z").split("\0")[:-1]
+    old_paths: dict[str, str | None] = dict.fromkeys(path for path in untracked if "__pycache__/" not in path)
+    fields = iter(
+        git(source, "diff", "--name-status", "--find-renames", "--no-relative", "-z", commit).split("\0")[:-1]
+    )
+    for status in fields:
+        path = next(fields)
+        new_path = next(fields) if status.startswith("R") else path
+        old_paths[new_path] = None if status == "A" else path
+    return {path.removeprefix(directory): old for path, old in old_paths.items() if path.startswith(directory)}
+
+
+def _changes_image(source: Path, names: Collection[str]) -> bool:
+    """A team's Dockerfile may copy any file. The Python files are uploaded for each run anyway."""
+    if DOCKERFILE in names:
+        return (source / DOCKERFILE).is_file()
+    context = copy_context(source)
+    return context is not None and any(name in context.files and not name.endswith((".py", ".md")) for name in names)
 
 
 def _imported_names(contents: Iterable[bytes]) -> set[str]:
@@ -93,12 +126,6 @@ def is_server_code(name: str) -> bool:
     return path.parts[0] not in (*TOOLS, CLIENT) and "tests" not in path.parts and not any(map(path.match, _TESTS))
 
 
-def _content_in(source: Path, commit: str, name: str) -> bytes | None:
-    with suppress(BadInput):
-        return os.fsencode(git(source, "cat-file", "blob", f"{commit}:./{name}"))
-    return None
-
-
 def changed_statements(old_content: bytes, new_content: bytes) -> list[Statement]:
     """Returns statements of the new content, in order."""
     old, new = _statements(old_content), _statements(new_content)
@@ -115,11 +142,13 @@ def changed_statements(old_content: bytes, new_content: bytes) -> list[Statement
 
 
 def _neighbour(deleted: Statement, new: Sequence[Statement], *, before: int, after: int) -> list[int]:
-    """Returns the position that stands for a deleted statement, unless its function has gone too."""
+    """Returns the position that stands for a deleted statement, if the file has any left."""
     around = [position for position in (after, before) if 0 <= position < len(new)]
     in_same_scope = [position for position in around if new[position].scope.name == deleted.scope.name]
     in_same_block = [position for position in in_same_scope if new[position].block == deleted.block]
-    return (in_same_block or in_same_scope)[:1]
+    outside = [position for position in range(len(new)) if not new[position].scope.name]
+    nearest = sorted(outside, key=lambda position: (position > before, abs(position - before)))
+    return (in_same_block or in_same_scope or nearest)[:1]
 
 
 def _statements(content: bytes) -> list[Statement]:
@@ -148,6 +177,9 @@ def _flatten(nodes: Sequence[ast.AST], block: tuple[str, ...], scope: Scope, pre
 def _function(node: ast.FunctionDef | ast.AsyncFunctionDef, block: tuple[str, ...], name: str) -> list[Statement]:
     """Only a call tests a signature, so that has the lines of the first statement."""
     scope = Scope(name, range(node.body[0].lineno, _last_line(node) + 1))
+    if node.body[0].lineno == node.lineno:
+        entry = -min(each.lineno for each in (node, *node.decorator_list))
+        scope = Scope(name, range(entry, entry + 1))
     body = [*_flatten(node.body, (*block, node.name), scope, f"{name}.")]
     first = next((statement for statement in body if statement.scope == scope), None)
     return [Statement(block, _header(node), scope, first.lines), *body] if first else body

@@ -9,13 +9,14 @@ coverage.xml  the lines and branches of the whole node, in Cobertura's format
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import msgspec
 
+from raftstorm.harness.backends.docker.image.context import copy_context
 from raftstorm.harness.backends.selection import load_backend
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.node_coverage.aim import Aim, Place, TracedRun, choices_of
@@ -28,13 +29,16 @@ from raftstorm.harness.provenance.node_copies import digest_of_node
 from raftstorm.harness.provenance.run_description import repository_root
 from raftstorm.results.analysis.change_coverage import Base, ChangeCoverage, ChangedLine, Execution
 from raftstorm.results.nightly.reader import CHANGE
+from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.store import write_atomically
+from raftstorm.results.views.contained import contained
 
-if TYPE_CHECKING:
-    from coverage import Coverage
+Branches = Mapping[str, Mapping[int, tuple[int, int]]]
+"""By file and line, the number of ways in which a statement can go on, and of those that were taken."""
 
 TRACES: Final = "traces.json"
 COBERTURA: Final = "coverage.xml"
+MAX_REAL_TRACES: Final = 8
 
 
 class _Traces(msgspec.Struct, kw_only=True):
@@ -56,18 +60,26 @@ def open_coverage(folder: Path, node_source: str | None, earlier: Sequence[Base]
     if node_source is None or root is None:
         return None
     source = Path(node_source).resolve()
-    base, change, problem = None, Change({}), ""
-    stored = _read_traces(folder, digest_of_node(source))
+    digest = _digest(source)
+    stored = _read_traces(folder, digest)
+    base, change, problem = None, None, ""
     try:
-        base = stored.base if stored and stored.base else find_base(source, earlier)
-        change = read_change(source, base.commit) if base else change
+        base = stored.base if stored else find_base(source, earlier)
+        change = read_change(source, base.commit) if base else None
     except (MissingBase, BadInput) as error:
         problem = str(error)
     try:
-        traces = stored or _Traces(digest=digest_of_node(source), base=base, imported=trace_import(source))
+        traces = stored or _Traces(digest=digest, base=base if change else None, imported=trace_import(source))
     except BadInput:  # its runs report that
         return None
-    return NodeCoverage(folder, source, root, change, traces, problem)
+    coverage = NodeCoverage(folder, source, root, change or Change({}), traces, problem)
+    coverage.save_result()  # if this night is killed, the next must know that the change is untested
+    return coverage
+
+
+def _digest(source: Path) -> str:
+    context = copy_context(source)
+    return digest_of_node(source) + (context.digest if context else "")
 
 
 def builds_dockerfile(experiment: Experiment) -> bool:
@@ -77,7 +89,7 @@ def builds_dockerfile(experiment: Experiment) -> bool:
 def _read_traces(folder: Path, digest: str) -> _Traces | None:
     with suppress(OSError, msgspec.DecodeError):  # further runs can make up for them
         traces = msgspec.json.decode((folder / TRACES).read_bytes(), type=_Traces)
-        return traces if traces.digest == digest else None
+        return traces if traces.digest == digest and traces.base else None
     return None
 
 
@@ -120,6 +132,8 @@ class NodeCoverage:
         """Tracing slows real nodes down, so it is needed only until they have entered what no simulation will."""
         if self.has_new_dockerfile and not self._traces.has_used_docker:
             return True
+        if sum(not run.choices for run in self._traces.runs) >= MAX_REAL_TRACES:
+            return False
         left = self._changed.keys() - self._within(self._all_arcs(), is_whole_function=True)
         return any(not (has_simulations and self._is_simulated(place)) for place in left)
 
@@ -133,7 +147,6 @@ class NodeCoverage:
     # Adding runs
 
     def add(self, number: int, experiment: Experiment, trace: Trace) -> None:
-        """Raises StoreError."""
         run = TracedRun(
             number=number,
             choices=choices_of([experiment])[0] if experiment.simulated else frozenset(),
@@ -143,14 +156,15 @@ class NodeCoverage:
         self._traces.runs.append(run)
         self._traces.has_used_docker |= builds_dockerfile(experiment)
         add_arcs(self._traces.arcs, trace.arcs.items())
-        write_atomically(self._folder / TRACES, msgspec.json.encode(self._traces))
+        with suppress(StoreError):  # the run's own result matters more, and its journal reports a full disk
+            write_atomically(self._folder / TRACES, msgspec.json.encode(self._traces))
 
     def _within(self, arcs: Arcs, *, is_whole_function: bool) -> frozenset[Place]:
         """Returns the changed statements that the arcs touch, or else those whose function they touch."""
         lines = {file: {line for arc in arcs.get(file, ()) for line in arc} for file, _ in self._changed}
         touched = []
         for (file, first_line), statement in self._changed.items():
-            span = statement.scope.lines if is_whole_function else statement.lines
+            span = statement.scope.lines if is_whole_function or statement.scope.is_one_line else statement.lines
             if any(line in span for line in lines[file]):
                 touched.append((file, first_line))
         return frozenset(touched)
@@ -163,34 +177,44 @@ class NodeCoverage:
 
     # Reporting
 
-    def report(self) -> ChangeCoverage:
-        """Writes the result and the Cobertura file. Raises StoreError."""
-        arcs = self._all_arcs()
-        coverage = create_coverage(self._root)  # CI systems expect paths that begin at the top of the repository
-        coverage.get_data().add_arcs({str(self._source / file): each for file, each in arcs.items()})
+    def report(self, on_error: Callable[[str], object]) -> ChangeCoverage:
+        """Writes the result and the Cobertura file. That needs the node's files, which may have been edited since."""
+        branches: Branches = {}
+        with contained(COBERTURA, on_error):
+            branches = self._write_cobertura()
+        return self.save_result(branches)
+
+    def save_result(self, branches: Branches | None = None) -> ChangeCoverage:
         result = ChangeCoverage(
             base=self.base,
-            lines=tuple(self._changed_lines(arcs, coverage)),
+            lines=tuple(self._changed_lines(branches or {})),
             traced_runs=len(self._traces.runs),
             has_unbuilt_dockerfile=self.has_new_dockerfile and not self._traces.has_used_docker,
             problem=self._problem,
         )
-        write_atomically(self._folder / CHANGE, msgspec.json.encode(result))
-        measured = {*arcs, *(file for file, _ in self._changed)}  # other files may have run without being traced
+        with suppress(StoreError):  # what was saved before has at least the same gaps
+            write_atomically(self._folder / CHANGE, msgspec.json.encode(result))
+        return result
+
+    def _write_cobertura(self) -> Branches:
+        arcs = self._all_arcs()
+        coverage = create_coverage(self._root)  # CI systems expect paths that begin at the top of the repository
+        coverage.get_data().add_arcs({str(self._source / file): each for file, each in arcs.items()})
+        changed = {file for file, _ in self._changed}
+        measured = {*arcs, *changed}  # other files may have run without being traced
         files = [file for file in python_files(self._source) if file in measured and is_server_code(file)]
         paths = [str(self._source / file) for file in files]
         coverage.xml_report(paths, outfile=str(self._folder / COBERTURA), ignore_errors=True)
-        return result
+        return {file: coverage.branch_stats(str(self._source / file)) for file in changed & arcs.keys()}
 
-    def _changed_lines(self, arcs: Arcs, coverage: Coverage) -> Iterator[ChangedLine]:
+    def _changed_lines(self, branches: Branches) -> Iterator[ChangedLine]:
+        arcs = self._all_arcs()
         checked = {place for run in self._traces.runs for place in run.checked}
         evidence = {
             Execution.RUN: checked | self._within(self._traces.imported, is_whole_function=False),
             Execution.IN_FINAL_CHECKS: self._within(arcs, is_whole_function=False),
             Execution.NOT_RUN: self._within(arcs, is_whole_function=True),
         }
-        files = {file for file, _ in evidence[Execution.IN_FINAL_CHECKS]}
-        branches = {file: coverage.branch_stats(str(self._source / file)) for file in files}
         for (file, line), statement in self._changed.items():
             exits, taken = branches.get(file, {}).get(line, (0, 0))
             yield ChangedLine(

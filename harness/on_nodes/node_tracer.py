@@ -11,6 +11,7 @@ import os
 import threading
 import time
 from pathlib import Path
+from typing import NoReturn
 
 ARCS_FILE = "coverage.jsonl"
 LOG_VARIABLE = "RAFTSTORM_COVERAGE"
@@ -36,6 +37,13 @@ class Tracer:
         threading.Thread(target=self._write_regularly, daemon=True).start()  # first, so that it is not traced itself
         self._coverage.start()
         atexit.register(self._write)
+        exit_at_once = os._exit
+
+        def write_and_exit(status: int) -> NoReturn:
+            self._write()
+            exit_at_once(status)
+
+        os._exit = write_and_exit  # a node exits in this way after a disk error
 
     def _write_regularly(self) -> None:
         while True:

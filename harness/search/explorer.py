@@ -92,6 +92,8 @@ class Explorer:
         """Returns the unused run numbers, each paired with an unused seed."""
         used_numbers = {outcome.number for outcome in finished}
         used_seeds = {outcome.seed for outcome in finished if not outcome.fork}  # a fork borrows another run's seed
+        if self.coverage:  # an aimed run has replaced the seed that it was given
+            used_seeds.update(self._store.settings.first_seed + number for number in used_numbers)
         numbers = (number for number in count() if number not in used_numbers)
         seeds = (seed for seed in count(self._store.settings.first_seed) if seed not in used_seeds)
         return zip(numbers, seeds, strict=True)

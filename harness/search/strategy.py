@@ -95,7 +95,6 @@ class Strategy:
         self._experiment, self._varied, self._coverage = experiment, varied, coverage
         self._node = node
         self._has_aim = node is not None and bool(node.aim().places)
-        self._seeds: set[int] = set()
         self._exposure: defaultdict[int, Counter[str]] = defaultdict(Counter)
         """By round, the number of runs that reached each focus or tried to. Failed attempts count, so that the search
         does not keep trying what an implementation cannot do."""
@@ -126,8 +125,7 @@ class Strategy:
             return self._trial_with_seed(number, seed)
         aim = self._node.aim(before_number=self._aimed_round_start(number))
         if aim.applies_to(number):
-            # A resumed search is offered the seed again that an aimed run has replaced.
-            seed = aim.choose_seed(seed, lambda each: self._trial_with_seed(number, each).experiment, self._seeds)
+            seed = aim.choose_seed(seed, lambda each: self._trial_with_seed(number, each).experiment)
         return replace(self._trial_with_seed(number, seed), is_traced=aim.should_trace(number))
 
     def _aimed_round_start(self, number: int) -> int:
@@ -158,5 +156,4 @@ class Strategy:
         return sorted(set(rng.choices(list(FOCUSES), weights, k=FOCUSES_PER_RUN)))
 
     def _record(self, outcome: TrialOutcome) -> None:
-        self._seeds.add(outcome.seed)
         self._exposure[self._round(outcome.number)].update({*outcome.windows, *outcome.choices.get("focus", ())})

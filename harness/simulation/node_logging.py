@@ -35,7 +35,11 @@ class _Handler(logging.Handler):
     def emit(self, record: logging.LogRecord) -> None:
         machine = calling_machine(sys._getframe(1))
         if machine in self._machines:
-            machine.log_message(self.format(record))
+            try:
+                text = self.format(record)
+            except Exception as error:  # a real node's handler also reports it, and goes on
+                text = f"Logging error in {record.filename}, line {record.lineno}: {error!r}"
+            machine.log_message(text)
         elif self._would_be_printed(record) and logging.lastResort is not None:
             logging.lastResort.handle(record)
 

@@ -70,7 +70,7 @@ class ChangeCoverage(msgspec.Struct, frozen=True, kw_only=True):
         """Lists the reasons why a result cannot be valid."""
         gaps = [self.problem] if self.problem else []
         if simulated := [line for line in self._not_entered() if not line.needs_real_nodes]:
-            gaps.append(f"no run entered the changed code in {_functions(simulated)}")
+            gaps.append(f"no traced run entered the changed code in {_functions(simulated)}")
         if real := [line for line in self._not_entered() if line.needs_real_nodes]:
             gaps.append(
                 f"no real node entered the changed code in {_functions(real)}, which the simulator does not run"
@@ -82,10 +82,10 @@ class ChangeCoverage(msgspec.Struct, frozen=True, kw_only=True):
     def sentences(self) -> list[str]:
         """Says how much of the change ran, and names what did not."""
         if self.base is None:
-            return []
+            return [] if self.problem else ["No earlier commit has the node, so no change was measured."]
         since = f"since {plain(self.base.since, 200)} ({plain(self.base.commit[:SHORT_COMMIT], SHORT_COMMIT)})"
         if not self.lines:
-            return [f"No line of the node's code has changed {since}."]
+            return [f"The node has no changed code to run {since}."]
         not_run = [line for line in self.lines if line.execution in (Execution.NOT_ENTERED, Execution.NOT_RUN)]
         ran = f"{len(self.lines) - len(not_run)} of {plural(len(self.lines), 'line')} that changed {since} ran"
         sentences = [f"{ran}, in {plural(self.traced_runs, 'traced run')}."]

@@ -16,7 +16,7 @@ from raftstorm.checkers.raft.scenario_log import Ending, violated_in
 from raftstorm.results.analysis.failure_signature import FailureGroup
 from raftstorm.results.analysis.fix_evidence import missing_evidence
 from raftstorm.results.analysis.rates import Rate, clean_runs_needed
-from raftstorm.results.nightly.journal_entry import BUILD, JournalEntry, ShortSchedule
+from raftstorm.results.nightly.journal_entry import BUILD, JournalEntry, ShortSchedule, fair_sample
 from raftstorm.results.nightly.versions import build_key, options_of_test, version_key, version_keys
 
 
@@ -81,7 +81,8 @@ class FailurePeriod:
             real_runs = [run for run in regular_runs if not run.simulated]
             return len(simulated_seeds) + len(real_runs)
 
-        return Rate(count(self.failing), count(with_same_scenarios(self.unfixed_runs, self.failing)))
+        failing, runs = fair_sample(self.failing, with_same_scenarios(self.unfixed_runs, self.failing))
+        return Rate(count(failing), count(runs))
 
     @property
     def runs_missing(self) -> int:

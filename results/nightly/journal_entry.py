@@ -242,6 +242,8 @@ class JournalEntry(msgspec.Struct, frozen=True, kw_only=True):
     """The Raft scenarios of the run, or of all runs of its search."""
     is_repetition: bool = False
     """True if it played only the scenarios that the other runs of its cell had not reached."""
+    is_aimed: bool = False
+    """True if its seed was chosen to reach a change to the node."""
     options: Mapping[str, str | None] | None = None
     """The options that its cell sets. Null stands for what was not recorded."""
 
@@ -360,6 +362,17 @@ def is_checked(runs: Iterable[JournalEntry]) -> bool:
     own = [run for run in runs if run.schedule is None and not run.is_repetition]
     conclusive = sum(run.has_verdict and not run.build_failed for run in own) + count_covered(own)
     return is_conclusive(conclusive, len(own), CONCLUSIVE_SHARE)
+
+
+def fair_sample(
+    failing: Sequence[JournalEntry], runs: Sequence[JournalEntry]
+) -> tuple[Sequence[JournalEntry], Sequence[JournalEntry]]:
+    """Returns those of the failing runs, and of all, that show how often a random seed fails.
+
+    Aimed runs fail more often. If only they have failed, one failure in all runs is a cautious estimate."""
+    if unaimed := [run for run in failing if not run.is_aimed]:
+        return unaimed, [run for run in runs if not run.is_aimed]
+    return failing[:1], runs
 
 
 def count_covered(runs: Sequence[JournalEntry]) -> int:

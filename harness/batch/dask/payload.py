@@ -20,11 +20,12 @@ from zipfile import ZIP_DEFLATED, ZipFile
 
 import msgspec
 
+from raftstorm.harness.backends.docker.image.context import copy_context
 from raftstorm.harness.batch.executors import R, T
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.options.experiment import Experiment, run_command
 from raftstorm.harness.plugins import system_loader
-from raftstorm.harness.plugins.node.bundle import python_files
+from raftstorm.harness.plugins.node.bundle import pack, python_files
 from raftstorm.harness.provenance.run_description import identify_system
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.store import DATA, LATEST, RunFolder
@@ -58,9 +59,9 @@ class Request(Generic[T]):
             options["schedule"] = str(folder / "schedule.toml")
         if (source := self.inputs.get("node_source")) is not None:
             path = cache / f"node-{sha256(source).hexdigest()[:16]}"  # shared by tasks, so that it is imported once
-            with _UNPACK_LOCK:
+            with _UNPACK_LOCK, tarfile.open(fileobj=io.BytesIO(source)) as archive:
                 if not path.exists():
-                    _unzip(source, path)
+                    _extract(archive, path)
             options["node_source"] = str(path)
         if (project := self.inputs.get("compose")) is not None:
             options |= _unpack_project(project, cache / f"project-{sha256(project).hexdigest()[:16]}")
@@ -78,9 +79,24 @@ class Response(Generic[R]):
 def pack_input(path: str) -> bytes:
     """Returns the content of a file, or an archive of a source directory. Raises CannotRun."""
     try:
-        return _zip(python_files(Path(path)).items()) if Path(path).is_dir() else Path(path).read_bytes()
+        return _pack_node(Path(path)) if Path(path).is_dir() else Path(path).read_bytes()
     except OSError as error:
         raise CannotRun(f"{path} cannot be sent to the workers: {error.strerror}.") from error
+
+
+def _pack_node(source: Path) -> bytes:
+    """Includes a team's Dockerfile, and the files that it may copy."""
+    context = copy_context(source)
+    if context is None:
+        return pack(python_files(source))
+    names = [name for name in context.files if (source / name).is_file()]
+    files = python_files(source) | {name: (source / name).read_bytes() for name in names}
+    return pack(files, executable=context.executables)
+
+
+def _extract(archive: tarfile.TarFile, root: Path) -> None:
+    archive.extraction_filter = getattr(tarfile, "tar_filter", None)  # Debian 12's Python has no filters
+    archive.extractall(root)
 
 
 def pack_project(experiment: Experiment, inputs: Sequence[Path]) -> bytes:
@@ -120,8 +136,7 @@ def _unpack_project(data: bytes, root: Path) -> dict[str, Any]:
     """Returns the options that refer to the unpacked files. Tasks share them, so that images are built once."""
     with _UNPACK_LOCK, tarfile.open(fileobj=io.BytesIO(data)) as archive:
         if not root.exists():
-            archive.extraction_filter = getattr(tarfile, "tar_filter", None)  # Debian 12's Python has no filters
-            archive.extractall(root)
+            _extract(archive, root)
         paths = msgspec.json.decode(archive.pax_headers["raftstorm.paths"], type=list[str])
     compose, system, *plugin = (f"{root}{path}" if path.startswith("/") else path for path in paths)
     return {"compose": compose, "system": system, "plugin": tuple(plugin)}

@@ -61,6 +61,16 @@ def kinds(calls, statuses=STABLE):
         pytest.param([store(0, SHORT), read(0.5, SHORT), read(6, SHORT)], None, id="within the grace"),
         pytest.param([store(0, SHORT), read(0.5, SHORT), read(7, SHORT)], "value-expired-late", id="overdue"),
         pytest.param(
+            [store(0, SHORT), read(0.1, SHORT), store(0.5, SHORT, outcome=INFO), read(14, SHORT)],
+            None,
+            id="a late renewal",
+        ),
+        pytest.param(
+            [store(0, SHORT), read(0.1, SHORT), store(0.5, SHORT, outcome=INFO), read(7, SHORT), read(14, SHORT)],
+            "value-expired-late",
+            id="even that is overdue",
+        ),
+        pytest.param(
             [store(0, SHORT), call(0.5, "swap", [SHORT, PERMANENT], {"saw": SHORT}), read(2, None)],
             "permanent-value-vanished",
             id="a swap clears the TTL",

@@ -1,8 +1,11 @@
 """Which statements count as changed."""
 
+from pathlib import Path
+
 import pytest
 
-from raftstorm.harness.node_coverage.changed_code import changed_statements, is_server_code
+from raftstorm.harness.node_coverage.changed_code import changed_statements, is_server_code, read_change
+from tests.harness.nightly.repository import create_repository, git
 
 OLD = '''\
 LIMIT = 1
@@ -37,7 +40,8 @@ class Log:
         pytest.param("            self.sync()\n", "", [("Log.append", 9)], id="a deletion stays in its block"),
         pytest.param("        return entry\n", "", [("Log.append", 10)], id="and in its function"),
         pytest.param("sync=True", "sync=False", [("Log.append", 7)], id="a signature needs a call"),
-        pytest.param(OLD[OLD.index("\n    def last") :], "", [], id="a deleted function"),
+        pytest.param(OLD[OLD.index("\n    def last") :], "", [("", 4)], id="a deleted function"),
+        pytest.param(OLD[OLD.index("return max") :], '"""Nothing."""', [("", 4)], id="an emptied one"),
         pytest.param("LIMIT = 1", "LIMIT = 1\nf = lambda: 1 if LIMIT else 2", [("", 2)], id="expressions with a body"),
         pytest.param("LIMIT = 1", "LIMIT = (", [("", 1)], id="a syntax error"),
         pytest.param(
@@ -56,6 +60,27 @@ def test_changed_statements(old, new, expected):
 
 def test_a_file_as_windows_saves_it_has_not_changed():
     assert changed_statements(OLD.encode(), OLD.replace("\n", "\r\n").encode("utf-8-sig")) == []
+
+
+@pytest.mark.processes
+@pytest.mark.usefixtures("in_tmp_path")
+def test_what_git_knows_of_a_change():
+    base = create_repository()
+    git("mv", "node", "server")
+    source = Path("server")
+    assert not any(read_change(source, base).statements.values()), "a moved file has not changed"
+
+    git("commit", "-m", "Move the node")
+    (source / "runtime/frames.py").unlink()
+    assert [name for name, each in read_change(source, "HEAD").statements.items() if each] == ["runtime/__main__.py"]
+
+    (source / "Dockerfile").write_text("ARG BASE\nFROM ${BASE}\nCOPY requirements.txt /\n")
+    (source / "requirements.txt").touch()
+    git("add", ".")
+    git("commit", "-m", "Add requirements")
+    assert not read_change(source, "HEAD").has_dockerfile
+    (source / "requirements.txt").write_text("msgpack")
+    assert read_change(source, "HEAD").has_dockerfile
 
 
 def test_only_the_server_is_measured():

@@ -32,7 +32,7 @@ def test_a_function_that_never_runs_keeps_nights_from_passing():
     night = run_nightly(1, exit_code=2)
     executions = {line["function"]: line["execution"] for line in night["change"]["lines"]}
     assert executions == {"_write": "run", "_drain": "function not entered", "_acquire": "function not entered"}
-    assert "no run entered the changed code in _drain (replica/command_handlers.py:" in night["unchecked"][0]
+    assert "no traced run entered the changed code in _drain (replica/command_handlers.py:" in night["unchecked"][0]
     assert "1 of 3 lines that changed" in (LATEST / "summary.md").read_text()
 
     [write] = [line for line in night["change"]["lines"] if line["function"] == "_write"]
