@@ -79,7 +79,7 @@ def test_a_scenario_that_missed_its_situation_is_played_again_and_then_listed(mi
             raise NotReached("bad luck")
         return await play.steps(stage)
 
-    monkeypatch.setitem(SCENARIOS, "long-stale-log", play._replace(steps=unlucky))
+    monkeypatch.setitem(SCENARIOS, "long-stale-log", play._replace(steps=unlucky, tries={}))
     code, out = night('scenario = ["short-stale-log", "long-stale-log"]')
     assert (code, f"Scenarios in the cell cell0: {tally}" in out) == (0, True), out
     assert [len(run["scenarios"]) for run in journal()] == [2, 1]
