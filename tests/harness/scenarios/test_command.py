@@ -35,7 +35,7 @@ def outcomes(verdict):
 
 def replace_figure_8(monkeypatch, steps):
     """For tests of what follows the steps."""
-    monkeypatch.setitem(SCENARIOS, "figure-8", SCENARIOS["figure-8"]._replace(needs=(), steps=steps))
+    monkeypatch.setitem(SCENARIOS, "figure-8", SCENARIOS["figure-8"]._replace(needs=(), steps=steps, tries={}))
 
 
 @pytest.mark.parametrize(
