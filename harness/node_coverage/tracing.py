@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING, Final, Protocol
 import msgspec
 
 from raftstorm.harness import node_loader
-from raftstorm.harness.on_nodes.node_tracer import ARCS_FILE
 from raftstorm.harness.options.experiment import Experiment
 from raftstorm.harness.options.plan import Plan
+from raftstorm.harness.plugins.node.layout import ARCS_FILE
 from raftstorm.results.storage.store import RunFolder
 
 if TYPE_CHECKING:

@@ -86,6 +86,7 @@ def plans(monkeypatch):
     monkeypatch.setattr(ProcessExecutor, "submit", InlineExecutor.submit)
     monkeypatch.setattr(raftstorm, "_observers", [])  # the pytest plug-in would fail the test for an invalid run
     monkeypatch.setattr(session._Session, "_investigate", lambda _: None)
+    monkeypatch.setattr(session._Session, "_investigate_certain_failures", lambda _: None)
     return seen
 
 

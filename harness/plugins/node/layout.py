@@ -14,6 +14,9 @@ CLIENT_PORT: Final = 8000
 PEER_PORT: Final = 7000
 """The default peer port of nodes that have their own IP address."""
 
+ARCS_FILE: Final = "coverage.jsonl"
+"""The log in which a traced node records the code that it runs."""
+
 ClockSkew = Literal["libfaketime", "vdso"]
 """The methods of skewing a server's wall clock (docs/internals/how-faults-work.md)."""
 

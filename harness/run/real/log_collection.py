@@ -13,9 +13,9 @@ from typing import Final
 
 from raftstorm.checkers.units import NS
 from raftstorm.harness.errors import RaftstormError
-from raftstorm.harness.on_nodes.node_tracer import ARCS_FILE
 from raftstorm.harness.plugins.backend import Cluster, StampsLogs
 from raftstorm.harness.plugins.node import Node
+from raftstorm.harness.plugins.node.layout import ARCS_FILE
 from raftstorm.harness.plugins.system import System
 from raftstorm.harness.shell.assertion_files import list_outputs
 from raftstorm.harness.shell.server import LOG

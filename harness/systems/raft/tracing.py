@@ -1,4 +1,4 @@
-"""What a node needs to run under coverage.py (on_nodes/node_tracer.py)."""
+"""What a node needs to run under coverage.py (node_tracer.py)."""
 
 from __future__ import annotations
 
@@ -6,8 +6,8 @@ from importlib.resources import files
 from pathlib import Path
 from typing import Final
 
-from raftstorm.harness.on_nodes import node_tracer
-from raftstorm.harness.plugins.node.layout import Layout
+from raftstorm.harness.plugins.node.layout import ARCS_FILE, Layout
+from raftstorm.harness.systems.raft import node_tracer
 
 DIRECTORY: Final = ".tracing"
 """It is inside the node's package, so installing a node removes it."""
@@ -23,5 +23,5 @@ def tracer_files() -> dict[str, bytes]:
 def tracer_environment(layout: Layout, package: str) -> dict[str, str]:
     return {
         "PYTHONPATH": f"{layout.code}/{package}/{DIRECTORY}",
-        node_tracer.LOG_VARIABLE: f"{layout.logs}/{node_tracer.ARCS_FILE}",
+        node_tracer.LOG_VARIABLE: f"{layout.logs}/{ARCS_FILE}",
     }

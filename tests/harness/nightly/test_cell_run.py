@@ -31,6 +31,7 @@ bug = "vote-without-log-check"
 def in_this_process(monkeypatch):
     monkeypatch.setattr(ProcessExecutor, "submit", InlineExecutor.submit)
     monkeypatch.setattr(session._Session, "_investigate", lambda _: None)
+    monkeypatch.setattr(session._Session, "_investigate_certain_failures", lambda _: None)
 
 
 def night(runs):

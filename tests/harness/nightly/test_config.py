@@ -194,7 +194,7 @@ def test_a_checkout_tests_its_own_node(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("settings", "rate"),
     [
-        ('nemesis = "clock"', 260),
+        ('nemesis = "clock"', 280),
         ('nemesis = "clock"\nrate = 60', 60),
         ('nemesis = "clock"\nworkload = "set"', 60),
         ("", 60),

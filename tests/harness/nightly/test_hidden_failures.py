@@ -47,7 +47,7 @@ def test_an_expected_lost_vote_does_not_excuse_stale_reads(monkeypatch):
         respond(raft.execute(**message)) if is_local else serve(raft, message, respond)
 
     monkeypatch.setattr(Raft, "request", request)
-    monkeypatch.setattr("raftstorm.harness.nightly.session._Session._find_short_schedules", lambda _: None)
+    monkeypatch.setattr("raftstorm.harness.nightly.session._Session._find_short_schedules", lambda *_: None)
     Path("schedule.toml").write_text(LOST_VOTE_THEN_ISOLATION)
     cell = 'rate = 60\ntime-limit = 13\nschedule = "schedule.toml"\nparam = ["mistake=forget-vote"]'
     code, out = night(cell, head='expected = ["Vote persistence"]')

@@ -197,8 +197,8 @@ def test_a_node_that_stores_no_entries_after_a_disk_error_does_not_pass(monkeypa
 
 
 def test_a_forwarded_write_that_never_outlasts_the_long_isolation_says_so(monkeypatch):
-    async def only_briefly(stage, alone_s, lose=followers._lose_responses):
-        return None if alone_s else await lose(stage, alone_s)
+    async def only_briefly(stage, keys_exist, alone_s, lose=followers._lose_responses):
+        return None if alone_s else await lose(stage, keys_exist, alone_s)
 
     monkeypatch.setattr(followers, "_lose_responses", only_briefly)
     assert "but only briefly" in play("forwarded-write-loses-leader", 1, "none", (3, ["first-entry"], [])).text

@@ -136,4 +136,4 @@ def test_the_pool_releases_only_the_hosts_of_a_dead_worker(
 def test_the_pool_says_which_hosts_of_a_dead_worker_it_could_not_reach() -> None:
     write()
     notes = remove_crashed_clusters(Experiment(cluster="ssh", inventory="hosts.toml", nodes=2))
-    assert re.findall(r"Node (h\d) could not be controlled", " ".join(notes))[:2] == ["h1", "h2"]
+    assert set(re.findall(r"Node (h\d) could not be controlled", " ".join(notes))) == {"h1", "h2"}

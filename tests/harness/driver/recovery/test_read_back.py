@@ -26,7 +26,7 @@ NODES = make_nodes(3)
 NOTHING_TO_READ = ["lock", "leases", "mutex", "unique-ids"]
 READABLE = [
     *("register", "follower-reads", "set", "counter", "queue", "stream", "bank", "claims", "append", "rw-register"),
-    *("watch", "sessions", "lease-reads", "lin-kv", "txn-list-append", "txn-rw-register"),
+    *("watch", "sessions", "lease-reads", "lin-kv", "txn-list-append", "txn-rw-register", "values-with-ttl"),
 ]
 TIMEOUT_S = 10
 

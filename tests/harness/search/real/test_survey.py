@@ -245,7 +245,7 @@ def test_what_a_cell_says(store, runs, text, pending):
 def test_the_terminal_the_page_and_the_json_have_the_table_and_say_that_it_is_incomplete(store):
     outcomes, space = [run_with()], cluster().space
     (store.folder / "trials.jsonl").write_bytes(b"".join(map(OUTCOME_LINES.encode, outcomes)))
-    explorer = SimpleNamespace(totals=totals_of(outcomes), journal_error="", keep_going=False)
+    explorer = SimpleNamespace(totals=totals_of(outcomes), journal_error="", keep_going=False, coverage=None)
     session = RealSession(space.plan.experiment, store, explorer, space, None, None, False)
     verdict, _, *lines = session.summary()
     assert verdict.endswith("; the survey is incomplete (0 of 1 fault), and needs about 2 more minutes")

@@ -162,6 +162,8 @@ def test_no_fault_can_hide_behind_a_live_command():
         "wait",
         "logs",
         "scenario",
+        "ask",
+        "look",
     }  # released clients may have faults of these names, which then take precedence
     assert {*controller._VERBS, *parser.SHORTCUTS} - {"?", *yielding} <= RESERVED_NAMES
 

@@ -13,7 +13,6 @@ import time
 from pathlib import Path
 from typing import NoReturn
 
-ARCS_FILE = "coverage.jsonl"
 LOG_VARIABLE = "RAFTSTORM_COVERAGE"
 INTERVAL_S = 0.5
 
