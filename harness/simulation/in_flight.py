@@ -71,8 +71,8 @@ class MessageLog:
         summary = self._summarize(message)
         if summary.kind == "snapshot":
             line["entries"] = [1, summary.index]
-        elif summary.kind == "append" and (entries := getattr(message, "entries", None)):
-            line["entries"] = [summary.index + 1, summary.index + len(entries)]
+        elif summary.kind == "append" and summary.entry_count:
+            line["entries"] = [summary.index + 1, summary.index + summary.entry_count]
         self._lines.append(_encode(line))
 
     def delivered(self, number: int, sender: str, to: str) -> None:

@@ -67,6 +67,7 @@ class MessageSummary(msgspec.Struct, frozen=True, gc=False):
     """True for a vote request that is part of a leadership transfer."""
     context: int | None = None
     """The id of a forwarded read or a heartbeat round, if the implementation exposes it."""
+    entry_count: int = 0
 
 
 class Configuration(Protocol):

@@ -19,7 +19,9 @@ _SUMMARIES: Final[dict[type, Callable[[Any], MessageSummary]]] = {
     raft.PreVoteResponse: lambda m: MessageSummary("pre_vote_response", m.term, reject=not m.granted),
     raft.RequestVote: lambda m: MessageSummary("vote", m.term, m.last_index, m.last_term, transfer=m.transfer),
     raft.VoteResponse: lambda m: MessageSummary("vote_response", m.term, reject=not m.granted),
-    raft.AppendEntries: lambda m: MessageSummary("append", m.term, m.previous_index, m.previous_term),
+    raft.AppendEntries: lambda m: MessageSummary(
+        "append", m.term, m.previous_index, m.previous_term, entry_count=len(m.entries)
+    ),
     raft.AppendAccepted: lambda m: MessageSummary("append_response", m.term, m.match),
     raft.AppendRejected: lambda m: MessageSummary("append_response", m.term, reject=True),
     raft.Heartbeat: lambda m: MessageSummary("heartbeat", m.term),

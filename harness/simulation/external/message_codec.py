@@ -44,7 +44,9 @@ def decode(data: bytes) -> Any:
 
 def summarize(message: Any) -> MessageSummary:
     if type(message) is Message:
-        return MessageSummary(message.kind, message.term, message.index, message.log_term, message.reject)
+        return MessageSummary(
+            message.kind, message.term, message.index, message.log_term, message.reject, entry_count=message.entries
+        )
     return forwarding.summarize(message)
 
 
