@@ -395,7 +395,7 @@ def test_the_summary_stays_short_and_the_page_accounts_for_the_time(tmp_path):
     store = create_search(tmp_path / "search", SearchSettings(options={}, first_seed=1, real=True, version="1"))
     (store.folder / "trials.jsonl").write_bytes(b"".join(map(OUTCOME_LINES.encode, outcomes)))
     space = space_of(system="etcd", expected=["stale read", "lease expired late", "missed at compaction"])
-    explorer = SimpleNamespace(totals=totals_of(outcomes), journal_error="", keep_going=False)
+    explorer = SimpleNamespace(totals=totals_of(outcomes), journal_error="", keep_going=False, coverage=None)
     lines = [*RealSession(space.plan.experiment, store, explorer, space, None, None, False).summary()]
     assert lines[0].startswith("VALID")
     assert len(lines) <= 7 + 5  # the scenarios and the table have five, and the command adds the path of the report
