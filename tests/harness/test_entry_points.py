@@ -87,6 +87,7 @@ def plans(monkeypatch):
     monkeypatch.setattr(raftstorm, "_observers", [])  # the pytest plug-in would fail the test for an invalid run
     monkeypatch.setattr(session._Session, "_investigate", lambda _: None)
     monkeypatch.setattr(session._Session, "_investigate_certain_failures", lambda _: None)
+    monkeypatch.setattr(session._Session, "_measure_rates", lambda _: None)
     return seen
 
 
