@@ -9,12 +9,11 @@ from __future__ import annotations
 
 import os
 from collections.abc import Sequence
-from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from raftstorm.harness.errors import BadInput
-from raftstorm.harness.provenance.git_history import git, has_commit
+from raftstorm.harness.provenance.git_history import has_commit
+from raftstorm.harness.provenance.run_description import ask_git
 from raftstorm.results.analysis.change_coverage import Base
 
 TARGET_VARIABLES: Final = ("GITHUB_BASE_REF", "CI_MERGE_REQUEST_TARGET_BRANCH_NAME", "CHANGE_TARGET")
@@ -75,7 +74,4 @@ def _last(source: Path) -> Base | None:
 
 
 def _ask(source: Path, *arguments: str) -> str:
-    """Returns git's answer, or an empty string if it has none."""
-    with suppress(BadInput):
-        return git(source, *arguments).strip()
-    return ""
+    return ask_git(source, *arguments).strip()

@@ -126,12 +126,12 @@ def source_directory(experiment: Experiment, system: System | None = None, input
 def repository_root(path: Path) -> Path | None:
     """Returns the top of the git repository that holds a path, which need not exist yet."""
     folder = next(each for each in (path.resolve(), *path.resolve().parents) if each.is_dir())
-    root = _git(folder, "rev-parse", "--show-toplevel").rstrip("\n")
+    root = ask_git(folder, "rev-parse", "--show-toplevel").rstrip("\n")
     return Path(root) if root else None
 
 
 def is_tracked(file: Path) -> bool:
-    return bool(_git(file.parent, "--literal-pathspecs", "ls-files", "--", file.name))
+    return bool(ask_git(file.parent, "--literal-pathspecs", "ls-files", "--", file.name))
 
 
 def with_git_state(tested: Revision, folder: Path, *, untracked: bool = True) -> Revision:
@@ -139,17 +139,17 @@ def with_git_state(tested: Revision, folder: Path, *, untracked: bool = True) ->
 
     The `clean` flag ignores changes elsewhere in the repository. Without `untracked`, it also ignores new files, such
     as results and build outputs."""
-    if not _git(folder, "ls-files", "--", "."):  # an installed package may lie within a repository that ignores it
+    if not ask_git(folder, "ls-files", "--", "."):  # an installed package may lie within a repository that ignores it
         return tested
     mode = f"--untracked-files={'normal' if untracked else 'no'}"
-    status = _git(folder, "status", "--porcelain=v2", "--branch", mode, "--", ".").splitlines()
+    status = ask_git(folder, "status", "--porcelain=v2", "--branch", mode, "--", ".").splitlines()
     heads = dict(line.removeprefix("# branch.").split(" ", 1) for line in status if line.startswith("# branch."))
     branch, commit = heads.get("head"), heads.get("oid")
     return msgspec.structs.replace(
         tested,
         commit=commit if is_commit_id(commit) else None,
-        sources=_git(folder, "rev-parse", "--verify", "HEAD:./").strip() or None,
-        repository=web_address(_git(folder, "config", "--get", "remote.origin.url").strip()),
+        sources=ask_git(folder, "rev-parse", "--verify", "HEAD:./").strip() or None,
+        repository=web_address(ask_git(folder, "config", "--get", "remote.origin.url").strip()),
         branch=None if branch == _DETACHED else branch,
         clean=all(line.startswith("#") for line in status) if status else None,
     )
@@ -161,7 +161,7 @@ def _file_digest(path: Path) -> str | None:
     return None
 
 
-def _git(folder: Path, *arguments: str) -> str:
+def ask_git(folder: Path, *arguments: str) -> str:
     """Returns git's output, or an empty string if there is no git or no repository."""
     command = ["git", "--no-optional-locks", "-C", str(folder), *arguments]
     try:
