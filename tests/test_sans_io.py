@@ -28,7 +28,6 @@ SANS_IO_HARNESS = (
     "harness/systems",
     "harness/world/__init__.py",
     "harness/world/sync.py",
-    "harness/world/sync.py",
     "harness/shell",
     "harness/simulation",
     "workloads",
@@ -36,6 +35,7 @@ SANS_IO_HARNESS = (
 EXEMPT = (
     ROOT / "harness/simulation/external/process.py",  # uses real time only to detect a hung adapter
     ROOT / "harness/systems/custom",  # runs users' client libraries in threads, and is never simulated
+    ROOT / "harness/systems/raft/node_tracer.py",  # is uploaded, and runs inside a real node
     ROOT / "harness/driver/load/turns.py",  # orders the requests of those threads
 )
 SANS_IO_NODE = ("node_image/raft", "node_image/replica", "node_image/storage", "node_image/driver")
