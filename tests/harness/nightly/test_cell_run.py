@@ -32,6 +32,7 @@ def in_this_process(monkeypatch):
     monkeypatch.setattr(ProcessExecutor, "submit", InlineExecutor.submit)
     monkeypatch.setattr(session._Session, "_investigate", lambda _: None)
     monkeypatch.setattr(session._Session, "_investigate_certain_failures", lambda _: None)
+    monkeypatch.setattr(session._Session, "_measure_rates", lambda _: None)
 
 
 def night(runs):
