@@ -241,7 +241,7 @@ def _findings(data: RunData, context: DiagramContext) -> dict[str, Any]:
         "headline": headline(verdict, groups[0].clearest.position, causes) if groups else None,
         "order": order,
         "step": step,
-        "step_columns": [] if step is None else _state_columns(step),
+        "state_parts": [] if step is None else _state_parts(step),
         "messages": messages,
         "messages_json": None if messages is None else embed_json(_message_data(messages, context, views)),
         "logs": logs,
@@ -254,7 +254,7 @@ def _failing_step(data: RunData, view: AnomalyView) -> FailingStep | None:
     return next((step for step in data.failing_steps if (step.rule, step.time) == violation), None)
 
 
-def _state_columns(step: FailingStep) -> list[str]:
+def _state_parts(step: FailingStep) -> list[str]:
     """Returns the parts of the state that some node has."""
     states = [*step.states.values(), step.before]
     names = dict.fromkeys(name for state in states for name in state)
