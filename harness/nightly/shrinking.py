@@ -7,6 +7,7 @@ which the journal keeps for bisection and for later nights.
 from __future__ import annotations
 
 import shutil
+from collections.abc import Sequence
 from dataclasses import replace
 from hashlib import sha256
 from pathlib import Path
@@ -24,7 +25,7 @@ from raftstorm.harness.options.experiment import OPTIONS, Experiment
 from raftstorm.harness.shrink.real.recording import main_failure
 from raftstorm.harness.shrink.replay.attempts import journal_of
 from raftstorm.harness.trials.witnesses import needs_of, witness_of
-from raftstorm.results.analysis.failure_signature import DELETED_VALUE, FailureGroup
+from raftstorm.results.analysis.failure_signature import DELETED_VALUE, FailureGroup, ObservedFailure
 from raftstorm.results.analysis.likeness import (
     may_be_same,
 )
@@ -74,8 +75,28 @@ def _shrink(folder: Path, entry: JournalEntry, progress: BatchProgress) -> Journ
     for original in entry.groups:
         if not any(may_be_same(original, group) for group in shrunk_groups):
             return msgspec.structs.replace(entry, shrink_error="the shrunk run lacks one of its failures")
-    run = f"{FOLDER}/{target.name}"
-    return msgspec.structs.replace(entry, run=run, command=target.info().command, shrunk_size=shrunk.size)
+    return msgspec.structs.replace(
+        entry,
+        failures=tuple(_as_in_shrunk_run(observed, shrunk_groups) for observed in entry.failures),
+        run=f"{FOLDER}/{target.name}",
+        command=target.info().command,
+        shrunk_size=shrunk.size,
+    )
+
+
+def _as_in_shrunk_run(observed: ObservedFailure, shrunk_groups: Sequence[FailureGroup]) -> ObservedFailure:
+    """The summary prints the command of the shrunk run, so it must quote that run's nodes and times."""
+    shrunk = next((group.evidence[0] for group in shrunk_groups if group.primary == observed.failure), None)
+    if shrunk is None:
+        return observed
+    return msgspec.structs.replace(
+        observed,
+        text=shrunk.text,
+        brief=shrunk.brief,
+        cause=shrunk.cause,
+        established=shrunk.established,
+        events=shrunk.events,
+    )
 
 
 def find_short_schedule(

@@ -11,6 +11,8 @@ from raftstorm.harness import node_loader
 from raftstorm.harness.run.planning import build_experiment
 from raftstorm.harness.trials.trial import DEFAULTS, Trial, run_trial
 from raftstorm.results.analysis.change_coverage import Base, ChangeCoverage, ChangedLine, Execution, combine
+from raftstorm.results.analysis.same_failure import failure_groups
+from raftstorm.results.storage.store import RunFolder
 from tests.command import command, command_output
 from tests.harness.nightly.repository import LATEST, commit, create_repository, edit, git, run_nightly
 
@@ -81,6 +83,14 @@ def test_a_failure_of_a_branch_is_bisected_before_further_seeds_run(capsys):
     [bisection] = {each["bisection"]["bad"] for each in json.loads((LATEST / "night.json").read_text())["found"]}
     assert bisection == bad
     assert (LATEST / "bisect.jsonl").stat().st_mtime < (LATEST / "journal.jsonl").stat().st_mtime
+
+
+def test_the_summary_quotes_the_run_that_its_command_replays():
+    create_repository(**SMALL, bug="read-without-confirming", time_limit=1)
+    [found] = run_nightly(1, exit_code=1)["found"]
+    shrunk = RunFolder(LATEST / found["runs"][0])
+    assert shrunk.path.parent.name == "small"
+    assert found["text"] in {group.brief for group in failure_groups(shrunk.info(), shrunk.stored_verdict())}
 
 
 def test_tracing_does_not_alter_a_simulation():
