@@ -37,6 +37,13 @@ class Attempts:
     was_lucky: bool = False
     _allowed: int = ATTEMPTS
     _repetitions: int = 0
+    _has_missed_by_chance: bool = False
+
+    @property
+    def gravity(self) -> tuple[bool, bool, bool]:
+        """Orders misses. Overload leaves a verdict unknown, a bug may cause a timeout, and a lost race says least."""
+        is_final = self.miss is not None and self.miss.is_final
+        return self.overload is not None, isinstance(self.miss, TimedOut), is_final
 
     def add_witness(self, witness: Witness) -> None:
         if self.suspicion:
@@ -53,7 +60,8 @@ class Attempts:
         if isinstance(reason, LostRace):
             self._allowed = min(self._allowed + 1, 2 * ATTEMPTS)
         has_timed_out = isinstance(reason, TimedOut)
-        is_final = reason.is_final and (self.number > 0 or not reason.may_be_chance)
+        is_final = reason.is_final and (self._has_missed_by_chance or not reason.may_be_chance)
+        self._has_missed_by_chance |= reason.may_be_chance
         self.number += 1
         is_hopeless = is_final or (has_timed_out and self.is_patient)
         self.is_over = is_hopeless or self.number >= self._allowed + self.was_lucky

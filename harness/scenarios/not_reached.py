@@ -24,7 +24,7 @@ class NotReached(Exception):
     """The situation did not come about. The text says what was missing, and `advice` what would help.
 
     With `is_final`, the polls show that it cannot arise on this server, so there is no further attempt.
-    With `may_be_chance` too, the first attempt is not enough to show that."""
+    With `may_be_chance` too, one such attempt is not enough to show that."""
 
     def __init__(self, text: str, *, is_final: bool = False, may_be_chance: bool = False, advice: str = "") -> None:
         super().__init__(text)

@@ -379,7 +379,7 @@ class ScenarioPlayer:
             self._explain_miss(play, attempts)
 
     async def _play_variants(self, play: Play) -> Attempts:
-        """Returns the attempts that decide the outcome: those at the first variant that was missed, or at the last.
+        """Returns the attempts that decide the outcome: those at the variant with the worst miss, or at the last.
 
         The others are played after a miss too, since they may show a bug, unless the set-up lacks something."""
         missed: list[tuple[Attempts, Play]] = []
@@ -408,7 +408,7 @@ class ScenarioPlayer:
 
         play.variant = ""
         if missed:
-            attempts, then = missed[0]
+            attempts, then = max(missed, key=lambda each: each[0].gravity)
             play.variant = then.variant
             play.steps = then.steps
             play.is_complete = all(each.is_complete for _, each in missed)
@@ -514,8 +514,8 @@ class ScenarioPlayer:
         except Stalled as stalled:
             if not stalled.has_outlasted_restart and await self._restart_past(stalled.stall):
                 raise LostRace(f"{stalled}, as another scenario has shown") from None
-            if self._known_stalls and stalled.stall.rule not in play.rules:  # the restart has not got past that bug
-                raise Stalled(self._known_stalls[0]) from None
+            if stalled.has_outlasted_restart and stalled.stall.rule not in play.rules:  # it is still that bug
+                raise Stalled(self._known_stalls[-1]) from None
             raise
 
     async def _restart_past(self, stall: Stall) -> bool:

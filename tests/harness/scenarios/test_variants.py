@@ -10,7 +10,7 @@ from raftstorm import scenarios
 from raftstorm.checkers.raft.scenario_log import Ending
 from raftstorm.harness.scenarios import families
 from raftstorm.harness.scenarios.catalog import SCENARIOS
-from raftstorm.scenarios import NotReached, Witness, scenario
+from raftstorm.scenarios import LostRace, NotReached, Witness, scenario
 from tests.command import command_output
 from tests.harness.scenarios.matrix import options, play
 from tests.harness.scenarios.member_matrix import MEMBER_CLAIMS
@@ -62,6 +62,29 @@ def test_a_scenario_does_not_pass_without_one_of_its_variants(monkeypatch):
     played = play_steps(monkeypatch, steps, variants={str(each): {"offset": each} for each in (-1, 0, 1)})
     line = '? steps not reached in its variant "0": it cannot happen. Variants reached: -1; 1. Do nothing.'
     assert played.line() == line
+
+
+@pytest.mark.heavy
+def test_a_lost_race_does_not_hide_the_timeout_of_a_later_variant(monkeypatch):
+    async def steps(stage, times_out):
+        if times_out:
+            await stage.wait(lambda: False, "nothing happened", 0.1)
+        raise LostRace("it came too late")
+
+    variants = {"race": {"times_out": False}, "timeout": {"times_out": True}}
+    played = play_steps(monkeypatch, steps, variants=variants)
+    assert (played.variant, played.is_up_to_chance) == ("timeout", False)
+
+
+@pytest.mark.heavy
+def test_one_miss_that_may_be_chance_is_not_final_after_a_lost_race(monkeypatch):
+    async def steps(stage, miss):
+        if miss:
+            raise miss
+        return Witness(await stage.elect(), "it happened")
+
+    misses = LostRace("it came too late"), NotReached("it stepped down", is_final=True, may_be_chance=True), None
+    assert play_steps(monkeypatch, steps, tries={"miss": misses}).outcome is Ending.PASSED
 
 
 @pytest.mark.parametrize(
