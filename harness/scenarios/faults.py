@@ -58,6 +58,8 @@ class Fault:
     is_torn: bool
     places: Sequence[Sequence[str]]
     """Each node or link on which it acts, unless it is a partition."""
+    splits_message: bool = False
+    """True if it holds a connection after some of its bytes."""
     open_links: Collection[Link] = ()
     """Those that a partition does not cut."""
     pending_step: str = ""
@@ -133,7 +135,7 @@ class Faults:
         stops = details["nodes"] if kind in (PAUSE, KILL, POWER) or details.get("shape") in _DISK_ERRORS else ()
         places = details.get("links") or [[node] for node in details.get("nodes", ())]
         task = self._nemesis.start(lifecycle)
-        fault = Fault(kind, self._nemesis, lifecycle, task, stops, "torn" in details, places)
+        fault = Fault(kind, self._nemesis, lifecycle, task, stops, "torn" in details, places, "after_bytes" in details)
         self.active.append(fault)
         return fault
 
@@ -155,6 +157,8 @@ class Faults:
                 return True
             if fault.kind == DISK and fault.stops:  # its server may still run, and lead
                 return True
+            if fault.splits_message and any(receiver in group for _, receiver in fault.places):
+                return True  # a server may wait for the rest in its main loop, even if the sender is dead
             if fault.kind != PARTITION and any({*place} <= {*group} for place in fault.places):
                 return True
         return False

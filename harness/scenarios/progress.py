@@ -130,16 +130,12 @@ async def commit_among(cluster: Cluster, key: str, majority: Nodes, *, rule: str
 async def commit_in_time(
     cluster: Cluster, key: str, rule: str = RECOVERS, among: Nodes = (), *, since_ns: int = 0
 ) -> str:
-    """Requires a write within the limit, if requests have failed since `since_ns`, or else from now on.
-
-    The limit begins once TCP has resent what a cut has dropped, and a leader can have filled its followers' logs."""
+    """Requires a write within the limit, if requests have failed since `since_ns`, or else from now on."""
     observer, latest = cluster.observer, cluster.latest
     since_ns = since_ns or cluster.world.now()
     nodes = among or observer.members
     limit_s, away = _limit_for(cluster, among)
-    positions = sorted(latest[node].reached for node in nodes)
-    missing = max(latest[node].end for node in nodes) - positions[-min(cluster.quorum, len(nodes))]
-    counted_ns = max(since_ns, cluster.links.usable_ns) + round(_backing_up_s(cluster, missing) * 1e9)
+    counted_ns = _start_of_limit_ns(cluster, nodes, since_ns)
     wake_ups: list[Request] = []
     while True:
         leader = await observer.within(WAKE_UP_S, lambda: observer.leader(nodes))
@@ -161,6 +157,13 @@ async def commit_in_time(
     node = observer.leader(among or cluster.nodes) or (among or cluster.nodes)[0]
     text = _describe_outage(cluster, among, since_ns)
     raise Stalled(Stall(rule, node, counted_ns, cluster.world.now(), text, away))
+
+
+def _start_of_limit_ns(cluster: Cluster, nodes: Nodes, since_ns: int) -> int:
+    """A limit begins once TCP has resent what a cut has dropped, and a leader can have filled its followers' logs."""
+    positions = sorted(cluster.latest[node].reached for node in nodes)
+    missing = max(cluster.latest[node].end for node in nodes) - positions[-min(cluster.quorum, len(nodes))]
+    return max(since_ns, cluster.links.usable_ns) + round(_backing_up_s(cluster, missing) * 1e9)
 
 
 def _limit_for(cluster: Cluster, among: Nodes) -> tuple[float, str]:
@@ -191,11 +194,13 @@ def _error_of(request: Request) -> str:
 async def serve_among(cluster: Cluster, nodes: Nodes, rule: str, why: str) -> str:
     """Requires a write of whichever of these nodes claims to lead, in any term, and returns that node."""
     latest, now = cluster.latest, cluster.world.now
-    began_ns = rose_ns = now()
+    began_ns = now()
+    counted_ns = rose_ns = _start_of_limit_ns(cluster, nodes, began_ns)
     first_term = highest_term = max(latest[node].term for node in nodes)
     key = cluster.requests.new_key()
     failed_elections = 0
-    while not cluster.is_overdue(rose_ns if failed_elections < MAX_FAILED_ELECTIONS else began_ns, cluster.recovery_s):
+    limit_s = cluster.recovery_s
+    while not cluster.is_overdue(rose_ns if failed_elections < MAX_FAILED_ELECTIONS else counted_ns, limit_s):
         for leader in [node for node in nodes if latest[node].is_leader]:
             if await cluster.count_successes(leader, [cluster.requests.write(leader, key)]):
                 cluster.progress.add(rule)
@@ -203,13 +208,13 @@ async def serve_among(cluster: Cluster, nodes: Nodes, rule: str, why: str) -> st
                 return leader
         if now() > began_ns + WAKE_UP_S * 1e9 and not any(latest[node].is_leader for node in nodes):
             cluster.write_to_each(nodes, key)
-        if now() > began_ns + MAX_LIMITS * cluster.recovery_s * 1e9:
+        if now() > counted_ns + MAX_LIMITS * limit_s * 1e9:
             raise NotReached(f"{join_and(sorted(nodes))} were still holding elections", is_final=True)
         await cluster.observer.sleep(2 * RETRY_S)
         term = max(latest[node].term for node in nodes)
         if term > highest_term:
             highest_term = term
-            rose_ns = now()
+            rose_ns = max(rose_ns, now())
             newest = max((latest[node] for node in nodes), key=lambda poll: (poll.log_end, poll.term))
             if newest.term == term or not newest.campaigns:
                 failed_elections += 1
