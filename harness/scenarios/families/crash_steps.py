@@ -172,8 +172,9 @@ async def _fail_each_call(stage: Stage, prepare: Callable[[], Awaitable[Procedur
             continue
         if not call:
             stage.require(failed_calls, f"{procedure.node} made no disk call while it {what}")
+            stage.require(stage.must_catch_up(procedure.node), f"{procedure.node} does not promise to catch up")
             text = f"each of the {len(failed_calls)} distinct disk calls with which a node {what} failed once"
-            return Witness(procedure.node, f"{text}. It caught up, after a restart if it had exited")
+            return Witness(procedure.node, f"{text}. It caught up, after a restart if it had exited or stopped serving")
         failed_calls.append(call)
     raise Unsupported(f"a procedure with fewer than {MAX_DISTINCT_CALLS} distinct disk calls")
 

@@ -132,3 +132,5 @@ def _require_same_vote(stage: Stage, before: Poll, after: Poll, rule: str) -> No
     is_lost = after.term < before.term or (after.term == before.term and before.vote and not after.vote)
     stage.suspect(is_lost, f"{node} had voted in term {before.term}, and later had no vote of that term", rule)
     stage.require(after.term == before.term, f"{node} left term {before.term} too soon")
+    if before.vote:
+        stage.require(after.vote == before.vote, f"no status shows that {node} kept its vote of term {before.term}")

@@ -89,5 +89,5 @@ async def last_voter_is_read(stage: Stage) -> Witness:
             if stage.is_overdue(began, stage.recovery_s):
                 text = f"{leader} led as the only voter, but its reads failed for {stage.recovery_s:g} s"
                 stage.report_stall("Request liveness", leader, began, text)
-    text = f"{leader} got reads while it removed {follower}, and served them as the only voter"
+    text = f"{leader} got reads while it removed {follower}, and served later ones as the only voter"
     return Witness(leader, text, [before, stage[leader]])

@@ -182,10 +182,12 @@ async def snapshot_replaces_change(stage: Stage, has_one_key: bool) -> Witness:
 async def change_survives_restart(stage: Stage, is_last: bool) -> Witness:
     """All members crash just after a removal."""
     leader = await stage.commit()
+    term = stage[leader].term
     removed = stage.others(leader)[0]
     await stage.remove(removed)
     leader = await stage.elect()
     changed = stage[leader]
+    stage.require(changed.term == term, LostRace("an election may have added an entry after the removal"))
     if not is_last:
         await stage.commit()
     return await _crash_all_members(stage, removed, changed, "the removal")
@@ -233,10 +235,12 @@ async def change_meets_snapshot(stage: Stage, offset: int, entries: int) -> Witn
     leader = await stage.commit()
     follower, removed, *_ = stage.others(leader)
     expected = await stage.expect_snapshot(follower, entries_left=entries - offset)
+    term = stage[follower].term
     await stage.remove(removed)
     await stage.equal_logs()
     await stage.glance()
     changed = stage[follower]
+    stage.require(changed.term == term, LostRace("an election may have added an entry after the removal"))
     index = await stage.reach_snapshot(follower, after=expected.after)
     if changed.end != index + offset:
         raise LostRace(f"the removal was entry {changed.end}, and the snapshot of {follower} ended at {index}")
