@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Iterable, Sequence
 from itertools import takewhile
 from math import inf
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
@@ -25,6 +25,15 @@ SHARE: Final = 0.15
 FIRST_PASS_S: Final = 900.0
 """A bug that ends every scenario must not keep the other runs waiting for longer. Nor may the first pass take
 more than about half of a short search."""
+
+
+class Budget(NamedTuple):
+    """The time of a search, which `jobs` clusters use at once."""
+
+    left_s: float = inf
+    used_s: float = 0.0
+    """Since the search began, or was resumed."""
+    jobs: int = 1
 
 
 def plays_scenarios(run: TrialOutcome | RealTrial) -> bool:
@@ -62,11 +71,13 @@ def _spent_s(finished: Sequence[TrialOutcome]) -> float:
 
 
 def is_in_first_pass(
-    space: SearchSpace, finished: Sequence[TrialOutcome], running: Sequence[RealTrial], time_left_s: float, jobs: int
+    space: SearchSpace, finished: Sequence[TrialOutcome], running: Sequence[RealTrial], budget: Budget
 ) -> bool:
     """Returns True while a scenario has not been played, and there is time for it."""
     run_s = _spent_s(finished) / max(1, sum(map(plays_scenarios, finished)))
-    has_time = _spent_s(finished) / jobs + run_s <= min(FIRST_PASS_S, time_left_s)
+    # The finished runs alone would leave out those in progress, which are the longest.
+    used_s = max(budget.used_s, _spent_s(finished) / budget.jobs)
+    has_time = used_s + run_s <= min(FIRST_PASS_S, (used_s + budget.left_s) / 2)
     turn, names = _least_played(space, finished, running)
     return has_time and bool(names) and turn == 0
 
@@ -83,14 +94,13 @@ def plan_scenario_run(
     seed: int,
     finished: Sequence[TrialOutcome],
     running: Sequence[RealTrial],
-    time_left_s: float = inf,
-    jobs: int = 1,
+    budget: Budget,
 ) -> RealTrial | None:
     """Returns a run of the least played scenarios that no run has violated, if one is due."""
     turn, names = _least_played(space, finished, running)
     is_playing = any(map(plays_scenarios, running))
     has_share = not is_playing and _spent_s(finished) < SHARE * sum(run.wall_s for run in finished)
-    if not (names and (has_share or is_in_first_pass(space, finished, running, time_left_s, jobs))):
+    if not (names and (has_share or is_in_first_pass(space, finished, running, budget))):
         return None
 
     plan = space.plan

@@ -16,7 +16,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from itertools import filterfalse
-from math import inf
+from math import inf, isfinite
 
 from raftstorm.checkers.raft.scenario_log import Ending
 from raftstorm.harness.episodes.space import SearchSpace
@@ -25,6 +25,7 @@ from raftstorm.harness.search.real.reduction import Due, Reducer
 from raftstorm.harness.search.real.run_plan import MIN_LENGTH_S, NextRun
 from raftstorm.harness.search.real.scenario_runs import (
     checklist,
+    Budget,
     is_in_first_pass,
     plan_scenario_run,
     plays_scenarios,
@@ -53,6 +54,7 @@ class RealStrategy:
         """A `reducer` adds to `reductions`. Without one, no failure is reduced."""
         self._space = space
         self._time_left_s = time_left_s
+        self._total_s = time_left_s()
         self._reductions = reductions
         self._reducer = reducer
         self._outcomes = list(finished)
@@ -124,10 +126,12 @@ class RealStrategy:
         self._has_started = True
         return self._running[number]
 
-    def _state(self) -> tuple[Sequence[TrialOutcome], Sequence[RealTrial], float, int]:
-        """Returns the finished runs, those in progress, the time that is left, and how many can run at once."""
+    def _state(self) -> tuple[Sequence[TrialOutcome], Sequence[RealTrial], Budget]:
+        """Returns the finished runs, those in progress, and the time."""
         jobs = self._runner.jobs if self._runner and self._space.scenarios else 1
-        return self._outcomes, [*self._running.values()], self._time_left_s(), jobs
+        left_s = self._time_left_s()
+        used_s = self._total_s - left_s if isfinite(left_s) else 0.0
+        return self._outcomes, [*self._running.values()], Budget(left_s, used_s, jobs)
 
     def _next_run(self, number: int) -> NextRun:
         services = self._discovered_services()

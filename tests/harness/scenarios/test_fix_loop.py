@@ -18,7 +18,7 @@ from raftstorm.harness.nightly.plan import PlannedRun
 from raftstorm.harness.options.experiment import Experiment
 from raftstorm.harness.scenarios.catalog import SCENARIOS, SWEEPS
 from raftstorm.harness.search.real import reduction
-from raftstorm.harness.search.real.scenario_runs import PER_RUN, SHARE, plan_scenario_run
+from raftstorm.harness.search.real.scenario_runs import PER_RUN, SHARE, Budget, plan_scenario_run
 from raftstorm.harness.trials.space import read_space
 from raftstorm.harness.trials.trial import TrialOutcome
 from raftstorm.scenarios import NotReached, Stage
@@ -82,7 +82,7 @@ def test_a_search_plays_every_scenario_first_and_then_gives_them_their_share():
     finished = []
     runs = round(2.5 * first_pass / SHARE)  # enough for a second pass
     for number in range(runs):
-        trial = plan_scenario_run(space, number, number, finished, [])
+        trial = plan_scenario_run(space, number, number, finished, [], Budget())
         names = trial.choices["scenario"] if trial else ()
         plays = [Play(name, Ending.VIOLATED if name == "figure-8" else Ending.PASSED) for name in names]
         run = {"number": number, "seed": number, "verdict": Verdict.VALID, "wall_s": 30.0}
@@ -97,7 +97,7 @@ def test_a_search_plays_every_scenario_first_and_then_gives_them_their_share():
 def test_a_search_gives_the_scenarios_about_locks_their_workload():
     with lease_textbook.with_clocks():
         given = {"system": lease_textbook.__file__, "cluster": "local", "scenario": ["expiry"]}
-        trial = plan_scenario_run(read_space(given)[0], 0, 0, [], [])
+        trial = plan_scenario_run(read_space(given)[0], 0, 0, [], [], Budget())
     assert "leases" in trial.choices["workload"]
 
 
@@ -105,9 +105,19 @@ def test_a_search_gives_the_scenarios_about_locks_their_workload():
 def test_the_first_pass_takes_about_half_of_a_search_of_five_minutes(run_s, runs):
     space, _ = read_space({"system": SYSTEM[1], "cluster": "local"})
     finished = []
-    while trial := plan_scenario_run(space, 0, 0, finished, [], 300 - run_s * len(finished)):
+    while trial := plan_scenario_run(space, 0, 0, finished, [], Budget(300 - run_s * len(finished))):
         finished.append(TrialOutcome(number=0, seed=0, verdict=Verdict.VALID, wall_s=run_s, choices=trial.choices))
     assert len(finished) == runs
+
+
+@pytest.mark.parametrize(("used_s", "goes_on"), [(60, True), (130, False)])
+def test_the_first_pass_counts_the_time_of_runs_in_progress(used_s, goes_on):
+    space, _ = read_space({"system": SYSTEM[1], "cluster": "local"})
+    first = plan_scenario_run(space, 0, 0, [], [], Budget())
+    finished = [TrialOutcome(number=0, seed=0, verdict=Verdict.VALID, wall_s=30, choices=first.choices)]
+    running = [plan_scenario_run(space, 1, 1, finished, [], Budget())]
+    trial = plan_scenario_run(space, 2, 2, finished, running, Budget(300 - used_s, used_s, jobs=4))
+    assert (trial is not None) == goes_on
 
 
 @pytest.mark.parametrize("given", [{"scenario": ["none"]}, {"nemesis": ["kill"]}, {"nodes": 2}])
