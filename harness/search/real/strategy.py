@@ -24,8 +24,8 @@ from raftstorm.harness.search.bugs import Bug, Reduction, list_bugs
 from raftstorm.harness.search.real.reduction import Due, Reducer
 from raftstorm.harness.search.real.run_plan import MIN_LENGTH_S, NextRun
 from raftstorm.harness.search.real.scenario_runs import (
-    checklist,
     Budget,
+    checklist,
     is_in_first_pass,
     plan_scenario_run,
     plays_scenarios,
