@@ -50,7 +50,7 @@ def replay(reference: str, jobs: int | None, verbose: bool, as_json: bool, **fla
     raftstorm replay RUN --cluster local          use another backend
 
     A run from elsewhere needs the options that name code, images or hosts again, such as --system. The exit code is
-    that of the new verdict, and 2 if nothing was shown.
+    that of the new verdict, but 0 if a failure is gone, and 2 if nothing was shown.
     """
     require_positive(jobs=jobs)
     overrides = given_options(flags)

@@ -41,9 +41,13 @@ class Timing:
         return round(0.5 + 1.5 * self.failover_s, 3)
 
     @property
+    def _writing_timeout_s(self) -> float:
+        return round(self.timeout_s + MAX_WRITING_S, 3)
+
+    @property
     def ready(self) -> Until:
         """The condition for beginning the next episode."""
-        return Until(self.served.writes, all_nodes=True, timeout_s=self.timeout_s + MAX_WRITING_S)
+        return Until(self.served.writes, all_nodes=True, timeout_s=self._writing_timeout_s)
 
     @property
     def served(self) -> Until:
@@ -51,7 +55,7 @@ class Timing:
 
     @property
     def fell_behind(self) -> Until:
-        return Until(self._writes(MISSED_WRITES), timeout_s=self.timeout_s + MAX_WRITING_S)
+        return Until(self._writes(MISSED_WRITES), timeout_s=self._writing_timeout_s)
 
     @property
     def _election_timeout_s(self) -> float:

@@ -89,8 +89,7 @@ def node_list(value: Any, name: str, view: ClusterView) -> tuple[str, ...]:
         raise BadInput(f'{name!r} takes a list of nodes, like ["{view.nodes[0]}"]')
     for node in value:
         if not is_target(node, view):
-            tiers = f", and their roles are {', '.join(view.tiers)}" if view.tiers else ""
-            raise BadInput(f"there is no node {node!r}: the nodes are {', '.join(view.nodes)}{tiers}")
+            raise BadInput(f"there is no node {node!r}: {_alternatives(node, view)}")
     if len(set(value)) < len(value):
         raise BadInput(f"{name!r} names a node twice")
     resolved = [_resolve(word, view) for word in value]
@@ -98,6 +97,13 @@ def node_list(value: Any, name: str, view: ClusterView) -> tuple[str, ...]:
     if len(set(resolved)) < len(resolved) and not has_whole_tier:
         raise NoTarget(f"{name!r} names the same node both by name and by role")
     return tuple(dict.fromkeys(node for nodes in resolved for node in nodes))
+
+
+def _alternatives(word: object, view: ClusterView) -> str:
+    if str(word).startswith(FOLLOWER.removesuffix("-")) and view.replicas:
+        return f"the roles are {', '.join(roles(view.replicas))}"
+    tiers = f", and their roles are {', '.join(view.tiers)}" if view.tiers else ""
+    return f"the nodes are {', '.join(view.nodes)}{tiers}"
 
 
 def _resolve(word: str, view: ClusterView) -> tuple[str, ...]:

@@ -75,6 +75,10 @@ LONG_RUN_S: Final = 300.0
 """A run of this length is checked while it is recorded, as a live run is."""
 CONNECTION_SAMPLES_S: Final = (0.5, 4.0, 15.0)
 """The pause before each look at the nodes' open connections."""
+EPISODES_HEAD: Final = (
+    "The episodes that this run has played. Their times leave out the waits for the cluster.",
+    "To play them again, use `raftstorm replay`, which also has the run's workloads and settings.",
+)
 
 
 class HistoryRecording:
@@ -310,7 +314,7 @@ class HistoryRecording:
             as_run = msgspec.structs.replace(as_run, time_limit=length_s)
         as_run = coordinator.main.source.as_played(as_run)
         if (played := coordinator.main.source.played()) and played.faults:
-            self._run.folder.save_schedule(write_script(played))
+            self._run.folder.save_schedule(write_script(played, head=EPISODES_HEAD))
         if coordinator.main.source.log is not None:
             self._run.file.save(scenarios=msgspec.to_builtins(coordinator.main.source.log))
         if as_run != self._run.plan.experiment:

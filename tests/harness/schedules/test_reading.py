@@ -127,6 +127,7 @@ GOOD = fault('kind = "kill"\nnodes = ["n1"]')
         (fault('kind = "kill"\nvariant = "lead"'), "no variant of kill named 'lead': did you mean 'leader'?"),
         (fault('kind = "kill"\nvariant = 3'), "'variant' takes a name, not 3."),
         (fault('kind = "kill"\nvariant = "all"\nnodes = ["n1"]'), "it has a 'variant' and 'nodes'"),
+        (fault('kind = "kill"\nnodes = ["follower"]'), "the roles are leader, follower-1, follower-2."),
         (fault('kind = "kill"\nnodes = ["n4"]'), "there is no node 'n4': the nodes are n1, n2, n3."),
         (fault('kind = "kill"\nnodes = ["n1", "n1"]'), "'nodes' names a node twice."),
         (fault('kind = "kill"\nnodes = []'), "'nodes' takes a list of nodes, like [\"n1\"]."),
