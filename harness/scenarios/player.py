@@ -514,8 +514,10 @@ class ScenarioPlayer:
         except Stalled as stalled:
             if not stalled.has_outlasted_restart and await self._restart_past(stalled.stall):
                 raise LostRace(f"{stalled}, as another scenario has shown") from None
-            if stalled.has_outlasted_restart and stalled.stall.rule not in play.rules:  # it is still that bug
-                raise Stalled(self._known_stalls[-1]) from None
+            # A bug that a restart has got past may return in another form: a leader whose only follower is stuck
+            # serves nothing.
+            if self._known_stalls and stalled.stall.rule not in play.rules:
+                raise Stalled(self._known_stalls[0]) from None
             raise
 
     async def _restart_past(self, stall: Stall) -> bool:
