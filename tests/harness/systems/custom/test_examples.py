@@ -120,7 +120,8 @@ def test_the_stubs_of_init_work_once_uncommented() -> None:
 
 @pytest.mark.docker
 def test_init_writes_a_usable_experiment_and_never_overwrites(tmp_path: Path) -> None:
-    compose = str(EXAMPLES / "zookeeper/docker-compose.yml")
+    example = shutil.copytree(EXAMPLES / "zookeeper", tmp_path / "example")  # init writes a file beside it
+    compose = str(example / "docker-compose.yml")
     code, out, _ = run(tmp_path, "init", "--compose", compose)
     assert code == 0
     assert os.system(out.splitlines()[-1]) == 0
