@@ -1,4 +1,4 @@
-"""What a night does about a change to the repository's own node: it traces runs, aims them, and may add a cell."""
+"""What a night does about a change to the repository's own node: it traces runs, aims them, and may add cells."""
 
 from __future__ import annotations
 
@@ -22,6 +22,8 @@ REAL_OPTIONS: Final = {"nemesis": "kill,power", "nodes": 3, "time-limit": 20.0}
 """Without `cluster`, it uses Docker if there is one. Three nodes leave room for tracing on two cores, and these runs
 fit into five minutes."""
 REAL_RUNS: Final = 3
+SYNC_OPTIONS: Final = {"scenario": "crash-after-acknowledgement,crash-after-commit", "nodes": 3}
+"""A random power failure seldom falls between an acknowledgement and a sync that comes just after it."""
 
 
 def open_night_coverage(folder: Path, cells: Sequence[Cell], earlier: Sequence[NightlyResult]) -> NodeCoverage | None:
@@ -42,15 +44,17 @@ def _earlier_bases(earlier: Sequence[NightlyResult]) -> Iterator[Base]:
 
 
 def cells_for_real_code(cells: Sequence[Cell], coverage: NodeCoverage) -> list[Cell]:
-    """Returns a cell with power faults if the simulator cannot test the change, and none of the cells does.
+    """Returns cells with power faults if the simulator cannot test the change, and none of the cells does.
 
     Raises RaftstormError if this machine cannot run it."""
     own = [cell for cell in cells if coverage.measures(cell.experiment)]
     if not coverage.needs_real_nodes or any(_tests_real_code(cell, coverage) for cell in own):
         return []
-    options = {**REAL_OPTIONS, "node-source": own[0].experiment.node_source}
+    source = {"node-source": own[0].experiment.node_source}
     name = f"{REAL_CELL}/added" if any(cell.name == REAL_CELL for cell in cells) else REAL_CELL
-    return [*expand_cells(name, options, Path(), REAL_RUNS)]
+    random_faults = expand_cells(name, REAL_OPTIONS | source, Path(), REAL_RUNS)
+    scenarios = expand_cells(f"{name}/syncs", SYNC_OPTIONS | source, Path(), runs=1)
+    return [*random_faults, *scenarios]
 
 
 def _tests_real_code(cell: Cell, coverage: NodeCoverage) -> bool:

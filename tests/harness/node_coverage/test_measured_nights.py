@@ -114,6 +114,17 @@ def test_code_that_only_real_nodes_run_gets_power_faults():
     assert Path(LATEST, "coverage.xml").read_text().count("node/runtime/files.py") == 1
 
 
+@pytest.mark.docker
+@pytest.mark.slow
+def test_a_sync_just_after_its_acknowledgement_is_found():
+    create_repository(**SMALL)
+    sync = "        os.fdatasync(descriptor)\n"
+    acknowledge = "        if token is not None:\n            self._synced(token)\n"
+    edit("runtime/files.py", sync + acknowledge, acknowledge + sync)
+    night = run_nightly(1, exit_code=1)
+    assert any("real-nodes/syncs" in failure["cells"] for failure in night["found"])
+
+
 def test_shards_add_up():
     def shard(first, second, *, has_unbuilt_dockerfile):
         executions = enumerate((first, second), start=1)
