@@ -126,8 +126,12 @@ class NightlyResult:
     def coverage_note(self, limit: int | None = None) -> str:
         """Says which promises no run of a system checked, which assertions held in none, and how scenarios ended."""
         by_system: dict[str, list[dict[str, bool]]] = {}
+        has_simulations = any(run.simulated and not run.promises for run in self.runs)  # most record no promises
         for run in self.runs:
-            by_system.setdefault(run.tested.name or run.tested.system, []).append(run.promises)
+            system = run.tested.name or run.tested.system
+            if has_simulations:
+                system += " in the simulator's scenarios" if run.simulated else " on real nodes"
+            by_system.setdefault(system, []).append(run.promises)
         unchecked = {system: ", ".join(never_checked(runs)) for system, runs in by_system.items()}
         notes = [f"No run of {system} checked these promises: {names}." for system, names in unchecked.items() if names]
         for cell, entries in self.by_cell().items():

@@ -70,3 +70,11 @@ def test_expected_failure_passes() -> None:
 def test_broken_source_never_passes() -> None:
     broken = entry(Outcome.INVALID, ObservedFailure(Failure("raft", "", BUILD, "broken-node-source"), ""))
     assert nightly_verdict(result(broken), ["raft"]) is Verdict.UNKNOWN
+
+
+def test_what_real_runs_have_not_checked_is_not_said_of_simulations() -> None:
+    simulated = replace(PASSED, tested=Revision(system="raft"))
+    real = replace(simulated, simulated=False, promises={"durability": False})
+    assert result(real).coverage_note() == "No run of raft checked these promises: durability."
+    note = "No run of raft on real nodes checked these promises: durability."
+    assert result(simulated, real).coverage_note() == note
