@@ -7,7 +7,7 @@ from typing import Final
 
 import msgspec
 
-from raftstorm.checkers.cluster.responses import ResponseClass, classify
+from raftstorm.checkers.cluster.responses import ResponseClass, WriteEvidence, classify
 from raftstorm.checkers.events import NEMESIS, Event, EventType
 from raftstorm.checkers.operations.operation import is_read_only
 from raftstorm.checkers.units import NS
@@ -26,16 +26,23 @@ class SecondStats(msgspec.Struct):
     p99_ms: float | None = None
 
 
+def _is_write(event: Event) -> bool:
+    return not is_read_only(event.f, event.value, event.read)
+
+
 class ClientStats:
     """Accumulates statistics from the recorder's events."""
 
     def __init__(self) -> None:
-        self._invoked_ns: dict[int | str, int] = {}
+        self._invoked: dict[int | str, Event] = {}
+        self._evidence = WriteEvidence()
         self._latencies_ns: list[int] = []
         self._current = SecondStats(0)
         self._past: deque[SecondStats] = deque(maxlen=KEPT_S)
-        self.last_ok_ns: int | None = None
-        """The time of the last successful operation."""
+        self.last_served_ns: int | None = None
+        """When a write was last served. Reads do not count, since a node without a quorum still serves some."""
+        self.unserved_since_ns: int | None = None
+        """When the first write after that was sent."""
         self.last_write_ns = -1
         """When the most recently acknowledged write was sent."""
         self.total = 0
@@ -45,17 +52,22 @@ class ClientStats:
         if event.process == NEMESIS:
             return
         if event.type is EventType.INVOKE:
-            self._invoked_ns[event.process] = event.time
+            self._invoked[event.process] = event
+            if self.unserved_since_ns is None and _is_write(event):
+                self.unserved_since_ns = event.time
             return
         self._move_to(event.time)
-        began = self._invoked_ns.pop(event.process, event.time)
+        invoke = self._invoked.pop(event.process, event)
+        began = invoke.time
+        if _is_write(invoke) and self._evidence.shows_service(invoke, event):
+            self.last_served_ns = event.time
+            self.unserved_since_ns = None
         if classify(event) is ResponseClass.REDIRECTED:  # a healthy standby does that all the time
             return
         self.total += 1
         if event.type is EventType.OK:
             self.ok += 1
-            self.last_ok_ns = event.time
-            if not is_read_only(event.f, event.value, event.read):
+            if _is_write(event):
                 self.last_write_ns = max(self.last_write_ns, began)
             self._current.ok += 1
             self._latencies_ns.append(event.time - began)
@@ -70,7 +82,7 @@ class ClientStats:
     @property
     def waiting(self) -> int:
         """The number of operations in flight."""
-        return len(self._invoked_ns)
+        return len(self._invoked)
 
     def _move_to(self, now_ns: int) -> None:
         second = now_ns // NS

@@ -58,7 +58,7 @@ FAST_POLL_PERIOD_S: Final = 5.0
 """For this long after a fault, nodes are polled faster and changes are attributed to the fault."""
 HEAL_TIMEOUT_S: Final = 30.0
 GAP_NS: Final = NS
-"""The shortest gap in responses that is reported as an outage. Shorter ones are routine, and would fill the log."""
+"""The shortest gap in writes that is reported as an outage. Shorter ones are routine, and would fill the log."""
 SERVING_TIMEOUT_S: Final = 180.0
 LOG_ENTRIES: Final = 8
 LOG_LINES: Final = 15
@@ -711,22 +711,24 @@ class Controller:
         )
 
     def _check_clients(self, quiet_since: int | None) -> int | None:
-        """Reports the start or end of a client outage.
+        """Reports the start or end of an outage of writes.
 
         Both the argument and the result are the start time of the current outage, if any."""
-        last_ok, now = self._stats.last_ok_ns, self._world.now()
-        if last_ok is None:
+        served_ns, now = self._stats.last_served_ns, self._world.now()
+        if served_ns is None:
             return None
-        if quiet_since is not None and last_ok > quiet_since:
-            text = f"responses resume after a gap of {(last_ok - quiet_since) / 1e6:.0f} ms"
-            self._publish("answers", text, after_ms=_elapsed(last_ok, self._last_change)[0])
+        if quiet_since is not None and served_ns > quiet_since:
+            text = f"writes resume after a gap of {(served_ns - quiet_since) / 1e6:.0f} ms"
+            self._publish("answers", text, after_ms=_elapsed(served_ns, self._last_change)[0])
             return None
-        last_ok = max(last_ok, self._played_until_ns)  # a scenario sends few requests
+        if self._stats.unserved_since_ns is None:
+            return quiet_since
+        sent_ns = max(self._stats.unserved_since_ns, self._played_until_ns)  # a scenario sends few requests
         expected = max(GAP_NS, round(10 * NS / self._load)) if self._load else GAP_NS
         is_loaded = self._load != 0 and not self._closed  # after the main phase, clients pause between their steps
-        if quiet_since is None and is_loaded and self._stats.waiting and now - last_ok > expected:
+        if quiet_since is None and is_loaded and now - sent_ns > expected:
             self._publish_outage(now)
-            return last_ok
+            return max(served_ns, self._played_until_ns)
         return quiet_since
 
     def _publish_outage(self, now_ns: int) -> None:
@@ -734,12 +736,12 @@ class Controller:
         begun = [active.begun for active in self._active.values()]
         if not begun:
             after_ms, since = _elapsed(now_ns, self._last_change)
-            self._publish("quiet", f"clients get no responses{since}", after_ms=after_ms)
+            self._publish("quiet", f"no write succeeds{since}", after_ms=after_ms)
             return
         latest = max(begun, key=lambda fault: fault.time)
         after_ms, _ = _elapsed(now_ns, (latest.time, latest.kind))
         in_force = "; ".join(f"{fault.fault} {describe_event(fault)}" for fault in begun)
-        self._publish("quiet", f"clients get no responses; in force: {in_force}", after_ms=after_ms)
+        self._publish("quiet", f"no write succeeds; in force: {in_force}", after_ms=after_ms)
 
 
 def _elapsed(now_ns: int, *causes: tuple[int, str] | None) -> tuple[int | None, str]:

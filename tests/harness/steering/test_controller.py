@@ -288,6 +288,22 @@ def request(steering: Controller, cluster: FakeCluster, f: str, type: EventType)
     steering.observe(Event(index=0, time=cluster.world.now(), process=0, type=type, f=f, value=None))
 
 
+def test_reads_do_not_end_an_outage() -> None:
+    async def body(steering: Controller, cluster: FakeCluster) -> None:
+        events: list[dict[str, Any]] = []
+        steering.listen(events.append)
+        quiet_since = None
+        served, refused = [("write", EventType.OK)], [("write", EventType.INFO), ("read", EventType.OK)]
+        for f, outcome in served + 5 * refused + served:
+            request(steering, cluster, f, EventType.INVOKE)
+            await cluster.world.sleep(0.4)
+            request(steering, cluster, f, outcome)
+            quiet_since = steering._check_clients(quiet_since)
+        assert [event["text"] for event in events] == ["no write succeeds", "writes resume after a gap of 4400 ms"]
+
+    run_controller(body)
+
+
 def test_waiting_for_a_time_and_for_timed_faults() -> None:
     async def body(steering: Controller, cluster: FakeCluster) -> None:
         for line in ("kill n1 --for 50s", "pause n2 --hold", "wait 40s"):
@@ -339,7 +355,7 @@ def test_a_brief_gap_is_not_an_event() -> None:
             quiet_since = steering._check_clients(quiet_since)
             request(steering, cluster, "write", EventType.OK)
             quiet_since = steering._check_clients(quiet_since)
-        assert [event["text"] for event in events][1:] == ["responses resume after a gap of 2000 ms"]
+        assert [event["text"] for event in events][1:] == ["writes resume after a gap of 2000 ms"]
 
     run_controller(body)
 
@@ -489,5 +505,5 @@ def test_an_outage_names_the_faults_in_force_and_none_that_has_ended() -> None:
 
     run_controller(body)
     [text] = [event["text"] for event in events if event["event"] == "quiet"]
-    assert text.startswith("clients get no responses; in force: h2 n1 | ")
+    assert text.startswith("no write succeeds; in force: h2 n1 | ")
     assert "clock" not in text
