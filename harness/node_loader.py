@@ -86,7 +86,9 @@ def check(experiment: Experiment) -> None:
         from raftstorm.harness.simulation.coverage import Coverage
         from raftstorm.harness.simulation.simulate import simulate
 
-        quiet = Experiment(cluster="sim", seed=0, nodes=3, workload=("register",), nemesis=(), time_limit=1.0)
+        quiet = Experiment(
+            cluster="sim", seed=0, nodes=3, workload=("register",), nemesis=(), time_limit=1.0, node_source=str(source)
+        )
         try:
             simulate(create_plan(quiet), observer=Coverage())
         except BadInput:

@@ -1,6 +1,7 @@
 """A simulated violation leads to the node's code: its state, its source, its messages and its log."""
 
 import html
+import logging
 import re
 from pathlib import Path
 
@@ -80,11 +81,12 @@ def test_a_timer_that_a_snapshot_lost_is_explained():
     assert "The nodes at the violation" in text_of(run)
 
 
-def test_what_a_node_logs_reaches_its_own_log_once(capfd):
+def test_what_a_node_logs_reaches_its_own_log_once(capfd, monkeypatch):
+    monkeypatch.setattr(logging.root, "handlers", [])  # without pytest's, `logging.warning` adds one for stderr
     copy_node()
     signature = "def _write(state: State, command: Command, index: int) -> Result:\n"
     logs = '    import logging; logging.getLogger("replica").info("wrote %d", index)\n'
-    change("replica/command_handlers.py", signature, signature + logs + logs.replace('info("wrote', 'warning("warns'))
+    change("replica/command_handlers.py", signature, signature + logs + '    logging.warning("warns")\n')
     run = run_copy(rate=50, node_settings="snapshot_every_entries=4,trailing_entries=100")  # a check replays the log
     logs = [(run.path / "nodes" / node / "node.log").read_text() for node in ("n1", "n2")]
     lines = [log.split("raft: start")[1] for log in logs]  # a restart applies entries again
