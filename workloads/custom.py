@@ -145,7 +145,7 @@ def _load_model(client: type[Any]) -> Model | None:
     if hasattr(model, "initial") and hasattr(model, "step") and not hasattr(model, "read_only"):
         reads = {name for name, each in declared_operations(client).items() if each.read_only}
         parts = {name: getattr(model, name) for name in ("initial", "step", "partition") if hasattr(model, name)}
-        model = SimpleNamespace(**parts, read_only=reads)
+        model = SimpleNamespace(**parts, read_only=reads, __name__=f"{client.__name__}.model")
     try:
         return None if model is None else load_model(model)
     except UnknownModel as error:

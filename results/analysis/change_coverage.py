@@ -70,7 +70,8 @@ class ChangeCoverage(msgspec.Struct, frozen=True, kw_only=True):
         """Lists the reasons why a result cannot be valid."""
         gaps = [self.problem] if self.problem else []
         if simulated := [line for line in self._not_entered() if not line.needs_real_nodes]:
-            gaps.append(f"no traced run entered the changed code in {_functions(simulated)}")
+            advice = 'give it a workload, or mark it with "# pragma: no cover"'
+            gaps.append(f"no traced run entered the changed code in {_functions(simulated)}: {advice}")
         if real := [line for line in self._not_entered() if line.needs_real_nodes]:
             gaps.append(
                 f"no real node entered the changed code in {_functions(real)}, which the simulator does not run"
