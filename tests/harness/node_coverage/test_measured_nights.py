@@ -107,9 +107,11 @@ def test_tracing_does_not_alter_a_simulation():
 @pytest.mark.slow
 def test_code_that_only_real_nodes_run_gets_power_faults():
     create_repository(**SMALL)
-    edit("runtime/files.py", "            os.fsync(opened.fileno())\n", "")
+    write_snapshot = "            _write_all(opened.fileno(), data)\n"
+    edit("runtime/files.py", write_snapshot + "            os.fsync(opened.fileno())\n", write_snapshot)
     night = run_nightly(1, exit_code=1)
-    assert night["found"][0]["cells"] == ["real-nodes"]
+    cells = {cell for failure in night["found"] for cell in failure["cells"]}
+    assert cells - {"real-nodes/syncs"} == {"real-nodes"}  # the scenarios may show it too
     assert [line["execution"] for line in night["change"]["lines"]] == ["run"]
     assert Path(LATEST, "coverage.xml").read_text().count("node/runtime/files.py") == 1
 
