@@ -110,7 +110,7 @@ class Outcome(StrEnum):
     NOT_PROMISED = "not promised"
 
 
-class Witness(msgspec.Struct, omit_defaults=True):
+class PromiseWitness(msgspec.Struct, omit_defaults=True):
     """The evidence that a promise held. The other fields have the facts that `text` states."""
 
     text: str
@@ -144,7 +144,7 @@ class PromiseRecord(msgspec.Struct):
     """For a failure of liveness, the lines that change the limit and withdraw the promise."""
     withdrawal: str = ""
     """The second half of that advice, which is all that applies if the system keeps reporting an error."""
-    witness: Witness | None = None
+    witness: PromiseWitness | None = None
     """Set if it held."""
 
     @property

@@ -28,7 +28,7 @@ from raftstorm.checkers.operations.operation_columns import Operations
 from raftstorm.checkers.operations.selection import select
 from raftstorm.checkers.promises import CONVERGENCE
 from raftstorm.checkers.replica_agreement import is_final, settled_reads
-from raftstorm.checkers.sequential.steps import Step
+from raftstorm.checkers.sequential.steps import RegisterStep
 from raftstorm.checkers.verdict import Anomaly
 
 
@@ -67,28 +67,28 @@ def _healed(event: Event) -> bool:
     return event.f == "heal" and event.type is EventType.OK
 
 
-def check_convergence(steps: Sequence[Step], quiet: QuietPeriod, initial: bytes) -> Convergence:
+def check_convergence(steps: Sequence[RegisterStep], quiet: QuietPeriod, initial: bytes) -> Convergence:
     """Checks the final reads. `steps` holds the writes and the reads of one mode."""
     steps = _without_late_probes(steps, quiet)
-    final: dict[tuple[str | None, int | str | None], Step] = {}
+    final: dict[tuple[str | None, int | str | None], RegisterStep] = {}
     for step in steps:
         if step.invoked > quiet.after and not is_write(step):
             op = step.operation
             final[step.key, op.node if op.invoked > quiet.restart else op.process] = step
-    by_key: dict[str | None, list[Step]] = {}
+    by_key: dict[str | None, list[RegisterStep]] = {}
     for (key, _), step in final.items():
         by_key.setdefault(key, []).append(step)
     final_steps = _final_steps(steps)
     settled = {op.invoked for op in settled_reads(step.operation for step in final_steps)}
-    marked: dict[str | None, list[Step]] = {}
-    every_round: dict[str | None, list[Step]] = {}
+    marked: dict[str | None, list[RegisterStep]] = {}
+    every_round: dict[str | None, list[RegisterStep]] = {}
     for step in final_steps:
         if step.operation.invoke.final:
             every_round.setdefault(step.key, []).append(step)
         if step.invoked in settled:
             marked.setdefault(step.key, []).append(step)
     by_key |= marked
-    writes: dict[str | None, list[Step]] = {key: [] for key in by_key}
+    writes: dict[str | None, list[RegisterStep]] = {key: [] for key in by_key}
     for step in steps:
         if step.writes is not None and step.key in writes:
             writes[step.key].append(step)
@@ -101,13 +101,13 @@ def check_convergence(steps: Sequence[Step], quiet: QuietPeriod, initial: bytes)
     return Convergence(sum(map(len, by_key.values())), anomalies)
 
 
-def _final_steps(steps: Sequence[Step]) -> list[Step]:
+def _final_steps(steps: Sequence[RegisterStep]) -> list[RegisterStep]:
     """Returns the steps that are marked as final, without creating the operations of the others."""
     marked = {op.invoked for op in select(steps[0].table, is_final)} if steps else set()
     return [step for step in steps if step.invoked in marked]
 
 
-def _without_late_probes(steps: Sequence[Step], quiet: QuietPeriod) -> list[Step]:
+def _without_late_probes(steps: Sequence[RegisterStep], quiet: QuietPeriod) -> list[RegisterStep]:
     """Ends a key's steps at a probe's write in the quiet period, unless the run then waited for the key to converge."""
     awaited = {step.key for step in _final_steps(steps) if step.operation.invoke.final}
     ends: dict[str | None, float] = {}
@@ -117,12 +117,12 @@ def _without_late_probes(steps: Sequence[Step], quiet: QuietPeriod) -> list[Step
     return [step for step in steps if step.key in awaited or step.invoked < ends.get(step.key, inf)]
 
 
-def disagreement(reads: Sequence[Step], writes: Sequence[Step], initial: bytes) -> Iterator[Anomaly]:
+def disagreement(reads: Sequence[RegisterStep], writes: Sequence[RegisterStep], initial: bytes) -> Iterator[Anomaly]:
     """Yields at most one anomaly for a key's final reads."""
     certain = [step for step in writes if step.is_ok]
     open_values = {step.writes for step in writes if not step.is_ok}
     latest = max(certain, key=lambda step: step.invoked, default=None)
-    settled: dict[bytes | None, Step] = {}
+    settled: dict[bytes | None, RegisterStep] = {}
     for read in reads:
         if read.reads in open_values:
             continue
@@ -142,7 +142,9 @@ def disagreement(reads: Sequence[Step], writes: Sequence[Step], initial: bytes) 
         )
 
 
-def _replaced(read: Step, certain: Sequence[Step], latest: Step | None, initial: bytes) -> Anomaly | None:
+def _replaced(
+    read: RegisterStep, certain: Sequence[RegisterStep], latest: RegisterStep | None, initial: bytes
+) -> Anomaly | None:
     if latest is None or latest.writes == read.reads:
         return None
     written = [step for step in certain if step.writes == read.reads]

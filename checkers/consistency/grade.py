@@ -31,7 +31,7 @@ from raftstorm.checkers.linearizability import Linearizability
 from raftstorm.checkers.linearizability.register import ZONES
 from raftstorm.checkers.operations.operation import REGISTER_UPDATES, about_request
 from raftstorm.checkers.operations.selection import matching, select
-from raftstorm.checkers.sequential.steps import INITIAL, Step, encode, steps
+from raftstorm.checkers.sequential.steps import INITIAL, RegisterStep, encode, steps
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.checkers.written_values import invented_value
 
@@ -101,7 +101,7 @@ def filter_reads(history: History, mode: str | None) -> History:
     return history.with_only(select(history.operations, lambda op: op.f not in READS or op.invoke.read == mode))
 
 
-def _normalize_initial(all_steps: Sequence[Step], initial: bytes) -> Sequence[Step]:
+def _normalize_initial(all_steps: Sequence[RegisterStep], initial: bytes) -> Sequence[RegisterStep]:
     """Returns the steps with the initial value replaced by null."""
     if initial == INITIAL:
         return all_steps

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import Final
 
-from raftstorm.checkers.sequential.steps import KeyedValue, Step
+from raftstorm.checkers.sequential.steps import KeyedValue, RegisterStep
 
 INITIAL: Final = -1
 """The source of a read that returned the initial value."""
@@ -22,7 +22,7 @@ INITIAL: Final = -1
 class ReadsFrom:
     """The steps in invocation order, with their reads-from relation. Steps are identified by index."""
 
-    steps: Sequence[Step]
+    steps: Sequence[RegisterStep]
     source: Mapping[int, int]
     """The source of each reading step, except for ambiguous and invented reads."""
     ambiguous: Sequence[int] = ()
@@ -62,7 +62,7 @@ class ReadsFrom:
         return self.sessions[self.steps[number].session][: self.position[number]]
 
 
-def resolve_reads(steps: Sequence[Step], initial: bytes, restarts: Sequence[int] = ()) -> ReadsFrom:
+def resolve_reads(steps: Sequence[RegisterStep], initial: bytes, restarts: Sequence[int] = ()) -> ReadsFrom:
     """Builds the reads-from relation by finding the write that each read returned."""
     writers: dict[KeyedValue, list[int]] = {}
     for number, step in enumerate(steps):
@@ -89,7 +89,7 @@ def resolve_reads(steps: Sequence[Step], initial: bytes, restarts: Sequence[int]
     return ReadsFrom(steps, source, ambiguous, invented, restarts)
 
 
-def _may_not_have_happened(steps: Sequence[Step], source: Mapping[int, int]) -> set[int]:
+def _may_not_have_happened(steps: Sequence[RegisterStep], source: Mapping[int, int]) -> set[int]:
     """Returns the indeterminate steps that are not known to have been observed, even transitively."""
     unknown = {number for number, step in enumerate(steps) if not step.is_ok}
     seen = [write for number, write in source.items() if write in unknown and number not in unknown]
@@ -101,6 +101,6 @@ def _may_not_have_happened(steps: Sequence[Step], source: Mapping[int, int]) -> 
     return unknown
 
 
-def is_write(step: Step) -> bool:
+def is_write(step: RegisterStep) -> bool:
     """Returns True for any step except a plain read. Such steps are linearizable in every read mode."""
     return not step.is_read

@@ -27,7 +27,7 @@ from raftstorm.checkers.sequential.by_value import is_witness, reported_order
 from raftstorm.checkers.sequential.explain import explain
 from raftstorm.checkers.sequential.forced_order import ForcedOrder
 from raftstorm.checkers.sequential.search import search
-from raftstorm.checkers.sequential.steps import INITIAL, Step
+from raftstorm.checkers.sequential.steps import INITIAL, RegisterStep
 from raftstorm.checkers.shrinking import remove_chunks
 from raftstorm.checkers.verdict import Anomaly
 
@@ -37,7 +37,7 @@ MAX_STATES: Final = 20_000
 """The maximum number of states that the search visits."""
 
 
-def verify_reported_order(steps: Sequence[Step]) -> LevelResult | None:
+def verify_reported_order(steps: Sequence[RegisterStep]) -> LevelResult | None:
     """Returns a passing result if sorting the steps by reported log index gives a valid sequential order."""
     order = reported_order(steps)
     if respects_real_time(steps, order) and is_witness(steps, order):
@@ -45,7 +45,7 @@ def verify_reported_order(steps: Sequence[Step]) -> LevelResult | None:
     return None
 
 
-def respects_real_time(steps: Sequence[Step], order: Sequence[int]) -> bool:
+def respects_real_time(steps: Sequence[RegisterStep], order: Sequence[int]) -> bool:
     """Returns True if the writes are in real-time order and no read returns a write invoked after it."""
     latest = -1
     written: dict[str | None, int] = {}
@@ -99,7 +99,7 @@ def search_order(reads_from: ReadsFrom, budget: Budget) -> LevelResult:
     return LevelResult(True, "bounded search after saturation")
 
 
-def with_unique_values(reads_from: ReadsFrom, numbers: Sequence[int]) -> list[Step]:
+def with_unique_values(reads_from: ReadsFrom, numbers: Sequence[int]) -> list[RegisterStep]:
     """Returns the steps with a unique value for each write."""
     values = {number: f"write {number}".encode() for number in numbers} | {INITIAL_SOURCE: INITIAL}
     return [

@@ -25,7 +25,7 @@ from raftstorm.checkers.consistency.reads_from import INITIAL, ReadsFrom, is_wri
 from raftstorm.checkers.formatting.operation_text import with_key
 from raftstorm.checkers.history import PENDING, Operation
 from raftstorm.checkers.sequential.log_indexes import IndexedResponses
-from raftstorm.checkers.sequential.steps import Step
+from raftstorm.checkers.sequential.steps import RegisterStep
 
 BUCKETS_MS: Final = (1, 2, 5, 10, 20, 50, 100, 200, 500, 1_000, 2_000, 5_000, 10_000, 20_000, 50_000, 100_000)
 """Upper ends of the histogram's buckets; there is one more for larger values."""
@@ -90,7 +90,7 @@ def _reuses_index(reads_from: ReadsFrom, indexes: dict[int, int], reported: Repo
     return any(index <= reported.before(reads_from.steps[write].invoked) for write, index in indexes.items())
 
 
-def _settled(reads_from: ReadsFrom) -> dict[int, Step]:
+def _settled(reads_from: ReadsFrom) -> dict[int, RegisterStep]:
     """Returns the step whose response first acknowledged or showed each write, if there is one."""
     settled = {
         position: step for position, step in enumerate(reads_from.steps) if step.is_ok and step.writes is not None
@@ -103,7 +103,7 @@ def _settled(reads_from: ReadsFrom) -> dict[int, Step]:
 
 
 def _by_time(
-    reads_from: ReadsFrom, writes: Sequence[int], reads: Sequence[int], settled: dict[int, Step]
+    reads_from: ReadsFrom, writes: Sequence[int], reads: Sequence[int], settled: dict[int, RegisterStep]
 ) -> Iterator[StaleRead]:
     """Yields the stale reads of one key. A read missed each write that lies entirely between its source and itself:
 

@@ -21,20 +21,20 @@ from typing import Final
 from raftstorm.checkers.checker import Budget
 from raftstorm.checkers.consistency.reads_from import INITIAL, ReadsFrom, is_write
 from raftstorm.checkers.consistency.write_order import Constraint, Cycle
-from raftstorm.checkers.sequential.steps import Step
+from raftstorm.checkers.sequential.steps import RegisterStep
 
 _CHECK_INTERVAL: Final = 2048
 
 
-def no_reader(_: Step) -> bool:
+def no_reader(_: RegisterStep) -> bool:
     return False
 
 
-def every_reader(step: Step) -> bool:
+def every_reader(step: RegisterStep) -> bool:
     return step.reads is not None
 
 
-def only_writes(step: Step) -> bool:
+def only_writes(step: RegisterStep) -> bool:
     return step.reads is not None and is_write(step)
 
 
@@ -62,7 +62,7 @@ class TotalOrder:
         constraints: Iterable[Constraint],
         initial: bytes,
         *,
-        strict: Callable[[Step], bool] = no_reader,
+        strict: Callable[[RegisterStep], bool] = no_reader,
         also: Iterable[tuple[int, int]] = (),
     ) -> None:
         self._reads_from = reads_from

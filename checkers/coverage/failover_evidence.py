@@ -24,7 +24,7 @@ from raftstorm.checkers.faults.effects import Effect
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.liveness.outages import Gap, longest_gap
 from raftstorm.checkers.liveness.recovery_time import load_pauses
-from raftstorm.checkers.promises import Witness
+from raftstorm.checkers.promises import PromiseWitness
 from raftstorm.checkers.units import NS
 
 _VERBS = {Effect.STOPS_PROCESS: "stopped", Effect.PAUSES_PROCESS: "paused"}
@@ -63,9 +63,9 @@ class FailoverEvidence:
                 since_ns = {node: since_ns.get(node, time_ns) for node in nodes}
         yield from ((node, since_ns[node], self._end_ns) for node in since_ns)
 
-    def witness(self) -> Witness | str:
+    def witness(self) -> PromiseWitness | str:
         """Prefers the loss of a leader, and then the slowest failover."""
-        found, reason = list[Witness](), "no fault kept a single node away"
+        found, reason = list[PromiseWitness](), "no fault kept a single node away"
         has_leaders = any(poll.get("role") == LEADER for poll in self._polls)
         for fault in self._faults:
             if Effect.CHANGES_MEMBERSHIP in fault.effects:
@@ -93,7 +93,7 @@ class FailoverEvidence:
         timely = writes.take((begin_ns <= writes.called) & (writes.done <= deadline_ns) & ~writes.is_on(*away))
         return timely[timely.done.argmin()] if timely else None
 
-    def _describe(self, fault: FaultInterval, node: str, write: Operation, has_leaders: bool) -> Witness:
+    def _describe(self, fault: FaultInterval, node: str, write: Operation, has_leaders: bool) -> PromiseWitness:
         seconds = (write.done_ns - fault.onset(node).latest) / NS
         verb = next((verb for effect, verb in _VERBS.items() if effect in fault.effects), "cut off")
         text, caveat = f"a write succeeded {seconds:.1f} s after {node} was {verb}", ""
@@ -101,7 +101,9 @@ class FailoverEvidence:
             text = f"writes resumed {seconds:.1f} s after the leader {node} was {verb}"
         elif has_leaders:
             caveat = "tested on a follower only"
-        return Witness(text, operations=[write.invoked], nodes=[node], fault=fault.id, seconds=seconds, caveat=caveat)
+        return PromiseWitness(
+            text, operations=[write.invoked], nodes=[node], fault=fault.id, seconds=seconds, caveat=caveat
+        )
 
     def _leaders_before(self, time_ns: int) -> list[str]:
         first, last = (bisect_left(self._polls, time, key=itemgetter("time")) for time in (time_ns - 2 * NS, time_ns))

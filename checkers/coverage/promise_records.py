@@ -21,7 +21,7 @@ from raftstorm.checkers.promises import (
     IGNORED,
     Outcome,
     PromiseRecord,
-    Witness,
+    PromiseWitness,
     is_promised,
     judged_by,
     own_promise,
@@ -123,7 +123,7 @@ class PromiseAssessment(CheckedRun):
         if name in _OF_REAL_NODES and (self.run.recovery is None or self.run.final_reads_ns is None):
             return replace(record, reason="the run did not wait for it")
         found = FINDERS[name](self) if name in FINDERS else consistency(self, name)
-        if isinstance(found, Witness):
+        if isinstance(found, PromiseWitness):
             return replace(record, outcome=Outcome.HELD, reason=found.caveat, witness=found)
         return replace(record, reason=found)
 

@@ -30,7 +30,7 @@ from raftstorm.checkers.operations.key_access import Key, read_keys, written_key
 from raftstorm.checkers.operations.operation import REMOVALS
 from raftstorm.checkers.operations.per_key import by_key
 from raftstorm.checkers.operations.selection import last_of_each_key, matching, select, sent_between, successful
-from raftstorm.checkers.promises import IGNORED, UNCLEAR, Witness, is_promised
+from raftstorm.checkers.promises import IGNORED, UNCLEAR, PromiseWitness, is_promised
 from raftstorm.checkers.raft.catalog import invariant_title
 from raftstorm.checkers.replica_agreement import settled_reads
 from raftstorm.checkers.units import NS
@@ -67,7 +67,7 @@ class CheckedRun:
         return list(table.take(table.called >= time_ns))
 
 
-def consistency(checked: CheckedRun, name: str) -> Witness | str:
+def consistency(checked: CheckedRun, name: str) -> PromiseWitness | str:
     """This is for a workload, or for a check of the user's."""
     results = checked.results_for(name)
     if others := [*_other_violations(results)]:
@@ -89,7 +89,7 @@ def consistency(checked: CheckedRun, name: str) -> Witness | str:
             if not any(op.completion and is_update(op.completion) for op in load):  # or its data has met the faults
                 return IDLE
             caveat = ", ".join(filter(None, (caveat, IDLE)))
-    return Witness(f"its checks passed on {plural(count, 'successful operation')}", count=count, caveat=caveat)
+    return PromiseWitness(f"its checks passed on {plural(count, 'successful operation')}", count=count, caveat=caveat)
 
 
 def _other_violations(results: Iterable[Result]) -> Iterable[str]:
@@ -97,7 +97,7 @@ def _other_violations(results: Iterable[Result]) -> Iterable[str]:
         yield from (*(anomaly.promise for anomaly in result.anomalies), *result.details.get(IGNORED, ()))
 
 
-def durability(checked: CheckedRun) -> Witness | str:
+def durability(checked: CheckedRun) -> PromiseWitness | str:
     restart = checked.restart
     if restart is None or restart.time > (checked.run.final_reads_ns or 0):
         return "no final restart"
@@ -122,7 +122,7 @@ def durability(checked: CheckedRun) -> Witness | str:
                 )
                 operations = [last_writes[key].invoked, read.invoked]
                 caveat = _without_power_loss(restart, checked.run.data_location)
-                return Witness(text, operations=operations, key=key, caveat=caveat)
+                return PromiseWitness(text, operations=operations, key=key, caveat=caveat)
     return "no read after the final restart returned data from before it"
 
 
@@ -154,7 +154,7 @@ def _keys_with_data(op: Operation) -> Sequence[Key]:
     return [op.key] if op.f in REMOVALS else read_keys(op.invoke)
 
 
-def convergence(checked: CheckedRun) -> Witness | str:
+def convergence(checked: CheckedRun) -> PromiseWitness | str:
     results = checked.results_for(promises.CONVERGENCE)
     if any(result.details.get(IGNORED) for result in results):
         return "a node for which it is not promised disagreed"
@@ -163,20 +163,20 @@ def convergence(checked: CheckedRun) -> Witness | str:
     ]
     for result in results:
         if result.operations and len(nodes := result.details.get("members", ())) > 1:
-            return Witness(f"{join_and(nodes)} reported the same state at the same index", nodes=nodes)
+            return PromiseWitness(f"{join_and(nodes)} reported the same state at the same index", nodes=nodes)
         if agreed := result.details.get("agreed"):
             [(key, nodes)] = agreed.items()
-            return Witness(f"the replicas agreed, for example {join_and(nodes)} on {key}", nodes=nodes, key=key)
+            return PromiseWitness(f"the replicas agreed, for example {join_and(nodes)} on {key}", nodes=nodes, key=key)
     reads = max(by_key(settled_reads(checked.recording.history.operations)).values(), key=len, default=[])
     # The only node that clients use may be a proxy, whose replicas are reached by repeating the read.
     if not results or not reads or len(reads) < min(2, len(promised)):
         return "no two nodes could be compared"
     nodes = sorted(str(read.completion and read.completion.node) for read in reads)
     text = f"the final reads through {join_and(nodes)} agreed, for example on {reads[0].key}"
-    return Witness(text, nodes=nodes, operations=[read.invoked for read in reads], key=reads[0].key)
+    return PromiseWitness(text, nodes=nodes, operations=[read.invoked for read in reads], key=reads[0].key)
 
 
-def recovery(checked: CheckedRun) -> Witness | str:
+def recovery(checked: CheckedRun) -> PromiseWitness | str:
     if not (quiet_ns := _end_of_faults(checked)):
         return "no fault"
     first = {checked.silences.kind(op.invoke): op for op in checked.operations_since(quiet_ns)[::-1] if is_served(op)}
@@ -185,7 +185,7 @@ def recovery(checked: CheckedRun) -> Witness | str:
     return _after_faults(f"{plural(len(first), 'kind')} of operation had worked again", first.values(), quiet_ns)
 
 
-def node_recovery(checked: CheckedRun) -> Witness | str:
+def node_recovery(checked: CheckedRun) -> PromiseWitness | str:
     if not (quiet_ns := _end_of_faults(checked)):
         return "no fault"
     silences, run, first = checked.silences, checked.run, dict[str | None, Operation]()
@@ -215,14 +215,16 @@ def _unrecovered_nodes(checked: CheckedRun) -> set[str | None]:
     return nodes | {None for gap in checked.gaps if gap.kind == "unrecovered-node" and not gap.harmless}
 
 
-def _after_faults(what: str, operations: Iterable[Operation], quiet_ns: int, nodes: Sequence[str] = ()) -> Witness:
+def _after_faults(
+    what: str, operations: Iterable[Operation], quiet_ns: int, nodes: Sequence[str] = ()
+) -> PromiseWitness:
     done_ns = {op.invoked: op.done_ns for op in operations}
     seconds = (max(done_ns.values()) - quiet_ns) / NS
     text = f"{what} {seconds:.1f} s after the last fault"
-    return Witness(text, operations=sorted(done_ns), nodes=list(nodes), seconds=seconds)
+    return PromiseWitness(text, operations=sorted(done_ns), nodes=list(nodes), seconds=seconds)
 
 
-def failover(checked: CheckedRun) -> Witness | str:
+def failover(checked: CheckedRun) -> PromiseWitness | str:
     silences = checked.silences
     if silences.failover_excuse:
         return silences.failover_excuse
@@ -232,7 +234,7 @@ def failover(checked: CheckedRun) -> Witness | str:
     return evidence.long_outage() or evidence.witness()
 
 
-def replication(checked: CheckedRun) -> Witness | str:
+def replication(checked: CheckedRun) -> PromiseWitness | str:
     lag = checked.lag
     if lag.why_unchecked:
         return lag.why_unchecked
@@ -245,10 +247,10 @@ def replication(checked: CheckedRun) -> Witness | str:
     if len(nodes) < 2 and not lag.followers.intersection(nodes):
         return "it is promised for no replica"
     index = min(lag.reached(node) or 0 for node in nodes)
-    return Witness(f"the position of {join_and(nodes)} advanced to at least {index:,}", nodes=nodes, count=index)
+    return PromiseWitness(f"the position of {join_and(nodes)} advanced to at least {index:,}", nodes=nodes, count=index)
 
 
-def accepted_work(checked: CheckedRun) -> Witness | str:
+def accepted_work(checked: CheckedRun) -> PromiseWitness | str:
     if not any(result.operations for result in checked.results_for(promises.ACCEPTED_WORK)):
         return NOTHING
     done = [op for op in checked.recording.history.operations if op.outcome is EventType.OK]
@@ -256,36 +258,36 @@ def accepted_work(checked: CheckedRun) -> Witness | str:
     for request in (op for op in reversed(done) if op.f == "add"):
         if read := next((op for op in reads.get(request.key, ()) if request.invoke.value in op.value), None):
             text = f"work that was sent at {request.invoke.time / NS:.1f} s was done by {read.done_ns / NS:.1f} s"
-            return Witness(text, operations=[request.invoked, read.invoked], key=request.key)
+            return PromiseWitness(text, operations=[request.invoked, read.invoked], key=request.key)
     return NOTHING
 
 
-def no_crashes(checked: CheckedRun) -> Witness | str:
+def no_crashes(checked: CheckedRun) -> PromiseWitness | str:
     if not (results := checked.results_for(promises.NO_CRASHES)):
         return "the servers were not watched"
     read = join_and([plural(each.operations, each.details.get("unit", "record")) for each in results])
     where = " of a node for which it is promised" if any(_other_violations(results)) else ""
-    return Witness(f"{read} showed no crash{where}", count=sum(each.operations for each in results))
+    return PromiseWitness(f"{read} showed no crash{where}", count=sum(each.operations for each in results))
 
 
-def cold_data(checked: CheckedRun) -> Witness | str:
+def cold_data(checked: CheckedRun) -> PromiseWitness | str:
     [result] = checked.results_for(COLD_DATA)
     if not (nodes := result.details["nodes"]):
         return NOTHING
     text = f"{result.operations:,} entries were intact on {join_and(nodes)}"
-    return Witness(text, nodes=nodes, count=result.operations)
+    return PromiseWitness(text, nodes=nodes, count=result.operations)
 
 
-def availability(checked: CheckedRun) -> Witness | str:
+def availability(checked: CheckedRun) -> PromiseWitness | str:
     rows = [row for result in checked.results_for(promises.AVAILABILITY) for row in result.details["workloads"]]
     if not (count := sum(row["served"] for row in rows)):
         return NOTHING
     total, seconds = sum(row["operations"] for row in rows), max(row["longest_gap_s"] for row in rows)
     text = f"{count:,} of {total:,} requests were served, and the longest outage lasted {seconds:.1f} s"
-    return Witness(text, count=count, seconds=seconds)
+    return PromiseWitness(text, count=count, seconds=seconds)
 
 
-def _polled_invariants(result: Result, *, has_class: bool) -> Witness | str:
+def _polled_invariants(result: Result, *, has_class: bool) -> PromiseWitness | str:
     checked, missing = result.details["invariants"], result.details["missing"]
     if not checked:
         return "no two nodes reported a term in their status" if "term" in missing else NOTHING
@@ -295,20 +297,20 @@ def _polled_invariants(result: Result, *, has_class: bool) -> Witness | str:
     advice = f", more with {join_and(missing)}" if missing and has_class else ""
     caveat = f"{len(checked)} of {len(checked) + len(result.details['unchecked'])} checked{advice}"
     caveat = caveat if result.details["unchecked"] else ""
-    return Witness(text, count=result.operations, caveat=caveat, invariants=[*checked])
+    return PromiseWitness(text, count=result.operations, caveat=caveat, invariants=[*checked])
 
 
-def raft_invariants(checked: CheckedRun) -> Witness | str:
+def raft_invariants(checked: CheckedRun) -> PromiseWitness | str:
     if polled := [each for each in checked.results_for(promises.RAFT_INVARIANTS) if "invariants" in each.details]:
         return _polled_invariants(polled[0], has_class=checked.run.recovery is None or checked.run.recovery.has_class)
     if not any(result.operations for result in checked.results_for(promises.RAFT_INVARIANTS)):
         return NOTHING
     fullest = max(checked.results_for(promises.RAFT_INVARIANTS), key=lambda result: result.operations)
     unit = fullest.details.get("unit", "trace record")
-    return Witness(f"they held in {plural(fullest.operations, unit)}", count=fullest.operations)
+    return PromiseWitness(f"they held in {plural(fullest.operations, unit)}", count=fullest.operations)
 
 
-FINDERS: Final[Mapping[str, Callable[[CheckedRun], Witness | str]]] = {
+FINDERS: Final[Mapping[str, Callable[[CheckedRun], PromiseWitness | str]]] = {
     promises.DURABILITY: durability,
     promises.CONVERGENCE: convergence,
     promises.RECOVERY: recovery,

@@ -31,7 +31,7 @@ from raftstorm.checkers.operations.operation_columns import FAIL, Column, Operat
 from raftstorm.checkers.verdict import Anomaly
 
 
-class Witness(Sequence[int]):
+class LazyLinearization(Sequence[int]):
     """The invocation indexes of a linearization, sorted on demand."""
 
     def __init__(self, order: Order) -> None:
@@ -67,7 +67,7 @@ class Decided:
     """The number of operations checked, with either a witness or an anomaly."""
 
     operations: int
-    witness: Witness | None = None
+    witness: LazyLinearization | None = None
     anomaly: Anomaly | None = None
 
 
@@ -78,7 +78,7 @@ def decide_long(operations: Operations, initial: Any, is_violation: ViolationTes
         return None
     outcome = column_zones.decide(found)
     if isinstance(outcome, Order):
-        return Decided(len(found), witness=Witness(outcome))
+        return Decided(len(found), witness=LazyLinearization(outcome))
     describe = partial(_CounterexampleBuilder(operations, found, initial).anomaly, outcome, is_violation, budget)
     suspects = (operations[row] for row in found.row[outcome.rows].tolist())
     return Decided(len(found), anomaly=explained(describe, NOT_LINEARIZABLE, suspects))

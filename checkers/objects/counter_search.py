@@ -28,7 +28,7 @@ from typing import Final, NamedTuple, cast
 from raftstorm.checkers.checker import Budget
 from raftstorm.checkers.counterexample import Linearizable, Outcome, Violation
 from raftstorm.checkers.models import Action
-from raftstorm.checkers.objects.counter_timeline import Amounts, Return, Step, Timeline, amount_of
+from raftstorm.checkers.objects.counter_timeline import Amounts, PathLink, Return, Timeline, amount_of
 
 NAME: Final = "search from read to read"
 NO_LIMIT: Final = 1 << 62
@@ -67,7 +67,7 @@ class Configuration(NamedTuple):
     """The number of indeterminate additions used, for each of `Timeline.amounts`."""
     cost: int
     """The sum of `used`."""
-    path: Step | None
+    path: PathLink | None
     initial: int
     """The counter's initial value."""
 
@@ -194,7 +194,7 @@ class _Expansion:
                 after.append(Configuration(value, done ^ event.bit, used, cost, path, initial))
                 continue
             if event.action.call.f == "add":
-                step = Step(path, position, event.action)
+                step = PathLink(path, position, event.action)
                 after.append(Configuration(value + amount_of(event.action), done, used, cost, step, initial))
             for successor in self._after_one_read(current):
                 if (state := successor.state) not in seen:
@@ -210,7 +210,7 @@ class _Expansion:
         # A read of the current value needs no addition, so no other choice can be better.
         for bit, read, target in waiting:
             if target == value:
-                yield Configuration(value, done | bit, used, cost, Step(path, position, read), initial)
+                yield Configuration(value, done | bit, used, cost, PathLink(path, position, read), initial)
                 return
         if not waiting or not self._work.try_spend():
             return
@@ -219,7 +219,9 @@ class _Expansion:
         subsets_by_sum = self._subsets_by_sum(done)
         for bit, read, target in waiting:
             for adds in subsets_by_sum.get(target - value, ()):
-                yield Configuration(target, done | adds | bit, used, cost, Step(path, position, read, adds), initial)
+                yield Configuration(
+                    target, done | adds | bit, used, cost, PathLink(path, position, read, adds), initial
+                )
 
         # Indeterminate additions may make up whatever a subset of the open ones leaves.
         if cost >= self._max_cost or cost >= sum(event.supply):
@@ -230,7 +232,7 @@ class _Expansion:
                 for amounts in self._ways_to_sum(target - value - open_sum, available, self._max_cost - cost):
                     now_used = self._timeline.plus(used, amounts)
                     for adds in subsets:
-                        step = Step(path, position, read, adds, amounts)
+                        step = PathLink(path, position, read, adds, amounts)
                         yield Configuration(target, done | adds | bit, now_used, cost + len(amounts), step, initial)
 
     def _subsets_by_sum(self, done: int) -> dict[int, list[int]]:

@@ -35,10 +35,10 @@ class Return(NamedTuple):
     """The position of the first return after the action's invocation."""
 
 
-class Step(msgspec.Struct, gc=False):
+class PathLink(msgspec.Struct, gc=False):
     """One link in a *path*, which lists a linearization backwards: some additions, and then an action."""
 
-    previous: Step | None
+    previous: PathLink | None
     position: int
     """The position of the return at which the step was taken."""
     action: Action
@@ -99,7 +99,7 @@ class Timeline:
         counts = zip(self.amounts, event.supply, used, strict=True)
         return [(amount, invoked - taken) for amount, invoked, taken in counts if invoked > taken]
 
-    def linearization(self, path: Step | None) -> list[Action]:
+    def linearization(self, path: PathLink | None) -> list[Action]:
         """Converts a path to a linearization, using the indeterminate additions in order of invocation."""
         steps = []
         while path is not None:

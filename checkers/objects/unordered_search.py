@@ -27,7 +27,7 @@ CHECK_INTERVAL: Final = 512
 ADD, REMOVE, OBSERVE = range(3)
 
 
-class Step(NamedTuple):
+class ElementStep(NamedTuple):
     """One addition, removal or empty observation within an action. Steps sort by deadline."""
 
     returned: int
@@ -39,13 +39,13 @@ class Step(NamedTuple):
 
 class QueueState(NamedTuple):
     contents: tuple[int, ...]
-    pending: frozenset[Step]
+    pending: frozenset[ElementStep]
     used: int
     """The number of indeterminate dequeues that have taken effect."""
     path: Path
 
 
-Frontier: TypeAlias = dict[tuple[tuple[int, ...], frozenset[Step]], QueueState]
+Frontier: TypeAlias = dict[tuple[tuple[int, ...], frozenset[ElementStep]], QueueState]
 
 
 class _Search:
@@ -78,12 +78,12 @@ class _Search:
                 states = [state._replace(pending=state.pending.union(steps)) for state in states]
         return Linearizable(unfold(states[0].path))
 
-    def _steps(self, action: Action) -> Iterator[Step]:
+    def _steps(self, action: Action) -> Iterator[ElementStep]:
         kind = ADD if action.call.f in ADDS else REMOVE
         for position, element in enumerate(known_elements(action.call)):
-            yield Step(action.returned, action.invoked, kind, self._numbers[element], position)
+            yield ElementStep(action.returned, action.invoked, kind, self._numbers[element], position)
         if action.certain and observes_absence(action.call):
-            yield Step(action.returned, action.invoked, OBSERVE)
+            yield ElementStep(action.returned, action.invoked, OBSERVE)
 
     def _keep(self, frontier: Frontier, state: QueueState | None) -> bool:
         """Adds the state and returns True, unless an equal state was already reached with no more indeterminate
@@ -117,7 +117,7 @@ class _Search:
 
     def _emptied(self, state: QueueState) -> Iterator[QueueState]:
         """Yields each way of removing all elements from the queue."""
-        removals: dict[int, list[Step]] = {}
+        removals: dict[int, list[ElementStep]] = {}
         for step in sorted(state.pending):
             if step.kind == REMOVE:
                 removals.setdefault(step.element, []).append(step)
@@ -137,16 +137,16 @@ class _Search:
                 self._budget.spend()
             yield cast(QueueState, self._apply(state, chain.from_iterable(choice)))
 
-    def _shares(self, removals: Sequence[Step], count: int) -> list[Sequence[Step]]:
+    def _shares(self, removals: Sequence[ElementStep], count: int) -> list[Sequence[ElementStep]]:
         """Returns the ways of choosing `count` removals of one element, from the dequeues and from each drain."""
-        groups: dict[int | None, list[Step]] = {}
+        groups: dict[int | None, list[ElementStep]] = {}
         for step in removals:
             if (action := self._actions[step.invoked]).certain:
                 groups.setdefault(step.invoked if action.call.f == DRAIN else None, []).append(step)
         available = sum(map(len, groups.values()))
         if available <= count:
             return [removals[:count]]
-        shares: list[Sequence[Step]] = [()]
+        shares: list[Sequence[ElementStep]] = [()]
         for group in groups.values():
             available -= len(group)
             if len(shares) > CHECK_INTERVAL:
@@ -155,7 +155,7 @@ class _Search:
             shares = [share for share in longer if count - available <= len(share) <= count]
         return shares
 
-    def _apply(self, state: QueueState, steps: Iterable[Step]) -> QueueState | None:
+    def _apply(self, state: QueueState, steps: Iterable[ElementStep]) -> QueueState | None:
         """Linearizes the steps, or returns None if a removal's element is neither in the queue nor being added."""
         contents, pending, path = list(state.contents), set(state.pending), state.path
         for step in steps:

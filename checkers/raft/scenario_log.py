@@ -52,7 +52,7 @@ class NodeState(NamedTuple):
     snapshot_index: int | None = None
 
 
-class Step(msgspec.Struct, frozen=True, omit_defaults=True):
+class ScenarioStep(msgspec.Struct, frozen=True, omit_defaults=True):
     time: int
     """When the step was complete."""
     text: str
@@ -92,7 +92,7 @@ class Play(msgspec.Struct, omit_defaults=True):
     """The situation that the polls showed, or the violation, or what was missing."""
     begin: int = 0
     end: int = 0
-    steps: list[Step] = []
+    steps: list[ScenarioStep] = []
     """Those of the last attempt at one variant, or of all attempts at it after a violation or a suspicion."""
     rules: list[str] = []
     """The ids of the invariants that it tests. If it has passed, each had an occasion to fail."""

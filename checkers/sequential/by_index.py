@@ -42,7 +42,7 @@ from raftstorm.checkers.sequential.log_indexes import (
     session_regressions,
     shared_indexes,
 )
-from raftstorm.checkers.sequential.steps import INITIAL, Step, steps
+from raftstorm.checkers.sequential.steps import INITIAL, RegisterStep, steps
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 
 
@@ -130,7 +130,7 @@ def _check(name: str, recording: Recording, check_reads: Callable[[IndexedRespon
     return result
 
 
-def _ambiguous_write(all_steps: Sequence[Step]) -> Step | None:
+def _ambiguous_write(all_steps: Sequence[RegisterStep]) -> RegisterStep | None:
     """Finds an indeterminate write of the initial value, or of the same value as another indeterminate write."""
     seen: set[tuple[str | None, bytes | None]] = set()
     for step in all_steps:
@@ -146,7 +146,7 @@ class _Observation(msgspec.Struct, frozen=True, gc=False):
 
     index: int
     value: bytes
-    step: Step
+    step: RegisterStep
 
 
 @dataclass(slots=True)
@@ -155,13 +155,13 @@ class Window:
 
     above: int
     latest: int
-    write: Step
-    observer: Step
+    write: RegisterStep
+    observer: RegisterStep
 
 
-def _replay(responses: IndexedResponses, all_steps: Sequence[Step]) -> Iterator[Anomaly]:
+def _replay(responses: IndexedResponses, all_steps: Sequence[RegisterStep]) -> Iterator[Anomaly]:
     """Checks that each read returns the last write at or below its index, and that indeterminate writes fit the log."""
-    by_key: dict[str | None, list[Step]] = {}
+    by_key: dict[str | None, list[RegisterStep]] = {}
     for step in all_steps:
         by_key.setdefault(step.key, []).append(step)
     highest_before = _indexes_before_unknown_writes(responses, all_steps)
@@ -174,7 +174,7 @@ def _replay(responses: IndexedResponses, all_steps: Sequence[Step]) -> Iterator[
     yield from assign_indexes(windows, taken)
 
 
-def _indexes_before_unknown_writes(responses: IndexedResponses, all_steps: Sequence[Step]) -> dict[int, int]:
+def _indexes_before_unknown_writes(responses: IndexedResponses, all_steps: Sequence[RegisterStep]) -> dict[int, int]:
     """Maps the invocation of each indeterminate write to the highest log index reported by then, if there is one."""
     invocations = np.array([step.invoked for step in all_steps if not step.is_ok], np.int64)
     rows = responses.highest_before(invocations)
@@ -185,7 +185,7 @@ def _indexes_before_unknown_writes(responses: IndexedResponses, all_steps: Seque
 class _KeyReplay:
     """Replays the observations of one key in log order. A step `reads` a value, `writes` one, or as a cas does both."""
 
-    def __init__(self, key_steps: Sequence[Step], highest_before: dict[int, int]) -> None:
+    def __init__(self, key_steps: Sequence[RegisterStep], highest_before: dict[int, int]) -> None:
         completed = [step for step in key_steps if step.is_ok]
         self._observations = [_observation(step) for step in completed if step.reads is not None]
         self._writes = [step for step in completed if step.writes is not None]
@@ -194,7 +194,7 @@ class _KeyReplay:
         self._unobserved = {step.writes: step for step in key_steps if not step.is_ok}
         """The indeterminate writes that nothing has observed yet, by value."""
         self._highest_before = highest_before
-        self._last_write: Step | None = None
+        self._last_write: RegisterStep | None = None
         self._held_until = 0
         """The highest log index at which the key is known to have had its current value."""
         self.windows: list[Window] = []
@@ -221,7 +221,7 @@ class _KeyReplay:
             self._last_write = self._writes[last]
             self._held_until = self._write_indexes[last]
 
-    def _chain_to(self, value: bytes) -> list[Step] | None:
+    def _chain_to(self, value: bytes) -> list[RegisterStep] | None:
         """Returns the indeterminate writes that lead from the current value to this one, as cas(1, 2), cas(2, 3)."""
         chain = [self._unobserved[value]]
         while chain[0].reads not in (None, self._current_value()):
@@ -231,7 +231,7 @@ class _KeyReplay:
             chain.insert(0, predecessor)
         return chain
 
-    def _apply_chain(self, chain: Sequence[Step], observation: _Observation) -> None:
+    def _apply_chain(self, chain: Sequence[RegisterStep], observation: _Observation) -> None:
         """Adds a window per write. Each starts and ends after the previous one, which keeps the writes in order."""
         above = self._held_until
         for latest, write in enumerate(chain, start=observation.index - len(chain) + 1):
@@ -245,14 +245,16 @@ class _KeyReplay:
         self._held_until = observation.index
 
 
-def _observation(step: Step) -> _Observation:
+def _observation(step: RegisterStep) -> _Observation:
     """Returns what the step observed. A matching compare-and-set read the state just below its own entry."""
     assert step.reads is not None
     index = step.log_index
     return _Observation(index if step.writes is None else index - 1, step.reads, step)
 
 
-def _wrong_value(observation: _Observation, last_write: Step | None, impossible_cas: Step | None = None) -> Anomaly:
+def _wrong_value(
+    observation: _Observation, last_write: RegisterStep | None, impossible_cas: RegisterStep | None = None
+) -> Anomaly:
     """Describes a wrong read. `impossible_cas` is a compare-and-set to that value that cannot have matched."""
     op = observation.step.operation
     # A matching compare-and-set observes the state below its entry, but is known everywhere by the entry's index.

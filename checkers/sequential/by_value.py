@@ -16,7 +16,7 @@ from raftstorm.checkers.checker import Budget, OutOfTime, Recording
 from raftstorm.checkers.sequential.explain import explain, false_mismatches
 from raftstorm.checkers.sequential.forced_order import ForcedOrder, UnwrittenValue
 from raftstorm.checkers.sequential.search import search
-from raftstorm.checkers.sequential.steps import INITIAL, AmbiguousValues, Step, steps
+from raftstorm.checkers.sequential.steps import INITIAL, AmbiguousValues, RegisterStep, steps
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 from raftstorm.checkers.written_values import invented_value
 
@@ -70,7 +70,7 @@ def _refuted(result: Result, anomaly: Anomaly, algorithm: str) -> Result:
     return result
 
 
-def _no_order(all_steps: Sequence[Step]) -> Anomaly:
+def _no_order(all_steps: Sequence[RegisterStep]) -> Anomaly:
     return Anomaly(
         kind="no-sequential-order",
         operations=[step.invoked for step in all_steps],
@@ -79,7 +79,7 @@ def _no_order(all_steps: Sequence[Step]) -> Anomaly:
     )
 
 
-def reported_order(all_steps: Sequence[Step]) -> list[int]:
+def reported_order(all_steps: Sequence[RegisterStep]) -> list[int]:
     """Sorts the steps by reported log index, with reads after the write at their index.
 
     An indeterminate write goes just before its first read. Any other step without an index follows its session.
@@ -103,7 +103,7 @@ def reported_order(all_steps: Sequence[Step]) -> list[int]:
     return [number for _, _, number in sorted(ranked)]
 
 
-def is_witness(all_steps: Sequence[Step], order: Sequence[int]) -> bool:
+def is_witness(all_steps: Sequence[RegisterStep], order: Sequence[int]) -> bool:
     """Returns True if the order contains every step once, respects session order, and satisfies every read."""
     if sorted(order) != list(range(len(all_steps))):
         return False

@@ -17,7 +17,7 @@ from raftstorm.checkers.operations.canonical_json import canonical
 from raftstorm.checkers.operations.operation_columns import Operations
 from raftstorm.checkers.operations.selection import select
 from raftstorm.checkers.sequential.forced_order import Edge, EdgeReason, ForcedOrder
-from raftstorm.checkers.sequential.steps import Step, cas_results, observed
+from raftstorm.checkers.sequential.steps import RegisterStep, cas_results, observed
 from raftstorm.checkers.verdict import Anomaly
 
 NOT_SEQUENTIAL = "not-sequential"
@@ -162,22 +162,22 @@ def _with_readers(order: ForcedOrder, chosen: set[int]) -> set[int]:
     return chosen | added
 
 
-def _is_unknown(step: Step) -> bool:
+def _is_unknown(step: RegisterStep) -> bool:
     return not step.is_ok
 
 
-def _happened(steps: Sequence[Step]) -> list[Step]:
+def _happened(steps: Sequence[RegisterStep]) -> list[RegisterStep]:
     """Drops the indeterminate writes that none of the steps has read."""
     certain = [step for step in steps if not _is_unknown(step)]
     kept = {id(step) for step in observed(certain, [step for step in steps if _is_unknown(step)])}
     return [step for step in steps if not _is_unknown(step) or id(step) in kept]
 
 
-def _has_cycle(kept: Sequence[Step], real_time_writes: bool, budget: Budget) -> bool:
+def _has_cycle(kept: Sequence[RegisterStep], real_time_writes: bool, budget: Budget) -> bool:
     return ForcedOrder(kept, real_time_writes).saturate(budget) is None
 
 
-def _shrink(kept: list[Step], real_time_writes: bool, budget: Budget) -> list[Step]:
+def _shrink(kept: list[RegisterStep], real_time_writes: bool, budget: Budget) -> list[RegisterStep]:
     """Removes steps one at a time until the counterexample is minimal or time runs out."""
     before = len(kept) + 1
     try:
@@ -192,7 +192,7 @@ def _shrink(kept: list[Step], real_time_writes: bool, budget: Budget) -> list[St
     return kept
 
 
-def _may_leave_out(step: Step, others: Sequence[Step]) -> bool:
+def _may_leave_out(step: RegisterStep, others: Sequence[RegisterStep]) -> bool:
     return step.writes is None or not any(other.key == step.key and other.reads == step.writes for other in others)
 
 

@@ -31,7 +31,7 @@ import numpy as np
 import numpy.typing as npt
 
 from raftstorm.checkers.checker import Budget
-from raftstorm.checkers.sequential.steps import INITIAL, Step, writers
+from raftstorm.checkers.sequential.steps import INITIAL, RegisterStep, writers
 
 Clocks = npt.NDArray[np.int32]
 
@@ -74,7 +74,7 @@ class UnwrittenValue(Exception):
 class ForcedOrder:
     """The steps of a history, and the edges known so far."""
 
-    steps: Sequence[Step]
+    steps: Sequence[RegisterStep]
     real_time_writes: bool = False
     """True if all steps other than reads must also respect real-time order."""
     edges: dict[tuple[int, int], Edge] = field(default_factory=dict)

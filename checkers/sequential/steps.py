@@ -6,7 +6,7 @@ transitively, because otherwise it can be omitted from any order.
 
 A session ends with a process's first indeterminate operation, which may take effect after the process's next one.
 
-Steps are made from the columns of a table, and have the fields that the checkers read of every step. `Step.operation`
+Steps are made from the columns of a table, and have the fields that the checkers read of every step. `RegisterStep.operation`
 decodes two events of a long history and keeps them, so it is for the few steps that an anomaly or a message names.
 """
 
@@ -29,7 +29,7 @@ KeyedValue = tuple[str | None, bytes]
 """A key and an encoded value."""
 
 
-class Step(msgspec.Struct, frozen=True, gc=False):
+class RegisterStep(msgspec.Struct, frozen=True, gc=False):
     reads: bytes | None
     """The encoded value read, or None."""
     writes: bytes | None
@@ -75,12 +75,12 @@ def encode(value: Any) -> bytes:
 INITIAL: Final = encode(None)
 
 
-def steps(operations: Sequence[Operation]) -> Sequence[Step]:
+def steps(operations: Sequence[Operation]) -> Sequence[RegisterStep]:
     """Returns the steps of a history in the order of their invocations."""
     return Operations.of(operations).derived(_steps)
 
 
-def _steps(history: Operations) -> list[Step]:
+def _steps(history: Operations) -> list[RegisterStep]:
     is_update = history.with_f(*REGISTER_UPDATES) & (history.outcome != FAIL)
     is_read = history.with_f(*READS) & (history.outcome == OK)
     rows = np.flatnonzero(is_update | is_read)
@@ -89,7 +89,7 @@ def _steps(history: Operations) -> list[Step]:
     names = table.key_names()
     reads, writes = _accesses(table)
     candidates = map(
-        Step,
+        RegisterStep,
         reads,
         writes,
         np.array(_sessions(history), np.int64)[rows].tolist(),
@@ -104,7 +104,7 @@ def _steps(history: Operations) -> list[Step]:
     return _without_unobserved([*candidates])
 
 
-def _without_unobserved(candidates: Sequence[Step]) -> list[Step]:
+def _without_unobserved(candidates: Sequence[RegisterStep]) -> list[RegisterStep]:
     certain = [step for step in candidates if step.is_ok]
     unknown = [step for step in candidates if not step.is_ok and step.writes is not None]
     seen = {step.invoked for step in observed(certain, unknown)}
@@ -165,13 +165,13 @@ def _reports_actual(op: Operation) -> bool:
     return op.outcome is EventType.OK and op.completion is not None and op.completion.actual is not msgspec.UNSET
 
 
-def observed(certain: Sequence[Step], unknown: Sequence[Step]) -> list[Step]:
+def observed(certain: Sequence[RegisterStep], unknown: Sequence[RegisterStep]) -> list[RegisterStep]:
     """Returns the indeterminate writes whose values were read, directly or transitively."""
-    writes: dict[tuple[str | None, bytes | None], list[Step]] = {}
+    writes: dict[tuple[str | None, bytes | None], list[RegisterStep]] = {}
     for step in unknown:
         writes.setdefault((step.key, step.writes), []).append(step)
     wanted = [read for step in certain if (read := (step.key, step.reads)) in writes]
-    found: list[Step] = []
+    found: list[RegisterStep] = []
     while wanted:
         for step in writes.pop(wanted.pop(), ()):
             found.append(step)
@@ -180,7 +180,7 @@ def observed(certain: Sequence[Step], unknown: Sequence[Step]) -> list[Step]:
     return found
 
 
-def writers(all_steps: Sequence[Step]) -> dict[KeyedValue, int]:
+def writers(all_steps: Sequence[RegisterStep]) -> dict[KeyedValue, int]:
     """Maps each (key, value) to the position of its write. Raises AmbiguousValues for duplicates."""
     found: dict[KeyedValue, int] = {}
     for position, step in enumerate(all_steps):

@@ -22,7 +22,7 @@ from raftstorm.checkers.units import NS
 from raftstorm.harness.driver.status_monitor import FAST_INTERVAL_S, Monitor
 from raftstorm.harness.nemesis.commands import Command, Heal, Inject, Load
 from raftstorm.harness.nemesis.fault_arguments import STEPS
-from raftstorm.harness.nemesis.program import Action, Step, Until, play
+from raftstorm.harness.nemesis.program import Action, ProgramStep, Until, play
 from raftstorm.harness.plugins.system import SUPPORTING, UNAVAILABLE
 from raftstorm.harness.world import World
 
@@ -186,7 +186,7 @@ class ClusterConditions:
 
     async def play(
         self,
-        steps: Iterable[Step],
+        steps: Iterable[ProgramStep],
         is_too_short: Callable[[], bool] = lambda: False,
         rate: float | None = 0,
     ) -> None:

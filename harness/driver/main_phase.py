@@ -19,7 +19,7 @@ from raftstorm.harness.driver.conditions import ClusterConditions
 from raftstorm.harness.driver.parts import Parts
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.nemesis.commands import Command, Heal, Inject, Load, Stop
-from raftstorm.harness.nemesis.program import Step, play
+from raftstorm.harness.nemesis.program import ProgramStep, play
 from raftstorm.harness.options.experiment import Experiment
 from raftstorm.harness.options.load_shapes import BURSTS, burst_schedule
 from raftstorm.harness.plugins.generator import Generator
@@ -101,7 +101,7 @@ class LoadSteps(Protocol):
 
     async def apply_load(self, main: MainPhase) -> None: ...
 
-    async def play_with_conditions(self, main: MainPhase, steps: Iterable[Step]) -> None: ...
+    async def play_with_conditions(self, main: MainPhase, steps: Iterable[ProgramStep]) -> None: ...
 
 
 class _ScheduleSwitch:

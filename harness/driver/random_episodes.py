@@ -32,7 +32,7 @@ from raftstorm.harness.episodes.timing import (
     timeout_for,
 )
 from raftstorm.harness.nemesis.commands import Inject
-from raftstorm.harness.nemesis.program import Episode, Sleep, Step, Until
+from raftstorm.harness.nemesis.program import Episode, ProgramStep, Sleep, Until
 from raftstorm.harness.nemesis.schedule import fault_window
 from raftstorm.harness.options.stated_promises import withdrawals
 from raftstorm.harness.plugins import generator as gen
@@ -107,7 +107,7 @@ class RandomEpisodes(FaultSource):
         end_s = self.planned_s + (MAX_EXTRA_LOAD_S if self._has_drawn_all else 0)
         return self.main.elapsed_s >= end_s and not self._is_in_episode
 
-    def _steps(self) -> Iterator[Step]:
+    def _steps(self) -> Iterator[ProgramStep]:
         """The player reads each step only when the one before is done, so this sees how the cluster has reacted."""
         drawing = Drawing()
         yield Sleep(START_S)
@@ -130,7 +130,7 @@ class RandomEpisodes(FaultSource):
         timing = replace(self._timing(), timeout_s=max(CALIBRATION_S), has_fixed_leader=False)
         return drawing.plain_failover(self._context(timing))
 
-    def _measure(self, failover: Episode) -> Iterator[Step]:
+    def _measure(self, failover: Episode) -> Iterator[ProgramStep]:
         leaders = self._parts.monitor.claims().keys()
         began_ns = self._world.now()
         for step in self._play(failover):
@@ -142,7 +142,7 @@ class RandomEpisodes(FaultSource):
         if self._parts.monitor.claims().keys() - leaders:
             self._failover_s = max(MIN_FAILOVER_S, self._first_wait_s)
 
-    def _play(self, episode: Episode) -> Iterator[Step]:
+    def _play(self, episode: Episode) -> Iterator[ProgramStep]:
         first_number = sum(len(each.faults) for each in self._played) + 1
         [numbered] = Script((completed(episode, self._ready()),)).numbered(first_number).episodes
         for step in numbered.steps:

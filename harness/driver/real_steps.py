@@ -30,7 +30,7 @@ from raftstorm.harness.driver.recovery.tolerance_wait import is_loss_tolerated
 from raftstorm.harness.errors import ControlError, StartFailed
 from raftstorm.harness.nemesis.catch_up import Behind, wait_caught_up
 from raftstorm.harness.nemesis.nemesis import Nemesis
-from raftstorm.harness.nemesis.program import Step
+from raftstorm.harness.nemesis.program import ProgramStep
 from raftstorm.harness.plugins.node.capabilities import LocatesData, SeesRetransmissions
 from raftstorm.harness.plugins.system import PreparesFinalReads, traits
 from raftstorm.harness.world.one_cpu import use_one_cpu_while_busy
@@ -123,7 +123,7 @@ class RealSteps:
                 main.end()
             await self._world.sleep(1)
 
-    async def play_with_conditions(self, main: MainPhase, steps: Iterable[Step]) -> None:
+    async def play_with_conditions(self, main: MainPhase, steps: Iterable[ProgramStep]) -> None:
         # A user who steers the run may inject faults of which the schedule knows nothing.
         waits = not self._plan.experiment.interactive
         has_episodes = self._plan.script is None or bool(self._plan.script.episodes)

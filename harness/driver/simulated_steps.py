@@ -15,7 +15,7 @@ from raftstorm.harness.driver.readiness import wait_leader
 from raftstorm.harness.driver.recovery import final_restart
 from raftstorm.harness.driver.recovery.convergence import convergent_mode
 from raftstorm.harness.nemesis.catch_up import Behind, Lag, wait_caught_up
-from raftstorm.harness.nemesis.program import Step
+from raftstorm.harness.nemesis.program import ProgramStep
 
 
 class SimulatedSteps:
@@ -34,7 +34,7 @@ class SimulatedSteps:
     async def apply_load(self, main: MainPhase) -> None:
         await self._parts.interpreter.run(main.operations())
 
-    async def play_with_conditions(self, main: MainPhase, steps: Iterable[Step]) -> None:
+    async def play_with_conditions(self, main: MainPhase, steps: Iterable[ProgramStep]) -> None:
         main.player = ClusterConditions(
             self._parts.world,
             self._parts.monitor,

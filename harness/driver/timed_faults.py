@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from random import Random
 
 from raftstorm.harness.driver.main_phase import FaultSource, MainPhase, Work
-from raftstorm.harness.nemesis.program import Step, Steps, play
+from raftstorm.harness.nemesis.program import ProgramStep, Steps, play
 from raftstorm.harness.nemesis.schedule import fork_schedule, generate_schedule
 from raftstorm.harness.schedules import Script
 
@@ -31,7 +31,7 @@ class RandomFaults(FaultSource):
                 steps = fork_schedule(steps, after_fork, fork.at_s - begins_s, f"-{number}")
         return steps
 
-    def draw(self, rng: Random) -> list[Step]:
+    def draw(self, rng: Random) -> list[ProgramStep]:
         plan = self.main.parts.plan
         return generate_schedule(
             rng,
@@ -58,7 +58,7 @@ class ScheduledFaults(FaultSource):
             return self._play_with_conditions()
         return play(self.main.parts.world, self.program(), self.main.put_scheduled)
 
-    def program(self) -> Iterable[Step]:
+    def program(self) -> Iterable[ProgramStep]:
         return self._script.program()
 
     async def _play_with_conditions(self) -> None:

@@ -39,7 +39,7 @@ from raftstorm.harness.episodes.space import NO_ROLE, effects_of_kind, role_of_v
 from raftstorm.harness.episodes.timing import CALIBRATION_S, MAX_WRITING_S
 from raftstorm.harness.nemesis.commands import Heal, Inject, Load
 from raftstorm.harness.nemesis.power import TORN_ON_ONE
-from raftstorm.harness.nemesis.program import Episode, Sleep, Step, Steps
+from raftstorm.harness.nemesis.program import Episode, ProgramStep, Sleep, Steps
 from raftstorm.harness.nemesis.targets import ALL
 from raftstorm.harness.plugins.fault import stage_of
 from raftstorm.harness.plugins.node.trigger_steps import ABSENT, APPLIED, HEALED
@@ -199,7 +199,7 @@ def _crashes_under_load(context: RunContext) -> Steps:
 
     Which write a crash interrupts is a matter of chance, and under a light load it seldom interrupts any."""
     crash, background = context.variant("kill", ALL), context.background
-    steps: list[Step] = [Sleep(MAX_WRITING_S), crash, Heal(crash.id)]
+    steps: list[ProgramStep] = [Sleep(MAX_WRITING_S), crash, Heal(crash.id)]
     for _ in range(CLUSTER_CRASHES - 1):
         steps += [context.timing.ready, crash, Heal(crash.id)]
     return [Load(background.full_rate), *steps, Load(background.rate)] if background.is_limited else steps

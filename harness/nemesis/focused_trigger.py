@@ -30,7 +30,7 @@ from raftstorm.harness.plugins.node.trigger_steps import (
     REDELIVER,
     REQUEST,
     TIMEOUT,
-    Step,
+    TriggerStep,
 )
 
 SHORT: Final = ((0.002, 0.03), (0.05, 0.4))
@@ -106,21 +106,21 @@ class FocusedTrigger(KindWrapper):
         return Chain(tuple(steps), RANDOM_TIMEOUT_S)
 
 
-def _starting_steps(rng: Random, action: _Action, nodes: Sequence[str]) -> list[Step]:
+def _starting_steps(rng: Random, action: _Action, nodes: Sequence[str]) -> list[TriggerStep]:
     event = rng.choice(("send append", "receive append"))
     is_request = action is _TRANSFER or action in _RECONFIGURE
     if action is not _CUT_OFF and not (is_request and rng.random() < CUT_OFF_SHARE):
         return [_step(rng, action, nodes, event)]
     steps = [_step(rng, _CUT_OFF, nodes, event)]
     if rng.random() < BURST_SHARE:
-        steps.append(Step(on=APPLIED, do=BURST, duration_s=steps[0].duration_s))
+        steps.append(TriggerStep(on=APPLIED, do=BURST, duration_s=steps[0].duration_s))
     return [*steps, _step(rng, action, nodes, APPLIED)] if is_request else steps
 
 
-def _step(rng: Random, action: _Action, nodes: Sequence[str], event: str) -> Step:
+def _step(rng: Random, action: _Action, nodes: Sequence[str], event: str) -> TriggerStep:
     """Takes the action's arguments, such as new voters, from a random step."""
     drawn = random_step(rng, action.do, nodes, first=True)
-    return Step(
+    return TriggerStep(
         on=event,
         do=action.do,
         target=drawn.target if action is _TRANSFER else action.target,

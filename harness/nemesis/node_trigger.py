@@ -30,7 +30,7 @@ from raftstorm.harness.nemesis.trigger_actions import action_details, action_kin
 from raftstorm.harness.nemesis.trigger_actions import action_kinds as action_kinds
 from raftstorm.harness.plugins.fault import FaultKind
 from raftstorm.harness.plugins.node.capabilities import NodeEvent, NodeEvents
-from raftstorm.harness.plugins.node.trigger_steps import ABSENT, APPLIED, CALL_ACTIONS, CHAIN_EVENTS, Step
+from raftstorm.harness.plugins.node.trigger_steps import ABSENT, APPLIED, CALL_ACTIONS, CHAIN_EVENTS, TriggerStep
 from raftstorm.harness.world import Future, Task
 from raftstorm.harness.world.sync import gather
 
@@ -136,7 +136,7 @@ class NodeTrigger(FaultLifecycle):
     def _log(self, value: dict[str, Any]) -> LoggedAction:
         return LoggedAction(self._context.sink, self._kind.name, value, fault=self.fault, effects=frozenset())
 
-    async def _run_step(self, step: Step) -> bool:
+    async def _run_step(self, step: TriggerStep) -> bool:
         """Returns whether the step fired before the trigger ended."""
         fired, world = len(self._fired), self._context.world
         if step.on in CHAIN_EVENTS:
@@ -152,7 +152,7 @@ class NodeTrigger(FaultLifecycle):
             await gather(world, {name: self._watch(step, name) for name in nodes}, name=f"trigger-{self.fault}")
         return len(self._fired) > fired and await self._actions[-1][0].applied
 
-    async def _watch(self, step: Step, name: str) -> None:
+    async def _watch(self, step: TriggerStep, name: str) -> None:
         """Watches one node until the step has fired, there or elsewhere. A server that is down logs once it starts."""
         while not self._disarm.done():
             if not self._is_watched(step, name):
@@ -173,7 +173,7 @@ class NodeTrigger(FaultLifecycle):
             while not self._disarm.done() and not self._available(step, name):  # do not freeze it again in vain
                 await self._context.world.wait(self._disarm, POLL_INTERVAL_S)
 
-    def _narrowed(self, step: Step) -> Step:
+    def _narrowed(self, step: TriggerStep) -> TriggerStep:
         """A step that names no file or single crash point passes over those at which this run's triggers have fired."""
         if step.disk_call is None or step.disk_call[1] is not None or len(step.points) == 1:
             return step
@@ -186,13 +186,13 @@ class NodeTrigger(FaultLifecycle):
             if POINT in fired:
                 self._context.fired_points.remove(fired[POINT])
 
-    def _is_due(self, step: Step, event: NodeEvent) -> bool:
+    def _is_due(self, step: TriggerStep, event: NodeEvent) -> bool:
         """Checks again what may have changed while the step was waiting."""
         if self._disarm.done() or event.details.get(POINT) in self._narrowed(step).other_than:
             return False
         return self._is_watched(step, event.node)
 
-    async def _hold_until_applied(self, step: Step) -> None:
+    async def _hold_until_applied(self, step: TriggerStep) -> None:
         applied = self._actions[-1][0].applied
         if step.do in _FORCED_ACTIONS:
             await applied
@@ -212,7 +212,7 @@ class NodeTrigger(FaultLifecycle):
         if event.held or not any(holder.is_pausing for holder in self._faults.holders(event.node)):
             await self._events.thaw(event)
 
-    def _is_watched(self, step: Step, name: str) -> bool:
+    def _is_watched(self, step: TriggerStep, name: str) -> bool:
         view = self._context.get_view()
         named: Mapping[str, Collection[str | None]] = {
             **{role: nodes for role, nodes in view.tiers.items() if role not in view.nodes},
@@ -228,7 +228,7 @@ class NodeTrigger(FaultLifecycle):
     def _previous_targets(self) -> Sequence[str]:
         return self._actions[-1][0].nodes if self._actions else ()
 
-    def _targets(self, step: Step, name: str) -> list[str]:
+    def _targets(self, step: TriggerStep, name: str) -> list[str]:
         """Returns the nodes that the step aims at if its event occurs on `name`."""
         view = self._context.get_view()
         others = [each for each in view.nodes if each != name]
@@ -237,14 +237,14 @@ class NodeTrigger(FaultLifecycle):
         }  # fmt: skip
         return [each for each in view.nodes if each in named.get(step.target, [step.target])]
 
-    def _available(self, step: Step, name: str) -> list[str]:
+    def _available(self, step: TriggerStep, name: str) -> list[str]:
         """Returns those of the targets that the action may take."""
         targets = self._targets(step, name)
         if not self._kinds[action_kind(step)].exclusive and step.do in _FORCED_ACTIONS:
             return targets
         return [each for each in targets if all(holder.is_healing for holder in self._faults.holders(each))]
 
-    def _fire(self, step: Step, event: NodeEvent) -> bool:
+    def _fire(self, step: TriggerStep, event: NodeEvent) -> bool:
         """Starts the step's action, if it has a target. Nothing is awaited, so no other fault can claim one first."""
         targets = self._available(step, event.node)
         if not targets:

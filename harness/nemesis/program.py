@@ -51,7 +51,7 @@ class Episode:
     """The steps of one experiment, such as a failover. Episodes of the same name can replace each other."""
 
     name: str
-    steps: tuple[Step, ...]
+    steps: tuple[ProgramStep, ...]
     _: KW_ONLY
     family: str = field(default="", compare=False)
     """The group of similar episodes that it belongs to."""
@@ -69,11 +69,11 @@ class Episode:
 
 
 Action = Inject | Heal | Load | Note
-Step = Action | Sleep | Until | Episode
-Steps = Sequence[Step]
+ProgramStep = Action | Sleep | Until | Episode
+Steps = Sequence[ProgramStep]
 
 
-def flatten(steps: Iterable[Step]) -> Iterator[Action | Sleep | Until]:
+def flatten(steps: Iterable[ProgramStep]) -> Iterator[Action | Sleep | Until]:
     for step in steps:
         if isinstance(step, Episode):
             yield from flatten(step.steps)
@@ -81,16 +81,16 @@ def flatten(steps: Iterable[Step]) -> Iterator[Action | Sleep | Until]:
             yield step
 
 
-def faults_in(steps: Iterable[Step]) -> list[Inject]:
+def faults_in(steps: Iterable[ProgramStep]) -> list[Inject]:
     return [step for step in flatten(steps) if isinstance(step, Inject)]
 
 
-def sleeps_s(steps: Iterable[Step]) -> float:
+def sleeps_s(steps: Iterable[ProgramStep]) -> float:
     """Returns how long a program takes without its waits."""
     return sum(step.nanoseconds for step in flatten(steps) if isinstance(step, Sleep)) / NS
 
 
-def with_times(steps: Iterable[Step]) -> Iterator[tuple[float, Action | Until]]:
+def with_times(steps: Iterable[ProgramStep]) -> Iterator[tuple[float, Action | Until]]:
     """Yields each step with its time on the program's clock, in seconds. `from_times` is the inverse."""
     clock_ns = 0
     for step in flatten(steps):
@@ -100,7 +100,7 @@ def with_times(steps: Iterable[Step]) -> Iterator[tuple[float, Action | Until]]:
             yield clock_ns / NS, step
 
 
-def from_times(timed: Iterable[tuple[float, Step]]) -> Iterator[Step]:
+def from_times(timed: Iterable[tuple[float, ProgramStep]]) -> Iterator[ProgramStep]:
     """Yields the program that takes each step at its time. The times must not decrease."""
     clock_ns = 0
     for at_s, step in timed:
@@ -117,7 +117,7 @@ class Conditions(Protocol):
     async def send(self, action: Action, condition: Until | None) -> None: ...
 
 
-async def play(world: World, steps: Iterable[Step], to: Callable[[Action], object] | Conditions) -> None:
+async def play(world: World, steps: Iterable[ProgramStep], to: Callable[[Action], object] | Conditions) -> None:
     """Plays a program from now on. It reads a step only when that is due, so the program may be endless.
 
     The actions of a program without `Until` can go to a plain function."""

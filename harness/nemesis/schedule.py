@@ -20,7 +20,7 @@ from typing import Final, NamedTuple
 
 from raftstorm.harness.nemesis.commands import Heal, Inject, Load
 from raftstorm.harness.nemesis.fault_alignment import CLOCK, Window, aim_clocks, align_faults
-from raftstorm.harness.nemesis.program import Action, Span, Step, Steps, from_times, with_times
+from raftstorm.harness.nemesis.program import Action, ProgramStep, Span, Steps, from_times, with_times
 from raftstorm.harness.nemesis.weighted_shuffle import WeightedShuffle
 from raftstorm.harness.plugins.fault import FaultKind, Variant, has_single_target, stage_of
 
@@ -91,7 +91,7 @@ def generate_schedule(
     load: float = 0.0,
     aims_clocks: bool = False,
     nodes: int = 1,
-) -> list[Step]:
+) -> list[ProgramStep]:
     """Returns a run's program. Every kind occurs at least once, and every fault ends.
 
     `interval_s` is the mean time between faults of one kind, and also scales their durations. `rarity` spaces them
@@ -112,7 +112,7 @@ def generate_schedule(
         for added in aim_clocks(rng, tracks, kinds, window):
             tracks[added.fault.kind].append(added)
     spans = sorted((span for track in tracks.values() for span in track), key=_span_order)
-    timed: list[tuple[float, Step]] = []
+    timed: list[tuple[float, ProgramStep]] = []
     if load:
         timed += load_changes(rng, tracks.get("partition", ()), load, window)
     for number, span in enumerate(spans, start=1):
@@ -121,7 +121,7 @@ def generate_schedule(
     return _in_order(timed)
 
 
-def _in_order(timed: Iterable[tuple[float, Step]]) -> list[Step]:
+def _in_order(timed: Iterable[tuple[float, ProgramStep]]) -> list[ProgramStep]:
     return list(from_times(sorted(timed, key=lambda entry: entry[0])))
 
 
@@ -131,12 +131,12 @@ def rarity_of(kinds: int) -> float:
     return max(1.0, kinds / FEW_KINDS)
 
 
-def fork_schedule(before: Steps, after: Steps, at_s: float, suffix: str) -> list[Step]:
+def fork_schedule(before: Steps, after: Steps, at_s: float, suffix: str) -> list[ProgramStep]:
     """Returns the faults and changes of the load that start before `at_s` in one program, and later in another.
 
     The ids of the later faults get the `suffix`."""
-    loads: list[tuple[float, Step]] = []
-    faults: list[tuple[float, Step]] = []
+    loads: list[tuple[float, ProgramStep]] = []
+    faults: list[tuple[float, ProgramStep]] = []
     for steps, is_later in ((before, False), (after, True)):
         for start_s, time_s, action in _with_starts(steps):
             if (start_s >= at_s) is not is_later:

@@ -42,7 +42,7 @@ from raftstorm.harness.plugins.node.trigger_steps import (
     NODE_FILTERS,
     PROTOCOLS,
     TARGETS,
-    Step,
+    TriggerStep,
 )
 
 WEIGHTS: Final = {
@@ -67,7 +67,7 @@ Table = dict[str, Any]
 
 @dataclass
 class Chain:
-    steps: tuple[Step, ...]
+    steps: tuple[TriggerStep, ...]
     timeout_s: float
     optional: bool = False
     running: TriggerChain | None = None
@@ -115,7 +115,7 @@ class TriggerFault:
         return Chain(tuple(steps), RANDOM_TIMEOUT_S)
 
     def from_schedule(self, details: Mapping[str, Any], view: ClusterView) -> Chain:
-        """Builds a scripted trigger fault from `steps`, a list of tables with the fields of `Step`."""
+        """Builds a scripted trigger fault from `steps`, a list of tables with the fields of `TriggerStep`."""
         check_names(details, [STEPS, OPTIONAL], "a trigger")
         steps, optional = parse_steps(details), details.get(OPTIONAL, False)
         if not isinstance(optional, bool):
@@ -132,10 +132,10 @@ class TriggerFault:
         return {STEPS: list(value[STEPS])}
 
 
-def parse_steps(details: Mapping[str, Any]) -> tuple[Step, ...]:
+def parse_steps(details: Mapping[str, Any]) -> tuple[TriggerStep, ...]:
     """Returns the steps in the details of a trigger. Raises BadInput."""
     try:
-        return msgspec.convert(details.get(STEPS, ()), tuple[Step, ...])
+        return msgspec.convert(details.get(STEPS, ()), tuple[TriggerStep, ...])
     except msgspec.ValidationError as error:
         raise BadInput(f"'steps' is invalid: {describe_validation_error(error)}") from error
 
@@ -150,7 +150,7 @@ def simpler_steps(tables: Sequence[Table]) -> Iterator[list[Table]]:
     removed."""
     for position in reversed(range(len(tables))):
         rest = [*tables[:position], *tables[position + 1 :]]
-        if rest and not _depends_on_previous(msgspec.convert(rest[0], Step)):
+        if rest and not _depends_on_previous(msgspec.convert(rest[0], TriggerStep)):
             yield rest
     for position, table in enumerate(tables):
         for name in ("skip", "after", "node"):
@@ -164,7 +164,7 @@ def restrict_steps(tables: Sequence[Table], names: Mapping[str, str]) -> list[Ta
     `names`."""
     known = {word: word for word in (*NODE_FILTERS, *TARGETS)} | dict(names)
     steps = []
-    for step in msgspec.convert(tables, list[Step]):
+    for step in msgspec.convert(tables, list[TriggerStep]):
         voters, learners = (
             tuple(names[name] for name in group if name in names) for group in (step.voters, step.learners)
         )
@@ -175,15 +175,15 @@ def restrict_steps(tables: Sequence[Table], names: Mapping[str, str]) -> list[Ta
     return _to_tables(steps)
 
 
-def _to_tables(steps: Sequence[Step]) -> list[Table]:
+def _to_tables(steps: Sequence[TriggerStep]) -> list[Table]:
     return msgspec.json.decode(msgspec.json.encode(steps), type=list[Table])
 
 
-def _depends_on_previous(step: Step) -> bool:
+def _depends_on_previous(step: TriggerStep) -> bool:
     return step.on in CHAIN_EVENTS or "same" in (step.node, step.target)
 
 
-def _check_step(step: Step, view: ClusterView) -> None:
+def _check_step(step: TriggerStep, view: ClusterView) -> None:
     _check_event(step)
     nodes = view.nodes
     faults = [name for name in plugins.names("fault") if name != FAULT.name]
@@ -203,7 +203,7 @@ def _check_step(step: Step, view: ClusterView) -> None:
         raise BadInput(f"'only' and 'direction' apply to {', '.join(MESSAGE_ACTIONS)}")
 
 
-def _check_event(step: Step) -> None:
+def _check_event(step: TriggerStep) -> None:
     if step.pattern:
         try:
             re.compile(step.pattern)
@@ -222,7 +222,7 @@ def _check_event(step: Step) -> None:
         raise BadInput(f"the event {step.on!r} takes no 'node' or 'skip'")
 
 
-def random_step(rng: Random, action: str, nodes: Sequence[str], *, first: bool) -> Step:
+def random_step(rng: Random, action: str, nodes: Sequence[str], *, first: bool) -> TriggerStep:
     event = rng.choice(rng.choice((MESSAGE_EVENTS, NODE_EVENTS, *(() if first else (CHAIN_EVENTS, CHAIN_EVENTS)))))
     targets = ["node"] * 3 + ["leader"] * 2 + ["others"]
     if event in MESSAGE_EVENTS:
@@ -249,7 +249,7 @@ def random_step(rng: Random, action: str, nodes: Sequence[str], *, first: bool) 
         targets = ["node"]
     if action == "transfer":
         targets = list(nodes)
-    return Step(
+    return TriggerStep(
         on=event,
         delay_s=random_seconds(rng, DELAYS_S),
         do=action,

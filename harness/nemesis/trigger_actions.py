@@ -20,7 +20,7 @@ from raftstorm.harness.plugins.node.trigger_steps import (
     CHAIN_EVENTS,
     FOCUS_ACTIONS,
     STATUS_EVENTS,
-    Step,
+    TriggerStep,
 )
 
 _KINDS: Final = {
@@ -37,11 +37,11 @@ _NEEDS_FAULTY_DISK: Final = "power"
 _SIMULATED_ACTIONS: Final = (*ACTIONS, *FOCUS_ACTIONS)
 
 
-def action_kind(step: Step) -> str:
+def action_kind(step: TriggerStep) -> str:
     return _KINDS.get(step.do, step.do)
 
 
-def action_details(step: Step, targets: Sequence[str], nodes: Sequence[str]) -> dict[str, Any]:
+def action_details(step: TriggerStep, targets: Sequence[str], nodes: Sequence[str]) -> dict[str, Any]:
     """Returns the keys that a schedule would give the fault behind a step's action."""
     details: dict[str, Any] = {"nodes": list(targets)}
     if step.do == "isolate":
@@ -78,7 +78,7 @@ def action_kinds(triggers: Iterable[Mapping[str, Any] | None], *, simulated: boo
     return sorted(kinds)
 
 
-def _check_arguments(step: Step) -> None:
+def _check_arguments(step: TriggerStep) -> None:
     """Shows before the run whether a fault that is used as an action would refuse its keys."""
     nodes = ("n1", "n2", "n3")
     kind = plugins.load("fault", action_kind(step))
@@ -89,7 +89,7 @@ def _check_arguments(step: Step) -> None:
         raise BadInput(f"The action {step.do!r} of a trigger is invalid: {str(error).rstrip('.')}.") from error
 
 
-def _check_simulated(step: Step) -> None:
+def _check_simulated(step: TriggerStep) -> None:
     if step.pattern is not None:
         raise BadInput(f"Simulated nodes have no log, so a step cannot wait for {step.on!r}.")
     if step.disk_call is not None:
@@ -102,7 +102,7 @@ def _check_simulated(step: Step) -> None:
         raise BadInput("Only the actions of real nodes take 'arguments'.")
 
 
-def _check_real(step: Step) -> None:
+def _check_real(step: TriggerStep) -> None:
     if step.pattern is None and step.disk_call is None and step.on not in (*STATUS_EVENTS, *CHAIN_EVENTS):
         events = ", ".join(("log PATTERN", "disk CALL PATH", *STATUS_EVENTS, *CHAIN_EVENTS))
         raise BadInput(f"Only the simulator can wait for {step.on!r}. On real nodes, use one of {events}.")

@@ -9,7 +9,7 @@ from typing import Final
 from raftstorm.checkers.cold_data import COLD_DATA
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.commands import Load
-from raftstorm.harness.nemesis.program import Sleep, Step
+from raftstorm.harness.nemesis.program import ProgramStep, Sleep
 from raftstorm.harness.plugins.system import System, traits
 
 REREADS: Final = "rereads"
@@ -46,7 +46,7 @@ def _missing_support(system: System) -> dict[str, str]:
     return missing
 
 
-def burst_schedule(rate: float) -> Iterator[Step]:
+def burst_schedule(rate: float) -> Iterator[ProgramStep]:
     """Yields changes of the load without end. A `rate` of 0 means no limit, so only the pauses then have an effect."""
     for (seconds, _), (_, factor) in pairwise(cycle(BURST_CYCLE)):
         yield Sleep(seconds)

@@ -14,7 +14,7 @@ from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.overload import Overload
 from raftstorm.checkers.raft.member_changes import ChangeKind
 from raftstorm.checkers.raft.records import Poll
-from raftstorm.checkers.raft.scenario_log import Lack, NodeState, Stall, Step
+from raftstorm.checkers.raft.scenario_log import Lack, NodeState, ScenarioStep, Stall
 from raftstorm.harness.nemesis.catch_up import MAX_RETRANSMISSION_S
 from raftstorm.harness.scenarios import needs
 from raftstorm.harness.scenarios.faults import DISK, KILL, POWER, Fault, Faults
@@ -97,7 +97,7 @@ class Cluster:
     member_requests: MemberRequests | None = None
     meter: LoadMeter
     rng: Random
-    narrate: Callable[[Step], None]
+    narrate: Callable[[ScenarioStep], None]
     on_long_wait: Callable[[float, float], object]
     """Shows for how many seconds a required progress has been awaited, and its limit."""
     edit_sweep: Callable[[], AbstractContextManager[Sweep]]
@@ -210,7 +210,7 @@ class Cluster:
         running = self.latest.keys() - self.observer.stopped
         states = {node: _state_of(self.latest[node]) if node in running else None for node in self.nodes}
         self.attempt.latest_request = None
-        self.narrate(Step(self.world.now(), text, states))
+        self.narrate(ScenarioStep(self.world.now(), text, states))
 
     def states_at(self, time_ns: int) -> dict[str, NodeState | None]:
         latest = {poll.node: poll for poll in self.observer.polls if poll.polled <= time_ns}

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from raftstorm.checkers.events import LOAD, NEMESIS, EventType
 from raftstorm.checkers.promises import RECOVERY_LIMIT
-from raftstorm.checkers.raft.scenario_log import Play, Step
+from raftstorm.checkers.raft.scenario_log import Play, ScenarioStep
 from raftstorm.harness.driver.main_phase import FaultSource, MainPhase
 from raftstorm.harness.driver.recovery.recovery_wait import START_LIMIT, recovery_terms
 from raftstorm.harness.options.experiment import Experiment
@@ -67,7 +67,7 @@ class ScenarioList(FaultSource):
     def _record_load(self, per_second: float | None) -> None:
         self.main.parts.recorder.record(process=NEMESIS, type=EventType.OK, f=LOAD, value={"per_second": per_second})
 
-    def _show_step(self, play: Play, step: Step) -> None:
+    def _show_step(self, play: Play, step: ScenarioStep) -> None:
         log.info("%s: %s", play.name, step.text)
         self._environment.show_activity(plain(f"{play.name}: {step.text}", 200))
 

@@ -27,8 +27,8 @@ from raftstorm.checkers.raft.scenario_log import (
     Ending,
     Play,
     ScenarioLog,
+    ScenarioStep,
     Stall,
-    Step,
     describe,
     ended_by,
     quote_rules,
@@ -128,7 +128,7 @@ class ScenarioPlayer:
         self._withdrawn = withdrawals(plan)
         self._scenarios = scenarios_of(plan.system, plan.experiment.system)
         self.log = ScenarioLog([self._new_play(name) for name in plan.experiment.scenario])
-        self.on_step: Callable[[Play, Step], object] = lambda play, step: None
+        self.on_step: Callable[[Play, ScenarioStep], object] = lambda play, step: None
         self.on_end: Callable[[Play], object] = lambda play: None
         self.on_long_wait: Callable[[Play, float, float], object] = lambda play, waited_s, limit_s: None
         self.exits: Callable[[], Sequence[Mapping[str, Any]]] = tuple
@@ -836,7 +836,7 @@ class ScenarioPlayer:
                 f"{response.node} responds to a {response.f} of {response.key}: {text}",
                 response.time,
             )
-        step = Step(time_ns, mask(text, foreign=True), self._cluster.states_at(time_ns), is_violation=True)
+        step = ScenarioStep(time_ns, mask(text, foreign=True), self._cluster.states_at(time_ns), is_violation=True)
         insort(self._play.steps, step, key=lambda each: each.time)
 
     # What the stage needs of the run
@@ -855,7 +855,7 @@ class ScenarioPlayer:
         if event.process == NEMESIS or any(event.key in keys for keys in own_keys):
             self._events.append(event)
 
-    def _narrate(self, step: Step) -> None:
+    def _narrate(self, step: ScenarioStep) -> None:
         self._play.steps.append(step)
         self.on_step(self._play, step)
 

@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import Final
 
 from raftstorm.harness.nemesis.commands import Heal, Inject, Load
-from raftstorm.harness.nemesis.program import Episode, Sleep, Step, Until, sleeps_s
+from raftstorm.harness.nemesis.program import Episode, ProgramStep, Sleep, Until, sleeps_s
 from raftstorm.harness.schedules.script import TICK_S, Script
 
 START_S: Final = 0.5
@@ -29,7 +29,7 @@ def completed(episode: Episode, ready: Until) -> Episode:
     """Returns an episode that begins when the cluster is `ready`, and heals what it has left, the latest first.
 
     Each injection and healing gets one condition. While the load is paused, none waits for writes."""
-    steps: list[Step] = []
+    steps: list[ProgramStep] = []
     condition: Until | None = ready
     is_paused = False
     for step in (*episode.steps, *pending_heals(episode)):
@@ -69,7 +69,7 @@ def in_a_row(episodes: Iterable[Episode], ready: Until, limit_s: float, througho
             clock_s += longest_s(complete)
     if not fitting:
         return Script()
-    steps: list[Step] = [*fitting]
+    steps: list[ProgramStep] = [*fitting]
     if throughout is not None:
         steps = [ready, throughout, *steps, BRIEFLY, Heal(throughout.id)]
     return Script((Sleep(START_S), *steps)).numbered()

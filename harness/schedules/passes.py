@@ -16,7 +16,7 @@ import msgspec
 
 from raftstorm.checkers.units import NS
 from raftstorm.harness.nemesis.commands import Heal, Inject
-from raftstorm.harness.nemesis.program import Episode, Sleep, Step, Until, sleeps_s
+from raftstorm.harness.nemesis.program import Episode, ProgramStep, Sleep, Until, sleeps_s
 from raftstorm.harness.schedules.script import TICK_S, Script, from_timetable
 
 MIN_FAULT_S: Final = 0.5
@@ -27,8 +27,8 @@ def keep_faults(script: Script, ids: Collection[str]) -> Script:
     return replace(script, steps=_keep(script.steps, ids))
 
 
-def _keep(steps: Iterable[Step], ids: Collection[str]) -> tuple[Step, ...]:
-    kept: list[Step] = []
+def _keep(steps: Iterable[ProgramStep], ids: Collection[str]) -> tuple[ProgramStep, ...]:
+    kept: list[ProgramStep] = []
     for step in steps:
         if isinstance(step, Episode):
             if any(fault.id in ids for fault in step.faults):
@@ -58,7 +58,7 @@ def _keep_in_episode(episode: Episode, ids: Collection[str]) -> Episode:
     return replace(episode, steps=tuple(steps))
 
 
-def _condition_of(action: Step, steps: Sequence[Step]) -> Until | None:
+def _condition_of(action: ProgramStep, steps: Sequence[ProgramStep]) -> Until | None:
     for previous, step in pairwise(steps):
         if step == action and isinstance(previous, Until):
             return previous

@@ -18,9 +18,9 @@ from raftstorm.harness.nemesis.power import cuts_power
 from raftstorm.harness.nemesis.program import (
     Action,
     Episode,
+    ProgramStep,
     Sleep,
     Span,
-    Step,
     Steps,
     Until,
     faults_in,
@@ -67,7 +67,7 @@ def _shifted(span: Span, seconds: float) -> Span:
 
 @dataclass(frozen=True)
 class Script:
-    steps: tuple[Step, ...] = ()
+    steps: tuple[ProgramStep, ...] = ()
     operations: tuple[Invocation, ...] = field(default=(), hash=False)
     """Sorted by time, in nanoseconds since the main phase began. Without any, the workloads generate operations."""
     warning: str = field(default="", compare=False)
@@ -121,7 +121,7 @@ class Script:
         numbers = count(first)
         unhealed: defaultdict[str, list[str]] = defaultdict(list)
 
-        def renumber(step: Step) -> Step:
+        def renumber(step: ProgramStep) -> ProgramStep:
             if isinstance(step, Inject):
                 unhealed[step.id].append(f"f{next(numbers)}")
                 return replace(step, id=unhealed[step.id][-1])
@@ -131,21 +131,21 @@ class Script:
 
         return self._map(renumber)
 
-    def _map(self, change: Callable[[Step], Step]) -> Script:
-        def visit(step: Step) -> Step:
+    def _map(self, change: Callable[[ProgramStep], ProgramStep]) -> Script:
+        def visit(step: ProgramStep) -> ProgramStep:
             if isinstance(step, Episode):
                 return replace(step, steps=tuple(map(visit, step.steps)))
             return change(step)
 
         return replace(self, steps=tuple(map(visit, self.steps)))
 
-    def program(self) -> list[Step]:
+    def program(self) -> list[ProgramStep]:
         """Returns the steps to play. A scripted fault is retried only in its own variant.
 
         If only a fault's end has a condition, its start gets an empty one. It then lasts from when it took effect."""
         numbered = self.numbered().map_faults(lambda fault: replace(fault, insist=True))
         awaited = {span.fault.id for span in numbered.spans if span.end_when and not span.begin_when}
-        steps: list[Step] = []
+        steps: list[ProgramStep] = []
         for step in flatten(numbered.steps):
             if isinstance(step, Inject) and step.id in awaited:
                 steps.append(Until())
@@ -223,7 +223,7 @@ def from_timetable(
     entries += [(at_s, change, None, "") for at_s, change in changes]
     entries.sort(key=lambda entry: (round(entry[0] * NS), _ORDER[type(entry[1])]))
 
-    timed: list[tuple[float, Step]] = []
+    timed: list[tuple[float, ProgramStep]] = []
     for at_s, action, condition, name in entries:
         if name:
             timed.append((at_s, Episode(name, ())))
@@ -233,7 +233,7 @@ def from_timetable(
     return Script(_fill_episodes(list(from_times(timed))), tuple(operations))
 
 
-def _fill_episodes(steps: list[Step]) -> tuple[Step, ...]:
+def _fill_episodes(steps: list[ProgramStep]) -> tuple[ProgramStep, ...]:
     """Moves the steps that follow each empty episode into it, since a timetable marks only where one begins.
 
     A fault that begins before the first episode and ends after the last stays outside them."""

@@ -36,7 +36,7 @@ from raftstorm.harness.plugins.node.capabilities import (
     FileKind,
     Torn,
 )
-from raftstorm.harness.plugins.node.trigger_steps import Step
+from raftstorm.harness.plugins.node.trigger_steps import TriggerStep
 from raftstorm.harness.plugins.system import System, traits
 from raftstorm.harness.shell.execution import (
     Details,
@@ -144,7 +144,7 @@ async def _last_words(node: Node) -> str:
     return f"its log ends with: {lines[-1]}" if lines else "its log is empty"
 
 
-async def wait_for_call(node: Node, step: Step, watch: dict[str, Any], within_s: float) -> Details:
+async def wait_for_call(node: Node, step: TriggerStep, watch: dict[str, Any], within_s: float) -> Details:
     """Waits for a disk call that matches `watch` (node_image/disk/held_calls.py) and the step's crash points.
 
     Returns the call, or an empty dict if none came in time. Raises FaultError or ControlError."""

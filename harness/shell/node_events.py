@@ -17,7 +17,7 @@ from raftstorm.harness.on_nodes import files, log_watcher, server_processes
 from raftstorm.harness.on_nodes.server_launch import PID_FILE
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.node.capabilities import Evidence, NodeEvent
-from raftstorm.harness.plugins.node.trigger_steps import Step
+from raftstorm.harness.plugins.node.trigger_steps import TriggerStep
 from raftstorm.harness.plugins.system import Status, System
 from raftstorm.harness.shell.disk_faults import wait_for_call
 from raftstorm.harness.shell.execution import FaultError, NodeCapability, call, call_within, required
@@ -47,7 +47,7 @@ class ShellNodeEvents(NodeCapability):
         self._disks_in_use = disks_in_use
         self._numbers = count(1)
 
-    async def wait(self, name: str, step: Step, stop: Future[None], *, freeze: bool) -> NodeEvent | None:
+    async def wait(self, name: str, step: TriggerStep, stop: Future[None], *, freeze: bool) -> NodeEvent | None:
         node = self._nodes[name]
         if step.pattern is None and step.disk_call is None:
             return await self._wait_for_status(node, step, stop)
@@ -71,7 +71,7 @@ class ShellNodeEvents(NodeCapability):
         """A server that is still frozen fails the verification of the processes."""
         return Evidence(effective=True)
 
-    async def _wait_for_line(self, node: Node, step: Step, stop: Future[None], freeze: bool) -> NodeEvent | None:
+    async def _wait_for_line(self, node: Node, step: TriggerStep, stop: Future[None], freeze: bool) -> NodeEvent | None:
         path, stop_file = await self._log_path(node), self._new_stop_file(node)
         assert step.pattern is not None
         server = (node.layout.state, holder_mount(node)) if freeze else None
@@ -87,7 +87,7 @@ class ShellNodeEvents(NodeCapability):
         details = {"line": found.line, **({"frozen_after_s": found.after_s} if found.pids else {})}
         return NodeEvent(node.name, details, tuple(found.pids))
 
-    async def _wait_for_call(self, node: Node, step: Step, stop: Future[None]) -> NodeEvent | None:
+    async def _wait_for_call(self, node: Node, step: TriggerStep, stop: Future[None]) -> NodeEvent | None:
         assert step.disk_call is not None
         (name, path), stop_file = step.disk_call, self._new_stop_file(node)
         watch = {
@@ -140,7 +140,7 @@ class ShellNodeEvents(NodeCapability):
                 return
             await self._world.sleep(POLL_INTERVAL_S)
 
-    async def _wait_for_status(self, node: Node, step: Step, stop: Future[None]) -> NodeEvent | None:
+    async def _wait_for_status(self, node: Node, step: TriggerStep, stop: Future[None]) -> NodeEvent | None:
         old, skip = None, step.skip
         while not stop.done() and node.layout.supporting_ports is None:
             new = await node_status(self._world, self._system, node, timeout_s=STATUS_TIMEOUT_S)

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 from random import Random
 from typing import Final
 
-from raftstorm.harness.nemesis.program import Sleep, Step, faults_in, sleeps_s
+from raftstorm.harness.nemesis.program import ProgramStep, Sleep, faults_in, sleeps_s
 from raftstorm.harness.nemesis.schedule import generate_schedule
 from raftstorm.harness.options.plan import Plan
 from raftstorm.harness.options.plugin_selection import DEFAULT_FAULTS, USUAL, resolve_faults
@@ -23,7 +23,7 @@ def default_kinds(plan: Plan, available: Mapping[str, FaultKind]) -> dict[str, F
 
 def endless_schedule(
     rng: Random, kinds: Mapping[str, FaultKind], interval_s: float, *, aims_clocks: bool = False
-) -> Iterator[Step]:
+) -> Iterator[ProgramStep]:
     """Generates a round at a time, because the schedule of a whole day would hold up the run."""
     round_s = ROUND_INTERVALS * interval_s
     next_number = 1

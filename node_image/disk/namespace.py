@@ -14,7 +14,7 @@ Name = tuple[Inode, bytes]
 
 
 @dataclass(frozen=True, slots=True)
-class Step:
+class NameChange:
     """An atomic change: each affected name with its new inode, or None if it is removed. A rename affects two names."""
 
     names: tuple[tuple[Name, Inode | None], ...]
@@ -29,12 +29,12 @@ class Step:
 class Namespace:
     current: dict[Name, Inode] = field(default_factory=dict)
     durable: dict[Name, Inode] = field(default_factory=dict)
-    journal: list[Step] = field(default_factory=list)
+    journal: list[NameChange] = field(default_factory=list)
     """Applying these steps to `durable` gives `current`."""
     links: dict[Inode, list[Name]] = field(default_factory=dict)
     """The inverse of `current`: the names of each inode that has any, oldest first."""
 
-    def change(self, step: Step) -> None:
+    def change(self, step: NameChange) -> None:
         for name, inode in step.names:
             if (previous := self.current.get(name)) is not None:
                 self.links[previous].remove(name)
@@ -67,7 +67,7 @@ class Namespace:
             _apply(self.durable, step)
         del self.journal[:steps]
 
-    def lose_power(self, kept: int) -> list[Step]:
+    def lose_power(self, kept: int) -> list[NameChange]:
         """Keeps this many steps of the journal, and returns the lost ones."""
         self.sync(kept)
         lost, self.journal = self.journal, []
@@ -88,7 +88,7 @@ class Namespace:
         return {*self.current.values(), *self.durable.values(), *journaled}
 
 
-def _apply(names: dict[Name, Inode], step: Step) -> None:
+def _apply(names: dict[Name, Inode], step: NameChange) -> None:
     for name, inode in step.names:
         if inode is None:
             names.pop(name, None)

@@ -5,7 +5,7 @@ It does no I/O except through its store. Errors are OSErrors with the errno that
 All changes are numbered in one sequence, and a change's number is its *position*. Three things make a change durable:
 
 - A file's writes, resizes and holes wait in `Node.changes` until a sync or a write-back *stores* them.
-- A creation, rename or removal (a `Step`) waits in `Namespace.journal` until its directory is *synced*.
+- A creation, rename or removal (a `NameChange`) waits in `Namespace.journal` until its directory is *synced*.
 - Whenever a sync stores metadata, such as a new size, ext4 and XFS *commit* all metadata up to the latest position: the
   steps, resizes and holes of every file. POSIX does not guarantee this, so a *strict* power failure ignores commits.
 
@@ -28,7 +28,7 @@ from typing import Final, NamedTuple
 
 from .backing_store import Store
 from .extents import BLOCK_BYTES
-from .namespace import Inode, Name, Namespace, Step
+from .namespace import Inode, Name, NameChange, Namespace
 from .node import MAX_FILE_BYTES, Loss, Node
 from .unsynced_changes import Change, Hole, Resize, Tear, Write, can_tear, settled_after, size_after, split
 
@@ -177,7 +177,7 @@ class Volume:
             for touched in (folder, old_inode, new_inode):
                 if touched is not None:
                     self._nodes[touched].changed_at = self.position
-        self._names.change(Step(names, self.position))
+        self._names.change(NameChange(names, self.position))
         self._path_cache.clear()
         if len(self._names.journal) > MAX_JOURNAL_STEPS:
             self._sync_names(MAX_JOURNAL_STEPS // 2)
@@ -489,7 +489,7 @@ class Volume:
         return [inode for inode, node in self._nodes.items() if inode not in used and not node.opened]
 
 
-def _describe_step(step: Step, paths: dict[Inode, str]) -> Unsynced:
+def _describe_step(step: NameChange, paths: dict[Inode, str]) -> Unsynced:
     """Describes a change of names. `paths` has the paths of their directories."""
     gone = [_full_path(name, paths) for name, inode in step.names if inode is None]
     new = [_full_path(name, paths) for name, inode in step.names if inode is not None]

@@ -22,7 +22,7 @@ from .data_types import Counter, List
 from .kv_state import Refused, State
 
 Undo = list[Callable[[], None]]
-Step = Callable[[State, str, Any, Undo], Any]
+StepFunction = Callable[[State, str, Any, Undo], Any]
 
 COUNTER_MIN: Final = -(1 << 63)
 COUNTER_MAX: Final = (1 << 63) - 1
@@ -115,7 +115,7 @@ def _at_least(state: State, key: str, minimum: Any, undo: Undo) -> Any:
     return minimum
 
 
-STEPS: Final[dict[str, Step]] = {
+STEPS: Final[dict[str, StepFunction]] = {
     "r": _read,
     "w": _write,
     "append": _append,

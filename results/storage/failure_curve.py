@@ -34,7 +34,7 @@ class Point(msgspec.Struct, frozen=True):
         return f"{self.failed} of {self.tries}"
 
 
-class Step(msgspec.Struct, frozen=True):
+class Rise(msgspec.Struct, frozen=True):
     """A significant rise in the failure probability between two times, with the counts from the confirming sample."""
 
     before: Point
@@ -51,7 +51,7 @@ class Curve(msgspec.Struct, frozen=True, kw_only=True):
     failure: str
     showed_s: float
     points: tuple[Point, ...]
-    step: Step | None = None
+    step: Rise | None = None
     answer: str
     """The conclusion, in one sentence."""
     complete: bool = True
@@ -89,13 +89,13 @@ def render_curve(curve: Curve, width: int = 80) -> str:
     return "\n".join([head, "", f"{'fork at':>11}   failing forks", *rows, "", *paragraphs])
 
 
-def _events(step: Step | None) -> Iterator[str]:
+def _events(step: Rise | None) -> Iterator[str]:
     if step is not None and not step.events:
         yield "No fault, election or restart was recorded then, so a message or a disk sync was decisive."
     elif step is not None:
         yield f"What happened: {'; '.join(step.events)}."
 
 
-def _row(point: Point, step: Step | None) -> str:
+def _row(point: Point, step: Rise | None) -> str:
     mark = ">" if step is not None and point.at_s in (step.before.at_s, step.after.at_s) else " "
     return f"{mark}{point.at_s:8.3f} s   {point!s:<9}  {'█' * round(BAR * point.share)}".rstrip()

@@ -8,7 +8,7 @@ import msgspec
 import pytest
 
 from raftstorm.results.storage.errors import StoreError
-from raftstorm.results.storage.failure_curve import Curve, Point, Step, read_curve, render_curve, save_curve
+from raftstorm.results.storage.failure_curve import Curve, Point, Rise, read_curve, render_curve, save_curve
 from raftstorm.results.views.report import render
 from raftstorm.results.views.report.timeline_tracks import probability_track
 from tests.results.fake_runs import make
@@ -18,7 +18,7 @@ CURVE = Curve(
     failure="votes-are-kept (safety), simulation",
     showed_s=4.072,
     points=(Point(0.5, 0, 30), Point(3.804, 30, 60), Point(3.81, 60, 60)),
-    step=Step(BEFORE, AFTER, 1e-6, ("kill one on n3 began (3.805 s)",)),
+    step=Rise(BEFORE, AFTER, 1e-6, ("kill one on n3 began (3.805 s)",)),
     answer="It became inevitable between 3.804 and 3.810 s: tried anew, it comes in 14 of 30 before.",
 )
 
@@ -51,7 +51,7 @@ def test_it_fits_a_terminal() -> None:
         ">3.810",
     ]
     assert text.endswith("What happened: kill one on n3 began (3.805 s).")
-    quiet = msgspec.structs.replace(CURVE, step=Step(BEFORE, AFTER, 1e-6))
+    quiet = msgspec.structs.replace(CURVE, step=Rise(BEFORE, AFTER, 1e-6))
     assert "No fault, election or restart" in " ".join(render_curve(quiet).split())
 
 

@@ -17,7 +17,7 @@ from raftstorm.checkers.faults.crash_points import LINUX_ANY_BYTE
 from raftstorm.checkers.faults.outcomes import Done, Obstacle
 from raftstorm.checkers.raft.member_changes import ChangeKind
 from raftstorm.harness.on_nodes.link_impairment import Impairment
-from raftstorm.harness.plugins.node.trigger_steps import Step
+from raftstorm.harness.plugins.node.trigger_steps import TriggerStep
 from raftstorm.harness.world import Future
 
 IN_FORCE: Final = "in_force_after_s"
@@ -363,7 +363,7 @@ class TriggerChain(Protocol):
 class Triggers(Protocol):
     """Injects faults at protocol events, which only the simulator can observe."""
 
-    def arm(self, fault: str, steps: Sequence[Step]) -> TriggerChain: ...
+    def arm(self, fault: str, steps: Sequence[TriggerStep]) -> TriggerChain: ...
 
     async def verify_healed(self) -> Evidence: ...
 
@@ -383,7 +383,7 @@ class NodeEvent(NamedTuple):
 class NodeEvents(Protocol):
     """What real backends offer instead of `Triggers`. They observe events, and the nemesis applies the actions."""
 
-    async def wait(self, name: str, step: Step, stop: Future[None], *, freeze: bool) -> NodeEvent | None:
+    async def wait(self, name: str, step: TriggerStep, stop: Future[None], *, freeze: bool) -> NodeEvent | None:
         """Waits for the step's event on one node, and for its delay. Returns None once `stop` is done.
 
         With `freeze`, a log line stops the server until `thaw` is called. A disk call is always held until then."""

@@ -82,7 +82,7 @@ MAX_AGE_S: Final = 10.0
 Seconds = Annotated[float, msgspec.Meta(ge=0, le=1e6)]
 
 
-class Step(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unknown_fields=True):
+class TriggerStep(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unknown_fields=True):
     on: str
     node: str = "any"
     """Where the event must occur: one of `NODE_FILTERS`, a node or a role. "same" is the previous step's target."""

@@ -35,7 +35,7 @@ from raftstorm.harness.episodes.context import (
 from raftstorm.harness.episodes.labels import DISK_ERRORS
 from raftstorm.harness.episodes.table import CRASH, FAILOVER
 from raftstorm.harness.nemesis.commands import Heal, Inject, Load
-from raftstorm.harness.nemesis.program import Episode, Sleep, Step, Steps, Until
+from raftstorm.harness.nemesis.program import Episode, ProgramStep, Sleep, Steps, Until
 from raftstorm.harness.nemesis.targets import ALL, FOLLOWERS, LEADER, log_uniform
 from raftstorm.harness.plugins.node.trigger_steps import ABSENT, APPLIED, CALL_ACTIONS, DISK_CALLS
 from raftstorm.harness.search.real.items import Moment
@@ -266,7 +266,7 @@ class TriggeredStrike(NamedTuple):
         labels = (this_strike, any_strike)
         return Episode(self.name, steps, family=self.family, choices=self.choices, strike_labels=labels)
 
-    def _steps(self, context: RunContext) -> list[Step]:
+    def _steps(self, context: RunContext) -> list[ProgramStep]:
         """Strikes once, or several times where the effect is a matter of chance."""
         if self.moment is ANY_WRITE:
             return self._strike_requests(context)
@@ -274,11 +274,11 @@ class TriggeredStrike(NamedTuple):
         if self.moment.replaces_a_file:
             return once * REPLACEMENT_STRIKES
         if self._is_between_service_calls:
-            with_recovery: list[Step] = [*once, context.timing.served, Sleep(SETTLE_S)]
+            with_recovery: list[ProgramStep] = [*once, context.timing.served, Sleep(SETTLE_S)]
             return with_recovery * (REQUEST_STRIKES - 1) + once
         return once
 
-    def _strike_requests(self, context: RunContext) -> list[Step]:
+    def _strike_requests(self, context: RunContext) -> list[ProgramStep]:
         """Strikes several requests under a very low load, so that no other request or compaction hides the damage."""
         usual_rate = context.background.rate
         must_lower_load = usual_rate > TRICKLE_RATE
@@ -289,7 +289,7 @@ class TriggeredStrike(NamedTuple):
             steps += [context.timing.ready, *self._strike_once(context)]
         return [Load(TRICKLE_RATE), *steps, Load(usual_rate)] if must_lower_load else steps
 
-    def _strike_once(self, context: RunContext) -> list[Step]:
+    def _strike_once(self, context: RunContext) -> list[ProgramStep]:
         situations = set(self.state.situations)
         # If the state has no election, start-up or catch-up, it takes requests to bring the moment about.
         needs_requests = situations <= {STEADY, OUTAGE}
@@ -299,7 +299,7 @@ class TriggeredStrike(NamedTuple):
 
         before, after = self.state.setup(context)
         fault = self._trigger(context)
-        steps: list[Step] = [fault]
+        steps: list[ProgramStep] = [fault]
         if after:
             steps += [Sleep(ARMING_S), *after]
         steps += [Until(fired=True, timeout_s=timeout_s), Heal(fault.id)]

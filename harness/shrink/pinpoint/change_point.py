@@ -16,7 +16,7 @@ from typing import Final
 
 from raftstorm.checkers.units import NS
 from raftstorm.results.nightly.journal_entry import is_conclusive
-from raftstorm.results.storage.failure_curve import Point, Step
+from raftstorm.results.storage.failure_curve import Point, Rise
 
 TRIES: Final = 30
 LEAD_NS: Final = 50_000_000
@@ -91,7 +91,7 @@ class ChangePointSearch:
         remaining = (halvings + 2) * self._tries if widest_ns > 0 else 0
         return max(self._started, first) + remaining
 
-    def step(self) -> Step | None:
+    def step(self) -> Rise | None:
         self._sample([at_ns for at_ns in self._initial_times if at_ns not in self._far], 1, self._tries)
         self._sample(sorted(self._far), 1, self._far_tries)
         while (steepest := self._steepest()) is not None:
@@ -139,11 +139,11 @@ class ChangePointSearch:
         before, after = (point_of(at_ns, self._counts[at_ns]) for at_ns in pair)
         return after.share - before.share
 
-    def _confirm(self, before_ns: int, after_ns: int) -> Step | None:
+    def _confirm(self, before_ns: int, after_ns: int) -> Rise | None:
         new = self._sample([before_ns, after_ns], self._tries + 1, 2 * self._tries)
         before, after = point_of(before_ns, new[before_ns]), point_of(after_ns, new[after_ns])
         p_value = rise_p_value(before, after)
-        return Step(before, after, p_value) if p_value < STEP_SIGNIFICANCE else None
+        return Rise(before, after, p_value) if p_value < STEP_SIGNIFICANCE else None
 
 
 def point_of(at_ns: int, count: tuple[int, int]) -> Point:
@@ -165,7 +165,7 @@ def rise_p_value(before: Point, after: Point) -> float:
     return ways / comb(tries, failing)
 
 
-def describe_curve(points: Sequence[Point], step: Step | None, failed_at_s: float) -> str:
+def describe_curve(points: Sequence[Point], step: Rise | None, failed_at_s: float) -> str:
     """Summarizes the result of the search in one sentence."""
     first, last = points[0], points[-1]
     if step is not None:

@@ -28,7 +28,7 @@ from raftstorm.harness.shrink.first_failure import TimedFailure, events_between,
 from raftstorm.harness.shrink.pinpoint.change_point import ChangePointSearch, Inconclusive, Stopped, describe_curve
 from raftstorm.harness.shrink.pinpoint.forked_replay import Baseline, ForkResult, ReplayError, ReplayRequest, Response
 from raftstorm.harness.shrink.stored_plan import load_plan, require_simulated
-from raftstorm.results.storage.failure_curve import Curve, Point, Step
+from raftstorm.results.storage.failure_curve import Curve, Point, Rise
 from raftstorm.results.storage.format_versions import written_by
 from raftstorm.results.storage.replay_command import command_for
 from raftstorm.results.storage.run_info import RunInfo
@@ -121,7 +121,7 @@ class Pinpoint:
             search.points, step, describe_curve(search.points, step, self._failed_at_ns / NS), complete=True
         )
 
-    def _curve(self, points: tuple[Point, ...], step: Step | None, text: str, *, complete: bool) -> Curve:
+    def _curve(self, points: tuple[Point, ...], step: Rise | None, text: str, *, complete: bool) -> Curve:
         return Curve(
             failure=str(self._run.first.failure),
             showed_s=self._failed_at_ns / NS,
@@ -197,7 +197,7 @@ class Pinpoint:
                 raise RuntimeError(response.traceback)
         return responses
 
-    def _events(self, step: Step) -> list[str]:
+    def _events(self, step: Rise) -> list[str]:
         from_ns, to_ns = round(step.before.at_s * NS), round(step.after.at_s * NS)
         history, traces = self._run.history, self._run.folder.traces()
         return (

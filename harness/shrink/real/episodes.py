@@ -14,7 +14,7 @@ from typing import Final
 from raftstorm.checkers.faults.effects import ABSENCES, Effect, Effects
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.harness.nemesis.commands import Heal, Inject, Load
-from raftstorm.harness.nemesis.program import Episode, Sleep, Span, Step, Until, sleeps_s
+from raftstorm.harness.nemesis.program import Episode, ProgramStep, Sleep, Span, Until, sleeps_s
 from raftstorm.harness.schedules import Script
 from raftstorm.harness.schedules.episodes import START_S, completed
 from raftstorm.harness.schedules.passes import keep_faults
@@ -42,8 +42,8 @@ def into_episodes(script: Script) -> Script:
             episodes += [step for step in steps if isinstance(step, Episode)]
         else:
             episodes += _overlapping_faults(steps)
-    start: list[Step | None] = [Sleep(START_S)]
-    end: list[Step | None] = []
+    start: list[ProgramStep | None] = [Sleep(START_S)]
+    end: list[ProgramStep | None] = []
     for span in backgrounds:
         start += [span.begin_when, span.fault]
         end += [span.end_when, Heal(span.fault.id)]
@@ -58,10 +58,10 @@ def _is_background(span: Span, script: Script) -> bool:
     return len(outlasted) > MAX_OVERLAPPED + 1  # it is among them
 
 
-def _overlapping_faults(steps: Iterable[Step]) -> list[Episode]:
-    groups: list[list[Step]] = []
+def _overlapping_faults(steps: Iterable[ProgramStep]) -> list[Episode]:
+    groups: list[list[ProgramStep]] = []
     active = 0
-    condition: list[Step] = []
+    condition: list[ProgramStep] = []
     for step in steps:
         if isinstance(step, Until):
             condition = [step]
@@ -115,7 +115,7 @@ def stretched(episode: Episode, factor: float, lasted_s: float) -> Episode:
     return Episode(f"{name} (ended after {seconds:g} s)", steps, took_s=sleeps_s(steps) + RESUMED_S)
 
 
-def _lasting(steps: tuple[Step, ...], seconds: float) -> Iterator[Step]:
+def _lasting(steps: tuple[ProgramStep, ...], seconds: float) -> Iterator[ProgramStep]:
     slept_s = sleeps_s(steps)
     for step in steps:
         if isinstance(step, Sleep):

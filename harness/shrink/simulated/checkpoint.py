@@ -30,7 +30,7 @@ from raftstorm.harness.batch.executors import WorkerDied
 from raftstorm.harness.driver.main_phase import FaultSource, MainPhase
 from raftstorm.harness.driver.timed_faults import ScheduledFaults
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.nemesis.program import Step as ProgramStep
+from raftstorm.harness.nemesis.program import ProgramStep
 from raftstorm.harness.plugins.generator import Context, Generator
 from raftstorm.harness.plugins.generator.base import Step
 from raftstorm.harness.plugins.generator.scripted import Play, play

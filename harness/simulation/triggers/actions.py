@@ -12,7 +12,13 @@ from typing import Any, Final, Protocol
 
 from raftstorm.checkers.raft.catalog import APPLICATION
 from raftstorm.harness.plugins.node.capabilities import Evidence, Link, Processes
-from raftstorm.harness.plugins.node.trigger_steps import BURST, MEMBERSHIP_ACTIONS, MESSAGE_ACTIONS, REDELIVER, Step
+from raftstorm.harness.plugins.node.trigger_steps import (
+    BURST,
+    MEMBERSHIP_ACTIONS,
+    MESSAGE_ACTIONS,
+    REDELIVER,
+    TriggerStep,
+)
 from raftstorm.harness.simulation.cluster import ClientPort, SimulatedCluster
 from raftstorm.harness.simulation.interface import LEADER, RaftState
 from raftstorm.harness.simulation.machine import DiskSpeed, Machine
@@ -45,7 +51,7 @@ class Action(Protocol):
         """Undoes the action. Called even if `apply` had no effect, and repeated until it succeeds."""
 
 
-def create_action(context: ActionContext, fault: str, step: Step, targets: tuple[str, ...]) -> Action:
+def create_action(context: ActionContext, fault: str, step: TriggerStep, targets: tuple[str, ...]) -> Action:
     if step.do in (*MESSAGE_ACTIONS, REDELIVER):
         return _MessageAction(context.messages, Rule(step, targets))
     if step.do in (*MEMBERSHIP_ACTIONS, "transfer"):
@@ -170,7 +176,7 @@ class _Replacement:
 
 
 class _OperatorRequest:
-    def __init__(self, context: ActionContext, fault: str, step: Step, targets: tuple[str, ...]) -> None:
+    def __init__(self, context: ActionContext, fault: str, step: TriggerStep, targets: tuple[str, ...]) -> None:
         self._cluster, self._membership = context.cluster, context.membership
         self._fault, self._step, self._targets = fault, step, targets
         self._responses: dict[str, dict[str, Any]] = {}

@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from raftstorm.checkers.units import NS
 from raftstorm.harness.plugins.node.capabilities import Evidence
-from raftstorm.harness.plugins.node.trigger_steps import APPLIED, CHAIN_EVENTS, EXCLUSIVE_ACTIONS, HEALED, Step
+from raftstorm.harness.plugins.node.trigger_steps import APPLIED, CHAIN_EVENTS, EXCLUSIVE_ACTIONS, HEALED, TriggerStep
 from raftstorm.harness.simulation.interface import LEADER
 from raftstorm.harness.simulation.triggers.actions import Action, ActionContext, create_action
 from raftstorm.harness.simulation.triggers.events import Occurrence
@@ -31,7 +31,7 @@ class SimulatedTriggers:
     context: ActionContext
     busy: Callable[[], Collection[str]]
 
-    def arm(self, fault: str, steps: Sequence[Step]) -> RunningChain:
+    def arm(self, fault: str, steps: Sequence[TriggerStep]) -> RunningChain:
         return RunningChain(self.context, self.busy, fault, steps)
 
     async def verify_healed(self) -> Evidence:
@@ -41,7 +41,7 @@ class SimulatedTriggers:
 
 @dataclass
 class _FiredStep:
-    step: Step
+    step: TriggerStep
     targets: tuple[str, ...]
     action: Action
     record: dict[str, Any]
@@ -55,7 +55,7 @@ class RunningChain:
     """The state of one trigger fault whose steps are in progress."""
 
     def __init__(
-        self, context: ActionContext, busy: Callable[[], Collection[str]], fault: str, steps: Sequence[Step]
+        self, context: ActionContext, busy: Callable[[], Collection[str]], fault: str, steps: Sequence[TriggerStep]
     ) -> None:
         self._context, self._busy, self._fault, self._steps = context, busy, fault, steps
         self._cluster, self._world = context.cluster, context.cluster.world

@@ -16,7 +16,7 @@ from functools import partial
 from typing import Final
 
 from raftstorm.checkers.units import NS
-from raftstorm.harness.plugins.node.trigger_steps import MAX_AGE_S, REDELIVER, Step
+from raftstorm.harness.plugins.node.trigger_steps import MAX_AGE_S, REDELIVER, TriggerStep
 from raftstorm.harness.simulation.interface import MessageCodec
 from raftstorm.harness.simulation.network import Network, Packet
 from raftstorm.harness.world.virtual import VirtualWorld
@@ -29,7 +29,7 @@ RECOVERY_NS: Final = NS // 5
 class Rule:
     """An active trigger action that drops, holds, duplicates or replays messages."""
 
-    step: Step
+    step: TriggerStep
     targets: Collection[str]
     matched: int = 0
     """The number of messages that it has affected."""

@@ -22,7 +22,7 @@ from raftstorm.harness.nemesis import (
     load_kinds,
     program,
 )
-from raftstorm.harness.nemesis.program import Step, from_times, with_times
+from raftstorm.harness.nemesis.program import ProgramStep, from_times, with_times
 from raftstorm.harness.nemesis.schedule import generate_schedule
 from raftstorm.harness.plugins.node.capabilities import Capabilities, Evidence
 from raftstorm.harness.world.sync import Queue
@@ -48,7 +48,7 @@ class Stage:
         self.world.run(self._play(schedule, heal_deadline_s))
         return self.recorder.lines
 
-    async def _play(self, schedule: Sequence[Step], heal_deadline_s: float) -> None:
+    async def _play(self, schedule: Sequence[ProgramStep], heal_deadline_s: float) -> None:
         queue: Queue[Command] = Queue(self.world)
         running = self.world.spawn(self.nemesis.run(queue), name="nemesis")
         await program.play(self.world, schedule, queue.put)

@@ -19,7 +19,7 @@ from raftstorm.harness.nemesis.clock import FAULT as CLOCK
 from raftstorm.harness.nemesis.commands import Heal, Inject, Load, check_command, load_kinds
 from raftstorm.harness.nemesis.partition import FAULT as PARTITION
 from raftstorm.harness.nemesis.process import KILL, PAUSE
-from raftstorm.harness.nemesis.program import Step, faults_in, with_times
+from raftstorm.harness.nemesis.program import ProgramStep, faults_in, with_times
 from raftstorm.harness.nemesis.schedule import (
     SHAPES,
     SWIZZLED,
@@ -38,12 +38,12 @@ SEEDS = range(40)
 requested_kinds = st.sets(st.sampled_from(sorted(ALL))).map(lambda names: {name: ALL[name] for name in names})
 
 
-def begins(schedule: list[Step]) -> dict[str, tuple[float, Inject]]:
+def begins(schedule: list[ProgramStep]) -> dict[str, tuple[float, Inject]]:
     commands = with_times(schedule)
     return {command.id: (at_s, command) for at_s, command in commands if isinstance(command, Inject)}
 
 
-def ends(schedule: list[Step]) -> dict[str, float]:
+def ends(schedule: list[ProgramStep]) -> dict[str, float]:
     return {step.id: at_s for at_s, step in with_times(schedule) if isinstance(step, Heal)}
 
 
@@ -90,7 +90,7 @@ def test_most_isolated_leaders_get_a_backward_clock_jump(seed: int) -> None:
     assert accompanied(schedule, "jump-back-leader", "strobe-leader") >= 6
 
 
-def accompanied(schedule: list[Step], *variants: str) -> int:
+def accompanied(schedule: list[ProgramStep], *variants: str) -> int:
     """Count the leader isolations that start close to one of these faults."""
     begun = begins(schedule).values()
     cuts = [at_s for at_s, command in begun if command.variant == "isolate-leader"]
@@ -308,7 +308,7 @@ def test_more_kinds_do_not_add_concurrent_faults(shape: str) -> None:
     assert mean(at_a_time[10:]) < 1.3 * mean(at_a_time[:10])
 
 
-def active_counts(schedule: list[Step]) -> list[int]:
+def active_counts(schedule: list[ProgramStep]) -> list[int]:
     """Return the number of active faults at every half second."""
     begun, ended = begins(schedule), ends(schedule)
     starts, stops = sorted(at_s for at_s, _ in begun.values()), sorted(ended[fault] for fault in begun)

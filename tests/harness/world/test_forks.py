@@ -7,7 +7,7 @@ from random import Random
 import pytest
 
 from raftstorm.harness.nemesis.commands import Heal, Inject
-from raftstorm.harness.nemesis.program import Step, from_times
+from raftstorm.harness.nemesis.program import ProgramStep, from_times
 from raftstorm.harness.nemesis.schedule import fork_schedule
 from raftstorm.harness.world.random_streams import Fork, parse_fork
 from raftstorm.harness.world.virtual import VirtualWorld
@@ -83,7 +83,7 @@ def test_adopted_stream_is_forked() -> None:
     assert child.random() != other.random()
 
 
-def spans(*faults: tuple[str, float, float]) -> list[Step]:
+def spans(*faults: tuple[str, float, float]) -> list[ProgramStep]:
     timed = [(begin_s, Inject("kill", "one", id=name)) for name, begin_s, _ in faults]
     timed += [(end_s, Heal(name)) for name, _, end_s in faults]
     return list(from_times(sorted(timed, key=lambda each: each[0])))

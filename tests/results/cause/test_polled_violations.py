@@ -3,7 +3,7 @@
 import msgspec
 import pytest
 
-from raftstorm.checkers.promises import Outcome, PromiseRecord, Witness, were_checked
+from raftstorm.checkers.promises import Outcome, PromiseRecord, PromiseWitness, were_checked
 from raftstorm.results.analysis import fix_evidence
 from raftstorm.results.analysis.cause.verdict_json import with_causes
 from raftstorm.results.analysis.same_failure import sightings_by_failure, sightings_in
@@ -70,7 +70,7 @@ def test_a_run_confirms_a_fix_only_if_it_checked_the_same_invariant():
     (sighting,) = sightings_in(decode_verdict(explained()))
 
     def obstacle(*checked):
-        record = PromiseRecord("raft-invariants", Outcome.HELD, witness=Witness("", invariants=[*checked]))
+        record = PromiseRecord("raft-invariants", Outcome.HELD, witness=PromiseWitness("", invariants=[*checked]))
         run = fix_evidence.Witness({}, promises=were_checked([record]))
         return fix_evidence.missing_evidence(fix_evidence.Needs(sighting, {}, ("raft-invariants",)), run)
 

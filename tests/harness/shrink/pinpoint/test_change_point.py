@@ -19,7 +19,7 @@ from raftstorm.harness.shrink.pinpoint.change_point import (
     initial_fork_times,
     rise_p_value,
 )
-from raftstorm.results.storage.failure_curve import Point, Step
+from raftstorm.results.storage.failure_curve import Point, Rise
 
 SHOWED_S = 12.0
 
@@ -37,7 +37,7 @@ def sampler(likely: Likely, seed: int) -> Sampler:
     return ask
 
 
-def run_search(likely: Likely, seed: int = 1) -> tuple[ChangePointSearch, Step | None]:
+def run_search(likely: Likely, seed: int = 1) -> tuple[ChangePointSearch, Rise | None]:
     search = ChangePointSearch(sampler(likely, seed), round(0.5 * NS), round(SHOWED_S * NS))
     return search, search.step()
 
@@ -122,11 +122,11 @@ def test_curve_without_a_step_is_described(shares: Sequence[int], message: str) 
 
 def test_inevitable_requires_a_high_probability() -> None:
     before, after = Point(3.1, 4, 30), Point(3.11, 30, 30)
-    assert describe_curve([before, after], Step(before, after, 1e-9), 4.0).startswith(
+    assert describe_curve([before, after], Rise(before, after, 1e-9), 4.0).startswith(
         "The failure became inevitable between 3.100 and"
     )
     after = Point(3.11, 20, 30)
-    assert describe_curve([before, after], Step(before, after, 1e-4), 4.0).startswith(
+    assert describe_curve([before, after], Rise(before, after, 1e-4), 4.0).startswith(
         "The failure became more likely between 3.100 and"
     )
 
