@@ -34,15 +34,15 @@ from raftstorm.harness.driver.coordinator import Coordinator
 from raftstorm.harness.driver.parts import Environment
 from raftstorm.harness.driver.recorder import MemoryRecorder
 from raftstorm.harness.driver.status_monitor import Monitor
-from raftstorm.harness.fault_sources import create_fault_source
 from raftstorm.harness.plugins.node import Layout, Node
 from raftstorm.harness.plugins.node.capabilities import Capabilities
 from raftstorm.harness.plugins.system import Status
-from raftstorm.harness.progress import Progress
 from raftstorm.harness.run.planning import read_plan
+from raftstorm.harness.run.progress import Progress
 from raftstorm.harness.run.real.exit_watcher import TICK_S, ExitWatcher
 from raftstorm.harness.runtime_tuning import tune_process
 from raftstorm.harness.steering.fault_source import steer
+from raftstorm.harness.steering.source_selection import create_fault_source
 from raftstorm.harness.world.real import RealWorld
 from raftstorm.results.storage.store import RunFolder
 

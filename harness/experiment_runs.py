@@ -21,7 +21,7 @@ from raftstorm.harness.batch.scenario_clusters import ScenarioClusters, play_as_
 from raftstorm.harness.batch.series import Series, why_one_cluster
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.options.plan import Plan
-from raftstorm.harness.progress import Display, Progress, display
+from raftstorm.harness.run.progress import Display, Progress, display
 from raftstorm.harness.run.record import RunRecord
 from raftstorm.harness.shrink.replay import variant_search
 from raftstorm.harness.shrink.replay.confirmation import (

@@ -63,10 +63,10 @@ def run(experiment: str | PathLike[str] | None = None, /, **options: Any) -> Run
 
     from raftstorm.harness.errors import CannotRun
     from raftstorm.harness.experiment_runs import ExperimentRuns
-    from raftstorm.harness.interrupts import treat_hangup_as_sigterm
     from raftstorm.harness.options.loading import normalize, override, read_experiment
-    from raftstorm.harness.progress import quiet_display
+    from raftstorm.harness.run.interrupts import treat_hangup_as_sigterm
     from raftstorm.harness.run.planning import own_node, plan_with
+    from raftstorm.harness.run.progress import quiet_display
     from raftstorm.harness.shrink.replay.confirmation import stored_baseline
     from raftstorm.outcomes import RunResult
 

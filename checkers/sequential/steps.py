@@ -6,8 +6,9 @@ transitively, because otherwise it can be omitted from any order.
 
 A session ends with a process's first indeterminate operation, which may take effect after the process's next one.
 
-Steps are made from the columns of a table, and have the fields that the checkers read of every step. `RegisterStep.operation`
-decodes two events of a long history and keeps them, so it is for the few steps that an anomaly or a message names.
+Steps are made from the columns of a table, and have the fields that the checkers read of every step.
+`RegisterStep.operation` decodes two events of a long history and keeps them, so it is for the few steps that an anomaly
+or a message names.
 """
 
 from __future__ import annotations

@@ -33,9 +33,9 @@ from raftstorm.harness.batch.machine_load import ClusterLimit, CpuMeter
 from raftstorm.harness.batch.mailbox import Aborted, ClusterCall, Finished, Mailbox, Order, TaskStatus
 from raftstorm.harness.batch.pool import Job, Pool
 from raftstorm.harness.errors import OutOfCapacity, RaftstormError, warning
-from raftstorm.harness.interrupts import Echo, cleaning_up, interrupt_count
 from raftstorm.harness.options.experiment import Experiment
-from raftstorm.harness.progress import CHECKING, MAIN, Display
+from raftstorm.harness.run.interrupts import Echo, cleaning_up, interrupt_count
+from raftstorm.harness.run.progress import CHECKING, MAIN, Display
 
 OpenDisplay = Callable[[], AbstractContextManager[Display]]
 

@@ -19,10 +19,11 @@ from pathlib import Path
 from queue import Empty, LifoQueue
 from typing import Any, Final, Protocol, Self, TypeVar
 
-from raftstorm.harness import interrupts, node_loader
+from raftstorm.harness import node_loader
 from raftstorm.harness.checking.time_budgets import available_cpus
 from raftstorm.harness.errors import CannotRun, RaftstormError
 from raftstorm.harness.options.experiment import Experiment
+from raftstorm.harness.run import interrupts
 from raftstorm.harness.runtime_tuning import tune_process
 from raftstorm.python_child import process_pool
 

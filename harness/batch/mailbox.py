@@ -18,12 +18,13 @@ from typing import Any, Final, Generic, NamedTuple, Self
 
 import msgspec
 
-from raftstorm.harness import interrupts, plugins
+from raftstorm.harness import plugins
 from raftstorm.harness.backends.search_cache import BUILDS_VARIABLE, shared_between_runs
 from raftstorm.harness.batch.executors import R, T
 from raftstorm.harness.batch.machine_load import CpuMeter, CpuUse
 from raftstorm.harness.errors import BadInput, CannotRun, OutOfCapacity, PluginError, RaftstormError
-from raftstorm.harness.progress import Display, Progress, start_stopwatch
+from raftstorm.harness.run import interrupts
+from raftstorm.harness.run.progress import Display, Progress, start_stopwatch
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.masking import mask
 from raftstorm.results.storage.store import write_atomically

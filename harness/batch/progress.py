@@ -12,8 +12,8 @@ from rich.console import Group, RenderableType
 from rich.text import Text
 
 from raftstorm.checkers.formatting.durations import format_duration
-from raftstorm.harness.interrupts import interruptible
-from raftstorm.harness.progress import Display, Progress, display, quiet_display, start_stopwatch
+from raftstorm.harness.run.interrupts import interruptible
+from raftstorm.harness.run.progress import Display, Progress, display, quiet_display, start_stopwatch
 
 
 @dataclass

@@ -33,7 +33,7 @@ from raftstorm.harness.checking.stored_run import check_run
 from raftstorm.harness.checking.time_budgets import available_cpus
 from raftstorm.harness.errors import RaftstormError, warning
 from raftstorm.harness.options.plan import Share
-from raftstorm.harness.progress import CHECKING, MAIN
+from raftstorm.harness.run.progress import CHECKING, MAIN
 from raftstorm.harness.run.record import RunRecord
 from raftstorm.harness.scenarios.catalog import leaving_traces, longest_first
 from raftstorm.harness.scenarios.options import scenarios_of

@@ -19,12 +19,12 @@ from raftstorm.harness.batch.mailbox import Order
 from raftstorm.harness.batch.progress import show_progress
 from raftstorm.harness.checking.time_budgets import available_cpus
 from raftstorm.harness.errors import RaftstormError
-from raftstorm.harness.interrupts import interruptible
 from raftstorm.harness.options.experiment import Experiment
 from raftstorm.harness.options.plan import Plan, Request
-from raftstorm.harness.progress import Display, Progress, display, echo_detail, start_stopwatch
 from raftstorm.harness.run import execute
+from raftstorm.harness.run.interrupts import interruptible
 from raftstorm.harness.run.naming import create_run
+from raftstorm.harness.run.progress import Display, Progress, display, echo_detail, start_stopwatch
 from raftstorm.harness.run.record import RunRecord
 from raftstorm.results.storage.store import PARTS, RunFolder, create, make_folder
 

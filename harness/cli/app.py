@@ -1,4 +1,4 @@
-"""The `raftstorm` command group. This is the only place where exceptions become messages and exit codes.
+"""The `raftstorm` command group. It turns an exception that ends a command into a message and an exit code.
 
 Exit codes: 0 valid, 1 invalid, 2 unknown, 3 could not run. Errors print one sentence on stderr, and a traceback only
 with --debug.
@@ -19,7 +19,7 @@ import click
 
 from raftstorm.checkers.errors import HistoryError
 from raftstorm.harness.errors import RaftstormError, UntrustedCode
-from raftstorm.harness.interrupts import treat_hangup_as_sigterm
+from raftstorm.harness.run.interrupts import treat_hangup_as_sigterm
 from raftstorm.harness.runtime_tuning import tune_process
 from raftstorm.results.storage.errors import StoreError
 

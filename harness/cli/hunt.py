@@ -28,8 +28,8 @@ from raftstorm.harness.options.experiment import Experiment, run_command
 from raftstorm.harness.options.plan import create_plan
 from raftstorm.harness.options.plugin_selection import ALL, USUAL
 from raftstorm.harness.plugins.system import Bug
-from raftstorm.harness.progress import Progress, display, start_stopwatch
 from raftstorm.harness.run.planning import read_plan
+from raftstorm.harness.run.progress import Progress, display, start_stopwatch
 from raftstorm.harness.search.bug_detection_benchmark import BugResult, Hunt, HuntSettings, HuntStore, result_json
 from raftstorm.harness.search.strategy import SHOWN_DEFAULTS, varied_options, with_choices
 from raftstorm.harness.trials.trial import DEFAULTS, Trial, TrialOutcome, findings_in, trial_runner

@@ -23,8 +23,8 @@ from raftstorm.harness.doctor import Check
 from raftstorm.harness.doctor.cluster import diagnose
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.options.plan import Plan
-from raftstorm.harness.progress import PlainDisplay, Progress
 from raftstorm.harness.run.planning import prepare_plan
+from raftstorm.harness.run.progress import PlainDisplay, Progress
 from raftstorm.harness.run.real.log_collection import capture_client_log
 from raftstorm.harness.run.restarts import with_restarts
 from raftstorm.results.storage.untrusted_values import plain

@@ -48,7 +48,7 @@ from raftstorm.harness.plugins.system import (
     System,
     traits,
 )
-from raftstorm.harness.progress import Display
+from raftstorm.harness.run.progress import Display
 from raftstorm.harness.run.real.client_paths import client_paths
 from raftstorm.harness.run.real.deploy import Deployment, deploy
 from raftstorm.harness.run.real.exit_watcher import ExitWatcher

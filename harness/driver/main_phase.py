@@ -2,7 +2,7 @@
 
 The sources are random episodes (random_episodes.py), a random timetable or a schedule (timed_faults.py), a list of
 scenarios, and a user at the keyboard.
-harness/fault_sources.py chooses among them. Whatever the source, a user can also steer a run on real nodes.
+harness/steering/source_selection.py chooses among them. Whatever the source, a user can also steer a run on real nodes.
 """
 
 from __future__ import annotations

@@ -26,9 +26,9 @@ from raftstorm.harness.nightly.search_run import execute_search, salvage_search
 from raftstorm.harness.node_coverage.tracing import Tracer, read_real_trace, simulate_with_trace
 from raftstorm.harness.options.experiment import changed_options, run_command
 from raftstorm.harness.options.plan import create_plan
-from raftstorm.harness.progress import Display, Progress, quiet_display
 from raftstorm.harness.run.in_memory_check import verdict_in_memory
 from raftstorm.harness.run.planning import plan_with
+from raftstorm.harness.run.progress import Display, Progress, quiet_display
 from raftstorm.harness.run.record import RunRecord
 from raftstorm.harness.trials.trial import store_simulation
 from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome

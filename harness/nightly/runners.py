@@ -17,7 +17,6 @@ from raftstorm.harness.batch.mailbox import Aborted, Order
 from raftstorm.harness.batch.pool import Pool
 from raftstorm.harness.batch.progress import BatchProgress
 from raftstorm.harness.errors import BadInput, OutOfCapacity, RaftstormError
-from raftstorm.harness.interrupts import interrupt_count
 from raftstorm.harness.nightly.cell_run import execute_real_run, result_of_lost_run, simulate_run
 from raftstorm.harness.nightly.journal_entries import RunResult, build_failure_entry, error_entry
 from raftstorm.harness.nightly.plan import PlannedRun
@@ -26,6 +25,7 @@ from raftstorm.harness.nightly.search_record import save_record
 from raftstorm.harness.nightly.shrinking import options_of, replay_of, with_needs
 from raftstorm.harness.node_coverage.node_coverage import NodeCoverage
 from raftstorm.harness.options.experiment import run_command
+from raftstorm.harness.run.interrupts import interrupt_count
 from raftstorm.results.nightly.journal_entry import JournalEntry
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.replay_command import replay_command

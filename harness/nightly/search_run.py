@@ -38,7 +38,7 @@ from raftstorm.harness.node_coverage.tracing import Arcs, Trace, add_arcs
 from raftstorm.harness.options.experiment import OPTIONS, Experiment, option_flags
 from raftstorm.harness.options.loading import normalize
 from raftstorm.harness.options.plugin_selection import NONE
-from raftstorm.harness.progress import Display
+from raftstorm.harness.run.progress import Display
 from raftstorm.harness.search.bug_entries import bug_entries
 from raftstorm.harness.search.bugs import CARRIED_OVER, Reduction
 from raftstorm.harness.search.explorer import Explorer

@@ -16,7 +16,7 @@ from raftstorm.harness.batch.progress import BatchProgress, show_progress
 from raftstorm.harness.checking.stored_run import parse_options
 from raftstorm.harness.errors import RaftstormError
 from raftstorm.harness.options.experiment import Experiment
-from raftstorm.harness.progress import Display
+from raftstorm.harness.run.progress import Display
 from raftstorm.harness.schedules import Script
 from raftstorm.harness.shrink.real.shrunk_run import ShrunkRun, shrink_real_run
 from raftstorm.harness.shrink.result import NotReproduced

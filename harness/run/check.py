@@ -8,9 +8,9 @@ from typing import Any
 import msgspec
 
 from raftstorm.checkers.verdict import Result, Verdict
-from raftstorm.harness.interrupts import TO_ABORT, interrupt_count
-from raftstorm.harness.progress import CHECKING, Display, refresh_in_background
 from raftstorm.harness.run.capacity import memory_advice
+from raftstorm.harness.run.interrupts import TO_ABORT, interrupt_count
+from raftstorm.harness.run.progress import CHECKING, Display, refresh_in_background
 from raftstorm.results.storage.store import RunFolder
 
 

@@ -7,9 +7,9 @@ from functools import partial
 from typing import Any, Final
 
 from raftstorm.harness.control_socket.server import ControlServer
-from raftstorm.harness.interrupts import interruptible
 from raftstorm.harness.options.plan import Plan
-from raftstorm.harness.progress import Display
+from raftstorm.harness.run.interrupts import interruptible
+from raftstorm.harness.run.progress import Display
 from raftstorm.harness.run.real.real_run import run_on_real_nodes
 from raftstorm.harness.run.record import RunRecord
 from raftstorm.harness.run.restarts import with_restarts

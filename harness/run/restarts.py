@@ -1,4 +1,4 @@
-"""The one way in which a run starts again: an attempt fails with an error that teaches a fact, and gets a new plan.
+"""Starts a run again with a new plan, if an attempt fails with an error that teaches a fact.
 
     error           fact            the next attempt
     WrongGuess      correction      has the nodes and ports that were observed
@@ -20,8 +20,8 @@ from typing import Final, TypeVar
 import msgspec
 
 from raftstorm.harness.errors import BadInput, DiskUnusable, NameTaken, WrongGuess
-from raftstorm.harness.interrupts import Echo
 from raftstorm.harness.options.plan import Correction, Facts, Plan, read_facts
+from raftstorm.harness.run.interrupts import Echo
 from raftstorm.harness.run.resolution import resolve
 from raftstorm.results.storage.masking import mask
 from raftstorm.results.storage.store import RunFolder, make_folder

@@ -12,7 +12,7 @@ from collections.abc import Callable, Coroutine, Iterator
 from contextlib import ExitStack, closing, contextmanager
 from typing import Any, Final, TypeVar
 
-from raftstorm.harness.interrupts import TO_ABORT, Echo, announce, cleaning_up, interrupt_count, on_interrupt
+from raftstorm.harness.run.interrupts import TO_ABORT, Echo, announce, cleaning_up, interrupt_count, on_interrupt
 
 BLOCKED_LOOP_S: Final = 1.0
 STOPPING: Final = "stopping: healing faults and checking the history so far (interrupt again to abort)"

@@ -11,10 +11,10 @@ from typing import TYPE_CHECKING, Any
 
 from raftstorm.harness import node_loader
 from raftstorm.harness.control_socket.server import ControlServer
-from raftstorm.harness.interrupts import interrupt_count
 from raftstorm.harness.options.plan import Plan
-from raftstorm.harness.progress import REFRESH_S, Display
 from raftstorm.harness.run.check import check_new_run, unknown_if_not_stored
+from raftstorm.harness.run.interrupts import interrupt_count
+from raftstorm.harness.run.progress import REFRESH_S, Display
 from raftstorm.harness.run.run_loop import RunLoop
 from raftstorm.results.storage.phase_names import phase_label
 from raftstorm.results.storage.sanitize import encodable
@@ -43,7 +43,7 @@ def run_live_simulation(plan: Plan, folder: RunFolder, display: Display, control
     """The simulation is a process of its own, which forks in order to rewind, and stores the run itself."""
     from raftstorm.harness.time_travel.session import VirtualSession
 
-    session = VirtualSession(plan, folder, display, control)
+    session = VirtualSession(plan, folder, control, echo=display.echo, show_phase=display.progress.begin)
     loop = RunLoop(display.echo)
     loop.stop = session.stop
     loop.run(session.record())

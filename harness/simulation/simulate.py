@@ -35,7 +35,6 @@ from raftstorm.harness.driver.recovery.final_restart import RestartFailed, wants
 from raftstorm.harness.driver.recovery.replica_comparison import States
 from raftstorm.harness.driver.status_monitor import Monitor
 from raftstorm.harness.errors import CannotRun, HealFailed, RaftstormError
-from raftstorm.harness.fault_sources import create_fault_source
 from raftstorm.harness.nemesis.commands import kinds_for
 from raftstorm.harness.nemesis.trigger import is_triggered
 from raftstorm.harness.options.experiment import Experiment
@@ -58,6 +57,7 @@ from raftstorm.harness.simulation.step_tracer import state_of
 from raftstorm.harness.simulation.triggers.windows import WindowTracker
 from raftstorm.harness.steering.controller import Controller
 from raftstorm.harness.steering.fault_source import steer
+from raftstorm.harness.steering.source_selection import create_fault_source
 from raftstorm.harness.world.virtual import Halted, VirtualWorld
 from raftstorm.results.analysis.cause.consequences import may_delay
 from raftstorm.results.analysis.cause.direct_violations import SIMULATION

@@ -8,7 +8,7 @@ import shlex
 import socket
 import sys
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime
 from importlib.metadata import version
@@ -20,7 +20,6 @@ import msgspec
 from raftstorm.harness.control_socket.server import ControlServer, wait_until_idle
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.options.plan import Plan
-from raftstorm.harness.progress import Display
 from raftstorm.harness.provenance.run_description import identify_system
 from raftstorm.harness.schedules import write_script
 from raftstorm.harness.time_travel.reopen_at_anomaly import reopen_request
@@ -35,12 +34,21 @@ MAX_MESSAGE_BYTES: Final = 64 * 1024 * 1024
 
 
 class VirtualSession:
-    """Records a simulated live run."""
+    """Records a simulated live run. `echo` prints a line, and `show_phase` tells the display of a new phase."""
 
-    def __init__(self, plan: Plan, folder: RunFolder, display: Display, control: ControlServer) -> None:
+    def __init__(
+        self,
+        plan: Plan,
+        folder: RunFolder,
+        control: ControlServer,
+        *,
+        echo: Callable[[str], object],
+        show_phase: Callable[[str], object],
+    ) -> None:
         self._plan = plan
         self._folder = folder
-        self._display = display
+        self._echo = echo
+        self._show_phase = show_phase
         self._control = control
         self._writer: asyncio.StreamWriter | None = None
         self._pending: deque[asyncio.Future[dict[str, Any]]] = deque()
@@ -112,7 +120,7 @@ class VirtualSession:
         async with self._lock:
             ready = await self._request(request)
         text = ready.get("text") or ready["error"]  # a checkpoint reports a crash during the seek
-        self._display.echo(text)
+        self._echo(text)
         self._control.set_handler(self._execute)
         self._control.publish({"event": "still", **ready, "text": text})
 
@@ -140,7 +148,7 @@ class VirtualSession:
             self._control.publish(event)
         elif event["text"] != self._phase:  # a rewind repeats the phase
             self._phase = event["text"]
-            self._display.progress.begin(self._phase)
+            self._show_phase(self._phase)
             self._control.enter_phase(self._phase)
 
     async def _request(self, message: Any) -> dict[str, Any]:
@@ -164,6 +172,6 @@ class VirtualSession:
     async def _stop_when_unattended(self) -> None:
         timeout_s = self._plan.experiment.idle_timeout
         await wait_until_idle(self._control, timeout_s)
-        self._display.echo(f"no control client for {timeout_s:g} s: stopping")
+        self._echo(f"no control client for {timeout_s:g} s: stopping")
         with suppress(OSError):
             await self._execute(["stop"])

@@ -30,10 +30,10 @@ from raftstorm.harness.options.experiment import Experiment
 from raftstorm.harness.options.loading import override
 from raftstorm.harness.options.plan import Plan
 from raftstorm.harness.options.plugin_selection import ALL, NONE
-from raftstorm.harness.progress import MAIN, Display, Progress
 from raftstorm.harness.provenance.fingerprint import fingerprint_of
 from raftstorm.harness.run import execute
 from raftstorm.harness.run.planning import prepare_plan
+from raftstorm.harness.run.progress import MAIN, Display, Progress
 from raftstorm.harness.run.restarts import RuledOut
 from raftstorm.harness.schedules import Script, write_script
 from raftstorm.harness.schedules.passes import keep_faults

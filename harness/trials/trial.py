@@ -28,10 +28,10 @@ from raftstorm.harness.errors import BadInput, RaftstormError
 from raftstorm.harness.node_coverage.tracing import Trace, simulate_with_trace
 from raftstorm.harness.options.experiment import Experiment, run_command
 from raftstorm.harness.options.plan import Plan, create_plan
-from raftstorm.harness.progress import Progress, quiet_display
 from raftstorm.harness.provenance.fingerprint import Fingerprint
 from raftstorm.harness.run.execute import execute_run
 from raftstorm.harness.run.in_memory_check import check_simulated, explained
+from raftstorm.harness.run.progress import Progress, quiet_display
 from raftstorm.harness.run.record import RunRecord
 from raftstorm.harness.schedules import Script
 from raftstorm.harness.trials.reach import Reach

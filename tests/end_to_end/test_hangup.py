@@ -32,5 +32,5 @@ def test_a_run_is_checked_and_removed_after_its_terminal_has_closed(tmp_path, na
 
 @pytest.mark.parametrize(("through", "code"), [("nohup", 0), ("env --default-signal=HUP", -signal.SIGTERM)])
 def test_only_nohup_ignores_a_hangup(through, code):
-    program = "from raftstorm.harness.interrupts import *; treat_hangup_as_sigterm(); signal.raise_signal(1)"
+    program = "from raftstorm.harness.run.interrupts import *; treat_hangup_as_sigterm(); signal.raise_signal(1)"
     assert subprocess.run([*through.split(), sys.executable, "-c", program], capture_output=True).returncode == code

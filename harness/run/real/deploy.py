@@ -42,7 +42,7 @@ from raftstorm.harness.plugins.system import (
     UsesAllNodes,
     traits,
 )
-from raftstorm.harness.progress import Display
+from raftstorm.harness.run.progress import Display
 from raftstorm.harness.run.real import tcpdump
 from raftstorm.harness.run.real.client_probes import ClientProbes
 from raftstorm.harness.run.real.crash_points import recording_crash_points

@@ -22,15 +22,15 @@ from raftstorm.harness.driver.coordinator import LEADER_AFTER_HEAL_S
 from raftstorm.harness.driver.recovery.recovery_wait import recovery_terms
 from raftstorm.harness.driver.status_monitor import Monitor
 from raftstorm.harness.errors import DiskUnusable, ServerEnded, StartFailed
-from raftstorm.harness.interrupts import interrupt_count
 from raftstorm.harness.options.plan import Plan
 from raftstorm.harness.options.stated_promises import unawaited_nodes
 from raftstorm.harness.plugins.backend import Cluster
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.system import traits
-from raftstorm.harness.progress import REFRESH_S, Display, refresh_in_background
 from raftstorm.harness.provenance.run_description import describe_run
 from raftstorm.harness.run.check import check_new_run
+from raftstorm.harness.run.interrupts import interrupt_count
+from raftstorm.harness.run.progress import REFRESH_S, Display, refresh_in_background
 from raftstorm.harness.run.real import node_data
 from raftstorm.harness.run.real.deploy import deploy
 from raftstorm.harness.run.real.log_collection import (

@@ -36,7 +36,6 @@ from raftstorm.harness.errors import (
     HealFailed,
     StartFailed,
 )
-from raftstorm.harness.fault_sources import create_fault_source
 from raftstorm.harness.nemesis.commands import kinds_for
 from raftstorm.harness.nemesis.power import FAULT as POWER
 from raftstorm.harness.nemesis.variant_subset import restrict_variants
@@ -45,7 +44,7 @@ from raftstorm.harness.options.plan import supported_variants
 from raftstorm.harness.options.stated_promises import withdrawals
 from raftstorm.harness.plugins.backend import Cluster
 from raftstorm.harness.plugins.system import traits
-from raftstorm.harness.progress import REFRESH_S
+from raftstorm.harness.run.progress import REFRESH_S
 from raftstorm.harness.run.real.client_paths import client_paths
 from raftstorm.harness.run.real.manual_requests import ManualRequests
 from raftstorm.harness.run.real.preparation import Preparation
@@ -59,6 +58,7 @@ from raftstorm.harness.shell.reachability_probe import peer_host_and_port
 from raftstorm.harness.shell.sockets import read_sockets
 from raftstorm.harness.steering.controller import Controller
 from raftstorm.harness.steering.fault_source import steer
+from raftstorm.harness.steering.source_selection import create_fault_source
 from raftstorm.harness.world.real import RealWorld
 from raftstorm.results.analysis.expected_patterns import may_be_expected
 from raftstorm.results.analysis.failure_signature import Failure

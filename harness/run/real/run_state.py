@@ -15,8 +15,8 @@ from raftstorm.harness.errors import (
     StartFailed,
 )
 from raftstorm.harness.options.plan import Plan
-from raftstorm.harness.progress import Display, echo_detail
 from raftstorm.harness.provenance.run_description import with_images
+from raftstorm.harness.run.progress import Display, echo_detail
 from raftstorm.harness.run.real.deploy import Deployment
 from raftstorm.harness.run.run_loop import RunLoop
 from raftstorm.harness.steering.controller import Controller

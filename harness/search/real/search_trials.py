@@ -24,7 +24,7 @@ from raftstorm.harness.batch.mailbox import Order
 from raftstorm.harness.batch.progress import BatchProgress
 from raftstorm.harness.errors import RaftstormError, warning
 from raftstorm.harness.node_coverage.tracing import RealRunTracing
-from raftstorm.harness.progress import MAIN
+from raftstorm.harness.run.progress import MAIN
 from raftstorm.harness.search.real.summary import describe_run
 from raftstorm.harness.search.real.timing import calibration_failure, observed
 from raftstorm.harness.search.search_store import SearchStore

@@ -34,7 +34,7 @@ from raftstorm.harness.plugins import generator as gen
 from raftstorm.harness.plugins.client import keys_of
 from raftstorm.harness.plugins.forms import FormChooser, select_forms
 from raftstorm.harness.plugins.system import Definite, Indefinite, traits
-from raftstorm.harness.progress import REFRESH_S, Progress, quiet_display
+from raftstorm.harness.run.progress import REFRESH_S, Progress, quiet_display
 from raftstorm.harness.run.real.client_paths import client_paths
 from raftstorm.harness.run.real.deploy import Deployment, deploy
 from raftstorm.harness.run.real.exit_watcher import ExitWatcher

@@ -1,4 +1,4 @@
-"""Converts what earlier releases stored to today's formats. No other code knows about those releases.
+"""Converts what earlier releases stored to today's formats.
 
 Each kind of file has a module with its `FORMAT` and its steps. A step is a pure function from the JSON values of one
 format to those of the next. The readers apply the steps in memory, and no file is ever rewritten.

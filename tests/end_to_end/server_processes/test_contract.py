@@ -16,8 +16,8 @@ from rich.console import Console
 from raftstorm.checkers.cluster.fault_intervals import injected_faults
 from raftstorm.harness.backends.control.ssh_keys import generate, public_text
 from raftstorm.harness.backends.docker import fuse_check
-from raftstorm.harness.progress import PlainDisplay, Progress
 from raftstorm.harness.run.planning import read_plan
+from raftstorm.harness.run.progress import PlainDisplay, Progress
 from raftstorm.harness.run.real.deploy import Deployment, deploy
 from raftstorm.harness.world.real import RealWorld
 from raftstorm.results.storage.store import RunFolder

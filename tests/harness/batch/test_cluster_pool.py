@@ -17,9 +17,9 @@ from raftstorm.harness.batch.executors import WorkerDied
 from raftstorm.harness.batch.machine_load import ClusterLimit
 from raftstorm.harness.batch.mailbox import Aborted, ClusterCall, Finished, Mailbox, Order, TaskStatus
 from raftstorm.harness.errors import BadInput, CannotRun, NameTaken, OutOfCapacity, PluginError, RaftstormError
-from raftstorm.harness.interrupts import interrupt_count, interruptible
 from raftstorm.harness.options.experiment import Experiment
 from raftstorm.harness.plugins.backend import Cleanup
+from raftstorm.harness.run.interrupts import interrupt_count, interruptible
 from raftstorm.harness.trials.trial import Trial
 from raftstorm.results.storage import masking
 from raftstorm.results.storage.masking import Secrets

@@ -14,8 +14,8 @@ import pytest
 from raftstorm.harness.batch import executors
 from raftstorm.harness.batch.executors import ProcessExecutor, WorkerDied
 from raftstorm.harness.batch.pool import Pool
-from raftstorm.harness.interrupts import interruptible
 from raftstorm.harness.options.experiment import Experiment
+from raftstorm.harness.run.interrupts import interruptible
 from raftstorm.harness.trials.trial import Trial
 from tests.paths import ROOT
 

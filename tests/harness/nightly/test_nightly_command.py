@@ -18,7 +18,7 @@ from raftstorm.harness.nightly import runners
 from raftstorm.harness.nightly.cell_run import execute_real_run
 from raftstorm.harness.nightly.journal_entries import RunResult
 from raftstorm.harness.nightly.plan import PlannedRun
-from raftstorm.harness.progress import Display
+from raftstorm.harness.run.progress import Display
 from raftstorm.results.analysis.rates import ENOUGH_FAILURES
 from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome, run_id
 from raftstorm.results.nightly.reader import ENTRY_LINES, read_entries

@@ -8,7 +8,7 @@ import threading
 from rich.console import Console
 
 from raftstorm.harness.checking.time_budgets import budgets
-from raftstorm.harness.progress import PlainDisplay, Progress, refresh_in_background
+from raftstorm.harness.run.progress import PlainDisplay, Progress, refresh_in_background
 
 
 class Shown(PlainDisplay):

@@ -24,11 +24,11 @@ from raftstorm.harness.driver.load.workload_mix import WorkloadMix
 from raftstorm.harness.errors import BadInput, CannotRun
 from raftstorm.harness.plugins import generator as gen
 from raftstorm.harness.plugins.system import traits
-from raftstorm.harness.progress import PlainDisplay, Progress
 from raftstorm.harness.run import capacity
 from raftstorm.harness.run.execute import execute_run
 from raftstorm.harness.run.naming import create_run
 from raftstorm.harness.run.planning import prepare_plan, read_plan
+from raftstorm.harness.run.progress import PlainDisplay, Progress
 from raftstorm.harness.run.real.exit_watcher import _Faults
 from raftstorm.harness.run.real.recording import LONG_RUN_S
 from raftstorm.harness.world.load_meter import LoadMeter

@@ -5,7 +5,7 @@ import signal
 
 import pytest
 
-from raftstorm.harness.interrupts import interruptible
+from raftstorm.harness.run.interrupts import interruptible
 from raftstorm.harness.run.run_loop import RunLoop
 
 

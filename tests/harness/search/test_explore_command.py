@@ -17,7 +17,7 @@ from raftstorm.harness.batch.executors import InlineExecutor, local_executor
 from raftstorm.harness.batch.pool import Pool
 from raftstorm.harness.batch.progress import BatchProgress
 from raftstorm.harness.checking.stored_run import stored_experiment
-from raftstorm.harness.interrupts import interruptible
+from raftstorm.harness.run.interrupts import interruptible
 from raftstorm.harness.search.search_limits import SearchLimits, read_limits, saving_limits
 from raftstorm.harness.search.search_store import open_search
 from raftstorm.harness.trials.trial import Trial, trial_runner

@@ -8,7 +8,7 @@ import pytest
 from raftstorm.checkers.coverage.fault_coverage import FaultCoverage
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.episodes.table import Cell
-from raftstorm.harness.progress import Progress, quiet_display
+from raftstorm.harness.run.progress import Progress, quiet_display
 from raftstorm.harness.run.record import RunRecord
 from raftstorm.harness.schedules import from_timetable
 from raftstorm.harness.trials import real_trial as worker

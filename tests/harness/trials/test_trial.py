@@ -10,8 +10,8 @@ import pytest
 
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.cli.run import run
-from raftstorm.harness.interrupts import interruptible
 from raftstorm.harness.options.plan import create_plan
+from raftstorm.harness.run.interrupts import interruptible
 from raftstorm.harness.run.planning import build_experiment
 from raftstorm.harness.simulation.simulate import simulate
 from raftstorm.harness.trials.trial import Trial, run_command, run_trial, store_simulation

@@ -18,7 +18,6 @@ from raftstorm.harness.driver.readiness import wait_leader
 from raftstorm.harness.driver.recorder import MemoryRecorder
 from raftstorm.harness.driver.status_monitor import Monitor
 from raftstorm.harness.errors import RaftstormError
-from raftstorm.harness.fault_sources import create_fault_source
 from raftstorm.harness.nemesis.commands import load_kinds
 from raftstorm.harness.options.experiment import Experiment
 from raftstorm.harness.options.plan import Facts, Plan, Request
@@ -26,6 +25,7 @@ from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.node.capabilities import Capabilities
 from raftstorm.harness.plugins.topology import Topology, TopologyNode
 from raftstorm.harness.schedules import Bounds, Script, read_script
+from raftstorm.harness.steering.source_selection import create_fault_source
 from raftstorm.harness.world.virtual import VirtualWorld
 from raftstorm.results.storage.store import RunFolder
 from tests.audit.records import Records

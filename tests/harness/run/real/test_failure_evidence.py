@@ -53,7 +53,7 @@ SYSTEM = Local(Mine)
 TRIAL = """
 import json, pathlib, sys
 from raftstorm.harness.trials.real_trial import Experiment, RealTrial, Script, execute_trial
-from raftstorm.harness.progress import Progress, quiet_display
+from raftstorm.harness.run.progress import Progress, quiet_display
 options = json.loads(sys.argv[1])
 experiment = Experiment(seed=1, results=".", name="trial", system=options["system"], compose=options.get("compose"))
 execute_trial(RealTrial(experiment, options, 1, {}, Script(), path=pathlib.Path("trial")), quiet_display(Progress()))

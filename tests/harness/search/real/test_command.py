@@ -17,7 +17,7 @@ from raftstorm.harness.cli.search_session import RealSession
 from raftstorm.harness.nemesis.commands import Inject
 from raftstorm.harness.nemesis.program import Episode, Sleep, Until
 from raftstorm.harness.options.loading import load_file
-from raftstorm.harness.progress import Progress, quiet_display
+from raftstorm.harness.run.progress import Progress, quiet_display
 from raftstorm.harness.run.real import deploy
 from raftstorm.harness.schedules import write_script
 from raftstorm.harness.schedules.episodes import in_a_row

@@ -9,7 +9,7 @@ from raftstorm.harness.batch.mailbox import Order, TaskStatus
 from raftstorm.harness.batch.progress import BatchProgress, show_progress
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.options.experiment import Experiment
-from raftstorm.harness.progress import Progress, quiet_display
+from raftstorm.harness.run.progress import Progress, quiet_display
 from raftstorm.harness.schedules import Script, from_timetable
 from raftstorm.harness.search.real import search_trials
 from raftstorm.harness.search.real.search_trials import SearchTrials

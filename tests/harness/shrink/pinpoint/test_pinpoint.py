@@ -106,7 +106,7 @@ def test_random_failure_has_no_step(tmp_path: Path, capsys: pytest.CaptureFixtur
 
 
 TALKATIVE = """
-from raftstorm.harness import progress
+from raftstorm.harness.run import progress
 from raftstorm.harness.cli import main
 progress.LINE_EVERY_S = 0.2
 main()

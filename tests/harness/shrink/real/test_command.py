@@ -26,8 +26,8 @@ from raftstorm.harness.nemesis.commands import Inject
 from raftstorm.harness.nightly.config import read_config
 from raftstorm.harness.options.experiment import Experiment
 from raftstorm.harness.plugins.fault import ClusterView
-from raftstorm.harness.progress import Progress, quiet_display
 from raftstorm.harness.provenance.run_description import describe_run
+from raftstorm.harness.run.progress import Progress, quiet_display
 from raftstorm.harness.run.record import RunRecord
 from raftstorm.harness.schedules import Script, write_script
 from raftstorm.harness.shrink.real import guesses, shrunk_run

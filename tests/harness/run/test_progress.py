@@ -11,7 +11,7 @@ import pytest
 from rich.console import Console
 
 from raftstorm.checkers.events import NEMESIS, Event, EventType
-from raftstorm.harness.progress import LiveDisplay, PlainDisplay, Progress, RunConsole
+from raftstorm.harness.run.progress import LiveDisplay, PlainDisplay, Progress, RunConsole
 
 
 class Clock:
