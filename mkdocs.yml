@@ -6,7 +6,7 @@ use_directory_urls: false  # so that the site also opens from disk
 exclude_docs: |
   /mkdocs_hooks.py
   target/
-  /internals/findings/programs/
+  /findings/programs/
   __pycache__/
   results/
 
@@ -62,6 +62,30 @@ nav:
       - guides/checking.md
       - guides/adding-a-system.md
       - guides/plug-ins.md
+  - Findings:
+      - findings/README.md
+      - beanstalkd: findings/beanstalkd/README.md
+      - Celery: findings/celery/README.md
+      - cowsql's Raft library: findings/cowsql/README.md
+      - Dramatiq: findings/dramatiq/README.md
+      - etcd: findings/etcd/README.md
+      - etcd's Raft library: findings/etcd-raft/README.md
+      - hashicorp/raft: findings/hashicorp-raft/README.md
+      - MariaDB: findings/mariadb/README.md
+      - MySQL: findings/mysql/README.md
+      - NATS: findings/nats/README.md
+      - Open vSwitch: findings/open-vswitch/README.md
+      - OpenLDAP: findings/openldap/README.md
+      - Patroni: findings/patroni/README.md
+      - PostgreSQL: findings/postgresql/README.md
+      - PySyncObj: findings/pysyncobj/README.md
+      - RabbitMQ: findings/rabbitmq/README.md
+      - raft-rs: findings/raft-rs/README.md
+      - Redis and Valkey: findings/redis/README.md
+      - rsyslog: findings/rsyslog/README.md
+      - SeaweedFS: findings/seaweedfs/README.md
+      - Vault: findings/vault/README.md
+      - ZooKeeper: findings/zookeeper/README.md
   - Reference:
       - reference/cli.md
       - reference/api.md
@@ -97,6 +121,4 @@ nav:
       - internals/storage-format.md
       - internals/client-protocol.md
       - internals/bugs.md
-      - internals/findings.md
-      - internals/cowsql.md
       - internals/dependencies.md

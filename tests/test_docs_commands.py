@@ -46,7 +46,7 @@ def options(line: str) -> set[str]:
     return {name for each in command.params for name in (*each.opts, *each.secondary_opts)} | {"--help"}
 
 
-@pytest.mark.parametrize("page", PAGES, ids=lambda page: page.stem)
+@pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(ROOT)))
 def test_commands_have_these_options(page: Path) -> None:
     shown = {line for line in commands(page) if not line.startswith("COMMAND")}
     assert {line: unknown for line in shown if (unknown := {*OPTION.findall(line)} - options(line))} == {}

@@ -1,4 +1,4 @@
-"""The matrix of findings loads, gives every finding a control, and agrees with the table in findings.md."""
+"""The matrix of findings loads, gives every finding a control, and agrees with the table of findings."""
 
 from __future__ import annotations
 
@@ -12,13 +12,13 @@ import pytest
 from raftstorm.harness.nightly.config import CELL_SETTINGS, Requirements, read_config
 from tests.paths import ROOT
 
-MATRIX = ROOT / "docs/internals/findings/matrix.toml"
+MATRIX = ROOT / "docs/findings/matrix.toml"
 CELLS = {cell["name"]: cell for cell in tomllib.loads(MATRIX.read_text("utf-8"))["cell"]}
 FINDINGS = [name for name in CELLS if not name.endswith(".control")]
 
 
 def table_rows(position: int) -> list[list[str]]:
-    page = (ROOT / "docs/internals/findings.md").read_text("utf-8")
+    page = (ROOT / "docs/findings/README.md").read_text("utf-8")
     table = re.findall(r"(?:^\|.*\n)+", page, re.MULTILINE)[position]
     return [[column.strip() for column in line.strip("|").split("|")] for line in table.splitlines()[2:]]
 
@@ -69,7 +69,7 @@ def test_table_lists_each_finding_with_the_version_that_it_requires() -> None:
 
 
 def test_the_counts_are_those_of_the_tables() -> None:
-    page = (ROOT / "docs/internals/findings.md").read_text("utf-8")
+    page = (ROOT / "docs/findings/README.md").read_text("utf-8")
     known = [row[-2] for row in table_rows(0)] + [row[-1] for row in table_rows(1)]
     new, by_design = sum("No report found" in each for each in known), known.count("By design")
     others = len(known) - new - by_design - known.count("Not searched")

@@ -26,6 +26,7 @@ SHARED = "share/doc/raftstorm"
 API_DIRECTIVE: Final = re.compile(r"^::: (\S+)(?:\n    .*)*", re.MULTILINE)
 """The site's build replaces these with the documentation of the named object, using mkdocstrings."""
 TABLE_DIRECTIVE: Final = re.compile(r"^<!-- table: (\S+) -->$", re.MULTILINE)
+EXAMPLE_LINK: Final = re.compile(r"\]\((?:\.\./)+examples/")
 
 
 @click.command()
@@ -42,7 +43,7 @@ def docs(page: str | None) -> None:
         click.echo("\nStart with `raftstorm docs test-your-system`.", err=True)
         click.echo(f"The examples are in {examples}", err=True)
         return
-    name = Path(page).name.removesuffix(".md")
+    name = _page_name(Path(page))
     if name not in pages:
         raise plugins.unknown("page", page, list(pages))
     text = with_tables(pages[name].read_text("utf-8"))
@@ -50,7 +51,7 @@ def docs(page: str | None) -> None:
         text = with_api(text)
     elif name == "cli":
         text = with_help(text, click.get_current_context().find_root().command)
-    _show(text.replace("](../examples/", f"]({examples}/"))
+    _show(EXAMPLE_LINK.sub(lambda _: f"]({examples}/", text))
 
 
 def examples_directory() -> Path:
@@ -67,7 +68,14 @@ def _pages() -> dict[str, Path]:
         found = [Path(str(file.locate())) for file in installed]
     if not found:
         raise CannotRun("This installation does not include the manual.")
-    return {path.stem: path for path in sorted(found, key=lambda path: path.stem)}
+    return {_page_name(path): path for path in sorted(found, key=_page_name)}
+
+
+def _page_name(path: Path) -> str:
+    """A README.md is the page of its directory, and has that name."""
+    if path.name == "README.md":
+        return path.parent.name
+    return path.name.removesuffix(".md")
 
 
 def _title(path: Path) -> str:

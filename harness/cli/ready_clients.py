@@ -28,7 +28,7 @@ class MySystem({client.name}):
 SQL_BODY: Final = """\
     # The login comes from the compose file's variables, or from --param user=... --param password=...
     # Transactions are serializable, unless you pass --param level=repeatable-read or read-committed.
-    # {release} is known to fail with these forms: see `raftstorm docs findings` (findings.md).
+    # {release} is known to fail with these forms: see `raftstorm docs findings`.
     excluded_forms = [{forms}]
 """
 

@@ -12,7 +12,7 @@ class Galera(MySQL):
     innodb_snapshot_isolation = parameter(1, choices=[0])
     workloads = ("set", "append")
     isolation = "snapshot-isolation"  # which innodb_snapshot_isolation adds to that level
-    excluded_forms = ("for-share",)  # it can see past the snapshot: see findings.md
+    excluded_forms = ("for-share",)  # it can see past the snapshot: see `raftstorm docs mariadb`
 
     def is_replica(self):
         return False  # saves two queries before each transaction

@@ -5,7 +5,7 @@ x-nats: &nats
   volumes:
     - /data
     - ./nats.conf:/etc/nats.conf:ro
-    - ${NATS_SERVER:-../../internals/findings/programs/nats-server-2.10.27}:/usr/local/bin/nats-server:ro
+    - ${NATS_SERVER:-../../findings/programs/nats-server-2.10.27}:/usr/local/bin/nats-server:ro
   expose: [4222]
 
 services:

@@ -60,7 +60,7 @@ class Vault(Client):
         root.auth.token.create(id=TOKEN)
 
     def after_start(self):
-        # Repeating the key while a node joins triggers a bug (see findings.md). To avoid it, send the key only once.
+        # Repeating the key while a node joins triggers a bug (`raftstorm docs vault`). To avoid it, send it only once.
         vault = self.open(None, 30)
         if vault.sys.is_sealed() and vault.sys.submit_unseal_key(SECRETS["keys"][0])["sealed"]:
             raise ConnectionError("still sealed")

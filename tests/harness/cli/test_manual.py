@@ -18,7 +18,8 @@ PAGES = ROOT / "docs"
 
 def test_every_page_is_listed_with_its_title() -> None:
     lines = CliRunner().invoke(docs).stdout.splitlines()
-    assert [line.split()[0] for line in lines] == sorted(page.stem for page in PAGES.rglob("*.md"))
+    names = [page.parent.name if page.stem == "README" else page.stem for page in PAGES.rglob("*.md")]
+    assert [line.split()[0] for line in lines] == sorted(names)
     assert "faults Faults" in [" ".join(line.split()) for line in lines]
 
 
@@ -27,14 +28,28 @@ def test_a_page_is_plain_markdown_without_a_terminal(name: str) -> None:
     assert CliRunner().invoke(docs, [name]).output == (PAGES / "reference/replay.md").read_text("utf-8")
 
 
+@pytest.mark.parametrize(
+    ("name", "title"),
+    [
+        ("findings", "# Findings"),
+        ("findings.md", "# Findings"),
+        ("cowsql", "# Bugs in cowsql's Raft library"),
+        ("findings/etcd/README.md", "# Findings in etcd"),
+    ],
+)
+def test_the_page_of_a_directory_has_its_name(name: str, title: str) -> None:
+    assert CliRunner().invoke(docs, [name]).output.splitlines()[0] == title
+
+
 def test_an_unknown_page_gets_a_suggestion() -> None:
     with pytest.raises(BadInput, match=r"no page named 'fault': did you mean 'faults'\?"):
         CliRunner().invoke(docs, ["fault"], catch_exceptions=False)
 
 
-def test_the_list_and_the_links_lead_to_the_examples() -> None:
+@pytest.mark.parametrize("name", ["client", "findings", "nats"])
+def test_the_list_and_the_links_lead_to_the_examples(name: str) -> None:
     assert f"The examples are in {PAGES / 'examples'}\n" in CliRunner().invoke(docs).stderr
-    links = re.findall(r"\]\(([^)]*examples/[^)]*)\)", CliRunner().invoke(docs, ["client"]).output)
+    links = re.findall(r"\]\(([^)]*examples/[^)]*)\)", CliRunner().invoke(docs, [name]).output)
     assert links
     assert all(Path(link).is_absolute() and Path(link).exists() for link in links)
 

@@ -17,7 +17,9 @@ from raftstorm.harness.schedules.writing import toml
 from tests.paths import ROOT
 from tests.spans import span
 
-EXAMPLES = sorted(path for path in (ROOT / "docs/internals/findings").glob("*.toml") if path.stem != "matrix")
+NOT_STANDALONE = ("raftstorm", "reproducer", "control")
+"""Experiment files, and the schedules that need the services of one."""
+EXAMPLES = sorted(path for path in (ROOT / "docs/findings").glob("*/*.toml") if path.stem not in NOT_STANDALONE)
 assert EXAMPLES
 BOUNDS = Bounds(
     nodes=("n1", "n2", "n3"), time_limit_s=30.0, owned=lambda invocation: (invocation.key or "r0").startswith("r")

@@ -3,7 +3,7 @@
 // Updates are handled as in the library's own driver (legacy.c): the term and vote are durable before any message
 // leaves, entries and snapshots are written asynchronously, and entries are applied as soon as they are committed.
 //
-// With --guarded, a message carries at most one entry, which avoids the first bug of docs/internals/cowsql.md.
+// With --guarded, a message carries at most one entry, which avoids the first bug of docs/findings/cowsql/README.md.
 #include <algorithm>
 #include <cstring>
 #include <deque>

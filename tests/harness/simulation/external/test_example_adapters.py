@@ -87,7 +87,7 @@ def test_learner_that_caught_up_after_an_abandoned_change_is_promoted_in_an_idle
 
 
 def test_replayed_messages_expose_the_stale_read_index_of_etcd_raft() -> None:
-    schedule = (ROOT / "docs/internals/findings/stale-read-index.toml").read_text()
+    schedule = (ROOT / "docs/findings/shared/stale-read-index.toml").read_text()
     options = ("--node-command", build_etcd_adapter(), "--nodes", "3", "--workload", "register", "--rate", "40")
     options += ("--time-limit", "4", "--concurrency", "30n", "--keys", "1", "--seed", "1", "--schedule", "s.toml")
     Path("s.toml").write_text(schedule)
@@ -104,12 +104,12 @@ def test_raft_rs_conforms_and_shows_the_documented_findings() -> None:
     subprocess.run(["cargo", "build", "--quiet", "--target-dir", "target"], cwd="crate", check=True)
     adapter = ("--node-command", "crate/target/debug/raft-rs-adapter")
     assert command("doctor", *adapter) == 0
-    findings = (ROOT / "docs/internals/findings.md").read_text().replace("\\\n", "")
-    schedule = "docs/internals/findings/unconfirmed-read.toml"
+    findings = (ROOT / "docs/findings/raft-rs/README.md").read_text().replace("\\\n", "")
+    schedule = "docs/findings/raft-rs/unconfirmed-read.toml"
     options = next(line for line in findings.splitlines() if f"--schedule {schedule}" in line).split(schedule)[1]
     assert command("run", *adapter, "--schedule", str(ROOT / schedule), *options.split(), "--name", "r") == 1
     assert "was sent earlier" in Path("results/runs/r/verdict.json").read_text()
-    shutil.copytree(ROOT / "docs/internals/findings", "findings", ignore=shutil.ignore_patterns("programs"))
+    shutil.copytree(ROOT / "docs/findings", "findings", ignore=shutil.ignore_patterns("programs"))
     Path("findings/programs").mkdir()
     shutil.copy(adapter[1], "findings/programs/raft-rs")
     assert command("nightly", "findings/matrix.toml", "--cell", "raft-rs") == 0
@@ -121,7 +121,9 @@ def test_raft_rs_conforms_and_shows_the_documented_findings() -> None:
 def test_cowsql_conforms_and_shows_the_documented_findings() -> None:
     for name in ("libraft", "docs"):
         Path(name).symlink_to(ROOT / name)
-    guide, report = (Path("docs", page).read_text() for page in ("guides/raft-libraries.md", "internals/cowsql.md"))
+    guide, report = (
+        Path("docs", page).read_text() for page in ("guides/raft-libraries.md", "findings/cowsql/README.md")
+    )
     for line in (guide + report).splitlines():
         if line.startswith(("g++ ", "gcc ")):
             subprocess.run(line, shell=True, check=True)
@@ -134,7 +136,7 @@ def test_cowsql_conforms_and_shows_the_documented_findings() -> None:
         ("batched-configuration", "5", "newest-configuration-counts"),
         ("sole-voter", "2", "one-leader-a-term"),
     ):
-        options = ("--schedule", f"docs/internals/findings/cowsql-{name}.toml", "--nodes", nodes, "--seed", "1")
+        options = ("--schedule", f"docs/findings/cowsql/{name}.toml", "--nodes", nodes, "--seed", "1")
         options += ("--workload", "register", "--time-limit", "4", "--name", name)
         assert command("run", "--node-command", "./adapter", *options) == 1
         assert json.loads(Path("results/runs", name, "verdict.json").read_text())["cause"]["rule"] == rule

@@ -109,7 +109,7 @@ def test_members_are_removed_and_added_back() -> None:
 @here
 def test_lock_without_fencing_is_not_exclusive(run: Run) -> None:
     """The holder's node is paused for longer than the lease."""
-    story = str(ROOT / "docs/internals/findings/held-by-two.toml")
+    story = str(ROOT / "docs/findings/etcd/held-by-two.toml")
     code, verdict = run("--workload", "mutex", "--schedule", story, "--time-limit", "16")
     assert (code, verdict["verdict"]) == (1, "invalid")
     assert [anomaly["kind"] for anomaly in verdict["anomalies"]] == ["two-holders"]

@@ -1,5 +1,5 @@
 //! Connects raft-rs to raftstorm's simulator (docs/internals/node-protocol.md), with asynchronous writes.
-//! `--unguarded` drops the two workarounds in `step`, to show the panics of docs/internals/findings.md.
+//! `--unguarded` drops the two workarounds in `step`, to show the panics of docs/findings/raft-rs/README.md.
 use base64::prelude::*;
 use protobuf::Message as _;
 use raft::{GetEntriesContext, StateRole, StorageError, prelude::*, storage::MemStorage};
