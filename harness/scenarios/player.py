@@ -517,7 +517,9 @@ class ScenarioPlayer:
             # A bug that a restart has got past may return in another form: a leader whose only follower is stuck
             # serves nothing.
             if self._known_stalls and stalled.stall.rule not in play.rules:
-                raise Stalled(self._known_stalls[0]) from None
+                known = self._known_stalls[0]
+                self._tolerated.append(Finding.of_stall(known))  # its polls may no longer be among the recent ones
+                raise Stalled(known) from None
             raise
 
     async def _restart_past(self, stall: Stall) -> bool:

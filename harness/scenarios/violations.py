@@ -11,7 +11,7 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import NamedTuple
 
 from raftstorm.checkers.raft.polled_invariants import NAME as RAFT_POLLS
-from raftstorm.checkers.raft.scenario_log import NO_PROGRESS
+from raftstorm.checkers.raft.scenario_log import NO_PROGRESS, Stall
 from raftstorm.checkers.verdict import Anomaly
 from raftstorm.results.analysis.cause.consequences import READS, may_lead_to
 from raftstorm.results.analysis.expected_patterns import may_be_expected
@@ -25,6 +25,10 @@ class Finding(NamedTuple):
     @classmethod
     def of(cls, anomaly: Anomaly, workload: str = "", checker: str = RAFT_POLLS) -> Finding:
         return cls(anomaly, Failure("", workload, checker, anomaly.kind, anomaly.details.get("rule", "")))
+
+    @classmethod
+    def of_stall(cls, stall: Stall) -> Finding:
+        return cls.of(Anomaly(kind=NO_PROGRESS, text=stall.text, details={"rule": stall.rule, "at_ns": stall.until}))
 
 
 def is_expected(rule: str, expected: Sequence[str]) -> bool:

@@ -7,6 +7,7 @@ import pytest
 
 from benchmarks.raft_invariants.textbook import Raft
 from raftstorm.checkers.raft.scenario_log import Ending, Play, best_known, judged
+from raftstorm.harness.driver import raft_polls
 from tests.command import command_output
 from tests.harness.scenarios import pairs
 from tests.harness.scenarios.matrix import options, play
@@ -63,7 +64,9 @@ def test_the_second_bug_gets_a_reproducer_that_goes_past_the_first():
     assert "Gone:" in command_output("run", second, "--param=mistake=none")[1]
 
 
-def test_a_scenario_that_a_listed_failure_ends_names_it():
+@pytest.mark.parametrize("recent_lines", [raft_polls.RECENT_LINES, 40])
+def test_a_scenario_that_a_listed_failure_ends_names_it(monkeypatch, recent_lines):
+    monkeypatch.setattr(raft_polls, "RECENT_LINES", recent_lines)  # a long stall pushes out the polls of the first
     verdict, summary = run("short-log-campaigns,old-log-campaigns", "no-back-up", "--runs=1")
     assert outcomes(verdict) == ["violated", "not reached"]
     assert verdict["scenarios"][1]["text"].endswith("which short-log-campaigns shows")
