@@ -28,16 +28,13 @@ from raftstorm.harness.shrink.real.candidate import Schedule
 from raftstorm.harness.shrink.real.recording import main_failure
 from raftstorm.harness.shrink.real.search import STRICT_ONLY, RealShrinker, Shrunk
 from raftstorm.harness.shrink.real.settings import settings_of
-from raftstorm.harness.shrink.real.shrunk_run import shrink_real_run
+from raftstorm.harness.shrink.real.shrunk_run import ShrunkRun, shrink_real_run
 from raftstorm.harness.shrink.real.trials import UNCONFIRMED
 from raftstorm.harness.shrink.replay.confirmation import MEASURED_RUNS, stored_baseline
-from raftstorm.harness.shrink.result import NotReproduced
+from raftstorm.harness.shrink.result import NotReproduced, OtherFailure, result_name
 from raftstorm.harness.shrink.simulated.shrunk_run import ShrunkSimulation, shrink_simulation
 from raftstorm.harness.shrink.stored_plan import load_plan
 from raftstorm.results.analysis.failure_signature import ObservedFailure, failure_title
-from raftstorm.results.analysis.likeness import (
-    may_be_same,
-)
 from raftstorm.results.analysis.list_verdict import failing_parts
 from raftstorm.results.analysis.same_failure import sightings_in
 from raftstorm.results.analysis.sent_requests import describe_forms
@@ -161,26 +158,46 @@ def make_reproducer(
     jobs: int | None,
     failure: ObservedFailure | None = None,
 ) -> dict[str, Any]:
-    """Shrinks a run on real nodes, prints the result, and returns its JSON object. Raises NotReproduced."""
-    others: list[dict[str, str]] = []
-    lines: list[str] = []
+    """Shrinks a run on real nodes, prints the result, and returns its JSON object. Raises NotReproduced.
 
-    def mention(target: ObservedFailure, other: ObservedFailure, run: Path) -> None:
-        command = replay_command(run, command="shrink") + (f" --jobs {jobs}" if jobs else "")
-        doubt = ". It may be the same bug" if may_be_same(target, other) else ""
-        lines.append(f"Another failure, which was not shrunk: {other.description}{doubt}\n  {command}")
-        others.append({"id": other.failure.id, "failure": other.description, "run": str(run)})
+    If the repeats of a scenario only fail in another way, the reproducer is for that failure."""
+    others: list[OtherFailure] = []
+    first: ObservedFailure | None = None
+
+    def shrink_run(run: RunFolder, run_name: str | None, kept: ObservedFailure | None) -> ShrunkRun:
+        with show_progress("reproducing", minutes * 60) as progress:
+            return shrink_real_run(run, replay, results, run_name, progress, jobs, kept, others.append)
 
     try:
-        with show_progress("reproducing", minutes * 60) as progress:
-            result = shrink_real_run(source, replay, results, name, progress, jobs, failure, mention)
+        result = shrink_run(source, name, failure)
+    except NotReproduced as error:
+        if error.instead is None:
+            raise
+        first = failure or main_failure(source)
+        echo(f"{first.description} did not recur, but the same steps have failed in another way", err=True)
+        result = shrink_run(RunFolder(error.instead.run), name or result_name(source, results), error.instead.failure)
     finally:
-        for line in lines:
-            echo(line, err=as_json)
+        for other in others:
+            echo(_describe_other(other, jobs), err=as_json)
     before, shrunk, shrinker = result.before, result.shrunk, result.shrinker
     _mention_other_forms(source, shrunk, as_json)
+    if first:
+        echo(f"The failure below and the first one may be one bug. The first was: {first.description}.", err=as_json)
     echo("\n".join(_real_summary(before, shrunk, shrinker, result.folder, replay)), err=as_json)
-    return _real_json(source, before, shrunk, shrinker, result.folder, result.verdict) | {"other_failures": others}
+    return _real_json(source, before, shrunk, shrinker, result.folder, result.verdict) | {
+        "other_failures": [_failure_json(other.failure, other.run) for other in others],
+        "instead_of": _failure_json(first, source.path) if first else None,
+    }
+
+
+def _describe_other(other: OtherFailure, jobs: int | None) -> str:
+    command = replay_command(other.run, command="shrink") + (f" --jobs {jobs}" if jobs else "")
+    doubt = ". It may be the same bug" if other.may_be_same else ""
+    return f"Another failure, which was not shrunk: {other.failure.description}{doubt}\n  {command}"
+
+
+def _failure_json(observed: ObservedFailure, run: Path) -> dict[str, str]:
+    return {"id": observed.failure.id, "failure": observed.description, "run": str(run)}
 
 
 def _mention_other_forms(source: RunFolder, shrunk: Shrunk, as_json: bool) -> None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import shutil
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from itertools import chain, count
@@ -26,11 +26,12 @@ from raftstorm.harness.shrink.real.recording import Recording, main_failure, rea
 from raftstorm.harness.shrink.real.search import RealShrinker, Shrunk
 from raftstorm.harness.shrink.real.trials import Target, copy_as_run, write_unreduced
 from raftstorm.harness.shrink.replay.attempts import journal_of
-from raftstorm.harness.shrink.result import NotReproduced, create_result
+from raftstorm.harness.shrink.result import NotReproduced, OtherFailure, create_result
 from raftstorm.harness.trials.real_trial import RealTrial
 from raftstorm.harness.trials.real_trials import RealTrials
 from raftstorm.results.analysis.failure_signature import ObservedFailure
-from raftstorm.results.analysis.likeness import Repeats, is_same
+from raftstorm.results.analysis.likeness import Repeats, is_same, may_be_same
+from raftstorm.results.analysis.rates import Rate
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.replay_command import command_for
 from raftstorm.results.storage.store import RunFolder
@@ -56,7 +57,7 @@ def shrink_real_run(
     progress: BatchProgress,
     jobs: int | None = None,
     failure: ObservedFailure | None = None,
-    on_other_failure: Callable[[ObservedFailure, ObservedFailure, Path], object] = lambda target, other, run: None,
+    on_other_failure: Callable[[OtherFailure], object] = lambda other: None,
 ) -> ShrunkRun:
     """`replay` repeats the run `source`. Raises NotReproduced or RaftstormError.
 
@@ -83,8 +84,11 @@ def shrink_real_run(
         progress.status = trials.status
         shrinker = RealShrinker(trials, template, folder.path / TRIALS, recording, Target(failure), progress)
         shrunk = shrinker.shrink()
-        for other, path in _keep_other_failures(shrinker, folder).items():
-            on_other_failure(failure, other, path)
+        others = _keep_other_failures(shrinker, folder)
+        instead = _usual_failure(others) if recording.scenarios and not (shrunk or shrinker.caveat) else None
+        for other in others:
+            if other is not instead:
+                on_other_failure(other)
         if shrunk:
             progress.begin("storing")
             for path in shrunk.example.path.iterdir():  # the files of one failing trial become the new run
@@ -101,6 +105,8 @@ def shrink_real_run(
             folder.discard()
         raise CannotRun(shrinker.errors[-1])
     folder.discard()
+    if instead:
+        raise NotReproduced(source, shrinker.attempts, shrinker.caveat, instead)
     with suppress(StoreError):  # the run may be read-only
         command = command_for("run", write_unreduced(source, recording, failure))
         progress.echo(f"This repeats the run up to its failure:\n  {command}")
@@ -115,15 +121,29 @@ def _schedule_before(recording: Recording) -> Schedule:
     )
 
 
-def _keep_other_failures(shrinker: RealShrinker, folder: RunFolder) -> dict[ObservedFailure, Path]:
+def _keep_other_failures(shrinker: RealShrinker, folder: RunFolder) -> list[OtherFailure]:
     """Stores a trial of each failure other than the target beside `folder`, if possible one without the target."""
-    kept: dict[ObservedFailure, Path] = {}
+    kept: list[OtherFailure] = []
     paths = (folder.path.with_name(f"{folder.name}-other-{number}") for number in count(1))
     for trial in sorted(shrinker.trials, key=lambda trial: bool(trial.reproductions)):
         for other in (occurrence.sighting for occurrence in trial.other_failures):
             # Beside the target, an anomaly without a harm of its own is most likely one more of its symptoms.
             is_distinct = not trial.reproductions or other.harm or other.failure.rule
-            if is_distinct and not any(is_same(each, other, Repeats.TEST) for each in kept):
-                kept[other] = next(path for path in paths if not path.exists())
-                copy_as_run(trial, kept[other], kept_for=other)
+            if is_distinct and not any(is_same(each.failure, other, Repeats.TEST) for each in kept):
+                path = next(path for path in paths if not path.exists())
+                copy_as_run(trial, path, kept_for=other)
+                is_alike = may_be_same(shrinker.target.sighting, other)
+                kept.append(OtherFailure(other, path, _rate_of(other, shrinker), is_alike))
     return kept
+
+
+def _rate_of(failure: ObservedFailure, shrinker: RealShrinker) -> Rate:
+    target = shrinker.target._replace(sighting=failure)
+    failed = sum(bool(target.reproductions(trial.outcome)) for trial in shrinker.trials)
+    return Rate(failed, len(shrinker.trials))
+
+
+def _usual_failure(others: Sequence[OtherFailure]) -> OtherFailure | None:
+    """One mistake often breaks several rules, and timing decides which of them a scenario shows first."""
+    repeated = [other for other in others if other.rate.failed > 1]
+    return max(repeated, key=lambda other: other.rate.failed, default=None)

@@ -23,6 +23,7 @@ from raftstorm.results.analysis.likeness import (
 )
 from raftstorm.results.analysis.same_failure import failure_groups
 from raftstorm.results.storage.errors import StoreError
+from raftstorm.results.storage.replay_command import replay_command
 from raftstorm.results.storage.run_info import RunInfo
 from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.stored_verdict import (
@@ -44,6 +45,8 @@ class Recurrence(msgspec.Struct, omit_defaults=True):
     id: str
     answer: Answer | None = None
     """Only for a recorded failure on real nodes, or one that variants of its simulation have searched for."""
+    shrink_command: str = ""
+    """Only for a new failure that the same test has shown on the same build, instead of the recorded ones."""
 
 
 class Comparison(msgspec.Struct, kw_only=True):
@@ -81,6 +84,9 @@ class Comparison(msgspec.Struct, kw_only=True):
             yield f"The recorded run was {self.recorded_verdict or 'never checked'}: it has no failure to reproduce."
         for each in self.new_failures:
             yield f"Another failure{self._frequency(each)}: {each.failure}"
+            if each.shrink_command:
+                yield "  The test and the build are the same, so the two may be one bug. This measures its rate:"
+                yield f"  {each.shrink_command}"
         if self.inconclusive and self.runs > 1:
             yield f"Inconclusive runs: {self.inconclusive} of {self.runs}."
         if self.identical is not None:
@@ -145,12 +151,21 @@ def with_answers(
     repeats = Repeats.SCENARIO if any(each.scenarios for each in baselines) else Repeats.TEST
     unexpected = [each for each in recorded if not each.failure.pattern]
     others = distinct_failures([*map(decode_verdict, verdicts)], recorded)
-    return msgspec.structs.replace(
-        comparison,
-        reproduced=any(recurrence(each, repeats).runs for each in unexpected or recorded),
-        failures=[recurrence(each.sighting, repeats, answer(each, attempts, earlier)) for each in baselines],
-        new_failures=[recurrence(each, repeats) for each in others],
-    )
+    reproduced = any(recurrence(each, repeats).runs for each in unexpected or recorded)
+    failures = [recurrence(each.sighting, repeats, answer(each, attempts, earlier)) for each in baselines]
+    new_failures = [recurrence(each, repeats) for each in others]
+    is_same_build = not any(each.answer and each.answer.changes for each in failures)
+    if baselines and is_same_build and not reproduced:
+        for sighting, new in zip(others, new_failures, strict=True):
+            new.shrink_command = _shrink_command(sighting, verdicts)
+    return msgspec.structs.replace(comparison, reproduced=reproduced, failures=failures, new_failures=new_failures)
+
+
+def _shrink_command(failure: ObservedFailure, verdicts: Sequence[Mapping[str, Any]]) -> str:
+    for verdict in verdicts:
+        if not verdict.get("not_kept") and distinct_failures([decode_verdict(verdict)])[:1] == [failure]:
+            return replay_command(Path(verdict["run"]), command="shrink")
+    return ""
 
 
 def with_search(comparison: Comparison, search: VariantSearch) -> Comparison:

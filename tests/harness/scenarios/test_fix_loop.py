@@ -1,6 +1,7 @@
 """From a violated scenario to a confirmed fix, in a search, a run and a night. All of it is in virtual time."""
 
 import json
+import tomllib
 from math import ceil
 from pathlib import Path
 from unittest.mock import Mock
@@ -9,9 +10,11 @@ from xml.etree import ElementTree
 import pytest
 
 from benchmarks.raft_invariants.textbook import Raft
+from raftstorm.checkers.raft.polled_invariants import PolledInvariants
 from raftstorm.checkers.raft.scenario_log import Ending, Play
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.batch.series import Series
+from raftstorm.harness.cli import shrink
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.nightly.bisection import _probe
 from raftstorm.harness.nightly.plan import PlannedRun
@@ -57,6 +60,31 @@ def test_a_search_that_goes_on_plays_each_scenario_before_it_measures_one():
     assert progress.index("short-stale-log passed") < progress.index("measuring ")
     assert "trigger: the scenario figure-8. It fails in 3 of 3 runs" in out
     assert "tried: only scenarios" in out
+
+
+def test_repeats_that_break_another_rule_give_a_measured_reproducer(monkeypatch):
+    """Which rule a mistake breaks first depends on the polls. Here, the first run misses the election."""
+
+    def rules(invariants, rules=PolledInvariants._rules):
+        return {name: rule for name, rule in rules(invariants).items() if measured or name != "voters-compare-logs"}
+
+    def measure(*arguments, measure=shrink.shrink_real_run):
+        measured.append(True)
+        return measure(*arguments)
+
+    measured = []
+    monkeypatch.setattr(PolledInvariants, "_rules", rules)
+    monkeypatch.setattr(shrink, "shrink_real_run", measure)
+    arguments = "--scenario=old-log-campaigns", "--param=mistake=vote-by-length", "--seed=1", "--json"
+    code, out, summary = command_output("run", *CLUSTER, *arguments)
+    verdict = json.loads(out)
+    [reproducer] = verdict["reproducers"]
+    baseline = tomllib.loads(Path(reproducer).read_text())["reproduces"]
+    assert (code, verdict["scenarios"][0]["broken"]) == (1, "leaders-are-complete")
+    assert baseline["sighting"]["failure"]["id"] == "voters-compare-logs"
+    assert baseline["rate"]["failed"] == baseline["rate"]["runs"] == 3
+    assert "may be one bug" in summary
+    assert answer(reproducer, "mistake=none")[0] == 0
 
 
 def test_a_run_writes_a_reproducer_whose_passes_count_only_with_the_witness():
