@@ -149,7 +149,8 @@ class PromiseRecord(msgspec.Struct):
 
     @property
     def limit(self) -> str:
-        return "" if self.limit_s is None else f"limit {self.limit_s:g} s, from {self.limit_source}"
+        """Words such as "recovery_timeout_s allows 20 s"."""
+        return "" if self.limit_s is None else f"{self.limit_source} allows {self.limit_s:g} s"
 
 
 def verdict_of(records: Collection[PromiseRecord]) -> Verdict:

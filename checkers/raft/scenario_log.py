@@ -293,12 +293,12 @@ def quote_rules(rules: Iterable[str]) -> str:
     return " and ".join(f'"{invariant_title(rule)}"' for rule in rules)
 
 
-def tally(plays: Sequence[Play]) -> str:
+def tally(plays: Sequence[Play], *, names_misses: bool = True) -> str:
     """Returns a text such as "19 passed; 1 violated (figure-8); 7 skipped"."""
     texts = []
     for outcome in Ending:
         names = [play.name for play in plays if play.outcome is outcome and not play.is_skipped]
-        is_named = outcome in (Ending.VIOLATED, Ending.SUSPECTED, Ending.NOT_REACHED)
+        is_named = outcome in (Ending.VIOLATED, Ending.SUSPECTED) or (names_misses and outcome is Ending.NOT_REACHED)
         if names:
             texts.append(f"{len(names)} {outcome}" + (f" ({', '.join(dict.fromkeys(names))})" if is_named else ""))
     if skipped := sum(play.is_skipped for play in plays):

@@ -198,12 +198,14 @@ class RunSession:
             play = next((each for each in verdict.scenarios if each.outcome is Ending.VIOLATED), None)
             if play is None or self._runs.was_interrupted:
                 continue
+            commands[play.name] = replay_command(source.path)
             new = [each for each in distinct_failures([verdict], reliable) if each.failure.rule not in play.tolerated]
             if new:
                 result = self._write_reproducer(source, play, new[0] if play.tolerated else None)
-                file = result and Path(result["experiment"])
-                commands[play.name] = command_for("run", file) if file else replay_command(source.path)
-                reliable += new if result and 2 * result["rate"]["failed"] > result["rate"]["runs"] else ()
+                if result:
+                    commands[play.name] = command_for("run", Path(result["experiment"]))
+                if result and 2 * result["rate"]["failed"] > result["rate"]["runs"]:
+                    reliable += new
         if commands and len(record.details.scenarios) > 1:
             self._finish_list(record, commands)
 
@@ -241,7 +243,7 @@ class RunSession:
         assert record.folder is not None
         with suppress(StoreError):
             render(record.folder.path)  # it now has the reproducers
-        lines = [f"\nScenarios: {tally(record.details.scenarios)}"]
+        lines = [f"\nScenarios: {tally(record.details.scenarios, names_misses=False)}"]
         for play in record.details.scenarios:
             if play.outcome in (Ending.VIOLATED, Ending.SUSPECTED):
                 lines.append(plain(play.line(), 1000))

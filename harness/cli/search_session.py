@@ -327,8 +327,7 @@ class SimulatedSession(Session):
         return [
             f"{totals.virtual_s / 3600:.2f} virtual hours",
             plural(len(totals.states), "distinct state"),
-            # A window is a step of a protocol, such as an election, in which a trigger can interrupt a node.
-            f"{len(FOCUSES.keys() & totals.windows)} of {len(FOCUSES)} window interruptions",
+            f"{len(FOCUSES.keys() & totals.windows)} of {len(FOCUSES)} ways to interrupt a step such as an election",
             plural(totals.faults.total(), "fault") + (f" ({kinds})" if kinds else ""),
         ]
 

@@ -32,7 +32,8 @@ from raftstorm.results.storage.store import RunFolder, created_ns
 from raftstorm.results.storage.stored_verdict import StoredVerdict, decode_verdict
 from raftstorm.results.storage.untrusted_values import plain
 from raftstorm.results.views.contained import contained
-from raftstorm.results.views.summary import Field, summary_fields
+from raftstorm.results.views.fields import Field
+from raftstorm.results.views.summary import summary_fields
 
 FILE = TypeVar("FILE", bound=msgspec.Struct)
 UNREADABLE: Final = "unreadable"
@@ -43,6 +44,7 @@ _ROUTINE: Final = {
     "Reads",
     "Tested",
     "Held",
+    "Held in part",
     "Checkers",
     "Operations",
     "Availability",

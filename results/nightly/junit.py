@@ -183,7 +183,7 @@ def _describe_failure(case: Element, failure: CurrentFailure, runs: Sequence[Jou
         f"May be by design: {failure.limit}" if failure.limit else "",
         *(f"{label}: {text}" for label, text in own.evidence[0].explanation.items()),
         *(plain(event.as_event(), 400) for event in own.events),
-        f"Evidence: {text_summary.evidence(failure)}",
+        f"Detected as: {text_summary.evidence(failure)}",
         f"Bisection: {text_summary.describe_bisection(failure.bisection)}" if failure.bisection else "",
         *(f"{label}: {link or commit}" for label, (commit, link) in text_summary.commit_links(failure).items()),
         f"Seeds: {', '.join(seeds)}",

@@ -250,7 +250,7 @@ def _failure_blocks(
     facts = {
         **({} if is_described else description),
         **text_summary.search_facts(failure),
-        "Evidence": text_summary.evidence(failure),
+        "Detected as": text_summary.evidence(failure),
         "Bisection": text_summary.describe_bisection(failure.bisection) if failure.bisection else None,
         "Changed files": text_summary.changed_files(failure.bisection) if failure.bisection else None,
         "Shrunk to": failure.shrunk_size,

@@ -11,7 +11,9 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import asdict
 
+from raftstorm.checkers.counterexample import join_and
 from raftstorm.checkers.formatting.plural import plural
+from raftstorm.results.analysis.cause.direct_violations import SIMULATION
 from raftstorm.results.analysis.expected_patterns import (
     is_named,
     misspelling,
@@ -57,6 +59,12 @@ MAX_OTHER_ROWS: Final = 3
 MAX_DETAILED: Final = 2
 MAX_WIDTH: Final = 60
 _FILE_OPTIONS: Final = ("--node-source", "--node-command", "--compose", "--server")
+_SIMULATED_KINDS: Final = {
+    "safety": "a broken safety rule",
+    "promise": "a broken invariant",
+    "liveness": "a lack of progress",
+    "quiescence": "a wrong state after the last fault",
+}
 
 
 class Row(NamedTuple):
@@ -301,13 +309,16 @@ def frequency(failure: CurrentFailure) -> str:
 
 
 def evidence(failure: CurrentFailure) -> str:
-    """Lists the kinds of anomaly that belong to a failure, each with the checkers that reported it."""
+    """Lists the kinds of anomaly that belong to a failure, each with what has reported it."""
     checkers: dict[str, set[str]] = {}
     for symptom in failure.group.symptoms:
         has_other_rule = symptom.rule not in ("", failure.failure.rule)  # a consequence of the failure
         name = failure_title(symptom) if has_other_rule else symptom.kind.replace("-", " ")
-        checkers.setdefault(name, set()).add(symptom.checker)
-    return "; ".join(f"{kind} ({', '.join(sorted(names))})" for kind, names in checkers.items())
+        if symptom.checker == SIMULATION:
+            checkers.setdefault(_SIMULATED_KINDS.get(name, name), set()).add("the simulator")
+        else:
+            checkers.setdefault(name, set()).add(f"the check {symptom.checker}")
+    return "; ".join(f"{kind}, by {join_and(sorted(names))}" for kind, names in checkers.items())
 
 
 def replay_location(failure: CurrentFailure) -> str:
@@ -364,14 +375,23 @@ def describe_bisection(bisection: Bisection) -> str:
     if also_fails_at_good:
         return f"the failure also occurs at {good}, so it is older than this range"
     if not bisection.is_finished:
-        remaining = f"{plural(bisection.candidates, 'candidate commit')} in {good}..{bad}"
-        return f"bisection incomplete: {remaining}; {plain(bisection.obstacle, 400) or 'the next night continues'}"
+        return _describe_unfinished(bisection)
     result = f'first bad commit: {bad} "{plain(bisection.subject, 100)}"'
     if is_build:
         return result
     if bisection.risk is None:  # only a bisection on real nodes has one
         return f"{result} ({plural(bisection.seeds, 'seed')} per commit)"
     return f"{result} ({1 - RISK:.0%} confidence, {plural(bisection.seeds, 'run')} per good commit)"
+
+
+def _describe_unfinished(bisection: Bisection) -> str:
+    good, bad = bisection.good[:SHORT], bisection.bad[:SHORT]
+    suspects = f"one of the {bisection.candidates} commits in {good}..{bad}"
+    if bisection.candidates == 1:
+        suspects = f'{bad} "{plain(bisection.subject, 100)}"'
+    doubt = "" if bisection.confirmed else f", unless {good} fails too"
+    outlook = plain(bisection.obstacle, 400) or "time ran out, and the next run of this command continues"
+    return f"the first bad commit is {suspects}{doubt}; {outlook}"
 
 
 def changed_files(bisection: Bisection) -> str:

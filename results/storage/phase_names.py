@@ -8,7 +8,7 @@ _LABELS: Final = {
     "waiting for a leader": "waiting for the cluster",  # not every system has a leader
     "peace": "fault-free period",
     "probing": "checking liveness",
-    "coming to rest": "checking quiescence",
+    "coming to rest": "final checks",
     "keeping traffic": "collecting traffic",
     "judging": "checking the history",
     "over": "ended",

@@ -30,7 +30,7 @@ from raftstorm.results.storage.untrusted_values import listing, plain, whole
 _VIOLATION_TITLES: Final = {
     "safety": "Safety violation",
     "liveness": "Liveness violation",
-    "quiescence": "Quiescence violation",
+    "quiescence": "Failed final check",
     "promise": "Invariant violation",
 }
 

@@ -1,25 +1,24 @@
-"""The terminal summary of a run. It leads with the result, and omits details to fit 80 by 24 characters."""
+"""The terminal summary of a run. It leads with the result, and leaves to the report what does not fit."""
 
 from __future__ import annotations
 
 import shutil
-import textwrap
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from enum import IntEnum
 from math import ceil
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Final
 
 from msgspec.structs import replace
 
 from raftstorm.checkers.coverage.gaps import list_names
 from raftstorm.checkers.formatting.plural import plural
-from raftstorm.checkers.promises import FAILOVER, REPLICATION, Outcome, PromiseRecord
+from raftstorm.checkers.promises import Outcome
 from raftstorm.checkers.raft.scenario_log import (
     SUSPICION,
     Ending,
+    Play,
     describe_suspicion,
     suspected_in,
     tally,
@@ -43,9 +42,10 @@ from raftstorm.results.storage.stored_verdict import (
     StoredVerdict,
 )
 from raftstorm.results.storage.untrusted_values import mapping, plain
-from raftstorm.results.views import availability_text, checklist
+from raftstorm.results.views import availability_text, checklist, extent
 from raftstorm.results.views.bare_verdict import bare_lines
 from raftstorm.results.views.contained import contained_value
+from raftstorm.results.views.fields import Field, Priority, fit, grouped, listed, wrap
 from raftstorm.results.views.formatting import SYMBOLS
 from raftstorm.results.views.guarantee_text import guarantees
 from raftstorm.results.views.headline import Headline, headlines
@@ -53,36 +53,17 @@ from raftstorm.results.views.isolation_text import isolation_lines
 from raftstorm.results.views.summary_tables import tables
 
 MAX_LINES: Final = 24
+MAX_VALID_LINES: Final = 12
+MAX_LIST_LINES: Final = 30
+"""The findings of a list come on top of that."""
 MIN_COLUMNS: Final = 60
 MAX_FAILURES: Final = 3
 MAX_WARNINGS: Final = 3
-LABEL_WIDTH: Final = 14
 OUTSIDE_SCENARIOS: Final = "The failure showed outside the scenarios, so none of them is known to cause it."
 TRUNCATED: Final = "The last line of the history is incomplete and was ignored."
 UNTIMED: Final = "The file has no timestamps, so each event counts as one millisecond."
 _LISTED_FIRST: Final = ("run", "evidence")
 """These checkers report harness errors and missing files, which usually explain why others are inconclusive."""
-
-
-class _Priority(IntEnum):
-    """If the screen is full, the fields with the lowest priority are omitted first."""
-
-    LOWEST = 1
-    VERY_LOW = 2
-    LOW = 3
-    MEDIUM = 4
-    HIGH = 5
-    VERY_HIGH = 6
-    ESSENTIAL = 7
-    """Never omitted."""
-
-
-class Field(NamedTuple):
-    label: str
-    text: str
-    priority: _Priority = _Priority.ESSENTIAL
-    minimum: str = ""
-    """The part of the text that stays if the field is omitted."""
 
 
 def summary(
@@ -108,20 +89,35 @@ def _summary(verdict: StoredVerdict, report: Path | None, columns: int, *, verbo
         with suppress(StoreError):
             run = RunFolder(report.parent).info()
     footer = _footer(verdict, report, run)
-    findings = _leading_fields(verdict, run, verbose=verbose)
+    # Paths and commands are never wrapped or shortened, so that they can be copied.
+    frame = sum(ceil(len(line) / columns) for line in (status, *footer))
     if verbose:
-        body = ["\n".join(_wrap([*findings, *_promises(verdict)], columns)), *tables(verdict, columns)]
-    elif len(verdict.scenarios) > 1:  # a list ends with what needs attention, and need not fit on a screen
-        body = ["\n".join(_wrap(fields, columns)) for fields in ([*_promises(verdict)], findings)]
+        fields = [*_leading_fields(verdict, run, verbose=True), *_promises(verdict)]
+        body = [*("\n".join(wrap(each, columns)) for each in (_families(verdict), fields)), *tables(verdict, columns)]
+    elif len(verdict.scenarios) > 1:
+        findings = "\n".join(wrap([*_finding_fields(verdict, verbose=False), _violated(verdict)], columns))
+        blank_lines = 3
+        body = [*fit([_extent(verdict, run)], MAX_LIST_LINES - frame - blank_lines, columns), findings]
+    elif verdict.verdict == Verdict.VALID and not verdict.source:
+        body = fit([_extent(verdict, run)], MAX_VALID_LINES - frame, columns)
+        return "\n".join(part for part in (status, *body, *footer) if part)
     else:
-        # Paths and commands are never wrapped or shortened, so that they can be copied.
-        lines_left = MAX_LINES - sum(ceil(len(line) / columns) for line in (status, *footer))
-        if footer:
-            lines_left -= 1  # the blank line before it
-        statistics = [field for field in _statistics(verdict) if field.text]
-        body = _fit([findings, statistics], lines_left, columns)
-    body.insert(0, "\n".join(_wrap(_checklist(verdict), columns)))
+        sections = [_leading_fields(verdict, run, verbose=False), [*_statistics(verdict)]]
+        blank_lines = len(sections) + bool(footer)
+        body = fit(sections, MAX_LINES - frame - blank_lines, columns)
     return "\n\n".join(part for part in (status, *body, "\n".join(footer)) if part)
+
+
+def _extent(verdict: StoredVerdict, run: RunInfo) -> list[Field]:
+    """Returns all that is said about a valid run, and about a list beside its violations."""
+    fields = [*extent.scenario_fields(verdict)]
+    if verdict.anomalies:  # what a list left untested matters less than what it found
+        return [*fields, extent.tested_field(verdict, run), *_notes(verdict)]
+    fields += extent.shown_fields(verdict)
+    fields.append(extent.tested_field(verdict, run))
+    fields += extent.unchecked_fields(verdict)
+    fields += extent.warning_fields(verdict)
+    return [*fields, *_notes(verdict)]
 
 
 def summary_fields(verdict: StoredVerdict, run: RunInfo) -> list[Field]:
@@ -130,35 +126,36 @@ def summary_fields(verdict: StoredVerdict, run: RunInfo) -> list[Field]:
     return [status, *_leading_fields(verdict, run, verbose=False), *_statistics(verdict)]
 
 
-def _checklist(verdict: StoredVerdict) -> list[Field]:
-    plays = verdict.scenarios
-    families = checklist.families(plays)
+def _families(verdict: StoredVerdict) -> list[Field]:
+    families = checklist.families(verdict.scenarios)
     if len(families) == 1:  # the tally says the same
-        families = []
+        return []
     width = max((len(family.marks) for family in families), default=0)
-    fields = [Field(family.name, f"{family.marks:{width}}  {family.tally}") for family in families]
-    return fields + _list("Skipped", [*map(str, checklist.skipped(plays))])
+    return [Field(family.name, f"{family.marks:{width}}  {family.tally}") for family in families]
 
 
 def _leading_fields(verdict: StoredVerdict, run: RunInfo, *, verbose: bool) -> list[Field]:
     fields = [Field(label, text) for label, text in guarantees(verdict).items()]
     if verdict.scenarios:
-        clusters = f", on {plural(len(verdict.runs), 'cluster')}" if verdict.runs else ""
-        fields.append(Field("Scenarios", plain(tally(verdict.scenarios), 2000) + clusters))
-    has_seen_one = violated_in(verdict.scenarios) or any(play.broken or play.tolerated for play in verdict.scenarios)
-    if verdict.scenarios and verdict.anomalies and not has_seen_one:
-        fields.append(Field("Note", OUTSIDE_SCENARIOS))
-    violated = [play for play in verdict.scenarios if play.outcome is Ending.VIOLATED and play.situation]
-    fields += [Field("Situation", plain(play.purpose(), 2000)) for play in violated]
-    fields += _findings(verdict, verbose=verbose)
-    for play in suspected_in(verdict.scenarios):
-        fields.append(Field("Suspicion", plain(f"{describe_suspicion(play)}.", 2000)))
+        fields.append(Field("Scenarios", plain(tally(verdict.scenarios), 4000)))
+        fields += listed("Skipped", [*map(str, checklist.skipped(verdict.scenarios))])
+    fields += _finding_fields(verdict, verbose=verbose)
     fields += _remarks(verdict, verbose=verbose)
     build = f"{tested_build(run)}.".lstrip(".")
     facts = verdict.tested if verbose or not verdict.anomalies else []
     if tested := plain(" ".join([build, *facts]).strip(), 2000):
-        fields.append(Field("Tested", tested, _Priority.MEDIUM, minimum=build))
+        fields.append(Field("Tested", tested, Priority.MEDIUM, minimum=build))
     return fields
+
+
+def _finding_fields(verdict: StoredVerdict, *, verbose: bool) -> Iterator[Field]:
+    plays = verdict.scenarios
+    has_seen_one = violated_in(plays) or any(play.broken or play.tolerated for play in plays)
+    if plays and verdict.anomalies and not has_seen_one:
+        yield Field("Note", OUTSIDE_SCENARIOS)
+    yield from _findings(verdict, verbose=verbose)
+    for play in suspected_in(plays):
+        yield Field("Suspicion", plain(f"{describe_suspicion(play)}.", 2000))
 
 
 def _status(verdict: StoredVerdict) -> str:
@@ -181,36 +178,48 @@ def _status(verdict: StoredVerdict) -> str:
 def _findings(verdict: StoredVerdict, *, verbose: bool = False) -> Iterator[Field]:
     """Yields the fields for the failures, or else for the checkers that did not pass."""
     failures = headlines(verdict)
+    violated = [play for play in verdict.scenarios if play.outcome is Ending.VIOLATED and play.situation]
     if not failures:
         yield from _checker_problems(verdict)
     most = len(failures) if verdict.runs else MAX_FAILURES  # each cluster of a list has ended at its own
     for rank, failure in enumerate(failures[:most]):
+        for play in [each for each in violated if _has_shown(each, failure, verdict)]:
+            violated.remove(play)
+            yield Field("Situation", plain(play.purpose(), 2000))
         yield from _failure_fields(failure, is_first=rank == 0, is_file=bool(verdict.source), verbose=verbose)
+    for play in violated:  # different bugs can break one rule
+        text = f"{play.name} failed in the same way, which may be the same bug or another: {play.text}"
+        yield Field("Also", plain(text, 2000))
     if len(failures) > most:
         yield Field("", f"and {plural(len(failures) - most, 'more failure')}")
     shown = {name for failure in failures[:most] for name in failure.forms}
     if others := forms_by_use(forms for forms in map(forms_of, verdict.anomalies) if shown.isdisjoint(forms)):
-        yield Field("Other forms", f"further anomalies used {list_names(others)}", _Priority.VERY_HIGH)
+        yield Field("Other forms", f"further anomalies used {list_names(others)}", Priority.VERY_HIGH)
+
+
+def _has_shown(play: Play, failure: Headline, verdict: StoredVerdict) -> bool:
+    """A cluster ends at its first violated scenario, so that one has shown the cluster's failures."""
+    return not verdict.runs or any(part.name == failure.part and play.name in part.scenarios for part in verdict.runs)
 
 
 def _failure_fields(failure: Headline, *, is_first: bool, is_file: bool, verbose: bool) -> Iterator[Field]:
-    priority = _Priority.ESSENTIAL if is_first else _Priority.VERY_HIGH
+    priority = Priority.ESSENTIAL if is_first else Priority.VERY_HIGH
     yield Field("Anomaly", failure.sentence, priority)
     if failure.proof and (verbose or is_first):
-        yield Field("Proof", failure.proof, _Priority.LOW)
+        yield Field("Proof", failure.proof, Priority.LOW)
     if failure.limit:
         yield Field("By design?", failure.limit, priority)
     for label, text in (("Cause", failure.cause_text), ("Context", failure.context_text)):
         if text and not is_file:  # a history file alone never reveals a cause
-            yield Field(label, text, _Priority.ESSENTIAL if is_first else _Priority.LOW)
+            yield Field(label, text, Priority.ESSENTIAL if is_first else Priority.LOW)
     if failure.forms:
         yield Field("Forms used", ", ".join(failure.forms), priority)
     if is_first or verbose:
         yield from (Field("Caveat", f"{caveat}.") for caveat in failure.caveats)
-        yield from _list("Events", [plain(event.as_event(), 4000) for event in failure.events])
+        yield from listed("Events", [plain(event.as_event(), 4000) for event in failure.events])
     if verbose:
-        yield from _list("Requests", failure.requests)
-        yield from _list("Details", [*filter(None, (failure.details_text, *failure.limitations, *failure.frames))])
+        yield from listed("Requests", failure.requests)
+        yield from listed("Details", [*filter(None, (failure.details_text, *failure.limitations, *failure.frames))])
 
 
 def _checker_problems(verdict: StoredVerdict) -> Iterator[Field]:
@@ -220,27 +229,23 @@ def _checker_problems(verdict: StoredVerdict) -> Iterator[Field]:
         results.sort(key=lambda result: result.checker in _LISTED_FIRST, reverse=True)
         for rank, result in enumerate(results[:MAX_FAILURES]):
             reason = plain(result.reason or result.algorithm or "no reason was given", 2000)
-            priority = _Priority.ESSENTIAL if rank == 0 else _Priority.HIGH
+            priority = Priority.ESSENTIAL if rank == 0 else Priority.HIGH
             yield Field(label, f"{plain(result.checker, 60)}: {reason}", priority)
         if len(results) > MAX_FAILURES:
             yield Field("", f"and {plural(len(results) - MAX_FAILURES, 'more checker')}")
 
 
-def _list(label: str, lines: Sequence[str]) -> list[Field]:
-    return [Field("" if number else label, line) for number, line in enumerate(lines)]
-
-
 def _remarks(verdict: StoredVerdict, *, verbose: bool) -> Iterator[Field]:
     for rank, line in enumerate(isolation_lines(verdict)):
-        yield Field("Isolation", line, _Priority.VERY_LOW if rank > 1 else _Priority.HIGH)
+        yield Field("Isolation", line, Priority.VERY_LOW if rank > 1 else Priority.HIGH)
     yield from _notes(verdict)
     if verbose or not verdict.anomalies:
-        yield from _warnings(verdict)
+        yield from _warnings(verdict, verbose=verbose)
         return
     # What a run left untested matters less than its anomalies, but these warnings may explain or extend them.
     for warning in verdict.warnings:
         if warning.kind in ("overload", "unrecovered-node", "node-logs", "forms"):
-            yield Field("Warning", plain(warning.text, 2000), _Priority.VERY_LOW)
+            yield Field("Warning", plain(warning.text, 2000), Priority.VERY_LOW)
 
 
 def _notes(verdict: StoredVerdict) -> list[Field]:
@@ -252,12 +257,12 @@ def _notes(verdict: StoredVerdict) -> list[Field]:
     ]
     entries = [f"{meaning}={name}" for meaning, names in (verdict.map or {}).items() for name in names]
     fields = [Field("Read as", plain(", ".join(entries), 600))] if entries else []
-    return fields + [Field("Note", note, _Priority.VERY_HIGH) for note in notes if note]
+    return fields + [Field("Note", note, Priority.VERY_HIGH) for note in notes if note]
 
 
-def _warnings(verdict: StoredVerdict) -> list[Field]:
+def _warnings(verdict: StoredVerdict, *, verbose: bool) -> list[Field]:
     warnings = [Field("Warning", plain(gap.text, 2000)) for gap in verdict.warnings]
-    if len(warnings) > MAX_WARNINGS + 1:
+    if len(warnings) > MAX_WARNINGS + 1 and not verbose:
         more = Field("", f"and {len(warnings) - MAX_WARNINGS} more warnings, which the report lists")
         warnings = [*warnings[:MAX_WARNINGS], more]
     return warnings
@@ -265,58 +270,35 @@ def _warnings(verdict: StoredVerdict) -> list[Field]:
 
 def _statistics(verdict: StoredVerdict) -> Iterator[Field]:
     details = verdict.availability
-    yield from _promises(verdict) if verdict.promises else [Field("Checkers", _checkers(verdict), _Priority.LOW)]
-    yield Field("Operations", _operations(verdict.operations), _Priority.LOW)
-    yield Field("Faults", "" if verdict.faults is None else _faults(verdict.faults), _Priority.LOW)
+    yield from _promises(verdict) if verdict.promises else [Field("Checkers", _checkers(verdict), Priority.LOW)]
+    yield Field("Operations", _operations(verdict.operations), Priority.LOW)
+    yield Field("Faults", "" if verdict.faults is None else _faults(verdict.faults), Priority.LOW)
     if "Reads" not in guarantees(verdict):
-        yield Field("Reads", "; ".join(dict.fromkeys(_read_modes(verdict))), _Priority.VERY_LOW)
+        yield Field("Reads", "; ".join(dict.fromkeys(_read_modes(verdict))), Priority.VERY_LOW)
     if verdict.scenarios:  # they send many requests to nodes that cannot serve them, so these figures would mislead
         return
-    yield Field("Availability", _availability(verdict), _Priority.VERY_LOW)
+    yield Field("Availability", _availability(verdict), Priority.VERY_LOW)
     if failover := availability_text.failover_text(details):
-        yield Field("Failover", f"{availability_text.FAILOVER_DEFINITION}: {failover}", _Priority.LOWEST)
+        yield Field("Failover", f"{availability_text.FAILOVER_DEFINITION}: {failover}", Priority.LOWEST)
     if recovery := availability_text.recovery_text(details):
-        yield Field("Recovery", f"{availability_text.RECOVERY_DEFINITION}: {recovery}", _Priority.LOWEST)
+        yield Field("Recovery", f"{availability_text.RECOVERY_DEFINITION}: {recovery}", Priority.LOWEST)
 
 
 def _promises(verdict: StoredVerdict) -> Iterator[Field]:
-    """Leaves what does not apply to the report. The reasons for an inconclusive result have lines of their own."""
-    records = {outcome: [each for each in verdict.promises if each.outcome is outcome] for outcome in Outcome}
-    is_valid = verdict.verdict == Verdict.VALID
-    unchecked = [(each.name, "" if each.inconclusive else each.reason) for each in records[Outcome.NOT_CHECKED]]
-    withdrawn = [entry for each in verdict.promises for entry in each.withdrawn.items()]
-    priority = _Priority.VERY_HIGH if is_valid else _Priority.LOW
-    yield _violated(records[Outcome.VIOLATED])
-    held = records[Outcome.HELD]
-    # On a full screen, a valid run still names its promises, without their limits and reasons.
-    brief = _grouped([(each.name, "" if each.inconclusive else each.reason) for each in held if is_valid])
-    yield Field("Held", _grouped([(each.name, _qualifier(each)) for each in held]), priority, brief)
-    yield Field("Not checked", _grouped(unchecked), priority, ", ".join(dict(unchecked)) if is_valid else "")
-    unstated = {each.name for each in records[Outcome.NOT_PROMISED] if not each.withdrawn}
-    if is_valid and FAILOVER in unstated and REPLICATION not in unstated:  # there are several real nodes
-        withdrawn.append((FAILOVER, "no failover_timeout_s"))
-    yield Field("Not promised", _grouped(withdrawn))
+    """Yields all promises of a run that is not valid, or of any run with `verbose`."""
+    yield _violated(verdict)
+    held = [each for each in verdict.promises if each.outcome is Outcome.HELD and not extent.caveat_of(each)]
+    yield Field("Held", grouped([(each.name, each.limit) for each in held]), Priority.LOW)
+    for field in extent.unchecked_fields(verdict):
+        yield field._replace(priority=Priority.LOW, minimum="")
 
 
-def _violated(records: Sequence[PromiseRecord]) -> Field:
-    text = _grouped([(each.name, each.limit) for each in records])
+def _violated(verdict: StoredVerdict) -> Field:
+    records = [each for each in verdict.promises if each.outcome is Outcome.VIOLATED]
+    text = grouped([(each.name, each.limit) for each in records])
     if records and all(each.advice for each in records):  # beside a loss or a crash, an outage is hardly by design
         return Field("Violated", f"{text}. {plain(records[0].advice, 600)}")
-    return Field("Violated", text, _Priority.HIGH)
-
-
-def _qualifier(held: PromiseRecord) -> str:
-    """The reason of an inconclusive record is about the run, and has a line of its own."""
-    caveat = held.witness.caveat if held.witness else ""
-    return ", ".join(filter(None, [held.limit, caveat if held.inconclusive else held.reason]))
-
-
-def _grouped(notes: Sequence[tuple[str, str]]) -> str:
-    """Formats pairs of a name and a note as in "a, b; c, d (their note)"."""
-    names: dict[str, list[str]] = {}
-    for name, note in notes:
-        names.setdefault(f" ({note})" if note else "", []).append(name)
-    return plain("; ".join(", ".join(own) + note for note, own in names.items()), 2000)
+    return Field("Violated", text, Priority.HIGH)
 
 
 def _read_modes(verdict: StoredVerdict) -> Iterator[str]:
@@ -358,7 +340,7 @@ def _operations(counts: OperationCounts | None) -> str:
 def _faults(rows: Sequence[FaultCounts]) -> str:
     ineffective = sum(row.asked - row.effective for row in rows)
     text = ", ".join(f"{row.effective} {plain(row.kind, 30)}" for row in rows if row.effective) or "none"
-    return f"{text}; {ineffective} without effect" if ineffective > 0 else text
+    return f"{text}; {plural(ineffective, 'fault')} could not be applied" if ineffective > 0 else text
 
 
 def _reads(mode: Mode) -> str:
@@ -410,31 +392,16 @@ def _footer(verdict: StoredVerdict, report: Path | None, run: RunInfo) -> list[s
     lines = [f"Report: {report}"]
     if any(mapping(each).get("omitted") for each in run.data.values()):
         lines.insert(0, "The copy of the servers' files is incomplete: the report lists what is missing.")
-    if verdict.run:
+    if verdict.verdict == Verdict.VALID and verdict.run:
+        lines.append(f"Next: {_after_valid_run(verdict)}")
+    elif verdict.run:
         lines.append(f"Replay: {plain(replay_command(Path(verdict.run)), 4000)}")
         if verdict.causes and verdict.causes[0].needs_shrinking and not run.shrunk:
             lines.append(f"Shrink: {plain(replay_command(Path(verdict.run), command='shrink'), 4000)}")
     return lines
 
 
-def _wrap(fields: Sequence[Field], columns: int) -> list[str]:
-    indent = " " * LABEL_WIDTH
-    lines = []
-    for field in fields:
-        label = field.label.ljust(LABEL_WIDTH)
-        lines += textwrap.wrap(
-            field.text, columns, initial_indent=label, subsequent_indent=indent, break_on_hyphens=False
-        )
-    return lines
-
-
-def _fit(sections: Sequence[Sequence[Field]], max_lines: int, columns: int) -> list[str]:
-    """Formats each section, and omits whole fields until all fit into `max_lines` or only essential ones are left."""
-    bottom_up = [field for section in sections for field in section][::-1]
-    for candidate in sorted(bottom_up, key=lambda field: field.priority):
-        height = sum(1 + len(_wrap(section, columns)) for section in sections)  # a blank line precedes each section
-        if height <= max_lines or candidate.priority == _Priority.ESSENTIAL:
-            break
-        rest = Field(candidate.label, candidate.minimum)
-        sections = [[rest if field is candidate else field for field in section] for section in sections]
-    return ["\n".join(_wrap(section, columns)) for section in sections]
+def _after_valid_run(verdict: StoredVerdict) -> str:
+    if any(play.outcome is Ending.NOT_REACHED for play in verdict.scenarios):
+        return "the report says why each scenario was not reached, and what to change."
+    return "one run can miss a bug. `raftstorm explore` tries many different ones."

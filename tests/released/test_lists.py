@@ -1,9 +1,8 @@
 """The lists of failures of all stored searches and nights, and of generated searches, as users see them.
 
-After a deliberate change, run this file with RAFTSTORM_REWRITE_GOLDEN=1, and read the diff of lists/."""
+tests/golden.py says how to rewrite lists/."""
 
 import json
-import os
 import shutil
 from pathlib import Path
 
@@ -13,6 +12,7 @@ from raftstorm.harness.search.bug_entries import FILE, bug_entries, list_lines
 from raftstorm.harness.search.bugs import waiting_for_reduction
 from raftstorm.harness.search.search_store import open_search
 from raftstorm.results.nightly.outputs import write_outputs
+from tests.golden import assert_golden
 from tests.harness.search.generated_searches import generate_search, store_night
 from tests.released.archives import RELEASES
 
@@ -38,10 +38,7 @@ def night_lines(folder, earlier=()):
 
 
 def compare(name, lines, tmp_path):
-    text, path = "\n".join(lines).replace(f"{tmp_path}/", "") + "\n", GOLDEN / f"{name}.txt"
-    if os.environ.get("RAFTSTORM_REWRITE_GOLDEN"):
-        path.write_text(text)
-    assert text == path.read_text()
+    assert_golden(GOLDEN / f"{name}.txt", "\n".join(lines).replace(f"{tmp_path}/", "") + "\n")
 
 
 @pytest.mark.parametrize("release", RELEASES, ids=lambda release: release.name)

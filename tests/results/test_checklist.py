@@ -13,9 +13,11 @@ def test_scenarios_that_lack_the_same_share_a_line():
         Play("late-vote", Ending.NOT_REACHED, "no vote came late", end=2, family="votes"),
         *(Play(f"copy-{n}", Ending.NOT_REACHED, end=3, family="votes", lacks=[FIVE_NODES]) for n in range(3)),
     ]
-    assert summary(StoredVerdict("valid", scenarios=plays), width=100).splitlines()[2:5] == [
+    assert summary(StoredVerdict("valid", scenarios=plays), width=100, verbose=True).splitlines()[2:7] == [
         "basics        ✓     1 passed",
         "votes         ?---  1 not reached (late-vote); 3 skipped",
+        "",
+        "Scenarios     1 passed; 1 not reached (late-vote); 3 skipped",
         "Skipped       each of 3 scenarios needs five nodes. Add two nodes.",
     ]
 

@@ -15,6 +15,7 @@ from raftstorm.results.storage.stored_verdict import Availability, decode_verdic
 from raftstorm.results.views.availability_text import recovery_text
 from raftstorm.results.views.junit import junit, write_junit
 from raftstorm.results.views.summary import summary
+from tests.golden import assert_golden
 from tests.results.fake_runs import make, write_hostile
 
 RESULT: dict[str, Any] = {"checker": "linearizable", "seconds": 0.5, "operations": 12_345}
@@ -157,23 +158,8 @@ def test_an_empty_verdict_has_a_summary() -> None:
 
 
 def test_the_default_summary_leads_with_the_result() -> None:
-    assert summary(decode_verdict(OBJECT), Path("out/report.html"), width=80).splitlines() == [
-        "✗ INVALID, seed 7: results/runs/x",
-        "",
-        "Anomaly       Stale read: process 7 read 41",
-        "",
-        "Checkers      1 failed (5 anomalies), 2 passed",
-        "Operations    12,345: 12,000 ok, 300 failed, 45 indeterminate",
-        "Faults        2 kill; 1 without effect",
-        'Reads         stale reads kept their guarantee, and also the level "monotonic',
-        '              reads" (12 of 2,000 stale, by up to 310 ms)',
-        "Availability  99.9 % of operations served, longest gap 7.26 s",
-        "Failover      leader lost to first write: 439 ms",
-        "Recovery      fault ended to first write: 21 ms; 1 not measured",
-        "",
-        "Report: out/report.html",
-        "Replay: raftstorm replay results/runs/x",
-    ]
+    text = summary(decode_verdict(OBJECT), Path("out/report.html"), width=80)
+    assert_golden(Path(__file__).with_name("summaries") / "without-promises.txt", text + "\n")
 
 
 @pytest.mark.parametrize("failures", [0, 1, 2, 9])
@@ -259,8 +245,8 @@ def test_only_warnings_that_may_explain_an_anomaly_accompany_it(kind: str, is_sh
 )
 def test_writes_are_called_linearizable_only_where_that_was_shown(checkers: dict, expected: str | None) -> None:
     results = [{"checker": name, "verdict": "valid", "operations": 9, **own} for name, own in checkers.items()]
-    first = summary(decode_verdict({"verdict": "valid", "checkers": results})).splitlines()[2]
-    assert first.startswith(f"Writes        {expected}") if expected else "Writes" not in first
+    text = summary(decode_verdict({"verdict": "valid", "checkers": results}))
+    assert f"Writes        {expected}" in text if expected else "Writes" not in text
 
 
 @pytest.mark.parametrize(
@@ -276,8 +262,7 @@ def test_even_a_full_summary_names_the_build(tested: dict, expected: str, tmp_pa
     RunFolder(tmp_path).save_run({"tested": {"system": "kv", **tested}})
     verdict = {"verdict": "valid", "tested": ["Something was tested."] * 90}
     assert (
-        f"Tested        {expected}."
-        in summary(decode_verdict(verdict), tmp_path / "report.html", width=80).splitlines()
+        f"Tested        {expected}" in summary(decode_verdict(verdict), tmp_path / "report.html", width=80).splitlines()
     )
 
 

@@ -6,6 +6,7 @@ process leaves its writes in the page cache, so only a power loss shows whether 
 
 from __future__ import annotations
 
+import textwrap
 from collections.abc import Iterable, Sequence
 from enum import Enum, auto
 from typing import Final
@@ -39,6 +40,10 @@ class Loss(Enum):
     NOTHING = auto()
     RANDOM_PART = auto()
     ALL = auto()
+
+
+MAX_PROBLEM_LENGTH: Final = 400
+"""Each node that does not start adds the end of its log to the problem."""
 
 
 class RestartFailed(CannotRun):
@@ -148,5 +153,6 @@ async def restart_all(
         evidence |= {name: {**mapping(crashed.details.get(name)), **mapping(evidence.get(name))} for name in names}
     if problem := problem or started.reason:
         entry.fail(problem, evidence)
-        raise RestartFailed(f"The final restart of all nodes failed: {problem}.")
+        brief = textwrap.shorten(problem, MAX_PROBLEM_LENGTH, placeholder=" … (the report has the rest)")
+        raise RestartFailed(f"The final restart of all nodes failed: {brief}.")
     entry.ok(evidence)

@@ -115,7 +115,7 @@ def test_a_bisection_that_runs_out_of_time_continues_on_later_nights(project: Pr
     monkeypatch.setattr(session, "show_progress", show_progress)
     commits = [project.commit({"logs-match": (1, 0)} if number >= 5 else {}) for number in range(8)]
     assert project.night() == ["NEW 3 of 3"], "the bisection comes before the fourth seed"
-    assert re.search(rf"8 candidate commits in \w+\.\.{commits[-1][:7]}; the next night continues", project.summary)
+    assert re.search(rf"one of the 8 commits in \w+\.\.{commits[-1][:7]}.*; time ran out", project.summary)
     while "first bad commit" not in project.summary:
         assert project.nights < 9
         project.commit({"logs-match": (1, 0)})

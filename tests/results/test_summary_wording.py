@@ -1,0 +1,75 @@
+"""The wording and the length of whole summaries. tests/golden.py says how to rewrite summaries/."""
+
+from pathlib import Path
+
+import pytest
+from msgspec.structs import replace
+
+from raftstorm.checkers.raft.scenario_log import Ending, Lack, Play
+from raftstorm.checkers.verdict import Gap
+from raftstorm.harness.scenarios.catalog import SCENARIOS
+from raftstorm.results.storage.store import RunFolder
+from raftstorm.results.views.summary import summary
+from tests.golden import assert_golden
+from tests.released.archives import RELEASES
+
+GOLDEN = Path(__file__).with_name("summaries")
+[RELEASE] = [release for release in RELEASES if release.name == "version_0_16_0"]
+
+
+def summarize(name, **changes):
+    folder = RunFolder(Path("runs", name))
+    return summary(replace(folder.stored_verdict(), **changes), folder.report_path, width=80)
+
+
+@pytest.fixture(autouse=True)
+def _in_release(monkeypatch):
+    monkeypatch.chdir(RELEASE)
+
+
+def long_list(missed):
+    """Every scenario, of which so many were not reached, and a fifth were skipped for six reasons."""
+    plays = []
+    for number, (name, scenario) in enumerate(sorted(SCENARIOS.items())[:100]):
+        lacks = [Lack(f"the feature {number % 6}", "Add it to the client, if your server has it.")] * (number >= 80)
+        outcome = Ending.NOT_REACHED if number < missed or lacks else Ending.PASSED
+        plays.append(
+            Play(name if missed > 10 else f"case-{number}", outcome, end=1, family=scenario.family, lacks=lacks)
+        )
+    return plays
+
+
+@pytest.mark.parametrize("name", ["valid", "local", "invalid", "power-loss", "list"])
+def test_the_wording_of_a_stored_run(name):
+    assert_golden(GOLDEN / f"{name}.txt", summarize(name) + "\n")
+
+
+def test_the_wording_of_a_long_list():
+    assert_golden(GOLDEN / "long-list.txt", summarize("list", scenarios=long_list(missed=8)) + "\n")
+
+
+@pytest.mark.parametrize("missed", [0, 27, 80])
+def test_a_list_has_at_most_30_lines_and_names_no_scenario_twice(missed):
+    text = summarize("list", scenarios=long_list(missed), gaps=[Gap("overload", "It was busy. " * 20)] * 3)
+    words = text.replace(",", " ").replace("(", " ").replace(")", " ").split()
+    assert len(text.splitlines()) <= 30
+    assert max(map(words.count, SCENARIOS)) == (missed == 27)
+
+
+def test_each_valid_run_of_each_release_has_at_most_12_lines(monkeypatch):
+    lengths = {}
+    for release in RELEASES:
+        monkeypatch.chdir(release)
+        for path in Path().glob("runs/*/verdict.json"):
+            verdict = RunFolder(path.parent).stored_verdict()
+            if verdict.verdict == "valid" and len(verdict.scenarios) < 2:
+                lengths[release.name, path] = len(summarize(path.parent.name).splitlines())
+    assert len(lengths) > 10
+    assert max(lengths.values()) <= 12, lengths
+
+
+@pytest.mark.parametrize(("sentences", "expected"), [(1, "It was busy. The report has 2 more"), (90, "has 3 warnings")])
+def test_warnings_that_do_not_fit_are_counted(sentences, expected):
+    text = summarize("local", gaps=[Gap("overload", " ".join(["It was busy."] * sentences))] * 3)
+    assert expected in text
+    assert len(text.splitlines()) <= 12
