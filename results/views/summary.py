@@ -188,7 +188,7 @@ def _findings(verdict: StoredVerdict, *, verbose: bool = False) -> Iterator[Fiel
             yield Field("Situation", plain(play.purpose(), 2000))
         yield from _failure_fields(failure, is_first=rank == 0, is_file=bool(verdict.source), verbose=verbose)
     for play in violated:  # different bugs can break one rule
-        text = f"{play.name} failed in the same way, which may be the same bug or another: {play.text}"
+        text = f"{play.name} shows a failure from above again, or another bug with its symptom: {play.text}"
         yield Field("Also", plain(text, 2000))
     if len(failures) > most:
         yield Field("", f"and {plural(len(failures) - most, 'more failure')}")
