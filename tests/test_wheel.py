@@ -103,6 +103,16 @@ def test_only_our_own_name_is_taken(wheel: Path) -> None:
     assert "raftstorm/node_image/Dockerfile" in names
 
 
+def test_templates_and_scripts_are_included(wheel: Path) -> None:
+    packages = [ROOT / "harness", ROOT / "raftstorm/clients"]
+    files = [
+        path for package in packages for path in package.rglob("*") if path.suffix in (".template", ".sh", ".tcss")
+    ]
+    expected = {"raftstorm/" + str(path.relative_to(ROOT)).removeprefix("raftstorm/") for path in files}
+    assert len(expected) > 15
+    assert expected <= set(zipfile.ZipFile(wheel).namelist())
+
+
 def test_a_build_from_a_zip_does_not_depend_on_links(wheel: Path, unzipped: Path, tmp_path: Path) -> None:
     archive = shutil.make_archive(str(tmp_path / "repository"), "zip", tmp_path, unzipped.name)
     with zipfile.ZipFile(wheel) as ours, zipfile.ZipFile(build_wheel(archive, tmp_path)) as other:

@@ -23,6 +23,7 @@ from raftstorm.harness.backends.compose.ports import find_ports
 from raftstorm.harness.backends.compose.topology import infer_topology
 from raftstorm.harness.cli import init_node
 from raftstorm.harness.cli.five_nodes import with_five_nodes
+from raftstorm.harness.cli.init_templates import render
 from raftstorm.harness.cli.manual import examples_directory
 from raftstorm.harness.cli.options import debug_option
 from raftstorm.harness.cli.output import echo
@@ -35,225 +36,6 @@ from raftstorm.harness.plugins.topology import Selector, Topology, TopologyNode
 from raftstorm.harness.provenance.run_description import repository_root
 from raftstorm.results.storage.untrusted_values import plain
 
-CLIENT: Final = '''\
-"""The client that raftstorm uses to test this system. See `raftstorm docs test-your-system`."""
-
-from raftstorm.client import Client  # also: Status, check, fault, operation, parameter
-
-
-class MySystem(Client):
-    # The container ports that clients use. self.port is the first one that the node's service lists.
-    client_ports = {ports}
-    # Exceptions that guarantee that an operation had no effect. If in doubt, leave them out.
-    definite_errors = ()
-    # The same for rejections by a node that is not the leader. Most requests then go to the leader.
-    not_leader_errors = (){failover}
-
-    def connect(self):
-        """Connect to self.host and self.port within self.timeout seconds. Turn retries off, unless they are safe."""
-        raise NotImplementedError("fill in connect()")
-
-    def close(self):
-        """Close the connection."""
-
-    def read(self, key):
-        """Return the key's value as an int, or None if it is unset. Use the strongest consistency level."""
-        raise NotImplementedError("fill in read()")
-
-    def write(self, key, value):
-        """Create or overwrite the key with an int."""
-        raise NotImplementedError("fill in write()")
-
-    # Optional:
-    #
-    # def cas(self, key, expected, new):
-    #     """Atomically replace `expected` with `new` and return True, or change nothing and return False."""
-    #
-    # def delete(self, key):
-    #     """Remove the key, if it exists, so that read() returns None. Searches then delete keys too."""
-    #
-    # max_value_bytes = 200_000  # searches then also write strings up to this size: use json.dumps and json.loads
-    #
-    # # A message broker has enqueue, receive and acknowledge, or publish, poll, commit_offset and committed_offset,
-    # # instead of read and write. See `raftstorm docs brokers`.
-    #
-    # # An application has set_add and set_read, or operations of its own. See `raftstorm docs applications`.
-    #
-    # def status(self):
-    #     """Return this node's role, "leader" or "follower", so that faults can target the leader."""
-    #     # Status(role=..., term=..., commit=..., applied=...) also lets a run notice a follower that never catches up.
-    #     # A Raft server uses the status() of the next section instead.
-    #
-    # @fault(effects=[], target="leader")
-    # def step_down(self):
-    #     """A fault of your own: use your library or self.run_command(). Return evidence, or False for no effect."""
-    #
-    # @step_down.undo
-    # def allow_elections(self):
-    #     """Heal the fault, unless it ends by itself."""
-    #
-    # def setup_cluster(self):
-    #     """Run once on the first node, to form the cluster or create tables. Repeated until it does not raise."""
-    #     self.run_command("mysystem-cli init")  # in the service's container; or use the client library
-    #
-    # def after_start(self):
-    #     """Run after every start of this node, for example to unseal it. Repeated in the same way."""
-
-    # If the system is Raft: `raftstorm run --scenario all`, and checks of Raft's invariants. See `raftstorm docs raft`.
-    # Begin with `role`, `term` and `commit`. Each further field or method adds checks and scenarios.
-    # A wrong field causes a false alarm, so leave out what the server cannot tell.
-    #
-    # implements_raft = True
-    #
-    # # Scenarios use the first `safe` value. The compose file passes it to the server, as in ${{ELECTION_MS:-1000}}.
-    # election_ms = parameter(1000, safe=(250,), env="ELECTION_MS")
-    # snapshot_every = parameter(10_000, safe=(20,), env="SNAPSHOT_EVERY")  # in log entries
-    #
-    # def raft_state(self):
-    #     """Ask this node for its state, in one request, so that all fields are of the same moment."""
-    #     raise NotImplementedError("fill in raft_state()")
-    #
-    # def status(self):
-    #     state = self.raft_state()
-    #     return Status(
-    #         role=state["role"],  # "leader", "candidate", "follower" or "learner"
-    #         term=state["term"],
-    #         vote=state["vote"],  # whom this node has voted for in this term, or None
-    #         commit=state["commit"],
-    #         applied=state["applied"],
-    #         hash=state["hash"],  # any digest of the state machine after exactly `applied` entries
-    #         last_index=state["last_index"],  # the last entry of the log, or of the snapshot if that is later
-    #         last_term=state["last_term"],
-    #         snapshot_index=state["snapshot_index"],  # the last index that the newest snapshot covers, or 0
-    #         voters=state["voters"],  # node names, in the configuration that this node uses now
-    #         learners=state["learners"],
-    #         outgoing=state["outgoing"],  # the former voters during a joint configuration, or else []
-    #     )
-    #
-    # def log_entries(self, first, last):
-    #     """Return (index, term, value) for each entry from `first` to `last` inclusive that no snapshot covers."""
-    #
-    # def transfer_leadership(self, to):
-    #     """Ask this node, which leads, to hand over to the node with the name `to`."""
-    #
-    # def members(self):
-    #     """Return the names of the nodes that this node counts as members, including learners."""
-    #
-    # def remove_member(self, node):
-    #     """Send one request to remove the voter or learner `node.name`. Return only once that is committed."""
-    #
-    # def add_member(self, node):
-    #     """The same, to add `node.name` as a voter."""
-    #
-    # def add_learner(self, node):
-    #     """The same, to add it as a learner."""
-    #
-    # def promote_learner(self, node):
-    #     """The same, to make that learner a voter."""
-    #
-    # # Only if a removed node can return solely as a new member, without its data:
-    # rejoins_empty = True
-    # data_directory = "/data"
-    # join_environment = {{"JOIN": "true"}}  # variables that make an empty server wait to be added
-
-    # Operations and checks of your own, beside or instead of read and write. See `raftstorm docs one-file`.
-    #
-    # consistency = parameter("quorum")  # --param consistency=one sets self.consistency
-    #
-    # @operation(amount=range(1, 10))
-    # def deposit(self, key, amount):
-    #     """Return the new balance."""
-    #
-    # @operation(read_only=True)
-    # def balance(self, key):
-    #     """Return the key's whole state. This is also its final read."""
-    #
-    # class model:
-    #     initial = 0
-    #
-    #     def step(self, balance, op):
-    #         """Return whether op.output is legal in this state, and the next state."""
-    #         balance += op.input if op.f == "deposit" else 0
-    #         return op.output == balance, balance
-    #
-    # @check
-    # def never_overdrawn(self, operations):
-    #     for op in operations:
-    #         if op.f == "balance" and op.ok and op.output < 0:
-    #             yield "the balance is negative", op
-'''
-
-APPLICATION_CLIENT: Final = '''\
-"""The client that raftstorm uses to test this application. See `raftstorm docs applications`.
-
-It checks that whatever the application accepts takes effect exactly once. Edit the two requests.
-"""
-
-import json
-from urllib.request import ProxyHandler, Request, build_opener
-
-from raftstorm.client import Client
-
-
-class MyApplication(Client):
-    read_modes = ("eventual",)  # the work may finish after the response
-    convergence_timeout_s = 30  # how long it may pause, until workers have reconnected and jobs are redelivered
-    # idempotent = True  # if the application recognises a repeated request, raftstorm repeats some{failover}
-
-    def connect(self):
-        self.opener = build_opener(ProxyHandler({{}}))
-
-    def set_add(self, key, element):
-        """Create something, such as an order, for the customer `key` and with the unique number `element`."""
-        self.call("POST", "/orders", {{"customer": key, "number": element}})
-
-    def set_read(self, key):
-        """Return the numbers that have taken effect for `key`, with any duplicates."""
-        return [order["number"] for order in json.loads(self.call("GET", f"/orders?customer={{key}}"))]
-
-    def call(self, method, path, body=None):
-        """An error status raises an exception, which leaves the outcome unknown."""
-        data = None if body is None else json.dumps(body).encode()
-        url = f"http://{{self.host}}:{{self.port}}{{path}}"
-        request = Request(url, data, {{"Content-Type": "application/json"}}, method=method)
-        with self.opener.open(request, timeout=self.timeout) as response:
-            return response.read()
-'''
-
-PROGRAM_CLIENT: Final = '''\
-"""The settings of the client program. `raftstorm docs client-programs` has its protocol, and examples."""
-
-from raftstorm.client import ProgramClient
-
-
-class MySystem(ProgramClient):
-    {program}
-    client_ports = {ports}
-    {operations}{failover}
-    # A broker has "enqueue", "receive" and "acknowledge", or "publish" and "poll". See `raftstorm docs brokers`.
-'''
-
-EXPERIMENT: Final = """\
-# Any option of `raftstorm run` can go here. Run the commands from this directory.
-{system}
-
-# nemesis = ["partition", "kill", "pause", "packets", "power"]
-# time-limit = 120
-"""
-NIGHT: Final = """\
-# The tests of `raftstorm nightly night.toml`. A cell's own options override those of its experiment.
-budget = "2h"
-
-[[cell]]
-name = "faults"
-experiment = "raftstorm.toml"
-nemesis = [{partition}"kill", "pause"]  # one cell for each, such as faults/kill
-
-[[cell]]
-name = "search"
-experiment = "raftstorm.toml"
-explore = "30m"
-"""
 NEXT_STEPS: Final = """
 {verb} system.py, then run:
   raftstorm doctor raftstorm.toml
@@ -328,7 +110,7 @@ def _init_node() -> None:
     else:
         init_node.copy_node()
         echo(f"Wrote {node}/, a copy of the bundled Raft node. Its core is {node}/raft/raft.py.")
-    _write_missing(init_node.FILES, [])
+    _write_missing(init_node.project_files(), [])
     echo(init_node.NEXT_STEPS.format(gate_recipe=shlex.quote(str(examples_directory() / "ci" / "github-gate.yml"))))
 
 
@@ -402,10 +184,11 @@ def _system_file(topology: Topology, client: str | None, ports: str, *, is_servi
     """Returns the text of system.py: a program's settings, or a template."""
     failover = _failover_lines(topology)
     if not client:
-        return (APPLICATION_CLIENT if is_application else CLIENT).format(ports=ports, failover=failover)
+        template = "application_client.py" if is_application else "client.py"
+        return render(template, ports=ports, failover=failover)
     program = f"{'service' if is_service else 'command'} = {json.dumps(client, ensure_ascii=False)}"
     operations = APPLICATION_OPERATIONS if is_application else CLUSTER_OPERATIONS
-    return PROGRAM_CLIENT.format(program=program, ports=ports, operations=operations, failover=failover)
+    return render("program_client.py", program=program, ports=ports, operations=operations, failover=failover)
 
 
 def _overrides(path: str, named: tuple[str, ...]) -> list[str]:
@@ -427,8 +210,8 @@ def _option_files(project: Project, overrides: list[str], service_entries: list[
         lines.append("# Not listed, and so without faults:")
         lines += [f'#   "{name}": {plain(reason, 200)}' for name, reason in project.others.items()]
     return {
-        "raftstorm.toml": EXPERIMENT.format(system="\n".join(lines)),
-        "night.toml": NIGHT.format(partition='"partition", ' if len(project.nodes) > 1 else ""),
+        "raftstorm.toml": render("raftstorm.toml", system="\n".join(lines)),
+        "night.toml": render("night.toml", partition='"partition", ' if len(project.nodes) > 1 else ""),
     }
 
 

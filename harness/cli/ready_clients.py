@@ -12,25 +12,9 @@ from raftstorm.checkers.limits import Limit
 from raftstorm.clients import redis_settings, sql_settings
 from raftstorm.harness.backends.compose import Project
 from raftstorm.harness.backends.compose.software import configuration, recognise
+from raftstorm.harness.cli.init_templates import render
 from raftstorm.harness.plugins.install_advice import install_command
 from raftstorm.harness.plugins.topology import Topology
-
-SUBCLASS: Final = '''\
-"""The client that raftstorm uses to test this system. See `raftstorm docs databases`."""
-
-from raftstorm.clients.{client.module} import {client.name}
-
-
-# A guess from the image or the port. For another protocol, see `raftstorm docs test-your-system`.
-class MySystem({client.name}):
-    # The port follows from the compose file, unless you set client_ports.{failover}
-{warnings}{client.body}'''
-SQL_BODY: Final = """\
-    # The login comes from the compose file's variables, or from --param user=... --param password=...
-    # Transactions are serializable, unless you pass --param level=repeatable-read or read-committed.
-    # {release} is known to fail with these forms: see `raftstorm docs findings`.
-    excluded_forms = [{forms}]
-"""
 
 
 class ReadyClient(NamedTuple):
@@ -62,7 +46,7 @@ READY_CLIENTS: Final = (
         name="Postgres",
         library="psycopg",
         ports=sql_settings.POSTGRES_PORTS,
-        body=SQL_BODY.format(release="PostgreSQL 18.6", forms='"tid-range"'),
+        body=render("sql_client_body.py", release="PostgreSQL 18.6", forms='"tid-range"'),
         fails_over="patroni|spilo|stolon|repmgr|cockroach|yugabyte",
         warnings=sql_settings.postgres_limits,
     ),
@@ -71,7 +55,7 @@ READY_CLIENTS: Final = (
         name="MySQL",
         library="pymysql",
         ports=sql_settings.MYSQL_PORTS,
-        body=SQL_BODY.format(release="MySQL 9.6.0", forms='"unique-key"'),
+        body=render("sql_client_body.py", release="MySQL 9.6.0", forms='"unique-key"'),
         fails_over="galera|wsrep|xtradb|group.replication|tidb",
         warnings=sql_settings.mysql_limits,
     ),
@@ -103,7 +87,15 @@ def subclass_of(client: ReadyClient, project: Project, topology: Topology, failo
     notes = [f"system.py uses the ready-made {client.name} client. That is a guess from the image or the port."]
     if find_spec(client.library) is None:
         notes.append(f"It needs a library: {install_command(client.library)}")
-    return SUBCLASS.format(client=client, failover=failover, warnings=comments), notes + warnings
+    system = render(
+        "ready_client.py",
+        module=client.module,
+        name=client.name,
+        failover=failover,
+        warnings=comments,
+        body=client.body,
+    )
+    return system, notes + warnings
 
 
 def _settings_text(project: Project, names: Iterable[str]) -> str:

@@ -7,13 +7,14 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import Any, ClassVar, Final
+from typing import Any, ClassVar
 
 import pymysql
 from pymysql.constants import CLIENT
 
 from raftstorm.client import BadInput, Denied, Forms, Limit, NotLeader, Refused, Status, Unsupported
 from raftstorm.clients import sql_forms as forms
+from raftstorm.clients.driver_templates import driver_source
 from raftstorm.clients.sql import SCHEMA, SQL, LockTimeout, Rejected, at_level
 from raftstorm.clients.sql_cold_data import FILL_COLUMN
 from raftstorm.clients.sql_forms import (
@@ -30,15 +31,6 @@ from raftstorm.clients.sql_forms import (
 from raftstorm.clients.sql_settings import MYSQL_PORTS, OFF, WEAKER_LEVEL, mysql_limits
 
 __all__ = ["Form", "MySQL", "Table"]
-
-_CONNECT: Final = """from pymysql import Connection, Error, constants  # pip install 'PyMySQL[rsa]'
-
-def is_conflict(error):
-    return error.args[0] in (1020, 1062, 1205, 1213, 3101, 9007)
-
-def connect(host, port):
-    login = dict(user={!r}, password=os.getenv("PASSWORD", "").encode())
-    return Connection(host=host, port=port, autocommit=True, client_flag=constants.CLIENT.FOUND_ROWS, **login)"""
 
 
 def _replace(row: Row) -> None:
@@ -130,7 +122,7 @@ class MySQL(SQL):
         return pymysql.connect(host=host, port=port, user=user, autocommit=True, **defaults | options)
 
     def driver_code(self) -> tuple[str, str]:
-        return _CONNECT.format(os.fsdecode(self.db.user)), self.db.password.decode()
+        return driver_source("mysql", user=os.fsdecode(self.db.user)), self.db.password.decode()
 
     def session_statements(self) -> list[str]:
         return [

@@ -28,6 +28,7 @@ from raftstorm.client import (
     parameter,
 )
 from raftstorm.clients import sql_forms as forms
+from raftstorm.clients.driver_templates import driver_source
 from raftstorm.clients.sql import SQL, LockTimeout, Rejected, at_level
 from raftstorm.clients.sql_cold_data import FILL_COLUMN
 from raftstorm.clients.sql_forms import INSERT, REPEATABLE_READ, SELECT, Duplicate, Form, Reply, Table
@@ -45,17 +46,6 @@ _MERGE: Final = (
     f"when not matched then {INSERT.replace(' into {table}', '')}"
 )
 _PARTITION: Final = "create table if not exists part{0} partition of parts for values with (modulus 2, remainder {0})"
-_CONNECT: Final = """from psycopg import Connection, Error  # pip install 'psycopg[binary]'
-
-def is_conflict(error):
-    return error.sqlstate in ("40001", "40P01", "23505", "25P02")
-
-def connect(host, port):
-    login = dict(user={!r}, dbname={!r}, password=os.getenv("PASSWORD"))
-    db = Connection.connect(host=host, port=port, autocommit=True, client_encoding="utf8", **login)
-    if db.execute("select pg_backend_pid()").fetchone()[0] != db.info.backend_pid:
-        raise Error("this needs sessions of its own: connect to the server, and not to a pooler")
-    return db"""
 
 
 def _indexed(method: str, expression: str, operator: str = "=") -> Form:
@@ -171,7 +161,7 @@ class Postgres(SQL):
         return psycopg.connect(host=self.host, port=port, autocommit=True, prepare_threshold=2**31, **login | options)
 
     def driver_code(self) -> tuple[str, str]:
-        return _CONNECT.format(self.db.info.user, self.db.info.dbname), self.db.info.password
+        return driver_source("postgres", user=self.db.info.user, database=self.db.info.dbname), self.db.info.password
 
     def session_statements(self) -> list[str]:
         return [

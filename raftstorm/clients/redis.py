@@ -34,6 +34,7 @@ from raftstorm.client import (
     parameter,
 )
 from raftstorm.clients import redis_cold_data
+from raftstorm.clients.driver_templates import driver_source
 from raftstorm.clients.ready_made import ReadyMade
 from raftstorm.clients.redis_forms import COUNTERS, REGISTERS, SETS, Form, data_type
 from raftstorm.clients.redis_settings import PORTS, expected_losses
@@ -63,16 +64,6 @@ _UNSUPPORTED: Final = re.compile(
 _REQUIREPASS: Final = re.compile(r"""(?:^|[\s='"]|--)requirepass[ \t]+(?:"([^"\n]+)"|'([^'\n]+)'|([^\s'";]+))""")
 _ACL_USER: Final = re.compile(r"(?m)(?:^[ \t]*|--)user[ \t]+(\S+)(.*?)(?= --|$)")
 _ACL_PASSWORD: Final = re.compile(r"""[ \t](?:">([^"]+)"|'>([^']+)'|\\?>(\S+))""")
-_DRIVER: Final = """import shlex, redis  # pip install redis
-
-def connect(host, port):
-    login = dict(username={!r}, password=os.getenv("PASSWORD"))
-    return redis.Connection(host, port, protocol=2, decode_responses=True, **login)
-
-def send(connection, command):
-    connection.send_command(*shlex.split(command))
-    reply = connection.read_response()
-    return "(nil)" if reply is None else str(reply)"""
 
 
 class _Redirected(Definite):
@@ -373,7 +364,7 @@ class Redis(ReadyMade):
     def standalone(self, requests: Sequence[str]) -> tuple[Standalone, dict[str, str]]:
         pattern = re.escape(self.prefix) + r"\{.*\}"
         keys = dict.fromkeys(word for each in requests for word in each.split() if re.fullmatch(pattern, word))
-        code = _DRIVER.format(self._user()[0])
+        code = driver_source("redis", user=self._user()[0])
         return Standalone([f"DEL {key}" for key in keys], program=code), {"PASSWORD": self._password()}
 
     # Cold data

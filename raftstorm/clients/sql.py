@@ -31,6 +31,7 @@ from raftstorm.client import (
     parameter,
 )
 from raftstorm.clients import sql_cold_data, sql_forms
+from raftstorm.clients.driver_templates import driver_source
 from raftstorm.clients.ready_made import ReadyMade
 from raftstorm.clients.sql_forms import LEVELS, SERIALIZABLE, Form, Reply, Row, Table, literal_of
 from raftstorm.clients.sql_settings import WORKLOADS
@@ -44,20 +45,6 @@ MARKER: Final = "raftstorm_marker"
 _WRITERS: Final = ("changes", "transact", "write", "cas", "counter_add", "set_add", "claim")
 """A subclass that defines one of these may insert without naming the columns, so no added column may stay."""
 _maintenance: Final[dict[tuple[str, int, str], Lock]] = {}
-_SEND: Final = """
-
-def send(connection, statement):
-    cursor = connection.cursor()
-    try:
-        cursor.execute(statement)
-    except Error as error:
-        if not is_conflict(error):
-            raise
-        return error
-    if cursor.description:
-        return " ".join(repr(str(row[0]).strip()) for row in cursor if row[0] is not None) or "no row"
-    return f"{cursor.rowcount} changed" if cursor.rowcount > 0 else "ok"
-"""
 
 
 class LockTimeout(Definite):
@@ -340,7 +327,8 @@ class SQL(ReadyMade):
                 used = (form for form in forms if form.setup and form.sql.partition("{")[0] in own)
                 setup += [*statements, *(form.setup.format(table=table) for form in used)]
         code, password = self.driver_code()
-        return Standalone(setup, session, code + _SEND), {"PASSWORD": password}
+        send = driver_source("sql_send")
+        return Standalone(setup, session, f"{code}\n\n{send}\n"), {"PASSWORD": password}
 
     # Operations
 

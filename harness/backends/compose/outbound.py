@@ -9,6 +9,8 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping
+from pathlib import Path
+from string import Template
 from typing import Any, Final
 
 from raftstorm.harness.backends.compose.container import ServiceContainer
@@ -26,61 +28,22 @@ _MAX_LISTED: Final = 10
 NAME_SERVER: Final = "192.0.2.53"
 """An address that is reserved for examples (RFC 5737). The rules send its queries to failing_resolver.py."""
 _LOG: Final = f"{IMAGE.logs}/outbound"
-# Rejects new connections to anything outside the subnet, and to the gateway, which is the engine's host.
-# Responses may pass the gateway, because published ports are reached through it.
-# Docker's resolver has a loopback address. Podman's is on the gateway, where only its port is opened.
-# Over IPv6, only the neighbours on the link are reachable, without the gateway.
-_REJECT: Final = """
-set -e
-gateway=$(ip route | awk '$1 == "default" {print $3}') subnet=$(ip route | awk '/scope link/ {print $1; exit}')
-iptables-restore --noflush <<END
-*filter
-:outbound -
--A OUTPUT ! -o lo -m conntrack --ctdir ORIGINAL -d $gateway -j outbound
--A OUTPUT ! -o lo -m conntrack --ctdir ORIGINAL ! -d $subnet -m addrtype --dst-type UNICAST -j outbound
--A outbound -p tcp -j REJECT --reject-with tcp-reset
--A outbound -j REJECT
-COMMIT
-END
-resolver=127.0.0.11
-if grep -qxF "nameserver $gateway" /etc/resolv.conf; then
-    resolver=$gateway
-    for protocol in udp tcp; do iptables -I outbound -d $resolver -p $protocol --dport 53 -j RETURN; done
-fi
-if grep -qsv ' lo$' /proc/net/if_inet6; then ip6tables-restore --noflush <<END
-*filter
-:outbound -
--A OUTPUT ! -o lo -m conntrack --ctdir ORIGINAL -m addrtype --dst-type UNICAST -j outbound
-$(ip -6 route | awk '$1 == "default" {print "-A outbound -d " $3 " ! -p ipv6-icmp -j REJECT"}')
-$(ip -6 route | awk '$1 != "default" && !/ via / {print "-A outbound -d " $1 " -j RETURN"}')
--A outbound -p tcp -j REJECT --reject-with tcp-reset
--A outbound -j REJECT
-COMMIT
-END
-fi"""
-# Sends the lookups that would leave the run to failing_resolver.py, which is the script's first argument.
-# Without NAT in the kernel, they are rejected like anything else.
-# The program comes through a pipe, because in the arguments it would match a user's `pkill -f server`.
-_FAIL_LOOKUPS: Final = f"""
-port=$(printf %s "$1" | python3 -IS -)
-iptables-restore --noflush <<END || true
-*nat
-:lookups -
--A OUTPUT -p udp --dport 53 ! -d 127.0.0.0/8 -j lookups
--A lookups -p udp ! -d $subnet -j DNAT --to-destination {failing_resolver.ADDRESS}:$port
-COMMIT
-END"""
-# Writes each rejected destination to _LOG once, if the kernel has NFLOG. It logs DNS lookups too: the engine's
-# resolver forwards from this namespace, so an outside name never becomes an address.
-# From each line of tcpdump, awk takes the name in a DNS query, which "? " marks, or else the destination address.
-_LOG_REJECTED: Final = rf"""
-iptables -I outbound -j NFLOG --nflog-group 92 --nflog-threshold 1 || exit 0
-iptables -t mangle -A OUTPUT -d $resolver -p udp --dport 53 -j NFLOG --nflog-group 92 --nflog-threshold 1
-mkdir -p {IMAGE.logs}
-tcpdump -lnt --immediate-mode -Z root -i nflog:92 2>{_LOG}.status |
-    awk -W interactive '{{to = /\? / ? $(NF - 1) : $4}} !seen[to]++ {{print to}}' >{_LOG} 2>&1 &
-for _ in $(seq 200); do grep -qs 'listening on' {_LOG}.status && break; sleep 0.02; done
-"""
+_SCRIPTS: Final = (
+    # Rejects new connections to anything outside the subnet, and to the gateway, which is the engine's host.
+    # Responses may pass the gateway, because published ports are reached through it.
+    # Docker's resolver has a loopback address. Podman's is on the gateway, where only its port is opened.
+    # Over IPv6, only the neighbours on the link are reachable, without the gateway.
+    "reject.sh",
+    # Sends the lookups that would leave the run to failing_resolver.py, which is the script's first argument.
+    # Without NAT in the kernel, they are rejected like anything else.
+    # The program comes through a pipe, because in the arguments it would match a user's `pkill -f server`.
+    "fail_lookups.sh",
+    # Writes each rejected destination to _LOG once, if the kernel has NFLOG. It logs DNS lookups too: the engine's
+    # resolver forwards from this namespace, so an outside name never becomes an address.
+    # From each line of tcpdump, awk takes the name in a DNS query, which "? " marks, or else the destination address.
+    "log_rejected.sh",
+)
+"""The files in outbound_scripts/ that set the rules. They run in one shell, and share its variables."""
 _DESTINATION: Final = re.compile(r"((?:\d+\.){3}\d+)(?:\.(\d+))?:")
 _HOST: Final = r"((?:[a-z0-9_-]+\.)+[a-z]{2,}|(?:\d{1,3}\.){3}\d{1,3})"
 _URL: Final = re.compile(rf"://(?:[^\s/]*@|[^\s/:]*:\S*@)?{_HOST}(?=(?::\d+)?(?:[/?#,;\s]|$))")
@@ -131,7 +94,7 @@ def describe_blocked(project: Project, destinations: Mapping[str, list[str]]) ->
 
 async def block(holder: ServiceContainer) -> None:
     """Rejects the connections that leave the run's network from a holder. Raises CannotRun."""
-    command = ["sh", "-c", _REJECT + _FAIL_LOOKUPS + _LOG_REJECTED, "sh", script(failing_resolver)]
+    command = ["sh", "-c", _blocking_script(), "sh", script(failing_resolver)]
     result = await holder.execute(command, timeout_s=_TIMEOUT_S)
     if result.exit_code != 0:
         reason = " ".join(result.stderr.split()).rstrip(".")
@@ -139,6 +102,13 @@ async def block(holder: ServiceContainer) -> None:
             f"The outbound connections of service {holder.service.name} cannot be blocked: {reason}. "
             "To run without that, set block-outbound = false (--no-block-outbound)."
         )
+
+
+def _blocking_script() -> str:
+    directory = Path(__file__).with_name("outbound_scripts")
+    text = "".join((directory / name).read_text("utf-8") for name in _SCRIPTS)
+    # Unlike `substitute`, this leaves the shell's own variables alone.
+    return Template(text).safe_substitute(RESOLVER_ADDRESS=failing_resolver.ADDRESS, LOG=_LOG, LOG_DIRECTORY=IMAGE.logs)
 
 
 async def blocked_destinations(holder: ServiceContainer, inside: Collection[str]) -> list[str]:

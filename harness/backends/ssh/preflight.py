@@ -9,6 +9,7 @@ from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from functools import cache
+from pathlib import Path
 from typing import Final
 
 from raftstorm.harness.backends.control.ssh import SshControl
@@ -36,13 +37,7 @@ _FAULT_NEEDS: Final = (
 """What a host may lack, a test for it, and the capabilities that need it."""
 ROOT_BASE: Final = "/var/lib/raftstorm"
 _USER_BASE: Final = ".raftstorm"
-_FACTS: Final = """\
-echo "machine=$(uname -m)"
-echo "kernel=$(uname -s)"
-echo "uid=$(id -u)"
-echo "home=$HOME"
-echo "ports=$(cat /proc/sys/net/ipv4/ip_local_port_range)"
-python3 -S -E -c 'import sys; print("python=%d.%d" % sys.version_info[:2])' 2>/dev/null"""
+_FACTS: Final = Path(__file__).with_name("host_facts.sh").read_text("utf-8")
 TIMEOUT_S: Final = 20.0
 DEFAULT_EPHEMERAL_PORTS: Final = (32768, 60999)
 
@@ -66,7 +61,7 @@ async def query_host(
 ) -> HostFacts:
     """Queries a host and runs the test command of each prerequisite. Raises CannotRun or ControlError."""
     wanted = _all_prerequisites(prerequisites or {}, packet_filter)
-    result = await control.run(f"{_FACTS}\n{check_script(wanted)}\nexit 0", timeout_s=TIMEOUT_S)
+    result = await control.run(f"{_FACTS}{check_script(wanted)}\nexit 0", timeout_s=TIMEOUT_S)
     if result.exit_code != 0:
         raise CannotRun(f"{_describe(host)} does not run commands as {_effective_user(host)}: {error_summary(result)}")
     return _parse_facts(result.stdout, describe_missing(wanted, result.stdout))

@@ -45,21 +45,7 @@ class LiveScreen(App[None]):
 
     Ctrl-C calls `interrupt` if it is given, and otherwise detaches from the run."""
 
-    CSS = """
-    #head { height: 1; background: $primary-darken-2; color: $text; text-style: bold; }
-    #head { text-wrap: nowrap; text-overflow: ellipsis; }
-    #nodes, #faults, #clients { height: auto; padding: 0 1; }
-    #faults, #clients, #log { border-top: solid $surface-lighten-3; border-title-color: $text-muted; }
-    #log { height: 1fr; min-height: 2; padding: 0 1; background: $background; scrollbar-size-vertical: 1; }
-    #alarm { display: none; height: auto; max-height: 4; padding: 0 1; background: $error-darken-2; text-style: bold; }
-    #progress { display: none; height: 1; padding: 0 1; color: $text-warning; }
-    #prompt, #keys { height: 1; padding: 0 1; background: $surface; }
-    #prompt Static { width: 2; text-style: bold; }
-    CommandLine { width: 1fr; }
-    CommandLine > .input--placeholder { color: $text-muted; }
-    .log-only #nodes, .log-only #faults, .log-only #clients { display: none; }
-    .finished #log { padding: 0; }
-    """
+    CSS_PATH = Path(__file__).with_name("app.tcss")
     ENABLE_COMMAND_PALETTE = False
     BINDINGS: ClassVar[list[BindingType]] = [Binding("ctrl+c", "interrupt", priority=True)]
 

@@ -10,6 +10,7 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Final
 
 from raftstorm.harness.errors import CannotRun
@@ -26,14 +27,7 @@ MAX_POLLS: Final = 10
 _CATCHES_SIGQUIT: Final = "grep -qs '^SigCgt:.*[4-7c-f]$' /proc/$pid/status"
 _GO: Final = f"{_CATCHES_SIGQUIT} && LC_ALL=C grep -qsaF ' Go buildinf:' /proc/$pid/exe"
 _JVM: Final = f"{_CATCHES_SIGQUIT} && grep -qsF /libjvm.so /proc/$pid/maps"
-_DESCRIBE: Final = """\
-echo "Process $pid: $(tr '\\0' ' ' < /proc/$pid/cmdline)"
-for task in /proc/$pid/task/*; do
-    read -r stat < $task/stat; read -r call < $task/wchan; state=${stat##*) }
-    echo "  thread ${stat%) *}), state ${state%% *}, kernel function $call"
-done
-echo "  TCP sockets (state, unread bytes, unacknowledged bytes, local address, peer):"
-ss -Htanp | grep -F "pid=$pid," | sed 's/ *users:.*//; s/^/    /'"""
+_DESCRIBE: Final = Path(__file__).with_name("describe_process.sh").read_text("utf-8").removesuffix("\n")
 
 
 @dataclass

@@ -6,6 +6,8 @@ from __future__ import annotations
 import re
 import shlex
 from collections.abc import Mapping, Sequence
+from pathlib import Path
+from string import Template
 from typing import Any, Final, NamedTuple
 
 from raftstorm.harness.errors import CannotRun, ControlError
@@ -28,19 +30,8 @@ COOKIE: Final = "raftstorm"
 JOINING: Final = "joining"
 """The role reported until the status queue exists."""
 
-EXPRESSION: Final = f"""\
-true = rabbit:is_running(),
-Group = '%2F_{QUEUE}',
-case ets:lookup(ra_state, Group) of
-    [{{_, Role}}] ->
-        {{ok, {{{{Index, Term}}, _}}, Leader}} = ra:local_query({{Group, node()}}, fun erlang:is_tuple/1, 500),
-        Name = case Leader of {{_, Node}} -> Node; _ -> none end,
-        lists:flatten(io_lib:format("~s ~b ~b ~s", [Role, Term, Index, Name]));
-    [] ->
-        Serving = [Node || Node <- mnesia:system_info(running_db_nodes), rabbit:is_running(Node)],
-        lists:flatten(io_lib:format("{JOINING} 0 ~b none", [length(Serving)]))
-end.
-"""
+_STATUS_TEMPLATE: Final = Template(Path(__file__).with_name("status.erl.template").read_text("utf-8"))
+EXPRESSION: Final = _STATUS_TEMPLATE.substitute(queue=QUEUE, joining=JOINING)
 """This expression fails while the server is starting or has paused itself."""
 
 

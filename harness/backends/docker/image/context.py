@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from functools import cache
 from hashlib import sha256
 from pathlib import Path
+from string import Template
 from typing import Final
 
 from raftstorm.harness.backends.source_digest import DockerIgnore
@@ -80,15 +81,8 @@ def node_packages() -> list[str]:
 
 def variant_context(packages: Sequence[str]) -> BuildContext:
     """Returns a build context that adds Debian packages to the node image."""
-    install = " ".join(sorted(packages))
-    dockerfile = f"""\
-ARG BASE
-FROM ${{BASE}}
-RUN echo "step: installing {install}" && export DEBIAN_FRONTEND=noninteractive \\
- && apt-get -qq update \\
- && apt-get -qq -o Dpkg::Use-Pty=0 install --no-install-recommends {install} \\
- && rm -rf /var/lib/apt/lists/* /var/cache/apt/*
-"""
+    template = Template(Path(__file__).with_name("variant.Dockerfile.template").read_text("utf-8"))
+    dockerfile = template.substitute(packages=" ".join(sorted(packages)))
     return BuildContext({"Dockerfile": dockerfile.encode()})
 
 

@@ -14,7 +14,8 @@ from typing import Any
 import pytest
 
 from raftstorm.harness import plugins
-from raftstorm.harness.cli.init import CLIENT, FAILOVER
+from raftstorm.harness.cli.init import FAILOVER
+from raftstorm.harness.cli.init_templates import render
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nightly.config import read_config
 from raftstorm.harness.options.loading import load_file
@@ -108,7 +109,7 @@ def test_valkey_loses_the_writes_of_a_shard_whose_primary_is_isolated(tmp_path: 
 
 
 def test_the_stubs_of_init_work_once_uncommented() -> None:
-    head, stubs = CLIENT.format(ports=(1,), failover=FAILOVER).split("    # Optional:\n")
+    head, stubs = render("client.py", ports="(1,)", failover=FAILOVER).split("    # Optional:\n")
     stubs = re.sub(r"(?m)^    #( (?![A-Z])|$)", "    ", stubs)
     Path("stubs.py").write_text(head.replace("  # also:", ",") + stubs)
     system = plugins.load("system", "stubs.py")
