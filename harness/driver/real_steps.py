@@ -96,8 +96,8 @@ class RealSteps:
         if not main.is_stopped():
             self.on_probed(self.recovery.why_nothing_works())
         if parts.forms is not None and parts.forms.working and self._terms.probed:
-            trials = partial(parts.forms.record, parts.interpreter, parts.recorder, parts.mix, main.is_stopped)
-            await self.recovery.without_load(trials)
+            record_forms = partial(parts.forms.record, parts.interpreter, parts.recorder, parts.mix, main.is_stopped)
+            await self.recovery.without_load(record_forms)
 
     async def apply_load(self, main: MainPhase) -> None:
         self._parts.monitor.before_sample = self._parts.recorder.catch_up

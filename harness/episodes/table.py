@@ -3,7 +3,7 @@
 A `Row` is one experiment. Its steps (nemesis/program.py) are faults to inject or `Heal`, time to let pass, and
 conditions to wait for, such as `timing.failed_over`. Faults that are still active at the end are healed then.
 
-A `trigger` is a fault made of strikes. Each `strike(event, action, seconds)` waits for an event and then acts. The
+A `trigger` is a fault made of steps. Each `strike(event, action, seconds)` waits for an event and then acts. The
 events APPLIED and HEALED are the start and end of the previous action. ABSENT is a node that a fault has taken away.
 
 A row `needs` some properties, and is played in every role that has them. Most need a leader.
@@ -50,7 +50,7 @@ LAST_STAGE: Final = 9
 """The stage of the rows that need not be played early."""
 POLLED_LEADER: Final = Has.LEADER | Has.CLIENTS
 """Triggers and elections are followed through status polls, which reach only the nodes with clients."""
-RECOVERY_STRIKES: Final = 2
+RECOVERY_POWER_FAILURES: Final = 2
 CLUSTER_CRASHES: Final = 3
 NETWORK_EFFECTS: Final = frozenset({Effect.CUTS_LINKS, Effect.IMPAIRS_LINKS, Effect.CUTS_CLIENTS})
 SET_BACK_S: Final = -60.0
@@ -169,29 +169,29 @@ def _lag_then_lead(kind: str, context: RunContext) -> Steps:
 def _interrupted_recovery(context: RunContext) -> Steps:
     """A follower crashes again and again while it catches up, each time at another sync. The others keep serving."""
     away = context.any_outage(context.any_follower(), ("partition", "kill", "power"))
-    power_failures = [strike("disk sync", "power", node=ABSENT)] * RECOVERY_STRIKES
-    strikes = trigger(*power_failures)
-    return [away, *context.missed_writes(), strikes, Sleep(ARMING_S), Heal(away.id), context.timing.fired]
+    power_failures = [strike("disk sync", "power", node=ABSENT)] * RECOVERY_POWER_FAILURES
+    chain = trigger(*power_failures)
+    return [away, *context.missed_writes(), chain, Sleep(ARMING_S), Heal(away.id), context.timing.fired]
 
 
 def _power_off_in_turn(context: RunContext) -> Steps:
     """Two followers lose what they had not synced, and must then continue without the leader."""
-    strikes = trigger(
+    chain = trigger(
         strike("disk sync *", "power", 1.0, node="follower"),
         strike("disk sync *", "power", 0.2, node="follower"),
         strike(APPLIED, "power", 1.0 + context.timing.outage_s, target="others"),
     )
-    return [strikes, context.timing.fired]
+    return [chain, context.timing.fired]
 
 
 def _failed_sync(context: RunContext) -> Steps:
     """The restarted server reads data that is only in the page cache, and loses it in the power failure."""
-    strikes = trigger(
+    chain = trigger(
         strike("disk sync *", "eio", node=context.role.name if context.space.roles else "any"),
         strike(HEALED, "kill"),
         strike(HEALED, "power", after=context.timing.outage_s),
     )
-    return [strikes, Sleep(context.timing.outage_s), context.timing.fired]
+    return [chain, Sleep(context.timing.outage_s), context.timing.fired]
 
 
 def _crashes_under_load(context: RunContext) -> Steps:
