@@ -368,6 +368,7 @@ def _build_verdict(
         "run": encodable(str(stored.folder.path)),
         "seed": metadata.seed,
         **({"scenarios": msgspec.to_builtins(_plays(stored, log, results))} if (log := _scenarios_of(stored)) else {}),
+        **({"costs": metadata.simulation.costs} if metadata.simulation and metadata.simulation.costs else {}),
         "phases": metadata.records("phases"),
         "interrupted": msgspec.to_builtins(metadata.interrupted),
         "seconds": round((metadata.run_seconds or 0.0) + time.monotonic() - began, 3),

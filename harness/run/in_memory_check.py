@@ -68,6 +68,7 @@ def verdict_in_memory(simulated: Simulated) -> dict[str, Any]:
     return explained(verdict, simulated, history) | {
         "run": None,
         "seed": simulated.experiment.seed,
+        "costs": msgspec.to_builtins(simulated.costs),
         "phases": simulated.phases,
         "interrupted": msgspec.to_builtins(simulated.interrupted),
         "seconds": simulated.end / 1e9,

@@ -59,6 +59,7 @@ class Disk:
         self._removed: list[tuple[str, _File]] = []
         self._replacing: list[tuple[str, bytes]] = []
         self.failing: set[DiskFailure] = set()
+        self.syncs = 0
         self.tears = 0
         """Power failures that left part of an unsynced write."""
         self.lost_bytes = 0
@@ -79,6 +80,7 @@ class Disk:
         if file.flushed < len(file.data):
             self._check_writable(name)
         file.flushed = len(file.data)
+        self.syncs += 1
         return file.flushed
 
     def synced(self, name: str, size: int) -> None:
@@ -96,6 +98,7 @@ class Disk:
 
     def truncate(self, name: str, size: int) -> None:
         """Truncates the file and syncs it at once."""
+        self.syncs += 1
         data = self._files[name].data
         self._files[name] = _File.fully_synced(data[:size])
 
@@ -106,6 +109,7 @@ class Disk:
         """Starts an atomic replacement. Raises DiskError."""
         self._check_writable(name)
         self._replacing.append((name, data))
+        self.syncs += 1
 
     def replaced(self, name: str, data: bytes) -> None:
         """Completes an atomic replacement. Raises DiskError."""

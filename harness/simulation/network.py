@@ -91,6 +91,7 @@ class Network:
         self.interceptor: Interceptor | None = None
         self.filter: MessageFilter | None = None
         self.sent = 0
+        self.sent_bytes = 0
         self._sent_at = array("q")
         """When each message was sent (ns). Message number n is at position n - 1."""
         self.dropped: dict[Link, int] = {}
@@ -111,6 +112,7 @@ class Network:
         if self._cached[0] is not message:  # one object goes to many peers
             self._cached = (message, self._codec.encode(message))
         data = self._cached[1]
+        self.sent_bytes += len(data)
         direction = self.direction(sender, to)
         if direction.clogs:
             direction.held.append((number, data))

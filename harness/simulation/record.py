@@ -139,7 +139,7 @@ def _run_metadata(plan: Plan, folder: RunFolder, simulated: Simulated) -> dict[s
             "findings": msgspec.to_builtins(simulated.findings),
             "implementation": simulated.implementation,
             "invariants": simulated.invariants,
-            "messages": simulated.messages,
+            "costs": msgspec.to_builtins(simulated.costs),
             "steps": simulated.steps,
         },
     }

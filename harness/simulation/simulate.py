@@ -64,7 +64,7 @@ from raftstorm.results.analysis.cause.direct_violations import SIMULATION
 from raftstorm.results.analysis.expected_patterns import matching_pattern
 from raftstorm.results.analysis.failure_signature import Failure
 from raftstorm.results.storage.failing_steps import FailingStep
-from raftstorm.results.storage.run_info import SimulatorViolation
+from raftstorm.results.storage.run_info import Costs, SimulatorViolation
 from raftstorm.results.storage.stored_verdict import Interruption
 
 WALL_BASE_NS: Final = 1_700_000_000 * NS
@@ -105,7 +105,7 @@ class Simulated:
     """Each node's final state, or None if the run ended early."""
     scenarios: ScenarioLog | None = None
     end: int = 0
-    messages: int = 0
+    costs: Costs = field(default_factory=Costs)
     steps: int = 0
     """The number of node inputs that were checked."""
     windows: Mapping[str, int] = field(default_factory=dict)
@@ -419,7 +419,9 @@ class Simulation:
                     outcome.experiment, time_limit=self.coordinator.main.stopped_after_s
                 )
         outcome.end = self._world.now()
-        outcome.messages = self.cluster.network.sent
+        network = self.cluster.network
+        syncs = sum(machine.disk.syncs for machine in self.cluster.machines.values())
+        outcome.costs = Costs(network.sent, network.sent_bytes, syncs)
         outcome.steps = self.cluster.safety.steps
         outcome.digest = _digest(outcome)
         return outcome

@@ -4,6 +4,7 @@ throughput              successful operations per second
 p50 ms, p99 ms          latency quantiles, averaged over the kinds of operation by their counts
 failover                median seconds from the loss of the leader to the first successful write
 first write after KIND  recovery time: median seconds from the end of such a fault to the first successful write
+messages, bytes, syncs  in a simulation, what all nodes together have used for each successful operation
 """
 
 from __future__ import annotations
@@ -17,6 +18,7 @@ THROUGHPUT: Final = "throughput"
 """The only metric for which higher is better."""
 RECOVERY: Final = "first write after "
 FAILOVER: Final = "failover"
+COSTS: Final = ("messages", "bytes", "syncs")
 _CLIENT_PHASES: Final = ("main", "healing", "final reads", "reads after restart")
 
 
@@ -32,6 +34,8 @@ def extract_metrics(verdict: StoredVerdict) -> dict[str, float]:
             for row in verdict.availability.recovery_by_kind
         },
     }
+    if verdict.operations and verdict.operations.ok:
+        found |= {name: verdict.costs[name] / verdict.operations.ok for name in COSTS if verdict.costs.get(name)}
     return {name: round(value, 4) for name, value in found.items() if value is not None}
 
 

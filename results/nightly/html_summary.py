@@ -8,7 +8,7 @@ from statistics import median
 from typing import Final, NamedTuple
 
 from raftstorm.checkers.formatting.plural import plural
-from raftstorm.results.analysis.metrics import FAILOVER
+from raftstorm.results.analysis.metrics import COSTS, FAILOVER
 from raftstorm.results.nightly import text_summary
 from raftstorm.results.nightly.artifacts import main_file
 from raftstorm.results.nightly.bug_report import stored_bug_report
@@ -23,16 +23,30 @@ from raftstorm.results.views.template_cache import html_environment
 
 MAX_REASONS: Final = 200
 RECENT_RESULTS: Final = 14
-TRENDS: Final = (("p50 latency", "p50 ms", 1), ("p99 latency", "p99 ms", 1), ("Failover time", FAILOVER, 1000))
-"""The title of each trend, its metric, and the factor that converts the metric to milliseconds."""
 CHART_WIDTH: Final = 84
 CHART_HEIGHT: Final = 22
+
+
+class Trend(NamedTuple):
+    title: str
+    metric: str
+    unit: str = ""
+    scale: float = 1
+    """It converts the metric to that unit."""
+
+
+TIME_TRENDS: Final = (
+    Trend("p50 latency", "p50 ms", " ms"),
+    Trend("p99 latency", "p99 ms", " ms"),
+    Trend("Failover time", FAILOVER, " ms", 1000),
+)
+COST_TRENDS: Final = tuple(Trend(f"{name.capitalize()} per operation", name) for name in COSTS)
 
 
 class TrendPoint(NamedTuple):
     x: float
     y: float
-    value_ms: float
+    value: float
     result: NightlyResult
 
 
@@ -42,6 +56,8 @@ def render_html(
     """Renders the page. `copies` maps run directories to their copies under `failures/`."""
     environment = html_environment(Path(__file__).parent)
     recent = [*earlier, result][-RECENT_RESULTS:]
+    measured = {name for run in result.runs for name in run.figures}
+    columns = [*TIME_TRENDS, *(trend for trend in COST_TRENDS if trend.metric in measured)]
     page = environment.get_template("page.html.j2").render(
         result=result,
         comparison=comparison,
@@ -52,8 +68,8 @@ def render_html(
         script_policy=SCRIPT_POLICY,
         recent=recent,
         histories=dict(cell_histories(recent)),
-        trend_titles=[title for title, _, _ in TRENDS],
-        trends=_trends(recent),
+        columns=columns,
+        trends=_trends(recent, columns),
         width=CHART_WIDTH,
         height=CHART_HEIGHT,
         inconclusive=[run for run in result.runs if not run.has_verdict],
@@ -66,13 +82,13 @@ def render_html(
     return page.encode("utf-8", "backslashreplace")
 
 
-def _trends(results: Sequence[NightlyResult]) -> dict[str, list[list[TrendPoint]]]:
-    """Returns each of `TRENDS` for each cell of the last result."""
+def _trends(results: Sequence[NightlyResult], columns: Sequence[Trend]) -> dict[str, list[list[TrendPoint]]]:
+    """Returns each of these trends for each cell of the last result."""
     nights = [result.by_cell() for result in results]
     trends = {}
     for cell in nights[-1]:
         runs_per_night = [night.get(cell, []) for night in nights]
-        trends[cell] = [_trend(results, runs_per_night, metric, scale) for _, metric, scale in TRENDS]
+        trends[cell] = [_trend(results, runs_per_night, trend.metric, trend.scale) for trend in columns]
     return trends
 
 
@@ -87,11 +103,11 @@ def _trend(
     for index, entries in enumerate(runs_per_night):
         if values := [run.figures[metric] for run in entries if run.has_verdict and metric in run.figures]:
             medians[index] = scale * median(values)
-    top_ms = max(medians.values(), default=0) or 1
+    top = max(medians.values(), default=0) or 1
     points = []
-    for index, value_ms in medians.items():
+    for index, value in medians.items():
         share_of_width = index / (len(results) - 1) if len(results) > 1 else 1
         x = round(CHART_WIDTH * share_of_width, 1)
-        y = round(CHART_HEIGHT * (1 - value_ms / top_ms), 1)  # in SVG, y grows downwards
-        points.append(TrendPoint(x, y, value_ms, results[index]))
+        y = round(CHART_HEIGHT * (1 - value / top), 1)  # in SVG, y grows downwards
+        points.append(TrendPoint(x, y, value, results[index]))
     return points

@@ -15,7 +15,7 @@ from typing import Final
 import msgspec
 
 from raftstorm.results.analysis.cause.direct_violations import CRASH
-from raftstorm.results.analysis.metrics import THROUGHPUT
+from raftstorm.results.analysis.metrics import COSTS, THROUGHPUT
 from raftstorm.results.analysis.same_failure import is_simulated_stall
 from raftstorm.results.nightly.journal_entry import JournalEntry, Revision
 from raftstorm.results.nightly.reader import NightlyResult
@@ -122,7 +122,8 @@ def _regression(cell: str, figure: str, pairs: Sequence[tuple[JournalEntry, Jour
 
 
 def _figures(runs: Iterable[JournalEntry]) -> list[str]:
-    return [*dict.fromkeys(name for run in runs for name in run.figures)]
+    """More messages or syncs need not make a system slower, so costs only appear in the trends."""
+    return [*dict.fromkeys(name for run in runs for name in run.figures if name not in COSTS)]
 
 
 def _values(runs: Iterable[JournalEntry], name: str) -> list[float]:

@@ -59,6 +59,15 @@ class SimulatorViolation(Struct, frozen=True):
     details: dict[str, Any] = {}
 
 
+class Costs(Struct, frozen=True):
+    """What all nodes of a simulation have used."""
+
+    messages: int = 0
+    bytes: int = 0
+    """Those of the messages."""
+    syncs: int = 0
+
+
 class SimulationMetadata(Struct):
     """The member `simulation`. Checking needs only the first three fields, and must not fail on the others."""
 
@@ -70,6 +79,7 @@ class SimulationMetadata(Struct):
     """The commands of an interactive run."""
     stood_ns: Any = None
     """How far the run has got, until it ends."""
+    costs: Any = None
     digest: Any = None
     drawn: Any = None
     invariants: Any = None

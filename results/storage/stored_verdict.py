@@ -208,6 +208,8 @@ class StoredVerdict(Struct, dict=True):
     operations: OperationCounts | None = None
     faults: list[FaultCounts] | None = None
     latencies: list[Latency] = []
+    costs: dict[str, int] = {}
+    """The members of a simulation's `Costs` (run_info.py)."""
     phases: list[Phase] = []
     interrupted: Interruption | None = None
     history_cut: bool = False

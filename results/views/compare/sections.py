@@ -10,7 +10,7 @@ from typing import Any, Final, TypeVar
 import msgspec
 
 from raftstorm.checkers.events import NEMESIS, Event
-from raftstorm.results.analysis.metrics import THROUGHPUT, extract_metrics
+from raftstorm.results.analysis.metrics import COSTS, THROUGHPUT, extract_metrics
 from raftstorm.results.analysis.same_failure import failure_groups
 from raftstorm.results.model.fault_intervals import Fault, pair
 from raftstorm.results.storage.errors import StoreError
@@ -69,6 +69,7 @@ T = TypeVar("T")
 
 _HEADINGS: Final = {
     "served": "availability",
+    "per operation": "cost of each successful operation",
     "failover time": f"failover time ({FAILOVER_DEFINITION})",
     "first write after": f"recovery time ({RECOVERY_DEFINITION})",
 }
@@ -98,6 +99,7 @@ def compare(one: ComparedRun, other: ComparedRun) -> list[Section]:
         Section("versions", tuple(_versions(sides))),
         Section("served", tuple(_served(sides))),
         Section("latency", tuple(_latencies(sides))),
+        Section("per operation", tuple(_costs(sides))),
         Section("failover time", tuple(_failover(sides))),
         Section("first write after", tuple(_recovery(sides))),
         Section("fault by fault", tuple(_faults(sides))),
@@ -173,6 +175,13 @@ def _latencies(sides: Sides) -> Iterable[Row]:
     for name in _names(rows):
         for quantile in ("p50", "p99"):
             yield metric_row(f"{name}, {quantile}", _values(rows, name, f"{quantile}_ms"), "ms")
+
+
+def _costs(sides: Sides) -> Iterable[Row]:
+    one, other = _both(sides, lambda side: extract_metrics(side.verdict))
+    for name in COSTS:
+        if name in one or name in other:
+            yield metric_row(name, (one.get(name), other.get(name)), "")
 
 
 def _failover(sides: Sides) -> Iterable[Row]:

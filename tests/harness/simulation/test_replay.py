@@ -109,7 +109,7 @@ def _assert_simulated_run(folder: Path, stored: dict[str, Any]) -> None:
         "digest",
         "drawn",
         "findings",
-        "messages",
+        "costs",
         "steps",
         "implementation",
         "invariants",
