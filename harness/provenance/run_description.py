@@ -148,6 +148,7 @@ def with_git_state(tested: Revision, folder: Path, *, untracked: bool = True) ->
     return msgspec.structs.replace(
         tested,
         commit=commit if is_commit_id(commit) else None,
+        subject=ask_git(folder, "log", "-1", "--no-show-signature", "--format=%s").strip() or None,
         sources=ask_git(folder, "rev-parse", "--verify", "HEAD:./").strip() or None,
         repository=web_address(ask_git(folder, "config", "--get", "remote.origin.url").strip()),
         branch=None if branch == _DETACHED else branch,

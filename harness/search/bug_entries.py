@@ -211,7 +211,8 @@ class BugEntry(msgspec.Struct, frozen=True, kw_only=True):
         title = FailureGroup((replace(self.evidence[0], failure=failure),)).title
         used = f"used {describe_forms(self.used_forms)}" if self.used_forms and not failure.forms else ""
         guess = triggers.describe_guess(self.group.primary.trigger) if self.group.evidence[0].suspected else ""
-        remarks = "; ".join(filter(None, (failure.workload, guess, used, self.also_as)))
+        stays_down = "the server cannot restart" if self.group.cannot_restart else ""
+        remarks = "; ".join(filter(None, (failure.workload, stays_down, guess, used, self.also_as)))
         runs = f"in {len(self.seeds)} of {plural(self.search_runs, 'run')}" + (self.status and f", {self.status}")
         return f"{self.number}. {title} ({remarks}), {runs}" if remarks else f"{self.number}. {title}, {runs}"
 

@@ -1,4 +1,4 @@
-"""The one record of a failure. likeness.py says whether two of them show the same bug.
+"""The records of a failure. likeness.py says whether two of them show the same bug.
 
 An `ObservedFailure` is one symptom in one run. It has a signature, `Failure`, which holds no seed, key or time, and so
 can be compared across runs. One bug usually trips several checkers, and a `FailureGroup` lists their records.
@@ -95,7 +95,8 @@ class Failure(msgspec.Struct, frozen=True, order=True):
     site: str = ""
     """The error and the location of a crash. A crash without one matches any other."""
     cannot_restart: bool = False
-    """True if the crash kept its server from ever starting again. It does not tell two failures apart."""
+    """True if the crash kept its server from ever starting again. That depends on the run's restarts, so it is no
+    part of the key or the title."""
     trigger: str = ""
     """The class of fault that it needs (triggers.py). Only the bugs of a search have one."""
     forms: tuple[str, ...] = ()
@@ -307,6 +308,10 @@ class FailureGroup:
         return tuple(observed.failure for observed in self.evidence)
 
     @property
+    def cannot_restart(self) -> bool:
+        return any(symptom.cannot_restart for symptom in self.symptoms)
+
+    @property
     def text(self) -> str:
         return self.evidence[0].text
 
@@ -332,7 +337,7 @@ class FailureGroup:
 
 
 def failure_title(signature: Failure, *, suspected: bool = False) -> str:
-    """Returns a short name such as `stale read`, `"Vote persistence" violated` or `cannot restart: bad checksum`."""
+    """Returns a short name such as `stale read`, `"Vote persistence" violated` or `crash: bad checksum`."""
     trigger = (
         f" ({plain(describe_guess(signature.trigger) if suspected else signature.trigger, 80)})"
         if signature.trigger
@@ -343,7 +348,7 @@ def failure_title(signature: Failure, *, suspected: bool = False) -> str:
         site = plain(signature.site, 400).removeprefix("was ")
         short = short_error(site, MAX_TITLE_CHARACTERS)
         error = site if short == site else _TRAILING_VARIABLE.sub("", short)  # do not end on a masked number
-        return f"{'cannot restart' if signature.cannot_restart else 'crash'}{trigger}: {error}"
+        return f"crash{trigger}: {error}"
     if signature.rule:
         return f'"{plain(invariant_title(signature.rule), 200)}" violated{trigger}'
     name = "failure logged" if signature.is_only_logged else kind_title(signature.shown_kind)

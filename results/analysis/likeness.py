@@ -1,4 +1,4 @@
-"""The one comparison of failures: `compare` answers whether two are the same, may be the same, or are different.
+"""Compares failures. `compare` answers whether two are the same, may be the same, or are different.
 
 Nothing but an experiment can show that two failures are one bug, so each use errs on its safe side:
 

@@ -22,7 +22,7 @@ from typing import Final
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.store import make_folder
 
-FORMAT: Final = 16
+FORMAT: Final = 17
 """Increment this whenever SCHEMA or the data extracted by entry.py changes."""
 BUSY_TIMEOUT_S: Final = 60.0
 _DAMAGE: Final = (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB)
@@ -42,12 +42,8 @@ CREATE INDEX runs_by_time ON runs (created, seed, name);
 CREATE TABLE failures (
     id INTEGER PRIMARY KEY,
     run INTEGER NOT NULL,
-    system TEXT NOT NULL, workload TEXT NOT NULL, checker TEXT NOT NULL, kind TEXT NOT NULL, rule TEXT NOT NULL,
-    site TEXT NOT NULL,
-    cannot_restart INTEGER NOT NULL,
-    lost INTEGER NOT NULL,
-    text TEXT NOT NULL,
-    why TEXT NOT NULL
+    kind TEXT NOT NULL,
+    rule TEXT NOT NULL
 );
 CREATE INDEX failures_by_run ON failures (run);
 {anomaly_text};

@@ -104,8 +104,6 @@ class IndexedRun(NamedTuple):
 
     entry: Entry
     anomaly_text: dict[Failure, str]
-    causes: dict[Failure, str]
-    """The explanation of each failure whose cause is known."""
     run_text: str
     """The run's name, notes and comments, and what its summary says about this run in particular."""
     routine_text: str
@@ -142,7 +140,7 @@ class _VerdictFields(msgspec.Struct):
 
 def read_entry(folder: RunFolder) -> IndexedRun:
     """Reads a run directory. An unreadable run yields an entry with the reason instead of raising."""
-    entry, anomaly_text, causes, fields = _read_files(folder)
+    entry, anomaly_text, fields = _read_files(folder)
     comments = [comment for run in (folder, *folder.parts()) for comment in read_comments(run.path)]
     cause = entry.cause or IndexedCause()
     words = [
@@ -163,7 +161,7 @@ def read_entry(folder: RunFolder) -> IndexedRun:
     run_text = "\n".join(printable(" ".join(word.split())) for word in words if word)
     routine = [f"{field.label} {field.text}" for field in fields if field.label in _ROUTINE and field.text]
     entry = msgspec.structs.replace(entry, comments=len(comments))
-    return IndexedRun(entry, anomaly_text, causes, run_text, whole_words(" ".join([*routine, *entry.workloads])))
+    return IndexedRun(entry, anomaly_text, run_text, whole_words(" ".join([*routine, *entry.workloads])))
 
 
 def whole_words(text: str) -> str:
@@ -183,8 +181,8 @@ def _notes(folder: RunFolder) -> Iterator[str]:
             yield note_text(msgspec.json.decode(history.readline(), type=Event))
 
 
-_Contents = tuple[Entry, dict[Failure, str], dict[Failure, str], list[Field]]
-"""The `entry`, `anomaly_text` and `causes` of an `IndexedRun`, and the summary."""
+_Contents = tuple[Entry, dict[Failure, str], list[Field]]
+"""The `entry` and the `anomaly_text` of an `IndexedRun`, and the summary."""
 
 
 def _read_files(folder: RunFolder) -> _Contents:
@@ -195,7 +193,7 @@ def _read_files(folder: RunFolder) -> _Contents:
         result = None if verdict is None else _convert("verdict.json", verdict, _VerdictFields)
         why_none = _missing_verdict_reason(folder) if verdict is None else None
     except StoreError as error:
-        return Entry(name=folder.name, created=created, why_none=f"{UNREADABLE}: {error}"), {}, {}, []
+        return Entry(name=folder.name, created=created, why_none=f"{UNREADABLE}: {error}"), {}, []
     entry = Entry(
         name=folder.name,
         created=metadata.created or created,
@@ -208,11 +206,11 @@ def _read_files(folder: RunFolder) -> _Contents:
         commit=metadata.tested.commit or version_label(metadata.tested),
     )
     if verdict is None or result is None:
-        return msgspec.structs.replace(entry, why_none=why_none), {}, {}, []
+        return msgspec.structs.replace(entry, why_none=why_none), {}, []
     entry, errors = msgspec.structs.replace(entry, verdict=result.verdict), list[str]()
     with contained("the result of this run", errors.append):
         return _with_result(entry, result, run, decode_verdict(verdict))
-    return msgspec.structs.replace(entry, doubt=errors[0]), {}, {}, []
+    return msgspec.structs.replace(entry, doubt=errors[0]), {}, []
 
 
 def _with_result(entry: Entry, result: _VerdictFields, run: RunInfo, stored: StoredVerdict) -> _Contents:
@@ -225,13 +223,15 @@ def _with_result(entry: Entry, result: _VerdictFields, run: RunInfo, stored: Sto
         scenarios=len({play.name for play in stored.scenarios}),
         interrupted=result.interrupted,
         cause=next((IndexedCause(plain(cause.rule, 80), plain(cause.text, 1200)) for cause in stored.causes), None),
-        failures=_symptoms(texts_by, failure_groups(run, stored)),
+        failures=_symptoms(texts_by, causes_by_failure(run, stored), failure_groups(run, stored)),
     )
     words = {found: "\n".join([_names(found), *texts[:MAX_TEXTS]]) for found, texts in texts_by.items()}
-    return checked, words, causes_by_failure(run, stored), fields
+    return checked, words, fields
 
 
-def _symptoms(texts: Mapping[Failure, Sequence[str]], groups: Sequence[FailureGroup]) -> tuple[ObservedFailure, ...]:
+def _symptoms(
+    texts: Mapping[Failure, Sequence[str]], causes: Mapping[Failure, str], groups: Sequence[FailureGroup]
+) -> tuple[ObservedFailure, ...]:
     """Lists each symptom once, with the number of the first bug that shows it. A bug's clearest symptom comes first."""
     numbers: dict[Failure, int] = {}
     for number, group in enumerate(groups, start=1):
@@ -246,7 +246,7 @@ def _symptoms(texts: Mapping[Failure, Sequence[str]], groups: Sequence[FailureGr
             observed.get(symptom) or ObservedFailure(symptom, ""),
             text=texts[symptom][0],
             group=number,
-            cause="",
+            cause=plain(causes.get(symptom, ""), 1200),
             events=(),
             brief="",
         )

@@ -13,11 +13,10 @@ from zlib import crc32
 from raftstorm.results.index.database import Damaged, Database, InMemoryDatabase
 from raftstorm.results.index.entry import Entry
 from raftstorm.results.index.query import (
-    FailureStats,
     Filters,
+    count_conclusive,
     count_runs,
     find_choices,
-    find_failures,
     find_runs,
     find_system_names,
 )
@@ -80,9 +79,9 @@ class Index:
         """Returns each `--system` option with the name that its newest run recorded."""
         return self._query(find_system_names)
 
-    def failures(self, filters: Filters | None = None) -> list[FailureStats]:
-        """Returns the failures of the matching runs, most recent first."""
-        return self._query(lambda connection: find_failures(connection, filters or Filters()))
+    def conclusive_counts(self) -> Counter[tuple[str, str]]:
+        """Counts the valid and invalid runs by system and workload, without those of nights and searches."""
+        return self._query(count_conclusive)
 
     def _query(self, query: Callable[[sqlite3.Connection], T]) -> T:
         with suppress(Damaged), self._database.reading() as connection:

@@ -5,22 +5,19 @@ from __future__ import annotations
 import re
 import sqlite3
 from collections import Counter
-from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
-from itertools import groupby
 from typing import Any, Final
 
 import msgspec
 
 from raftstorm.checkers.verdict import Verdict
-from raftstorm.results.analysis.failure_signature import Failure
 from raftstorm.results.index.database import supports_trigrams
 from raftstorm.results.index.entry import Entry, whole_words
 from raftstorm.results.storage.sanitize import printable
 
 SHORTEST_TRIGRAM: Final = 3
 _VIOLATES: Final = "(? IN (rule, kind) OR run IN (SELECT id FROM runs WHERE cause = ?))"
-_NOT_NIGHTLY: Final = "NOT instr(name, '/')"
+_BY_HAND: Final = "NOT instr(name, '/')"
 _TERM: Final = re.compile(r'"([^"]+)"|([^\s"]+)')
 _ENTRIES: Final = msgspec.json.Decoder(Entry)
 
@@ -45,29 +42,6 @@ class Filters:
     """A violated invariant or an anomaly kind."""
     text: str = ""
     """Case-insensitive words or quoted phrases. Each must occur in the run's summary, anomalies, notes or comments."""
-
-
-@dataclass(frozen=True)
-class FailureStats:
-    """The occurrences of one failure among the selected runs."""
-
-    failure: Failure
-    text: str
-    """The description of its most recent occurrence."""
-    why: str
-    """The most recent known cause, or an empty string."""
-    first_seen: str
-    last_seen: str
-    runs: tuple[str, ...]
-    """The affected runs, oldest first."""
-    of: int
-    """The number of conclusive runs with the same system and workload."""
-    seeds: tuple[int, ...]
-    commits: tuple[str, ...]
-
-    @property
-    def rate(self) -> float:
-        return len(self.runs) / self.of
 
 
 @dataclass
@@ -117,63 +91,12 @@ def find_system_names(connection: sqlite3.Connection) -> list[tuple[str, str]]:
     return [(entry.system, entry.system_name) for entry in (_ENTRIES.decode(text) for text, _ in newest)]
 
 
-def find_failures(connection: sqlite3.Connection, filters: Filters) -> list[FailureStats]:
-    """Returns statistics for each failure among the selected runs.
-
-    Nights and searches are excluded, because they mostly keep only failing runs, which would distort the rates.
-    """
-    runs, failures = _runs(filters), _failures(filters)
-    runs.add(_NOT_NIGHTLY)
-    found = connection.execute(
-        f"""SELECT failures.system, workload, checker, kind, rule, site, cannot_restart, lost,
-                text, why, name, created, seed, commit_id
-            FROM failures JOIN runs ON runs.id = run WHERE {failures} AND run IN (SELECT id FROM runs WHERE {runs})
-            ORDER BY 1, 2, 3, 4, 5, 6, 7, 8, created, seed, name""",
-        [*failures.values, *runs.values],
-    )
-    conclusive = _conclusive_counts(connection, filters)
-    stats = []
-    for signature, rows in groupby(found, lambda row: tuple(row[:8])):
-        *name, site, cannot_restart, lost = signature
-        failure = msgspec.structs.replace(
-            Failure(*name), site=site, cannot_restart=bool(cannot_restart), lost=bool(lost)
-        )
-        stats.append(_failure_stats(failure, list(rows), conclusive))
-    return sorted(stats, key=lambda one: one.last_seen, reverse=True)
-
-
-def _failure_stats(
-    failure: Failure, rows: Sequence[Sequence[Any]], conclusive: Counter[tuple[str, str]]
-) -> FailureStats:
-    *_, texts, causes, names, times, seeds, commits = zip(*rows, strict=True)
-    return FailureStats(
-        failure,
-        text=texts[-1],
-        why=next(filter(None, reversed(causes)), ""),
-        first_seen=times[0],
-        last_seen=times[-1],
-        runs=names,
-        of=conclusive[failure.system, failure.workload],
-        seeds=_distinct(seeds),
-        commits=_distinct(commits),
-    )
-
-
-def _distinct(values: Iterable[Any]) -> tuple[Any, ...]:
-    return tuple(dict.fromkeys(value for value in values if value is not None))
-
-
-def _conclusive_counts(connection: sqlite3.Connection, filters: Filters) -> Counter[tuple[str, str]]:
-    """Counts the runs that could have shown a failure, by system and workload, and by system alone.
-
-    Filters on the outcome are dropped, since a failure rate among failing runs is meaningless.
-    """
-    where = _runs(replace(filters, verdict=None, rule=None, text=""))
-    where.add(_NOT_NIGHTLY)
-    where.add("verdict IN (?, ?)", Verdict.VALID, Verdict.INVALID)
+def count_conclusive(connection: sqlite3.Connection) -> Counter[tuple[str, str]]:
+    """Counts the runs by hand that could have shown a failure, by system and workload. The empty workload has all."""
     counts: Counter[tuple[str, str]] = Counter()
     rows = connection.execute(
-        f"SELECT system, workloads, count(*) FROM runs WHERE {where} GROUP BY system, workloads", where.values
+        f"SELECT system, workloads, count(*) FROM runs WHERE {_BY_HAND} AND verdict IN (?, ?) GROUP BY 1, 2",
+        [Verdict.VALID, Verdict.INVALID],
     )
     for system, workloads, count in rows:
         for workload in {"", *msgspec.json.decode(workloads or "[]", type=list[str])}:

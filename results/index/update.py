@@ -135,9 +135,8 @@ def _add(connection: sqlite3.Connection, name: str, changed_ns: int, run: Indexe
     connection.execute("INSERT INTO run_text (rowid, text) VALUES (?, ?)", (run_id, run.run_text.lower()))
     for observed in entry.failures:
         failure = observed.failure
-        signature = (failure.system, failure.workload, failure.checker, failure.kind, failure.rule, failure.site)
-        row = (run_id, *signature, failure.cannot_restart, failure.lost, observed.text, run.causes.get(failure, ""))
-        failure_id = connection.execute(f"INSERT INTO failures VALUES (NULL{', ?' * len(row)})", row).lastrowid
+        row = run_id, failure.kind, failure.rule
+        failure_id = connection.execute("INSERT INTO failures VALUES (NULL, ?, ?, ?)", row).lastrowid
         connection.execute(
             "INSERT INTO anomaly_text (rowid, text) VALUES (?, ?)", (failure_id, run.anomaly_text[failure].lower())
         )

@@ -35,6 +35,7 @@ from raftstorm.results.analysis.likeness import (
     is_same,
     may_be_same,
 )
+from raftstorm.results.analysis.rates import Rate
 from raftstorm.results.analysis.same_failure import combine_groups, is_simulated_stall, merge_groups, restore_groups
 from raftstorm.results.analysis.triggers import NO_FAULT
 from raftstorm.results.nightly.fix_detection import (
@@ -429,7 +430,7 @@ def _describe(
     examples = _examples(group, failing)
     example, example_group = examples[0]
     cells = tuple(dict.fromkeys(run.cell for run in failing))
-    seen, total = _count_failing_runs(group, [run for run in current.conclusive if run.cell in cells])
+    frequency = frequency_in(current, group, cells)
     circumstances = _circumstances(group, failing)
     shrink_error = next((run.shrink_error for run in failing if run.shrink_error), None)
     is_guess = example.schedule.unconfirmed if example.schedule else group.evidence[0].suspected
@@ -439,8 +440,8 @@ def _describe(
         evidence=group.with_suspected_trigger(is_guess).evidence,
         expected=is_expected,
         cells=cells,
-        seen=seen,
-        of=total,
+        seen=frequency.failed,
+        of=frequency.runs,
         first_seen=origin.first_run.ended,
         since=origin.first_run.tested,
         before=origin.previous_revision,
@@ -468,14 +469,19 @@ def _examples(group: FailureGroup, failing: Sequence[JournalEntry]) -> list[tupl
     return [(run, own) for run in runs for own in run.groups if own.key == group.key]
 
 
-def _count_failing_runs(group: FailureGroup, runs: Sequence[JournalEntry]) -> tuple[int, int]:
-    """Returns how many runs showed a failure, and out of how many.
+def frequency_in(night: NightlyResult, group: FailureGroup, cells: Container[str]) -> Rate:
+    """Returns how many runs of these cells showed a failure, and out of how many.
 
-    A short schedule fails more often than regular runs, so its replays count only if no regular run failed."""
+    A search counts its own runs, of which the night keeps only a few. A short schedule fails more often than regular
+    runs, so its replays count only if no regular run failed."""
+    runs = [run for run in night.conclusive if run.cell in cells]
+    if found := next((run.found for run in _failing_runs(group, runs) if run.found), None):
+        return Rate(found.seen, found.of)
     regular_runs = [run for run in runs if run.schedule is None]
-    counted_runs = regular_runs if _failing_runs(group, regular_runs) else runs
+    only_replays_failed = _failing_runs(group, runs) and not _failing_runs(group, regular_runs)
+    counted_runs = runs if only_replays_failed else regular_runs
     failing = _failing_runs(group, counted_runs)
-    return len(failing), len(with_same_scenarios(counted_runs, failing))
+    return Rate(len(failing), len(with_same_scenarios(counted_runs, failing)))
 
 
 def _patterns(failure: Failure, circumstances: Collection[str]) -> list[str]:
@@ -501,8 +507,6 @@ def _with_search_results(
         return failure
     return msgspec.structs.replace(
         failure,
-        seen=found.seen,
-        of=found.of,
         trigger=found.trigger,
         possibly_same_as=found.possibly_same_as,
         patterns=tuple(found.patterns),

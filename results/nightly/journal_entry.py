@@ -51,6 +51,8 @@ class Revision(msgspec.Struct, frozen=True, kw_only=True):
     version: str | None = None
     """The version that the user states, or else the one that the server reports."""
     commit: str | None = None
+    subject: str | None = None
+    """The first line of that commit's message."""
     sources: str | None = None
     """The git tree id of the repository, or of the directory of a node's Python sources."""
     branch: str | None = None

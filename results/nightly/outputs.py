@@ -249,13 +249,8 @@ def _failure_blocks(
     }
     facts = {
         **({} if is_described else description),
-        **text_summary.search_facts(failure),
-        "Detected as": text_summary.evidence(failure),
-        "Bisection": text_summary.describe_bisection(failure.bisection) if failure.bisection else None,
-        "Changed files": text_summary.changed_files(failure.bisection) if failure.bisection else None,
-        "Shrunk to": failure.shrunk_size,
-        "Not shrunk": failure.shrink_error,
-        "Artifact": str(portable_path(result.folder / failure.artifact)) if failure.artifact else None,
+        **text_summary.investigation(failure),
+        "Artifact": str(portable_path(result.folder / failure.artifact)) if failure.artifact else "",
     }
     items = [f"- **{label}:** {escape(text)}" for label, text in facts.items() if text]
     for label, (commit, link) in text_summary.commit_links(failure).items():

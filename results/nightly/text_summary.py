@@ -240,10 +240,25 @@ def search_facts(failure: CurrentFailure) -> dict[str, str]:
     """Returns what is known about a failure on real nodes, by label."""
     patterns = [] if failure.expected else [json.dumps(plain(each, 600)) for each in failure.patterns]
     facts = {
+        "Effect": "the server cannot restart" if failure.group.cannot_restart else "",
         "Trigger": plain(failure.trigger, 600),
         "Possibly the same as": plain(failure.possibly_same_as, 400),
         "To expect it": ", ".join(patterns),
         "That also covers": plain("; ".join(failure.also_covers), 1200) if patterns else "",
+    }
+    return {label: text for label, text in facts.items() if text}
+
+
+def investigation(failure: CurrentFailure) -> dict[str, str]:
+    """Returns all that a night has found out about a failure beyond its example, by label."""
+    bisection = failure.bisection
+    facts = {
+        **search_facts(failure),
+        "Detected as": evidence(failure),
+        "Bisection": describe_bisection(bisection) if bisection else None,
+        "Changed files": changed_files(bisection) if bisection else None,
+        "Shrunk to": failure.shrunk_size,
+        "Not shrunk": failure.shrink_error,
     }
     return {label: text for label, text in facts.items() if text}
 
@@ -411,6 +426,15 @@ def commit_links(failure: CurrentFailure) -> dict[str, tuple[str, str | None]]:
         for label, commit in commits.items()
         if commit and is_commit_id(commit)
     }
+
+
+def commit_subjects(failure: CurrentFailure) -> dict[str, str]:
+    """Returns the subjects of the commits of `commit_links`, as far as they were recorded."""
+    subjects = {
+        "Tested commit": failure.tested.subject,
+        "First bad commit": failure.bisection and failure.bisection.subject,
+    }
+    return {label: plain(subject, 100) for label, subject in subjects.items() if subject}
 
 
 def git_problems(result: NightlyResult) -> list[str]:

@@ -15,9 +15,13 @@ import pytest
 from raftstorm.checkers.events import NEMESIS, NOTE, Event, EventType
 from raftstorm.checkers.history import encode
 from raftstorm.results.analysis.failure_signature import Failure
+from raftstorm.results.analysis.rates import Rate
 from raftstorm.results.index import Filters, Index, database
+from raftstorm.results.index.bugs import bug_histories
 from raftstorm.results.index.database import FORMAT
+from raftstorm.results.nightly.reader import read_results
 from raftstorm.results.storage.errors import StoreError
+from tests.results.nightly import fake_results
 
 STALE = {"checker": "register: linearizable", "kind": "stale-read", "text": 'read "41" of r8 after 42 was written'}
 TWICE = {"checker": "lock: exclusion", "kind": "held-twice", "text": "p3 and p7 hold Ämter at once"}
@@ -117,15 +121,27 @@ def test_the_newest_runs(root: Path) -> None:
         assert [run.name for run in index.runs(newest=2)] == ["d", "e"]
 
 
-def test_failure_statistics(root: Path) -> None:
+def test_the_histories_of_bugs(root: Path) -> None:
     with Index(root) as index:
-        twice, stale, vote = index.failures()
-        only = index.failures(Filters(verdict="invalid", backend="sim", rule="stale-read"))
-    assert stale.failure == Failure("raft", "register", "linearizable", "stale-read")
+        twice, stale, vote = bug_histories(index, [])
+    assert stale.group.primary == Failure("raft", "register", "linearizable", "stale-read")
     assert (stale.first_seen, stale.last_seen) == ("2026-12-02T03:00:00Z", "2026-12-03T03:00:00Z")
-    assert (stale.runs, stale.of, stale.seeds, stale.commits) == (("b", "c"), 4, (502, 503), ("02aabbcc", "03aabbcc"))
-    assert (twice.of, twice.rate, vote.of) == (1, 1.0, 4)
-    assert [(one.runs, one.of) for one in only] == [(("b",), 3)], "valid runs count too"
+    assert [run.location for run in stale.failed_runs] == ["b", "c"]
+    assert (stale.seeds, stale.versions) == ([502, 503], ["02aabbc", "03aabbc"])
+    assert [bug.by_hand for bug in (twice, stale, vote)] == [Rate(1, 1), Rate(2, 4), Rate(1, 4)]
+
+
+def test_a_bug_is_counted_in_all_nights_of_its_cells(tmp_path: Path) -> None:
+    nights = [
+        fake_results.write_nightly(tmp_path, 1, {fake_results.STALE: 1.0}, cells=["reads"], runs=3),
+        fake_results.write_nightly(tmp_path, 2, {fake_results.LOST: 1.0}, cells=["deep"], runs=2),
+        fake_results.write_nightly(tmp_path, 3, cells=["reads"], runs=5, sources=2),
+    ]
+    with Index(tmp_path / "runs", kept=False) as index:
+        lost, stale = bug_histories(index, read_results(nights))
+    assert (lost.group.primary, stale.group.primary) == (fake_results.LOST, fake_results.STALE)
+    assert (stale.in_nights, stale.cells, stale.versions) == (Rate(3, 8), ["reads"], ["0000001"])
+    assert (stale.first_seen, stale.last_seen) == ("2026-12-01T03:00:00Z", "2026-12-01T03:02:00Z")
 
 
 @pytest.mark.usefixtures("tokenizer")
@@ -165,7 +181,7 @@ def test_causes_are_attached_to_their_failures(root: Path) -> None:
     assert names(root, rule="reads-are-confirmed") == names(root, text="too quick") == "f"
     assert names(root, text="leadership check") == "f"
     with Index(root) as index:
-        whys = {str(one.failure): one.why for one in index.failures()}
+        whys = {str(bug.group.primary): bug.example.cause for bug in bug_histories(index, [])}
     assert whys["Leadership check before reads (stale-read), register"] == "n1 was too quick"
     assert whys["Vote persistence (safety), simulation"] == ""
 
@@ -173,7 +189,7 @@ def test_causes_are_attached_to_their_failures(root: Path) -> None:
 def content(root: Path) -> Any:
     with Index(root) as index:
         index.update()
-        return index.runs(), index.failures()
+        return index.runs(), bug_histories(index, [])
 
 
 def damage_the_middle(file: Path) -> None:
@@ -197,7 +213,7 @@ def test_it_is_rebuilt_from_the_folders_with_the_same_content(root: Path, damage
     before = content(root)
     damage(root / ".index" / "runs.sqlite")
     with Index(root) as index:
-        assert (index.runs(), index.failures()) == before
+        assert (index.runs(), bug_histories(index, [])) == before
     assert content(root) == before
 
 

@@ -36,7 +36,7 @@ def test_a_server_that_cannot_recover_from_a_kill_has_crashed(tmp_path):
     progress, _, summary = err.partition("INVALID")
     assert (progress.count("panic: log not found"), "goroutine" in err) == (1, False)
     assert "n1 cannot restart: panic: log not found" in summary
-    assert [each["title"] for each in verdict["failures"]] == ["cannot restart: panic: log not found"]
+    assert [each["title"] for each in verdict["failures"]] == ["crash: panic: log not found"]
     assert "signal 6 (SIGABRT)" in checker(verdict, "server-exits")["anomalies"][0]["text"]
     report = next(tmp_path.rglob("report.html")).read_text()
     assert ("n1 keeps crashing" in report, "Harness error" in report) == (True, False)
@@ -71,7 +71,7 @@ def test_a_server_that_fails_at_every_start_gets_the_whole_time_for_healing():
     assert (code, "n1 keeps crashing" in err) == (1, True)
     healing = next(phase for phase in verdict["phases"] if phase["name"] == "healing")
     assert 30e9 <= healing["end"] - healing["begin"] < 45e9
-    assert verdict["failures"][0]["title"].startswith("cannot restart")
+    assert verdict["cause"]["circumstance"] == "cannot-restart"
 
 
 @pytest.mark.parametrize(("role", "time_limit_s"), [("leader", 1000), ("follower", 1000), ("follower", 28)])

@@ -66,7 +66,7 @@ def _anomaly(rng, names, afters, has_forms):
     return {**symptom, "text": text, "operations": operations, "details": details}
 
 
-def _verdict(anomalies, patterns):
+def verdict_of(anomalies, patterns):
     causes = [
         {"rule": each["rule"], "text": "it exited", "claims": [{"text": "it exited"}], "anomalies": [position]}
         | {"circumstance": "cannot-restart" if each.get("cannot_restart") else ""}
@@ -84,7 +84,7 @@ def _verdict(anomalies, patterns):
     return verdict | {"anomalies": [each | {"expected": expected[at]} for at, each in enumerate(anomalies)]}
 
 
-def _outcome(number, verdict):
+def outcome_of(number, verdict):
     findings = real_findings(Script(), verdict, [])
     unexpected = tuple(each for each in findings if not each.failure.pattern)
     return TrialOutcome(
@@ -96,9 +96,9 @@ def _outcome(number, verdict):
     )
 
 
-def _store(path, verdict):
+def store_run(path, verdict, **options):
     folder = create(path.parent, path.name)
-    folder.save_run({"options": {"system": "it", "cluster": "docker"}})
+    folder.save_run({"options": {"system": "it", "cluster": "docker", **options}})
     folder.save_verdict(verdict)
     folder.history_path.touch()
 
@@ -109,7 +109,7 @@ def _reduction(rng, source, verdicts, store, number):
         source=source.outcome.number, failure=source.failure, trigger=source.key.trigger, used_forms=source.forms
     )
     schedule = Schedule(from_timetable((span(1, 2, "kill", "all"),) * rng.randint(0, 1)), 5.0, False)
-    path, outcomes = store.folder / f"reduced/{number}/trial-1", [*map(_outcome, range(9), verdicts)]
+    path, outcomes = store.folder / f"reduced/{number}/trial-1", [*map(outcome_of, range(9), verdicts)]
     trials = [
         FinishedTrial(each.number, schedule, path, each, Target(source.sighting).reproductions(each))
         for each in outcomes
@@ -119,7 +119,7 @@ def _reduction(rng, source, verdicts, store, number):
         return replace(reduction, trials=len(trials))
     needed = failing[0].reproductions[0].forms[: rng.randint(0, 2)]
     shrunk = Shrunk(schedule, Rate(len(failing), len(trials)), failing[0], trials, rng.random() < 0.2, 1, needed)
-    _store(path, verdicts[failing[0].number])
+    store_run(path, verdicts[failing[0].number])
     return replace(reduction, schedule=short_schedule_of(source, shrunk), run=f"reduced/{number}/trial-1")
 
 
@@ -130,14 +130,14 @@ def generate_search(results, seed):
     patterns, has_forms = rng.sample(PATTERNS, rng.choice((0, 0, 1, 2))), rng.random() < 0.7
 
     def verdict():
-        return _verdict([_anomaly(rng, names, afters, has_forms) for _ in range(rng.randint(0, 5))], patterns)
+        return verdict_of([_anomaly(rng, names, afters, has_forms) for _ in range(rng.randint(0, 5))], patterns)
 
     settings = SearchSettings(options={"system": "it", "expected": patterns}, first_seed=0, version="", real=True)
     store, outcomes = create_search(results / "explore/it", settings), []
     for number in range(rng.randint(1, 4)):
-        outcomes.append(_outcome(number, stored := verdict()))
+        outcomes.append(outcome_of(number, stored := verdict()))
         if rng.random() < 0.9:  # a run may have been deleted
-            _store(store.run_path(outcomes[-1]), stored)
+            store_run(store.run_path(outcomes[-1]), stored)
     sources = [*occurrences_in(outcomes)]
     reductions = [
         _reduction(rng, source, [verdict() for _ in range(rng.randint(1, 4))], store, number)

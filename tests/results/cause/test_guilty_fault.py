@@ -14,7 +14,7 @@ from raftstorm.results.storage.stored_verdict import decode_verdict
 from raftstorm.results.views.headline import headlines
 from tests.harness.run.generated.cases import draw
 from tests.harness.run.generated.running import run_case
-from tests.harness.search.generated_searches import _outcome
+from tests.harness.search.generated_searches import outcome_of
 from tests.results.cause.damaged_systems import run_damaged
 from tests.results.cause.short_runs import anomaly, hit, log, op, run
 from tests.sampling import slow_after
@@ -69,7 +69,7 @@ def test_no_cause_or_heading_names_an_innocent_fault(seed, tmp_path):
         [bug] = (bug for bug in bugs if each.checker.startswith(bug.workload))
         assert not bug.shows_at_once or bug.guilty in [name.partition(".")[0] for name in each.details["candidates"]]
     store = create_search(tmp_path / "search", SearchSettings(options={}, first_seed=0, version="", real=True))
-    headings = headings_of(bug_entries(store, [msgspec.structs.replace(_outcome(0, checked), faults={"kill": 1})]))
+    headings = headings_of(bug_entries(store, [msgspec.structs.replace(outcome_of(0, checked), faults={"kill": 1})]))
     assert bool(headings) == bool(verdict.anomalies)
     assert all(heading.title.endswith(", trigger not established") for heading in headings)
 

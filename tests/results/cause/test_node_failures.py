@@ -107,7 +107,7 @@ def test_a_failed_restart_is_reported_with_its_file_and_the_earlier_disk_error()
     verdict = explain([(0, 1500, 74), (2000, 9100, 137), (10_000, 10_500, 1), (12_000, 12_500, 1)], events)
     [found] = headlines(decode_verdict(verdict))
     assert found.sentence == "n1 cannot restart: Bad file format reading the append only file a.2.aof"
-    assert verdict["failures"][0]["title"] == "cannot restart: Bad file format reading the append only file"
+    assert verdict["failures"][0]["title"] == "crash: Bad file format reading the append only file"
     assert found.context_text == (
         "2 faults may be related: at 9.1 s, n1 lost power, and data/a.2.aof lost its 257 unsynced bytes; at 1.0 s, "
         "n1 got EIO from its syncs until 2.0 s. n1 last responded at 9.0 s, and has failed at every start since 10.5 s"

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from raftstorm.results.nightly.history import cell_histories, failure_histories
+from raftstorm.results.nightly.history import cell_histories
 from raftstorm.results.nightly.reader import read_results
-from tests.results.nightly.fake_results import LOST, STALE, write_nightly
+from tests.results.nightly.fake_results import STALE, write_nightly
 
 
 def test_cell_histories(tmp_path: Path) -> None:
@@ -19,13 +19,3 @@ def test_cell_histories(tmp_path: Path) -> None:
         ("valid", 0, 4),
     ]
     assert second.results[0] is None
-
-
-def test_failure_histories(tmp_path: Path) -> None:
-    write_nightly(tmp_path, 1, {STALE: 1.0}, cells=["reads"], runs=3)
-    write_nightly(tmp_path, 2, {LOST: 1.0}, cells=["deep"], runs=2)
-    write_nightly(tmp_path, 3, cells=["reads"], runs=5, sources=2)
-    lost, stale = failure_histories(read_results(tmp_path.iterdir()))
-    assert (lost.failure, stale.failure) == (LOST, STALE)
-    assert (stale.seen, stale.of, stale.cells, stale.versions) == (3, 8, ("reads",), ("0000001",))
-    assert (stale.first_seen, stale.last_seen) == ("2026-12-01T03:00:00Z", "2026-12-01T03:02:00Z")

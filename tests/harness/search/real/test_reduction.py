@@ -141,7 +141,7 @@ def hiding(outcomes):
 def test_three_bugs_are_three_entries_worst_first_each_with_its_schedule(tmp_path):
     search = Search(tmp_path / "search", [TORN_VOTE, FAILED_WRITE, OLD_STATE], minutes=30)
     found = {entry.group.title.replace(" (network or process fault)", ""): entry for entry in search.entries}
-    assert [*found][2:] == ["cannot restart (power failure): bad vote"]
+    assert [*found][2:] == ["crash (power failure): bad vote"]
     assert {*[*found][:2]} == {"failed add", "stale read"}
     assert found["failed add"].also_as == "also as counter too high"
     assert found["failed add"].patterns == [
