@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from raftstorm.scenarios import NotReached, Poll, Stage, Witness, scenario
+from raftstorm.scenarios import LostRace, NotReached, Poll, Stage, Witness, scenario
 
 MAX_SYNC_S: Final = 2.0
 SLOW_SYNC_S: Final = 0.06
@@ -165,7 +165,7 @@ async def crash_around_snapshot(stage: Stage, is_needed: bool) -> Witness:
     if after.end < before.end and not is_needed:
         raise NotReached(f"{old_leader} lost a snapshot that it may not have acknowledged")
     if (before.snapshot_index or 0) > (installed.snapshot_index or installed.reached):
-        raise NotReached(f"{old_leader} had taken a snapshot of its own before it crashed")
+        raise LostRace(f"{old_leader} had taken a snapshot of its own before it crashed")
     _require_same_log(stage, before, after)
     text = f"{old_leader} got a snapshot that covers entry {index}, {_crashed(stage)}, and came back with it"
     return Witness(old_leader, text, [stale, before, after])

@@ -9,6 +9,8 @@ from raftstorm.scenarios import LostRace, NotReached, Poll, Stage, Suspicious, W
 
 ARRIVAL_NS: Final = 25_000_000
 """A response gets this long to be handled."""
+READ_DELAYS: Final = {"elections": (0.5, 1.5, 1.0)}
+"""How late a leader's responses are. The later, the longer it leads after a cut, unless it steps down at once."""
 
 
 async def _with_learner(stage: Stage) -> tuple[str, list[str], str]:
@@ -192,37 +194,38 @@ async def _campaign_beside(stage: Stage, non_voter: str, called: str, leader: st
 # Reads. The other voters must be able to elect a successor, which takes three voters and so two non-voters.
 
 
-@scenario("Leadership check before reads", needs=["learners", "five nodes", "packets", "reads"])
-async def learner_confirms_read(stage: Stage) -> Witness:
+@scenario("Leadership check before reads", needs=["learners", "five nodes", "packets", "reads"], tries=READ_DELAYS)
+async def learner_confirms_read(stage: Stage, elections: float) -> Witness:
     """A deposed leader still reaches its learners, whose responses would complete a majority for a read."""
     leader = await stage.commit()
     learners = stage.others(leader)[2:]
     for learner in learners:
         await stage.demote(learner)
-    return await _read_beside(stage, learners, "the learners")
+    return await _read_beside(stage, learners, "the learners", elections)
 
 
-@scenario("Leadership check before reads", needs=["member changes", "five nodes", "packets", "reads"])
-async def removed_node_confirms_read(stage: Stage) -> Witness:
+@scenario(
+    "Leadership check before reads", needs=["member changes", "five nodes", "packets", "reads"], tries=READ_DELAYS
+)
+async def removed_node_confirms_read(stage: Stage, elections: float) -> Witness:
     """A deposed leader still reaches the nodes that it has removed, whose responses would confirm a read."""
     leader = await stage.commit()
     removed = stage.others(leader)[2:]
     for node in removed:
         await _remove_without_stopping(stage, node)
-    witness = await _read_beside(stage, removed, "the removed nodes")
+    witness = await _read_beside(stage, removed, "the removed nodes", elections)
     for node in removed:
         await _require_running(stage, node)
     return witness
 
 
-async def _read_beside(stage: Stage, non_voters: list[str], called: str) -> Witness:
+async def _read_beside(stage: Stage, non_voters: list[str], called: str, elections: float) -> Witness:
     key = stage.new_key()
     old_leader = await stage.commit(key=key)
     voters = stage.others(old_leader, *non_voters)
     await stage.connect_clients(old_leader, 2)
     before = stage[old_leader]
-    await stage.delay(voters, [old_leader], share=0.5)  # it then keeps its role for longer after the cut
-    await stage.sleep(stage.delay_s(0.5))
+    await stage.delay_gradually(voters, [old_leader], elections)  # it then keeps its role for longer after the cut
     async with stage.cutting(voters, [old_leader, *non_voters], one_way=product(voters, [old_leader])):
         successor = await stage.elect(*voters)
         await stage.overwrite(successor, key)
