@@ -144,7 +144,7 @@ class BugEntry(msgspec.Struct, frozen=True, kw_only=True):
         if self.also_as:
             parts.append(self.also_as)
         if self.trials and not self.schedule:
-            parts.append(f"{plural(self.trials, 'trial')} found no schedule for it")
+            parts.append(f"{plural(self.trials, 'attempt')} found no schedule for it")
         if self.possibly_same_as:
             parts.append(f"the schedule of {self.possibly_same_as} has shown this symptom too")
         return "; ".join(parts)

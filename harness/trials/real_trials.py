@@ -45,7 +45,7 @@ class RealTrials:
 
     def status(self) -> list[str]:
         return [
-            f"{'trial' if job.task.is_for_shrinker else 'run'} {job.task.number}: {job.status.phase}"
+            f"{'attempt' if job.task.is_for_shrinker else 'run'} {job.task.number}: {job.status.phase}"
             for job in self.pool.jobs
         ]
 

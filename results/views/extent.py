@@ -79,14 +79,13 @@ def unchecked_fields(verdict: StoredVerdict) -> Iterator[Field]:
 
 
 def warning_fields(verdict: StoredVerdict) -> Iterator[Field]:
-    """Yields the first warning, and then the others. One that is left out is still counted."""
+    """Yields the first warning, and counts all."""
     texts = [plain(gap.text, 2000) for gap in verdict.warnings]
     if len(texts) == 1:
         yield Field("Warning", texts[0], Priority.VERY_HIGH, "the report has a warning about this run")
     elif texts:
-        more = f"The report has {plural(len(texts) - 1, 'more warning')}."
         count = f"the report has {len(texts)} warnings about this run"
-        yield Field("Warning", f"{texts[0]} {more}", Priority.VERY_HIGH, count)
+        yield Field("Warning", f"(1 of {len(texts)} in the report) {texts[0]}", Priority.VERY_HIGH, count)
 
 
 def caveat_of(held: PromiseRecord) -> str:

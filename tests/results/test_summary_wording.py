@@ -68,7 +68,7 @@ def test_each_valid_run_of_each_release_has_at_most_12_lines(monkeypatch):
     assert max(lengths.values()) <= 12, lengths
 
 
-@pytest.mark.parametrize(("sentences", "expected"), [(1, "It was busy. The report has 2 more"), (90, "has 3 warnings")])
+@pytest.mark.parametrize(("sentences", "expected"), [(1, "(1 of 3 in the report) It was"), (90, "has 3 warnings")])
 def test_warnings_that_do_not_fit_are_counted(sentences, expected):
     text = summarize("local", gaps=[Gap("overload", " ".join(["It was busy."] * sentences))] * 3)
     assert expected in text

@@ -320,7 +320,7 @@ class Reducer:
     def _store_as_run(self, trial: FinishedTrial, number: int) -> TrialOutcome:
         """Stores a trial as a run of the search. Its schedule is simple, so its new failure is easy to reduce."""
         outcome = msgspec.structs.replace(trial.outcome, number=number)
-        self.progress.echo(f"trial {trial.number} has shown another failure, and is kept as run {number}")
+        self.progress.echo(f"attempt {trial.number} has shown another failure, and is kept as run {number}")
         with suppress(OSError, BadInput, StoreError):  # it is listed even if its directory cannot be kept
             copy_as_run(trial, self.store.run_path(outcome))
         return outcome

@@ -95,7 +95,7 @@ WATCHED_S: Final = 15.0
 
 STRICT_ONLY: Final = "only with strict POSIX power failures: it passed with those of ext4 and XFS"
 INTERRUPTED: Final = "the search was interrupted"
-OUT_OF_TIME: Final = "the time limit (--minutes) left no room for some trials"
+OUT_OF_TIME: Final = "the time limit (--minutes) left no room for some runs"
 
 
 class Shrunk(NamedTuple):
@@ -651,7 +651,7 @@ class RealShrinker:
     def caveat(self) -> str | None:
         """The reason why some candidates were not tried, if there is one."""
         if len(self.errors) >= MAX_CONSECUTIVE_ERRORS:
-            return f"trials could not run: {self.errors[-1]}".rstrip(".")
+            return f"its runs could not start: {self.errors[-1]}".rstrip(".")
         if self._candidate_runner.was_interrupted:
             return INTERRUPTED
         return OUT_OF_TIME if self._candidate_runner.has_refused_time else None
@@ -673,4 +673,4 @@ class RealShrinker:
             return f"its own schedule was inconclusive in {plural(len(whole_trials), 'run')} ({reason})"
         if part_runs:
             return f"its own schedule was never run, and {plural(part_runs, 'run')} of parts of it did not fail alike"
-        return "no trial was completed"
+        return "no run was completed"

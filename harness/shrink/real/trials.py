@@ -95,7 +95,7 @@ class FinishedTrial(NamedTuple):
         return self.outcome.verdict.value + "".join(f" ({reason})" for reason in self.outcome.reasons[:1])
 
     def __str__(self) -> str:
-        return f"trial {self.number} ({self.schedule.description}): {self.result}"
+        return f"attempt {self.number} ({self.schedule.description}): {self.result}"
 
 
 def copy_as_run(trial: FinishedTrial, path: Path, kept_for: ObservedFailure | None = None) -> None:

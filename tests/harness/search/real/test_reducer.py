@@ -195,8 +195,8 @@ def test_the_first_trial_with_a_new_symptom_or_a_new_known_class_becomes_a_run(
     assert lines == [
         "reducing lost of run 0, for up to 300 s",
         "  no shorter schedule was found",
-        "trial 2 has shown another failure, and is kept as run 10",
-        "trial 4 has shown another failure, and is kept as run 11",
+        "attempt 2 has shown another failure, and is kept as run 10",
+        "attempt 4 has shown another failure, and is kept as run 11",
     ]
 
 

@@ -200,7 +200,7 @@ def test_a_failure_that_does_not_recur_stays_listed(tmp_path):
     [entry] = search.entries
     assert entry.trigger == "not established"
     assert entry.rate.startswith("seen in 1 of the search's ")
-    assert entry.rate.endswith(" trials found no schedule for it")
+    assert entry.rate.endswith(" attempts found no schedule for it")
     assert search.reducing_s <= 200
 
 

@@ -258,7 +258,7 @@ def abort():
     [
         (lambda: STOPPED, 1, INTERRUPTED),
         (abort, 1, INTERRUPTED),
-        (lambda: unknown(error="The engine is gone."), 3, "trials could not run: The engine is gone"),
+        (lambda: unknown(error="The engine is gone."), 3, "its runs could not start: The engine is gone"),
     ],
 )
 def test_a_search_that_is_stopped_keeps_its_best_result(event, trials, caveat):
@@ -368,7 +368,7 @@ def test_the_progress_follows_the_steps_and_every_trial_is_reported():
     [
         (RUN, 80, "its failure did not recur in 1 run of its own schedule, or in 1 run of parts of it"),
         (RUN, 30, "its own schedule was never run, and 1 run of parts of it did not fail alike"),
-        (RUN, 1, "no trial was completed"),
+        (RUN, 1, "no run was completed"),
     ],
 )
 def test_what_was_tried_in_vain_is_counted(recording, budget_s, attempts):
@@ -422,7 +422,7 @@ def test_the_failing_workload_the_schedule_and_the_read_mode_are_no_settings(wor
 )
 def test_a_trial_is_reported_with_its_outcome(result, text):
     trial = FinishedTrial(3, Schedule(Script(), 9, False), Path(), result, TARGET.reproductions(result))
-    assert str(trial) == f"trial 3 (0 faults, 9 s): {text}"
+    assert str(trial) == f"attempt 3 (0 faults, 9 s): {text}"
 
 
 @pytest.mark.parametrize(
