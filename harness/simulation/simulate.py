@@ -440,5 +440,5 @@ def _digest(outcome: Simulated) -> str:
         digest.update("\n".join(log).encode() + b"\0")
     # The text of a finding is left out: a quoted panic can contain addresses and thread ids.
     findings = [(finding.kind, finding.rule, finding.time) for finding in outcome.findings]
-    digest.update(f"{outcome.messages} {outcome.end} {findings}".encode())
+    digest.update(f"{outcome.costs.messages} {outcome.end} {findings}".encode())
     return digest.hexdigest()
