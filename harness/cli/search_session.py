@@ -326,7 +326,7 @@ class SimulatedSession(Session):
         kinds = ", ".join(f"{kind} {count}" for kind, count in sorted(totals.faults.items()))
         return [
             f"{totals.virtual_s / 3600:.2f} virtual hours",
-            plural(len(totals.states), "distinct state"),
+            plural(len(totals.states), "distinct cluster state"),
             f"{len(FOCUSES.keys() & totals.windows)} of {len(FOCUSES)} ways to interrupt a step such as an election",
             plural(totals.faults.total(), "fault") + (f" ({kinds})" if kinds else ""),
         ]

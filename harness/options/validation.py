@@ -71,6 +71,8 @@ def _check_backend(experiment: Experiment, backend: type[Backend], system: Syste
     for key, error in BACKEND_OPTIONS.items():
         if key in given and key not in backend.accepts:
             raise BadInput(error.format(experiment.cluster))
+    if traits(system).client_only and backend.simulated:
+        raise BadInput(f"The simulator cannot use {experiment.system}, which is a client: use --compose FILE.")
     if traits(system).client_only and not backend.provides_servers:
         raise BadInput(
             f"--system {experiment.system} defines only a client: add --compose FILE to provide its servers. To start "

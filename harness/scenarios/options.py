@@ -25,7 +25,7 @@ from raftstorm.harness.plugins.workload import Workload
 from raftstorm.harness.scenarios.catalog import SCENARIOS
 from raftstorm.harness.scenarios.faults import DISK, KILL, KINDS, PARTITION, POWER
 from raftstorm.harness.scenarios.requests import EXPIRING
-from raftstorm.harness.scenarios.scenario import Scenario
+from raftstorm.harness.scenarios.scenario import OWN, Scenario
 
 SIZES: Final = (3, 5, 7)
 
@@ -44,6 +44,8 @@ def resolve_scenarios(requested: Sequence[str], known: Mapping[str, Scenario] = 
 
     The name of a scenario wins over that of a family, so that a new family of ours changes no user's command."""
     families = list(dict.fromkeys(scenario.family for scenario in known.values()))
+    if OWN in requested and OWN not in families:
+        raise BadInput("Your client file defines no scenario of its own: `raftstorm docs raft` shows how to write one.")
     for name in requested:
         if name not in (ALL, NONE, *known, *families):
             raise plugins.unknown("scenario", name, [ALL, *families, *known])

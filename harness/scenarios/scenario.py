@@ -108,7 +108,9 @@ def _check_arguments(declared: Scenario) -> None:
     if not (variants or tries):
         return
     for variant in variants or [""]:
+        arguments = declared.arguments(variant, 0)
         try:
-            inspect.signature(declared.steps).bind("stage", **declared.arguments(variant, 0))
+            inspect.signature(declared.steps).bind("stage", **arguments)
         except TypeError as error:
-            raise TypeError(f"the parameters of {declared.name} do not fit its variants and tries: {error}") from None
+            given = f'its variant "{variant}"' if variant else "its tries"
+            raise TypeError(f"{declared.name} gets {', '.join(arguments) or 'nothing'} in {given}: {error}") from None

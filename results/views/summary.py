@@ -12,7 +12,9 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from raftstorm.checkers.coverage.fault_coverage import FaultCoverage
 from raftstorm.checkers.coverage.gaps import list_names
+from raftstorm.checkers.coverage.stats import Statistics
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.promises import Outcome
 from raftstorm.checkers.raft.scenario_log import (
@@ -392,16 +394,24 @@ def _footer(verdict: StoredVerdict, report: Path | None, run: RunInfo) -> list[s
     lines = [f"Report: {report}"]
     if any(mapping(each).get("omitted") for each in run.data.values()):
         lines.insert(0, "The copy of the servers' files is incomplete: the report lists what is missing.")
-    if verdict.verdict == Verdict.VALID and verdict.run:
-        lines.append(f"Next: {_after_valid_run(verdict)}")
-    elif verdict.run:
+    if verdict.run and verdict.verdict != Verdict.VALID:
         lines.append(f"Replay: {plain(replay_command(Path(verdict.run)), 4000)}")
         if verdict.causes and verdict.causes[0].needs_shrinking and not run.shrunk:
             lines.append(f"Shrink: {plain(replay_command(Path(verdict.run), command='shrink'), 4000)}")
+    if verdict.run and (advice := _next_step(verdict)):
+        lines.append(f"Next: {advice}")
     return lines
 
 
-def _after_valid_run(verdict: StoredVerdict) -> str:
-    if any(play.outcome is Ending.NOT_REACHED for play in verdict.scenarios):
+def _next_step(verdict: StoredVerdict) -> str:
+    """A failure needs none beside its commands, and most reasons for an unknown verdict state their own remedy."""
+    if verdict.verdict == Verdict.INVALID:
+        return ""
+    if any(play.outcome is Ending.NOT_REACHED and not play.is_skipped for play in verdict.scenarios):
         return "the report says why each scenario was not reached, and what to change."
-    return "one run can miss a bug. `raftstorm explore` tries many different ones."
+    if verdict.verdict == Verdict.VALID:
+        return "one run can miss a bug. `raftstorm explore` tries many different ones."
+    undecided = {each.checker.rpartition(": ")[2] for each in verdict.checkers if each.verdict == Verdict.UNKNOWN}
+    if undecided and undecided <= {Statistics.name, FaultCoverage.name} and not verdict.scenarios:
+        return "if the run was too short for its operations and faults, raise --time-limit."
+    return ""

@@ -31,7 +31,7 @@ async def follower_meets_snapshot(stage: Stage, missing: int) -> Witness:
         raise LostRace(f"the log of {follower} ended at entry {before.end}, and the snapshot of {leader} at {index}")
     stage.require(stage.must_catch_up(follower), f"{follower} does not promise to catch up")
     text = f"{follower} returned with a log up to entry {before.end}"
-    text += f" when the snapshot of {leader} ended at {index}, and caught up"
+    text += f" when the snapshot of {leader} was known to cover entry {index}, and caught up"
     return Witness(follower, text, [before, leading, stage[follower]])
 
 
@@ -56,7 +56,8 @@ async def candidate_meets_snapshot(stage: Stage, later_entries: int, restarts: b
     index = await stage.reach_snapshot(candidate, leader, *near, after=expected.after)
     if index < stage[candidate].end:
         because = f"the snapshot of {candidate} is known to cover entry {index} of {stage[candidate].end}"
-        remedy = "If the server keeps older entries in its log, nothing needs to change."
+        remedy = "Report snapshot_index in status(), or let the server keep no entries behind its snapshot"
+        remedy += " (--node-settings trailing_entries=0 for the bundled node)."
         raise Unsupported("a snapshot that covers a whole log", remedy, because=because, may_be_chance=True)
     if later_entries:
         await stage.commit(leader, *near, count=later_entries)
