@@ -204,7 +204,9 @@ class RunSession:
                 result = self._write_reproducer(source, play, new[0] if play.tolerated else None)
                 if result:
                     commands[play.name] = command_for("run", Path(result["experiment"]))
-                if result and 2 * result["rate"]["failed"] > result["rate"]["runs"]:
+                if result and result["instead_of"]:
+                    commands[play.name] += "  # for another failure of the same steps, which may be the same bug"
+                elif result and 2 * result["rate"]["failed"] > result["rate"]["runs"]:
                     reliable += new
         if commands and len(record.details.scenarios) > 1:
             self._finish_list(record, commands)

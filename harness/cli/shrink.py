@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shlex
+import time
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any, Final
@@ -163,9 +164,10 @@ def make_reproducer(
     If the repeats of a scenario only fail in another way, the reproducer is for that failure."""
     others: list[OtherFailure] = []
     first: ObservedFailure | None = None
+    deadline_s = time.monotonic() + minutes * 60
 
     def shrink_run(run: RunFolder, run_name: str | None, kept: ObservedFailure | None) -> ShrunkRun:
-        with show_progress("reproducing", minutes * 60) as progress:
+        with show_progress("reproducing", max(1.0, deadline_s - time.monotonic())) as progress:
             return shrink_real_run(run, replay, results, run_name, progress, jobs, kept, others.append)
 
     try:
@@ -175,7 +177,13 @@ def make_reproducer(
             raise
         first = failure or main_failure(source)
         echo(f"{first.description} did not recur, but the same steps have failed in another way", err=True)
-        result = shrink_run(RunFolder(error.instead.run), name or result_name(source, results), error.instead.failure)
+        instead = error.instead
+        try:
+            result = shrink_run(RunFolder(instead.run), name or result_name(source, results), instead.failure)
+        except NotReproduced as second:
+            others.append(instead)
+            error.caveat = second.caveat
+            raise error from None
     finally:
         for other in others:
             echo(_describe_other(other, jobs), err=as_json)

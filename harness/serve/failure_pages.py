@@ -71,8 +71,9 @@ def failure_list(request: Request) -> Response:
     errors: list[str] = []
     searched_bugs = _searched_bugs(store, errors.append)
     histories: list[BugHistory] = []
+    summaries = [(night, summary_of(night)) for night in nightly]
     with contained("the failures of runs and nights", errors.append), store.index() as index:
-        histories = bug_histories(index, nightly)
+        histories = bug_histories(index, nightly, (each for _, summary in summaries for each in summary.found))
     other_bugs = []
     for history in histories:
         same_bugs = [bug for bug in searched_bugs if bug.has(history.group.primary)]
@@ -80,7 +81,6 @@ def failure_list(request: Request) -> Response:
             same_bugs[0].elsewhere.append(history)
         else:
             other_bugs.append(history)
-    summaries = [(night, summary_of(night)) for night in nightly]
     gone = [(each.failure, night) for night, summary in summaries for each in summary.missing if not each.more]
     untested = [(each.failure, night) for night, summary in summaries for each in summary.untested]
     return render(
@@ -134,7 +134,8 @@ def failure_page(request: Request) -> Response:
     catching_up = not store.refresh()
     nightly = store.nightly_results()
     with store.index() as index:
-        bug = find_bug(bug_histories(index, nightly), Failure(**fields), request.query_params.getlist("kept_forms"))
+        histories = bug_histories(index, nightly, (each for night in nightly for each in summary_of(night).found))
+    bug = find_bug(histories, Failure(**fields), request.query_params.getlist("kept_forms"))
     if bug is None:
         raise NotFound("No run has shown this failure.")
     entries = {run.location: run.entry for run in reversed(bug.failed_runs) if run.entry}
@@ -175,7 +176,8 @@ def _latest_account(bug: BugHistory, nightly: Sequence[NightlyResult]) -> Curren
         return None
     earlier = [each for each in nightly if each.began < night.began]
     reported = summary_of(night).found or compare_results(night, earlier, ()).failures
-    return next((each for each in reported if is_same(bug.group, each.group)), None)
+    alike = [each for each in reported if is_same(bug.group, each.group)]
+    return max(alike, key=lambda each: each.group.key == bug.group.key, default=None)
 
 
 def _system_names(store: RunStore, nightly: Sequence[NightlyResult]) -> dict[str, str]:

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections import Counter, defaultdict
-from collections.abc import Iterable, Sequence
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
@@ -11,11 +11,12 @@ from raftstorm.checkers.verdict import Verdict
 from raftstorm.results.analysis.failure_signature import Failure, FailureGroup
 from raftstorm.results.analysis.likeness import is_same
 from raftstorm.results.analysis.rates import Rate
-from raftstorm.results.analysis.same_failure import merge_groups, restore_groups
+from raftstorm.results.analysis.same_failure import combine_groups, merge_groups, restore_groups
 from raftstorm.results.index.entry import Entry
 from raftstorm.results.index.index import Index
 from raftstorm.results.index.query import Filters
-from raftstorm.results.nightly.comparison import frequency_in, merge_by_first_bad_commit
+from raftstorm.results.nightly.comparison import CurrentFailure, frequency_in
+from raftstorm.results.nightly.journal_entry import Outcome, count_outcomes
 from raftstorm.results.nightly.reader import NightlyResult
 from raftstorm.results.nightly.versions import version_label
 
@@ -72,23 +73,45 @@ class BugHistory:
         return [*dict.fromkeys(run.cell for run in self.failed_runs if run.cell)]
 
 
-def bug_histories(index: Index, nights: Sequence[NightlyResult]) -> list[BugHistory]:
-    """Returns the bug that was seen last first. The `nights` are in order of time.
+def bug_histories(
+    index: Index, nights: Sequence[NightlyResult], reported: Iterable[CurrentFailure] = ()
+) -> list[BugHistory]:
+    """Returns the bug that was seen last first. `reported` has the failures in the summaries of the `nights`.
 
     The runs of searches and nights in the index are left out, since most of their passing runs are not kept."""
     entries = [entry for entry in index.runs(Filters(verdict=Verdict.INVALID)) if "/" not in entry.name]
     failed = sorted([*_failed_by_hand(entries), *_failed_in_nights(nights)], key=lambda run: run.time)
-    alike: dict[tuple[object, ...], list[FailedRun]] = defaultdict(list)
-    for run in failed:  # thousands of runs have only a few sets of symptoms
-        alike[run.group.symptoms, run.group.key].append(run)
-    groups = merge_groups(runs[0].group for runs in alike.values())
+    distinct = {(run.group.symptoms, run.group.key): run.group for run in reversed(failed)}
+    bug_of = _bugs_by_key([*distinct.values()][::-1], reported)
+    runs_of: dict[FailureGroup, list[FailedRun]] = {}
+    for run in failed:
+        runs_of.setdefault(bug_of[run.group.key], []).append(run)
     conclusive = index.conclusive_counts()
-    histories = []
-    for group in merge_by_first_bad_commit(groups, nights, expected=()):
-        own = [run for runs in alike.values() if is_same(group, runs[0].group) for run in runs]
-        own.sort(key=lambda run: run.time)
-        histories.append(BugHistory(group, own, _rate_by_hand(own, conclusive), _rate_in_nights(group, own, nights)))
+    outcomes = [(night, _conclusive_by_cell(night)) for night in nights]
+    histories = [
+        BugHistory(group, runs, _rate_by_hand(runs, conclusive), _rate_in_nights(group, runs, outcomes))
+        for group, runs in runs_of.items()
+    ]
     return sorted(histories, key=lambda history: history.last_seen, reverse=True)
+
+
+def _bugs_by_key(
+    groups: Sequence[FailureGroup], reported: Iterable[CurrentFailure]
+) -> dict[tuple[str, ...], FailureGroup]:
+    """Maps the key of each group to exactly one bug. A night has merged the failures with one first bad commit."""
+    bug_of = {bug.key: bug for bug in merge_groups(groups)}
+    for failure in reported:
+        if failure.bisection and failure.bisection.found_first_bad_commit:
+            merged = [(*symptom.group_key, *failure.group.kept_forms) for symptom in failure.group.symptoms]
+            keys = [key for key in dict.fromkeys(merged) if key in bug_of]
+            bugs = [*dict.fromkeys(bug_of[key] for key in keys)]
+            if len(bugs) > 1:
+                combined = combine_groups(bugs)
+                bug_of = {key: combined if bug in bugs else bug for key, bug in bug_of.items()}
+    for group in groups:
+        if group.key not in bug_of:  # another bug explains it
+            bug_of[group.key] = next((bug for bug in bug_of.values() if is_same(bug, group)), group)
+    return bug_of
 
 
 def find_bug(histories: Sequence[BugHistory], symptom: Failure, kept_forms: Sequence[str]) -> BugHistory | None:
@@ -123,7 +146,21 @@ def _rate_by_hand(failed: Sequence[FailedRun], conclusive: Counter[tuple[str, st
     return Rate(count, max(count, conclusive[runs[0].group.primary.system, workload]))
 
 
-def _rate_in_nights(group: FailureGroup, failed: Sequence[FailedRun], nights: Sequence[NightlyResult]) -> Rate:
+def _conclusive_by_cell(night: NightlyResult) -> dict[str, int]:
+    """A search counts with all its runs."""
+    counts = {cell: count_outcomes(runs) for cell, runs in night.by_cell().items()}
+    return {cell: each[Outcome.VALID] + each[Outcome.INVALID] for cell, each in counts.items()}
+
+
+def _rate_in_nights(
+    group: FailureGroup, failed: Sequence[FailedRun], nights: Sequence[tuple[NightlyResult, Mapping[str, int]]]
+) -> Rate:
     cells = {run.cell for run in failed if run.night}
-    rates = [frequency_in(night, group, cells) for night in nights] if cells else []
-    return Rate(sum(rate.failed for rate in rates), sum(rate.runs for rate in rates))
+    failing_nights = {run.night.folder for run in failed if run.night}
+    total = Rate()
+    for night, conclusive in nights:
+        if night.folder in failing_nights:
+            total += frequency_in(night, group, cells)
+        else:
+            total += Rate(0, sum(conclusive.get(cell, 0) for cell in cells))
+    return total

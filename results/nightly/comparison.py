@@ -475,10 +475,12 @@ def frequency_in(night: NightlyResult, group: FailureGroup, cells: Container[str
     A search counts its own runs, of which the night keeps only a few. A short schedule fails more often than regular
     runs, so its replays count only if no regular run failed."""
     runs = [run for run in night.conclusive if run.cell in cells]
-    if found := next((run.found for run in _failing_runs(group, runs) if run.found), None):
-        return Rate(found.seen, found.of)
+    failing = _failing_runs(group, runs)
+    kept_for_it = [run for run, _ in _examples(group, failing)] or failing
+    if by_cell := {run.cell: run.found for run in kept_for_it if run.found}:
+        return Rate(sum(found.seen for found in by_cell.values()), sum(found.of for found in by_cell.values()))
     regular_runs = [run for run in runs if run.schedule is None]
-    only_replays_failed = _failing_runs(group, runs) and not _failing_runs(group, regular_runs)
+    only_replays_failed = failing and not _failing_runs(group, regular_runs)
     counted_runs = runs if only_replays_failed else regular_runs
     failing = _failing_runs(group, counted_runs)
     return Rate(len(failing), len(with_same_scenarios(counted_runs, failing)))

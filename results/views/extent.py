@@ -19,6 +19,9 @@ from raftstorm.results.views.guarantee_text import guarantees
 from raftstorm.results.views.isolation_text import isolation_lines
 
 MAX_SKIP_REASONS: Final = 4
+KEPT_SKIP_REASONS: Final = 2
+EXPLAINING_WARNINGS: Final = ("overload", "unrecovered-node", "node-logs", "forms")
+"""The kinds of warning that may explain or extend an anomaly."""
 
 
 def scenario_fields(verdict: StoredVerdict) -> Iterator[Field]:
@@ -30,9 +33,10 @@ def scenario_fields(verdict: StoredVerdict) -> Iterator[Field]:
     yield Field("Scenarios", plain(tally(plays), 4000) + clusters, Priority.VERY_HIGH, plain(brief, 2000))
     reasons = checklist.skipped(plays)
     for rank, reason in enumerate(reasons[:MAX_SKIP_REASONS]):
-        yield Field("" if rank else "Skipped", str(reason), Priority.LOW if rank else Priority.VERY_HIGH)
-    if len(reasons) > MAX_SKIP_REASONS:
-        yield Field("", "the report has the other reasons", Priority.LOW)
+        priority = Priority.ESSENTIAL if rank < KEPT_SKIP_REASONS else Priority.LOW
+        yield Field("" if rank else "Skipped", str(reason), priority)
+    if len(reasons) > KEPT_SKIP_REASONS:
+        yield Field("", f"the report has all {len(reasons)} reasons")
 
 
 def shown_fields(verdict: StoredVerdict) -> Iterator[Field]:
@@ -80,7 +84,10 @@ def unchecked_fields(verdict: StoredVerdict) -> Iterator[Field]:
 
 def warning_fields(verdict: StoredVerdict) -> Iterator[Field]:
     """Yields the first warning, and counts all."""
-    texts = [plain(gap.text, 2000) for gap in verdict.warnings]
+    warnings = verdict.warnings
+    if verdict.anomalies:
+        warnings.sort(key=lambda gap: gap.kind not in EXPLAINING_WARNINGS)
+    texts = [plain(gap.text, 2000) for gap in warnings]
     if len(texts) == 1:
         yield Field("Warning", texts[0], Priority.VERY_HIGH, "the report has a warning about this run")
     elif texts:

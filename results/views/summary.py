@@ -112,14 +112,14 @@ def _summary(verdict: StoredVerdict, report: Path | None, columns: int, *, verbo
 
 def _extent(verdict: StoredVerdict, run: RunInfo) -> list[Field]:
     """Returns all that is said about a valid run, and about a list beside its violations."""
-    fields = [*extent.scenario_fields(verdict)]
-    if verdict.anomalies:  # what a list left untested matters less than what it found
-        return [*fields, extent.tested_field(verdict, run), *_notes(verdict)]
-    fields += extent.shown_fields(verdict)
-    fields.append(extent.tested_field(verdict, run))
-    fields += extent.unchecked_fields(verdict)
-    fields += extent.warning_fields(verdict)
-    return [*fields, *_notes(verdict)]
+    return [
+        *extent.scenario_fields(verdict),
+        *extent.shown_fields(verdict),
+        extent.tested_field(verdict, run),
+        *extent.unchecked_fields(verdict),
+        *extent.warning_fields(verdict),
+        *_notes(verdict),
+    ]
 
 
 def summary_fields(verdict: StoredVerdict, run: RunInfo) -> list[Field]:
@@ -246,7 +246,7 @@ def _remarks(verdict: StoredVerdict, *, verbose: bool) -> Iterator[Field]:
         return
     # What a run left untested matters less than its anomalies, but these warnings may explain or extend them.
     for warning in verdict.warnings:
-        if warning.kind in ("overload", "unrecovered-node", "node-logs", "forms"):
+        if warning.kind in extent.EXPLAINING_WARNINGS:
             yield Field("Warning", plain(warning.text, 2000), Priority.VERY_LOW)
 
 

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from raftstorm.results.model.fault_intervals import Fault
-from raftstorm.results.storage.run_info import decode_run
+from raftstorm.results.storage.run_info import RunInfo, decode_run
 from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.stored_verdict import decode_verdict
 from raftstorm.results.views.compare import ComparedRun, Section, compare, load_compared_run
@@ -102,3 +102,12 @@ def test_malformed_runs_can_be_compared(tmp_path: Path, capsys: pytest.CaptureFi
     assert "\u202e" not in output
     assert "\nkill  " in output
     assert command("compare", "whole", "nobody", "--results", str(tmp_path)) == 3
+
+
+def test_the_costs_of_simulations_are_compared_for_each_successful_operation():
+    def simulation(messages, ok):
+        verdict = {"operations": {"total": 500, "ok": ok}, "costs": {"messages": messages, "bytes": 9000, "syncs": 0}}
+        return ComparedRun("run", RunInfo(), decode_verdict(verdict), [])
+
+    [costs] = [each for each in compare(simulation(1000, 100), simulation(1500, 300)) if each.title == "per operation"]
+    assert [(row.what, row.one, row.other) for row in costs.rows] == [("messages", "10", "5"), ("bytes", "90", "30")]

@@ -114,3 +114,11 @@ def test_a_list(case):
     for number, verdict in enumerate(verdicts):
         store_run(whole.path / PARTS / str(number + 1), verdict)
     assert sorted(each["title"] for each in list_verdict(whole)["failures"]) == sorted(bugs)
+
+
+def test_an_exit_without_an_error_counts_for_no_other_crash(tmp_path):
+    crashes = [CRASH, DOWN, CRASH | {"site": "exited with code 1"}]
+    for number, crash in enumerate(crashes):
+        store_run(tmp_path / f"runs/run-{number}", verdict_with([crash]))
+    rows = rows_on_failures_page(pages_of(tmp_path, ("/failures/",))["/failures/"])
+    assert [counts for _, *counts in rows] == [[1, 3]] * 3

@@ -48,12 +48,12 @@ def test_the_wording_of_a_long_list():
     assert_golden(GOLDEN / "long-list.txt", summarize("list", scenarios=long_list(missed=8)) + "\n")
 
 
-@pytest.mark.parametrize("missed", [0, 27, 80])
+@pytest.mark.parametrize("missed", [0, 15, 80])
 def test_a_list_has_at_most_30_lines_and_names_no_scenario_twice(missed):
     text = summarize("list", scenarios=long_list(missed), gaps=[Gap("overload", "It was busy. " * 20)] * 3)
     words = text.replace(",", " ").replace("(", " ").replace(")", " ").split()
     assert len(text.splitlines()) <= 30
-    assert max(map(words.count, SCENARIOS)) == (missed == 27)
+    assert max(map(words.count, SCENARIOS)) == (missed == 15)
 
 
 def test_each_valid_run_of_each_release_has_at_most_12_lines(monkeypatch):
@@ -73,3 +73,10 @@ def test_warnings_that_do_not_fit_are_counted(sentences, expected):
     text = summarize("local", gaps=[Gap("overload", " ".join(["It was busy."] * sentences))] * 3)
     assert expected in text
     assert len(text.splitlines()) <= 12
+
+
+def test_a_list_with_a_violation_still_says_what_may_explain_it_and_what_was_not_checked():
+    anomalies = RunFolder(Path("runs/invalid")).stored_verdict().anomalies
+    gaps = [Gap("unread-writes", "A key was not read."), Gap("overload", "It was busy.")]
+    text = summarize("list", verdict="invalid", anomalies=anomalies, gaps=gaps)
+    assert all(words in text for words in ("It was busy.", "Not checked   follower-reads", "Anomaly "))

@@ -105,12 +105,10 @@ def shrink_real_run(
             folder.discard()
         raise CannotRun(shrinker.errors[-1])
     folder.discard()
-    if instead:
-        raise NotReproduced(source, shrinker.attempts, shrinker.caveat, instead)
     with suppress(StoreError):  # the run may be read-only
         command = command_for("run", write_unreduced(source, recording, failure))
         progress.echo(f"This repeats the run up to its failure:\n  {command}")
-    raise NotReproduced(source, shrinker.attempts, shrinker.caveat)
+    raise NotReproduced(source, shrinker.attempts, shrinker.caveat, instead)
 
 
 def _schedule_before(recording: Recording) -> Schedule:

@@ -85,7 +85,7 @@ class Comparison(msgspec.Struct, kw_only=True):
         for each in self.new_failures:
             yield f"Another failure{self._frequency(each)}: {each.failure}"
             if each.shrink_command:
-                yield "  The test and the build are the same, so the two may be one bug. This measures its rate:"
+                yield "  No change of the test or the build was detected, so the two may be one bug. To measure it:"
                 yield f"  {each.shrink_command}"
         if self.inconclusive and self.runs > 1:
             yield f"Inconclusive runs: {self.inconclusive} of {self.runs}."
@@ -154,11 +154,16 @@ def with_answers(
     reproduced = any(recurrence(each, repeats).runs for each in unexpected or recorded)
     failures = [recurrence(each.sighting, repeats, answer(each, attempts, earlier)) for each in baselines]
     new_failures = [recurrence(each, repeats) for each in others]
-    is_same_build = not any(each.answer and each.answer.changes for each in failures)
-    if baselines and is_same_build and not reproduced:
+    is_unchanged = all(_is_repetition(each, baseline) for each in attempts for baseline in baselines)
+    if baselines and is_unchanged and not reproduced:
         for sighting, new in zip(others, new_failures, strict=True):
             new.shrink_command = _shrink_command(sighting, verdicts)
     return msgspec.structs.replace(comparison, reproduced=reproduced, failures=failures, new_failures=new_failures)
+
+
+def _is_repetition(attempt: Attempt, baseline: Baseline) -> bool:
+    now, then = attempt.fingerprint, baseline.fingerprint
+    return (now.test, now.sources) == (then.test, then.sources) and not now.changes_since(then)
 
 
 def _shrink_command(failure: ObservedFailure, verdicts: Sequence[Mapping[str, Any]]) -> str:
