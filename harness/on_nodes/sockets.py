@@ -15,6 +15,7 @@ from raftstorm.harness.on_nodes.server_processes import run_processes
 ESTABLISHED, SYN_SENT, TIME_WAIT, UNCONNECTED, LISTEN = 1, 2, 6, 7, 10
 SLOW_RETRANSMISSIONS = 5
 """Each doubles the pause before the next, which is then over 6 s. It grows up to two minutes."""
+SEGMENT_BYTES = 1400
 _OPENED_FILE = "connections-before-start"
 
 
@@ -64,9 +65,17 @@ def _tcp_socket(row: list[str]) -> Socket:
 
 
 def backed_off_peers() -> list[str]:
-    """Returns the peers of the open sockets whose retransmissions have slowed down."""
-    slow = [_tcp_socket(row) for _, row in _rows(("tcp", "tcp6")) if int(row[6], 16) >= SLOW_RETRANSMISSIONS]
-    return sorted({each.remote_host for each in slow if each.state in (ESTABLISHED, SYN_SENT)})
+    """Returns the peers of the sockets whose retransmissions have slowed down.
+
+    A closed socket counts if it still has the rest of a long message, for which its peer may be waiting."""
+    peers = set()
+    for _, row in _rows(("tcp", "tcp6")):
+        if int(row[6], 16) >= SLOW_RETRANSMISSIONS:
+            slow = _tcp_socket(row)
+            unacknowledged_bytes = int(row[4].partition(":")[0], 16)
+            if slow.state in (ESTABLISHED, SYN_SENT) or unacknowledged_bytes > SEGMENT_BYTES:
+                peers.add(slow.remote_host)
+    return sorted(peers)
 
 
 def is_listening(ports: Collection[int]) -> bool:

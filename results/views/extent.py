@@ -20,6 +20,8 @@ from raftstorm.results.views.isolation_text import isolation_lines
 
 MAX_SKIP_REASONS: Final = 4
 KEPT_SKIP_REASONS: Final = 2
+LONG_WARNING: Final = 300
+"""In characters. Such a warning usually quotes a log."""
 EXPLAINING_WARNINGS: Final = ("overload", "unrecovered-node", "node-logs", "forms")
 """The kinds of warning that may explain or extend an anomaly."""
 
@@ -88,11 +90,13 @@ def warning_fields(verdict: StoredVerdict) -> Iterator[Field]:
     if verdict.anomalies:
         warnings.sort(key=lambda gap: gap.kind not in EXPLAINING_WARNINGS)
     texts = [plain(gap.text, 2000) for gap in warnings]
+    is_long = bool(texts) and len(texts[0]) > LONG_WARNING  # it would push out all other lines
+    priority = Priority.LOWEST if is_long else Priority.VERY_HIGH
     if len(texts) == 1:
-        yield Field("Warning", texts[0], Priority.VERY_HIGH, "the report has a warning about this run")
+        yield Field("Warning", texts[0], priority, "the report has a warning about this run")
     elif texts:
         count = f"the report has {len(texts)} warnings about this run"
-        yield Field("Warning", f"(1 of {len(texts)} in the report) {texts[0]}", Priority.VERY_HIGH, count)
+        yield Field("Warning", f"(1 of {len(texts)} in the report) {texts[0]}", priority, count)
 
 
 def caveat_of(held: PromiseRecord) -> str:

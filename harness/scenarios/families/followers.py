@@ -82,7 +82,7 @@ async def follower_is_read_during_snapshot(stage: Stage, share: float) -> Witnes
     else:
         holds = [await stage.delay(majority, [follower], share=0.4)]
     await stage.connect(stage.nodes)
-    await stage.follow(follower)
+    await stage.follow_during_hold(follower)
 
     def is_installed() -> bool:
         return stage[follower].reached >= index

@@ -212,8 +212,7 @@ async def snapshot_sender_is_lost(stage: Stage, share: float, elections: float) 
     sender = transfer.sending.node
     receiver = transfer.waiting.node
     down = await stage.kill(sender)
-    await stage.elect(*stage.others(sender))
-    await stage.follow(receiver)
+    await stage.follow_during_hold(receiver)
     await _release(stage, transfer)
     await stage.undo(down)
     await stage.settle()

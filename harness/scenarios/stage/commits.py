@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
+from typing import Final
 
 from raftstorm.checkers.raft.polled_invariants import MAJORITY, SERVES
 from raftstorm.harness.scenarios import progress
@@ -15,6 +16,9 @@ from raftstorm.harness.scenarios.not_reached import LostRace, NotReached, TimedO
 from raftstorm.harness.scenarios.requests import Request
 from raftstorm.harness.scenarios.stage.base import names, progress_rule, verb
 from raftstorm.harness.scenarios.stage.clients import ClientVerbs
+
+HELD_ELECTIONS: Final = 6
+MIN_HOLD_S: Final = 6.0
 
 
 class CommitVerbs(ClientVerbs):
@@ -29,14 +33,26 @@ class CommitVerbs(ClientVerbs):
     @verb
     async def follow(self, node: str) -> str:
         """Waits until a node is in the term of a leader, and returns that leader."""
+        return await self.wait(lambda: self._followed_by(node), f"{node} followed no leader")
 
-        def followed() -> str | None:
-            leader = self.leader_among(*self.nodes)
-            if leader and self[leader].term == self[node].term and not self[node].campaigns:
-                return leader
-            return None
+    @verb
+    async def follow_during_hold(self, node: str) -> str:
+        """Like `follow`, while a part of a message to that node is held. It gives up after a few elections.
 
-        return await self.wait(followed, f"{node} followed no leader")
+        A server may wait for the rest in its main loop, and a long hold would leave TCP slow for minutes."""
+        reason = f"{node} followed no leader while it was waiting for the rest of a message"
+        try:
+            return await self.wait(
+                lambda: self._followed_by(node), reason, max(MIN_HOLD_S, HELD_ELECTIONS * self.election_s)
+            )
+        except TimedOut:
+            raise NotReached(reason, is_final=True, may_be_chance=True) from None
+
+    def _followed_by(self, node: str) -> str | None:
+        leader = self.leader_among(*self.nodes)
+        if leader and self[leader].term == self[node].term and not self[node].campaigns:
+            return leader
+        return None
 
     @verb
     async def responses(self, leader: str, requests: Sequence[Request]) -> int:

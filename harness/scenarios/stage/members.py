@@ -108,7 +108,8 @@ class MemberVerbs(SnapshotVerbs):
             is_final = once and not change.is_refused
             if change.is_ok or is_final or self.now() > deadline_ns:
                 why = change.error or "it acknowledged the request"
-                raise NotReached(f"{leader} did not make {node} {goal} ({why})", is_final=is_final)
+                advice = "Nothing needs to change if the server refuses that by design." if change.is_refused else ""
+                raise NotReached(f"{leader} did not make {node} {goal} ({why})", is_final=is_final, advice=advice)
             await self.sleep(4 * RETRY_S)
 
     @verb
