@@ -12,7 +12,7 @@ from raftstorm.harness.scenarios.cluster import CONCURRENT_REQUESTS, RETRY_S, No
 from raftstorm.harness.scenarios.faults import (
     MEMBERSHIP,
 )
-from raftstorm.harness.scenarios.not_reached import LostRace, NotReached, TimedOut
+from raftstorm.harness.scenarios.not_reached import NOTHING_TO_CHANGE, LostRace, NotReached, TimedOut
 from raftstorm.harness.scenarios.requests import Request
 from raftstorm.harness.scenarios.stage.base import names, progress_rule, verb
 from raftstorm.harness.scenarios.stage.clients import ClientVerbs
@@ -46,7 +46,7 @@ class CommitVerbs(ClientVerbs):
                 lambda: self._followed_by(node), reason, max(MIN_HOLD_S, HELD_ELECTIONS * self.election_s)
             )
         except TimedOut:
-            raise NotReached(reason, is_final=True, may_be_chance=True) from None
+            raise NotReached(reason, advice=NOTHING_TO_CHANGE) from None
 
     def _followed_by(self, node: str) -> str | None:
         leader = self.leader_among(*self.nodes)
