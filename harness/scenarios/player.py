@@ -565,7 +565,7 @@ class ScenarioPlayer:
             except NotReached:
                 if not remaining:
                     raise
-        if overload:  # the witness proves the situation, but not each race in which a mistake would have shown
+        if overload and witness.has_races:  # it proves the situation, but not each race that may show a mistake
             raise Mistimed("its steps showed no mistake", overload)
         play.is_complete = True
         if attempt.unmet:

@@ -31,6 +31,8 @@ class Witness(NamedTuple):
     """True if a race that no record shows could have hidden a mistake. It then takes a second witness to pass."""
     rules: Sequence[str] = ()
     """The rules that could have failed, if the set-up has left only some of the scenario's."""
+    has_races: bool = True
+    """False if no step depends on its timing, so that a stall of the machine does not repeat the attempt."""
 
 
 Steps = Callable[..., Coroutine[Any, Any, Witness]]

@@ -170,11 +170,13 @@ async def _fail_each_call(stage: Stage, prepare: Callable[[], Awaitable[Procedur
             stage.say(f"repeat the round, because {reason}")
             await stage.settle()
             continue
+        lost_rounds = 0
         if not call:
             stage.require(failed_calls, f"{procedure.node} made no disk call while it {what}")
             stage.require(stage.must_catch_up(procedure.node), f"{procedure.node} does not promise to catch up")
             text = f"each of the {len(failed_calls)} distinct disk calls with which a node {what} failed once"
-            return Witness(procedure.node, f"{text}. It caught up, after a restart if it had exited or stopped serving")
+            text += ". It caught up, after a restart if it had exited or stopped serving"
+            return Witness(procedure.node, text, has_races=False)
         failed_calls.append(call)
     raise Unsupported(f"a procedure with fewer than {MAX_DISTINCT_CALLS} distinct disk calls")
 
@@ -183,11 +185,15 @@ async def _fail_new_call(stage: Stage, procedure: Procedure, failed_calls: list[
     """Returns the call from whose error the cluster has recovered, or "" if the procedure has no further one."""
     node = procedure.node
     wait_s = CALL_WAIT_S + 3 * stage.election_s
+    began = stage.now()
     failure = await stage.fail_disk_call(node, failed_calls, wait_s)
+    may_be_late = stage.was_overloaded(began)
     await procedure.start()
     await stage.wait(lambda: failure.is_verified, "the disk did not respond", wait_s + stage.recovery_s)
     if not failure.failed_call:
         await stage.undo(failure)
+        if may_be_late:
+            raise LostRace(f"the disk of {node} may not have been ready when the procedure began")
         if not await procedure.is_over():
             raise LostRace(f"{node} had not finished after {wait_s:.1f} s")
         return ""

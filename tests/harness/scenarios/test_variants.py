@@ -3,6 +3,7 @@
 import asyncio
 import json
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -10,6 +11,7 @@ from raftstorm import scenarios
 from raftstorm.checkers.raft.scenario_log import Ending
 from raftstorm.harness.scenarios import families
 from raftstorm.harness.scenarios.catalog import SCENARIOS
+from raftstorm.harness.world.load_meter import LoadMeter
 from raftstorm.scenarios import LostRace, NotReached, Witness, scenario
 from tests.command import command_output
 from tests.harness.scenarios.matrix import options, play
@@ -169,3 +171,20 @@ def test_a_server_that_ignores_late_pre_votes_reaches_the_ballot(case):
 def test_a_cluster_whose_nodes_return_empty_keeps_several_voters(name):
     played = play(name, 1, "none", (3, ["on-append", "rejoins-empty"], []))
     assert played.text == "needs removed nodes that return with their data"
+
+
+@pytest.mark.heavy
+@pytest.mark.parametrize(("has_races", "attempts"), [(True, 2), (False, 1)])
+def test_a_stall_of_the_machine_repeats_only_steps_with_races(monkeypatch, has_races, attempts):
+    async def steps(stage):
+        calls.append(stage.attempt)
+        return Witness(await stage.elect(), "it happened", has_races=has_races)
+
+    def overload_since(meter, since_ns, **limits):
+        is_first_look = len(calls) == 1 and not stalls
+        stalls.extend([since_ns] * is_first_look)
+        return Mock(excuse=str) if is_first_look else None
+
+    calls, stalls = [], []
+    monkeypatch.setattr(LoadMeter, "overload_since", overload_since)
+    assert (play_steps(monkeypatch, steps).outcome, len(calls)) == (Ending.PASSED, attempts)
