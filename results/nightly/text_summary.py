@@ -406,7 +406,7 @@ def _describe_unfinished(bisection: Bisection) -> str:
         suspects = f'{bad} "{plain(bisection.subject, 100)}"'
     doubt = "" if bisection.confirmed else f", unless {good} fails too"
     outlook = plain(bisection.obstacle, 400) or "time ran out, and the next run of this command continues"
-    return f"the first bad commit is {suspects}{doubt}; {outlook}"
+    return f"the cause is in {suspects}{doubt}; {outlook}"
 
 
 def changed_files(bisection: Bisection) -> str:

@@ -101,7 +101,12 @@ def _summary(verdict: StoredVerdict, report: Path | None, columns: int, *, verbo
         blank_lines = 3
         body = [*fit([_extent(verdict, run)], MAX_LIST_LINES - frame - blank_lines, columns), findings]
     elif verdict.verdict == Verdict.VALID and not verdict.source:
-        body = fit([_extent(verdict, run)], MAX_VALID_LINES - frame, columns)
+        fields = [*_checker_problems(verdict), *_extent(verdict, run)]
+        if not verdict.promises:  # an early release has stored it
+            fields.append(Field("Checkers", _checkers(verdict), Priority.HIGH))
+        if not verdict.scenarios:
+            fields.append(Field("Availability", _availability(verdict), Priority.LOWEST))
+        body = fit([fields], MAX_VALID_LINES - frame, columns)
         return "\n".join(part for part in (status, *body, *footer) if part)
     else:
         sections = [_leading_fields(verdict, run, verbose=False), [*_statistics(verdict)]]

@@ -33,7 +33,7 @@ def test_an_unproven_pass_is_qualified_everywhere(tmp_path: Path) -> None:
     result = {"checker": "txn", "verdict": "valid", "algorithm": "out of budget", "details": {"proven": False}}
     verdict = {"verdict": "valid", "caveat": "no anomaly found, not proven", "checkers": [result]}
     assert summary(decode_verdict(verdict)).startswith(
-        "✓ VALID (no anomaly found, not proven)\n\nNot proven    txn: out of budget"
+        "✓ VALID (no anomaly found, not proven)\nNot proven    txn: out of budget"
     )
     for name, text in {"run.json": "{}", "history.jsonl": "", "verdict.json": json.dumps(verdict)}.items():
         (tmp_path / name).write_text(text)

@@ -64,7 +64,7 @@ def test_a_pass_states_its_evidence_and_excuses_nodes_without_clients(tmp_path):
     verdict = check_run(folder)
     assert (verdict["verdict"], verdict["gaps"]) == ("valid", [])
     assert verdict["tested"] == ["Every written key was read at the end.", "Clients reached every node."]
-    assert " ".join(verdict["tested"]) in summary(decode_verdict(verdict), width=400)
+    assert " ".join(verdict["tested"]) in summary(decode_verdict(verdict), width=400, verbose=True)
 
 
 def test_a_blocked_event_loop_counts_as_scheduling_delay():

@@ -129,7 +129,7 @@ def test_a_range_with_a_broken_commit_says_why_it_remains(project: Project) -> N
     broken = project.commit(SYNTAX_ERROR)
     project.commit({"logs-match": (1, 0)})
     assert project.night() == ["NEW 4 of 4"]
-    assert "2 candidate commits" in project.summary
+    assert "one of the 2 commits" in project.summary
     assert f"{broken[:7]} cannot be tested: invalid syntax" in project.summary
 
 

@@ -40,7 +40,9 @@ def of(folder: Path) -> Revision:
 def test_commit_branch_and_dirty_state(node: Path) -> None:
     commit = git(node, "rev-parse", "HEAD")
     sources = git(node, "rev-parse", "HEAD:our_raft")
-    clean = Revision(commit=commit, sources=sources, branch="main", clean=True, raftstorm=version("raftstorm"))
+    clean = Revision(
+        commit=commit, subject="one", sources=sources, branch="main", clean=True, raftstorm=version("raftstorm")
+    )
     assert of(node) == clean
     (node.parent / "notes.txt").write_text("beside it")
     assert of(node) == clean

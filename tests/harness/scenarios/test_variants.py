@@ -96,7 +96,7 @@ def test_one_miss_that_may_be_chance_is_not_final_after_a_lost_race(monkeypatch)
 def test_arguments_that_do_not_fit_the_steps_are_refused(declared):
     async def steps(stage, offset): ...
 
-    with pytest.raises(TypeError, match=r"variants|tries"):
+    with pytest.raises(TypeError, match=r"variant|tries"):
         scenarios.scenario(**declared)(steps)
 
 

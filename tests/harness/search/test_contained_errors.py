@@ -93,7 +93,7 @@ def test_the_verdict_and_the_exit_code_remain(owner, name, bugs, store, inject, 
     ("owner", "name", "path", "status", "remains"),
     [
         (failure_pages, "bug_entries", "/failures/", 200, "<table"),
-        (failure_pages, "_groups_in_runs_and_nights", "/failures/", 200, "stuck node"),
+        (failure_pages, "bug_histories", "/failures/", 200, "stuck node"),
         (search_pages, "totals_of", "/searches/", 200, "<main>"),
         (search_page, "survey_table", "/searches/search/", 200, "stuck node"),
         (run_list, "_best_matches", "/", 200, "c-0"),

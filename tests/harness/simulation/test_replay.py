@@ -120,7 +120,7 @@ def _assert_simulated_run(folder: Path, stored: dict[str, Any]) -> None:
     lines = [json.loads(line) for line in (folder / "messages.jsonl").read_text().splitlines()]
     assert [line["time"] for line in lines] == sorted(line["time"] for line in lines)
     sends = {line["message"]: line for line in lines if line["event"] == "send"}
-    assert len(sends) == simulation["messages"]
+    assert len(sends) == simulation["costs"]["messages"]
     arrived = [line for line in lines if line["event"] == "deliver"]
     assert arrived
     for line in arrived:

@@ -40,8 +40,8 @@ def named(verdict, outcome):
     return {each["name"] for each in verdict["promises"] if each["outcome"] == outcome}
 
 
-def printed(verdict):
-    return " ".join(summary(decode_verdict(verdict), width=80).split())
+def printed(verdict, *, verbose=False):
+    return " ".join(summary(decode_verdict(verdict), width=80, verbose=verbose).split())
 
 
 class NeedsAll(Dimension):
@@ -173,7 +173,7 @@ def test_a_run_that_checked_no_promise_is_not_valid():
 def test_the_summary_gives_the_limit_and_its_source():
     slow = type("Slow", (System,), {"startup_timeout_s": 20, "convergence_timeout_s": 30})
     assert "node-recovery (convergence_timeout_s allows 30 s)" in printed(
-        run_case(HEALTHY, slow, max_recovery=20).verdict
+        run_case(HEALTHY, slow, max_recovery=20).verdict, verbose=True
     )
 
 
@@ -185,7 +185,7 @@ def test_a_stated_recovery_limit_replaces_the_longer_defaults(outage_s, violated
         replace(HEALTHY, misbehaviour=replace(READ_ONLY, ends="in time", seconds=outage_s)), quick
     ).verdict
     assert named(verdict, "violated") == violated
-    assert "(recovery_timeout_s allows 5 s)" in printed(verdict)
+    assert "(recovery_timeout_s allows 5 s)" in printed(verdict, verbose=not violated)
 
 
 @pytest.mark.heavy

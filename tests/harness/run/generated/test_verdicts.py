@@ -99,7 +99,9 @@ def test_the_anomaly_says_what_stopped_working(changes, kind, words):
 def test_reads_do_not_hide_the_gap_in_writes():
     verdict = run_case(replace(HEALTHY, misbehaviour=replace(READ_ONLY, ends="in time")), time_limit=12).verdict
     assert verdict["verdict"] == "valid"
-    gap = re.search(r"of writes served, longest gap (\S+) s", " ".join(summary(decode_verdict(verdict)).split()))
+    gap = re.search(
+        r"of writes served, longest gap (\S+) s", " ".join(summary(decode_verdict(verdict), width=200).split())
+    )
     assert float(gap[1]) == pytest.approx(READ_ONLY.seconds, abs=0.5)
 
 
