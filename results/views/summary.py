@@ -123,7 +123,7 @@ def _extent(verdict: StoredVerdict, run: RunInfo) -> list[Field]:
         extent.tested_field(verdict, run),
         *extent.unchecked_fields(verdict),
         *extent.warning_fields(verdict),
-        *_notes(verdict),
+        *(Field(note.label, note.text) for note in _notes(verdict)),  # such as a service that got no faults
     ]
 
 

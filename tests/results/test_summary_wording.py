@@ -80,3 +80,8 @@ def test_a_list_with_a_violation_still_says_what_may_explain_it_and_what_was_not
     gaps = [Gap("unread-writes", "A key was not read."), Gap("overload", "It was busy.")]
     text = summarize("list", verdict="invalid", anomalies=anomalies, gaps=gaps)
     assert all(words in text for words in ("It was busy.", "Not checked   follower-reads", "Anomaly "))
+
+
+def test_a_note_on_what_was_left_out_is_never_dropped():
+    text = summarize("local", remark="former got no faults: it had exited. " * 9)
+    assert " ".join(text.split()).count("former got no faults") == 9
