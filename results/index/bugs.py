@@ -1,4 +1,4 @@
-"""The bugs of all stored runs and nights, which are told apart and counted as a night does it."""
+"""The bugs of all stored runs and nights, grouped and counted as in the summary of a night."""
 
 from __future__ import annotations
 
